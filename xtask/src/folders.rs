@@ -34,7 +34,6 @@ const DETERMINISTIC: &[&str] = &[
     "crates/state",
     "crates/consensus",
     "crates/recovery/backup",
-    "crates/recovery/export",
     "crates/recovery/repair",
 ];
 

@@ -22,7 +22,7 @@ pub struct Keepalive {
     pub timeout: Duration,
 }
 
-/// Sends the client's preface, with the limits of [`http_base::limits`]. Does not wait for the server's.
+/// Sends the client's preface, with the limits of [`http_stack::base::limits`]. Does not wait for the server's.
 pub async fn handshake<S>(
     stream: S,
     keepalive: Option<Keepalive>,
@@ -31,7 +31,7 @@ where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let mut builder = Builder::new(TokioExecutor::new());
-    http_base::limits::http2_client(&mut builder);
+    http_stack::base::limits::http2_client(&mut builder);
     builder.timer(TokioTimer::new());
     if let Some(Keepalive { time, timeout }) = keepalive {
         builder.keep_alive_interval(time).keep_alive_timeout(timeout);

@@ -22,7 +22,7 @@ const BUILDERS: [(&str, &str); 5] = [
 fn sources(path: PathBuf) -> Vec<PathBuf> {
     let name = path.file_name().unwrap().to_string_lossy().into_owned();
     match fs::read_dir(&path) {
-        _ if name.contains("test") || name == "etcdctl-v2" => Vec::new(),
+        _ if name.contains("test") || path.ends_with("etcdctl/src/v2") => Vec::new(),
         Ok(entries) => entries.flat_map(|entry| sources(entry.unwrap().path())).collect(),
         Err(_) => name.ends_with(".rs").then_some(path).into_iter().collect(),
     }

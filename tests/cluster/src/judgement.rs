@@ -6,8 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use crate::history::{History, Options, Report, lease::Deadline};
 use anyhow::{Context, Result};
-use history_checker::{History, Options, Report, lease::Deadline};
 
 use crate::{
     cluster::{Cluster, READY_LIMIT, until},
@@ -78,7 +78,7 @@ impl Evidence {
     pub fn judge(self, directory: Option<&Path>) -> Result<Judgement> {
         let Evidence { requests, hash, mut history, options } = self;
         let began = Instant::now();
-        let report = history_checker::check(&mut history, options);
+        let report = crate::history::check(&mut history, options);
         let checked_in = began.elapsed();
         if let (false, Some(directory)) = (report.is_ok(), directory) {
             keep(&history, &report, directory)?;

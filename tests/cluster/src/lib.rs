@@ -35,6 +35,7 @@ pub mod chaos;
 pub mod cluster;
 pub mod connection;
 pub mod disk;
+pub mod history;
 pub mod http;
 pub mod judgement;
 pub mod kept;

@@ -14,12 +14,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use crate::history::operations::{
+    Consistency, History, Kv, Operation, Outcome, Request, Response, Step, StepResult,
+};
 use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
 use bytes::Bytes;
-use history_checker::history::{
-    Consistency, History, Kv, Operation, Outcome, Request, Response, Step, StepResult,
-};
 use tokio::task::JoinSet;
 use tonic::Status;
 

@@ -72,7 +72,7 @@ fn planted_faults_are_found(summary: &Summary) -> Result<()> {
             eprintln!("the history is too short for {what:?}");
             continue;
         };
-        let report = history_checker::check(&mut history, summary.judgement.options);
+        let report = cluster::history::check(&mut history, summary.judgement.options);
         ensure!(report.violations().next().is_some(), "{what:?} was not found: {report}");
     }
     Ok(())

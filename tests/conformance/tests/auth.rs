@@ -208,7 +208,11 @@ async fn tokens_from_the_future_are_refused() -> Result<()> {
 
 fn testdata(name: &str) -> String {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    repository.join("crates/server/jwt/testdata").join(name).display().to_string()
+    repository
+        .join("crates/server/member-runtime/src/jwt/testdata")
+        .join(name)
+        .display()
+        .to_string()
 }
 
 #[tokio::test]

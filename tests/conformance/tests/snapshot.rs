@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use api::etcdserverpb as pb;
 use aws_lc_rs::digest;
-use bbolt::Db;
+use backend::bbolt::Db;
 use conformance::{client::Client, member::Member, watching::WatchStream};
 use tonic::Streaming;
 

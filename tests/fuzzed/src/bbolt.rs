@@ -4,7 +4,7 @@
 //! The first byte of the input says what is mended: bit 0, magic, version and checksum of the meta pages
 //! (no mutation finds a checksum); bit 1, the ids of pages.
 
-use bbolt::Db;
+use backend::bbolt::Db;
 
 /// Runs an input.
 pub fn run(input: &[u8]) {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use bbolt::{Db, Writer};
+use backend::bbolt::{Db, Writer};
 
 type Content = BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<u8>>>;
 

@@ -4,7 +4,7 @@
 //!
 //! Two bytes choose the message and what is done, the rest is the text.
 
-use protojson::{METHODS, Splitter};
+use go_text::protojson::{METHODS, Splitter};
 
 /// Runs an input.
 pub fn run(input: &[u8]) {
@@ -13,19 +13,21 @@ pub fn run(input: &[u8]) {
     let schema = if how & 1 == 0 { method.input } else { method.output };
     match how >> 1 & 3 {
         0 | 1 => {
-            let Ok(message) = protojson::decode(schema, rest) else { return };
-            let json = protojson::encode(schema, &message).expect("what was read can be written");
-            let again = protojson::decode(schema, json.as_bytes());
+            let Ok(message) = go_text::protojson::decode(schema, rest) else { return };
+            let json =
+                go_text::protojson::encode(schema, &message).expect("what was read can be written");
+            let again = go_text::protojson::decode(schema, json.as_bytes());
             let again = again.expect("what was written can be read");
-            let twice = protojson::encode(schema, &again).expect("as before");
+            let twice = go_text::protojson::encode(schema, &again).expect("as before");
             assert_eq!(json, twice, "{}", method.path);
-            let _ = protojson::text(schema, &message);
+            let _ = go_text::protojson::text(schema, &message);
         }
         2 => {
-            if let Ok(json) = protojson::encode(schema, rest) {
-                protojson::decode(schema, json.as_bytes()).expect("what was written can be read");
+            if let Ok(json) = go_text::protojson::encode(schema, rest) {
+                go_text::protojson::decode(schema, json.as_bytes())
+                    .expect("what was written can be read");
             }
-            let _ = protojson::text(schema, rest);
+            let _ = go_text::protojson::text(schema, rest);
         }
         _ => {
             let cut = usize::from(how >> 3).max(1);

@@ -6,8 +6,8 @@ use api::{
     range::{KeyRange, prefix_end},
 };
 use arbitrary::{Arbitrary, Unstructured};
-use model::Model;
 use sim::machine::Member;
+use sim::model::Model;
 
 use crate::requests;
 

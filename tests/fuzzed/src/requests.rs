@@ -12,8 +12,8 @@ use api::{
 use apply::{ApplyError, Response};
 use arbitrary::Arbitrary;
 use bytes::Bytes;
-use model::{Answer, Model};
 use sim::machine::same_answer;
+use sim::model::{Answer, Model};
 
 /// Compares a member's answer with the model's.
 pub(crate) fn compare(

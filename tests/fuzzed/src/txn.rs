@@ -2,8 +2,8 @@
 //! with flushes, compaction in steps, and crashes between them.
 
 use arbitrary::{Arbitrary, Unstructured};
-use model::Model;
 use sim::machine::Member;
+use sim::model::Model;
 
 use crate::requests::{self, Step};
 

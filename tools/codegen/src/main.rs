@@ -1,5 +1,5 @@
 //! Writes `crates/api/src/generated` from `crates/api/proto`, in pure Rust (no protoc), and the
-//! tables of `crates/compat/protojson/src/generated`.
+//! tables of `crates/compat/go-text/src/protojson/generated`.
 //!
 //! The result is committed; `--check` writes nothing and fails if it is stale.
 
@@ -32,12 +32,12 @@ fn main() -> ExitCode {
     let check = std::env::args().any(|arg| arg == "--check");
     let mut stale = Vec::new();
     for (name, generate) in
-        [("api", generate as fn(&Path, &Path)), ("compat/protojson", write_tables)]
+        [("api/src", generate as fn(&Path, &Path)), ("compat/go-text/src/protojson", write_tables)]
     {
         let fresh = std::env::temp_dir().join(format!("codegen-{}", std::process::id()));
         fs::create_dir_all(&fresh).expect("create the output directory");
         generate(&crates.join("api/proto"), &fresh);
-        stale.extend(install(&fresh, &crates.join(name).join("src/generated"), check));
+        stale.extend(install(&fresh, &crates.join(name).join("generated"), check));
         fs::remove_dir_all(&fresh).expect("remove the temporary output");
     }
     if stale.is_empty() {

@@ -1,4 +1,4 @@
-//! Writes the tables of `crates/compat/protojson`: what the gateway must know of every message that a
+//! Writes the tables of `crates/compat/go-text/src/protojson`: what the gateway must know of every message that a
 //! client's call takes or gives.
 
 use std::{collections::BTreeMap, fmt::Write as _};

@@ -10,6 +10,7 @@ pub mod json;
 pub mod moment;
 pub mod number;
 pub mod path;
+pub mod protojson;
 pub mod quote;
 pub mod scan;
 pub mod secret;

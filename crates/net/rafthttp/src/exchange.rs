@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use bytes::Bytes;
 use http::{Request, Response, header};
-use http_base::{Body, BodyError, Connection};
+use http_stack::base::{Body, BodyError, Connection};
 use hyper::body::Incoming;
 
 use crate::{config::Config, dial::dial, io::WriteDeadline, url::PeerUrl};

@@ -118,7 +118,7 @@ impl Worker {
         let config = self.pipe.config.clone();
         let limit = config.timing.post;
         let request = || {
-            let body = http_base::full(message.clone());
+            let body = http_stack::base::full(message.clone());
             post_request(&config, url, PATH, "application/protobuf", body)
         };
         if let Some(mut exchange) = self.take_kept(url)

@@ -37,8 +37,8 @@ pub(crate) fn post_request(
     url: &PeerUrl,
     path: &str,
     content_type: &'static str,
-    body: http_base::Body,
-) -> Result<Request<http_base::Body>, ExchangeError> {
+    body: http_stack::base::Body,
+) -> Result<Request<http_stack::base::Body>, ExchangeError> {
     let mut request = request(Method::POST, url, path, body)?;
     headers::of_request(config, request.headers_mut());
     let content_type = header::HeaderValue::from_static(content_type);

@@ -142,7 +142,7 @@ impl Prober {
     /// The time that the peer's clock shows; `None` when its answer is no such thing.
     async fn ask(&mut self) -> Result<Option<i128>, ExchangeError> {
         let (config, url) = (&self.config, &self.urls[self.at]);
-        let request = request(Method::GET, url, PATH, http_base::empty())?;
+        let request = request(Method::GET, url, PATH, http_stack::base::empty())?;
         let mut exchange = match self.kept.take().filter(Exchange::is_reusable) {
             Some(exchange) => exchange,
             None => Exchange::open(config, url).await?,

@@ -140,7 +140,7 @@ impl Reader {
     async fn ask(&self, url: &crate::url::PeerUrl) -> Result<(Exchange, Incoming), DialError> {
         let config = &self.config;
         let path = format!("{}/{}", self.kind.path(), config.member);
-        let mut request = request(Method::GET, url, &path, http_base::empty())?;
+        let mut request = request(Method::GET, url, &path, http_stack::base::empty())?;
         headers::of_request(config, request.headers_mut());
         request.headers_mut().insert(headers::RAFT_TO, headers::id_value(self.peer.0));
         let mut exchange = Exchange::open(config, url).await?;

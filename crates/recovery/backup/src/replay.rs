@@ -179,9 +179,9 @@ pub struct Change<'a> {
 
 /// Replaces the contents of a backend with the snapshot of a full backup. An invalid row is an error, and
 /// leaves the backend unchanged.
-pub fn fill<S: bbolt::Source>(
+pub fn fill<S: backend::bbolt::Source>(
     backend: &dyn Backend,
-    image: &bbolt::Db<S>,
+    image: &backend::bbolt::Db<S>,
 ) -> Result<(), backend::Error> {
     let v2 = image::import_v2(image)?.into_iter().flatten();
     backend.replace(&mut image::import(image).chain(v2))

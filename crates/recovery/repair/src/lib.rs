@@ -11,6 +11,7 @@
 //! - A member that holds writes that the recovered cluster lacks never rejoins automatically.
 //! - A corrupt member is removed only while intact voters form a quorum without it, and one at a time.
 
+pub mod export;
 pub mod fence;
 pub mod healing;
 pub mod log;

@@ -5,12 +5,12 @@
 
 use std::{borrow::Cow, ops::ControlFlow, path::Path};
 
+use backend::bbolt::Db;
 use backend::{
     Backend, Bucket, Error, Op, ReadTx, Size, Visit,
     engine::{DbFile, LmdbBackend, LmdbOptions, open_db},
     image,
 };
-use bbolt::Db;
 use bytes::Bytes;
 use go_flags::exit::Failure;
 
@@ -76,7 +76,7 @@ impl Backend for Layered {
 
 struct LayeredRead<'a> {
     /// The `key` bucket of the snapshot.
-    rows: bbolt::Bucket<'a, DbFile>,
+    rows: backend::bbolt::Bucket<'a, DbFile>,
     changes: Box<dyn ReadTx + 'a>,
 }
 

@@ -71,7 +71,7 @@ impl State {
         });
         let backend: Arc<dyn Backend> = Arc::new(layered.inspect_err(|error| {
             fetch.note_damage(match error {
-                backend::Error::Image(error) => !matches!(error, bbolt::Error::Io(_)),
+                backend::Error::Image(error) => !matches!(error, backend::bbolt::Error::Io(_)),
                 error => error.is_damage(),
             });
         })??);

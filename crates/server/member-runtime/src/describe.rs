@@ -109,8 +109,8 @@ fn others(request: &InternalRaftRequest) -> String {
 
 /// A request of a method, as its table says.
 fn known(method: &str, request: &impl Message) -> String {
-    let method = protojson::method(method).expect("the table has every method");
-    protojson::text(method.input, &request.encode_to_vec()).unwrap_or_default()
+    let method = go_text::protojson::method(method).expect("the table has every method");
+    go_text::protojson::text(method.input, &request.encode_to_vec()).unwrap_or_default()
 }
 
 fn header(header: &RequestHeader) -> String {

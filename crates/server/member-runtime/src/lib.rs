@@ -15,10 +15,13 @@ pub mod calls;
 pub mod clock;
 pub mod damaged;
 pub mod describe;
+#[allow(clippy::disallowed_methods, reason = "traces are exported on the runtime of the member")]
+pub mod diagnostics;
 pub mod failure;
 pub mod fatal;
 pub mod handle;
 pub mod inbox;
+pub mod jwt;
 pub mod leadership;
 pub mod leases;
 pub mod limits;

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use crate::diagnostics::trace::Tracer;
 use config::Config;
-use diagnostics::trace::Tracer;
 use prometheus::IntCounter;
 
 use crate::{audit::Audit, metrics::Metrics, usage::Usage, v2_stats::V2Stats};

@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
-use http_base::{BodyError, Connection, Pool, Sender};
+use http_stack::base::{BodyError, Connection, Pool, Sender};
 use rafthttp::{
     Dial,
     url::{PeerUrl, UrlError},
@@ -108,10 +108,11 @@ impl PeerClient {
         let answer_max = ask.answer_max;
         let (response, busy) = self.pool.send(&url, request(&url, ask)?, self.open(&url)).await?;
         let (head, body) = response.into_parts();
-        let body = http_base::collect(body, answer_max).await.map_err(|error| match error {
-            BodyError::Http(error) => PeerError::Http(error),
-            BodyError::TooLong(max) => PeerError::TooLong(max),
-        })?;
+        let body =
+            http_stack::base::collect(body, answer_max).await.map_err(|error| match error {
+                BodyError::Http(error) => PeerError::Http(error),
+                BodyError::TooLong(max) => PeerError::TooLong(max),
+            })?;
         busy.release();
         Ok(Answer { status: head.status, headers: head.headers, body })
     }
@@ -131,12 +132,14 @@ impl PeerClient {
     }
 }
 
-fn request(url: &PeerUrl, ask: Ask<'_>) -> Result<Request<http_base::Body>, PeerError> {
+fn request(url: &PeerUrl, ask: Ask<'_>) -> Result<Request<http_stack::base::Body>, PeerError> {
     // A Unix socket has no host.
     let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
     let host = HeaderValue::from_str(host).map_err(http::Error::from)?;
-    let mut request =
-        Request::builder().method(ask.method).uri(ask.path).body(http_base::full(ask.body))?;
+    let mut request = Request::builder()
+        .method(ask.method)
+        .uri(ask.path)
+        .body(http_stack::base::full(ask.body))?;
     *request.headers_mut() = ask.headers;
     request.headers_mut().insert(header::HOST, host);
     Ok(request)

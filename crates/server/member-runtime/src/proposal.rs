@@ -316,7 +316,7 @@ impl Proposer {
         let pending =
             Pending::new(&self.pending, &self.observers.metrics().proposals_pending, kind);
         calls::note(|call| call.asks(Asked::Proposal(data.clone())));
-        diagnostics::trace::event("Send raft proposal");
+        crate::diagnostics::trace::event("Send raft proposal");
         let sent = self.send_entry(id, data, as_leader_of)?;
         Ok(Sent { pending: Some(pending), rewrite, ..sent })
     }
@@ -350,7 +350,7 @@ impl Proposer {
         }
         match ended {
             Ended::Answered(mut outcome) => {
-                diagnostics::trace::event("Receive raft result");
+                crate::diagnostics::trace::event("Receive raft result");
                 if let (Some(rewrite), Ok(response)) = (&sent.rewrite, &mut outcome) {
                     rewrite.undo(response);
                 }
@@ -360,7 +360,7 @@ impl Proposer {
             Ended::Expired => {
                 self.observers.metrics().proposals_failed.inc();
                 let failure = self.timed_out(sent.began_ms, sent.had_leader);
-                diagnostics::trace::failed(failure.message());
+                crate::diagnostics::trace::failed(failure.message());
                 Err(failure)
             }
         }

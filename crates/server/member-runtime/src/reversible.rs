@@ -6,9 +6,9 @@ use std::sync::{
 };
 
 use datadir::DataDir;
-use export::reversible::{Activity, Mirror};
 use membership::{Membership, Version};
 use parking_lot::Mutex;
+use repair::export::reversible::{Activity, Mirror};
 
 /// What a reversible member starts with.
 pub struct Start {
@@ -45,8 +45,8 @@ impl Reversible {
     /// version to its peers. That holds the cluster version, whichever program leads.
     pub fn release(&self, members: &Membership) -> Option<Version> {
         let first = self.release.filter(|_| !self.is_finalized.load(Ordering::SeqCst))?;
-        let is_decided = members.cluster_version() >= Some(export::OLDEST);
-        Some(if is_decided { export::release_of(members) } else { first })
+        let is_decided = members.cluster_version() >= Some(repair::export::OLDEST);
+        Some(if is_decided { repair::export::release_of(members) } else { first })
     }
 
     /// Returns the counters that the apply thread updates.

@@ -11,7 +11,7 @@ mod certificates;
 mod cluster_version;
 mod compactor;
 mod config_warnings;
-mod console;
+pub mod console;
 mod corruption;
 mod damage;
 mod discovery;
@@ -32,6 +32,7 @@ mod startup_log;
 mod sync_times;
 mod systemd;
 mod tls_setup;
+pub mod v2http;
 
 #[cfg(test)]
 mod cluster_tests;
@@ -70,7 +71,7 @@ pub struct Allocator {
 
 /// Runs `etcd` with these arguments (the program's name first) until it is told to stop.
 pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
-    diagnostics::profile::Memory::count_by(allocator.in_use);
+    member_runtime::diagnostics::profile::Memory::count_by(allocator.in_use);
     let config = match config::start(args) {
         Ok((config, _logger)) => config,
         Err(status) => return ExitCode::from(u8::try_from(status).unwrap_or(1)),

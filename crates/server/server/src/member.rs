@@ -15,7 +15,7 @@ use member_runtime::{
 use crate::{
     bootstrap,
     cluster_version::departure,
-    console, corruption, http,
+    corruption, http,
     listen::{self, Bound, Listener},
     monitors, peer_listener, publish, self_heal,
     settings::Settings,
@@ -105,7 +105,7 @@ impl Member {
         let handle = self.handle.clone();
         startup_log::serving(&settings.config, handle.status());
         let local = self_heal::Local::new(settings);
-        let reporter = console::reporter(&handle, &settings.config);
+        let reporter = crate::console::reporter(&handle, &settings.config);
         let mut peer_tasks = tokio::task::JoinSet::new();
         for (listener, acceptor) in listeners.peer {
             peer_tasks.spawn(executor::guard_task(peer_listener::serve(
@@ -133,7 +133,7 @@ impl Member {
                 listeners.cores.clone(),
             ));
         }
-        console::spawn(&handle, &settings.config, reporter, listeners.console, &mut tasks);
+        crate::console::spawn(&handle, &settings.config, reporter, listeners.console, &mut tasks);
         tasks.spawn(lease_loop::run(handle.clone()));
         tasks.spawn(member_runtime::v2::sync((&handle).into()));
         tasks.spawn(auth::sweep(handle.status().clone()));
@@ -171,7 +171,8 @@ impl Member {
         while peer_tasks.join_next().await.is_some() {}
         expiring.abort();
         let snap_dir = handle.snap_dir().to_owned();
-        let files = export::Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
+        let files =
+            repair::export::Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
         departure::export_if_due(&handle, &files, lowered.await.ok().flatten());
         handle.observers().tracer().close().await;
         let observers = handle.observers().clone();

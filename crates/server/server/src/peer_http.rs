@@ -16,7 +16,7 @@ use http::{
     Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header,
 };
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use http_server::reply::{go_error, method_not_allowed, reply};
+use http_stack::reply::{go_error, method_not_allowed, reply};
 use hyper::body::Incoming;
 use prost::Message;
 use tonic::{body::Body, metadata::MetadataMap};

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use crate::console::Reporter;
 use bytes::Bytes;
-use console::Reporter;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
@@ -97,7 +97,7 @@ async fn serve_connection(
     let shutdown = async move { stopping.status.progress().wait_peers_stopping().await };
     rafthttp::direct(async move {
         if let Err(error) = rafthttp::serve_connection(stream, stalled, answer, shutdown).await {
-            http_server::refusal::log_http1(remote, &error);
+            http_stack::refusal::log_http1(remote, &error);
             tracing::debug!(%error, ?remote, "peer connection closed with an error");
         }
     })
@@ -134,7 +134,7 @@ async fn route(
         path if path.starts_with("/oxetcd/") && !sender.may_be_member() => {
             peer_trust::refusal().map(boxed)
         }
-        console::PEER_PATH => {
+        crate::console::PEER_PATH => {
             let is_member = sender.is_at(&ports.member_urls());
             Box::pin(reporter.respond(is_member, request)).await.map(boxed)
         }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use config::Config;
 use go_text::url::Url;
 use http::{Response, StatusCode};
-use http_server::reply::go_error;
+use http_stack::reply::go_error;
 use tls::VerifiedCertificate;
 use tonic::body::Body;
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use config::Config;
-use http_server::Versions;
+use http_stack::Versions;
 
 use member_runtime::{backup::Keep, limits::Limits};
 
@@ -146,7 +146,7 @@ fn http_settings(config: &Config) -> HttpSettings {
         Duration::ZERO => Duration::from_secs(5 * 60),
         time => time,
     };
-    let connections = http_server::Settings {
+    let connections = http_stack::Settings {
         versions: Versions::All,
         concurrent_streams_max: config.max_concurrent_streams(),
         ping_interval: on.then(|| interval.to_std()),

@@ -184,7 +184,7 @@ pub(crate) fn log_refusal(side: &str, remote: Option<SocketAddr>, rejected: &Rej
         tracing::debug!("remote-addr" = remote, %error, "rejected connection on {side} endpoint");
         return;
     }
-    let Some(suppressed) = http_server::refusal::admit(address, &format!("{side}: {error}")) else {
+    let Some(suppressed) = http_stack::refusal::admit(address, &format!("{side}: {error}")) else {
         return;
     };
     let texts = |names: &CertificateNames| {

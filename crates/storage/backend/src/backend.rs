@@ -154,7 +154,7 @@ impl Size {
     /// takes up to four times its logical size.
     pub const EXPANSION_MAX: u64 = 4;
     /// The two meta pages that every bbolt file has.
-    const META_BYTES: u64 = 2 * bbolt::PAGE_BYTES as u64;
+    const META_BYTES: u64 = 2 * crate::bbolt::PAGE_BYTES as u64;
 
     /// Returns the size that the quota limits and that `dbSize` reports. This is a lower bound of the size
     /// of etcd's file for the same rows. It is higher only if compactions have left the pages so empty that

@@ -65,7 +65,7 @@ pub enum Error {
     Newer(String),
     /// A bbolt file could not be read, or an image not be handed on.
     #[error("database file: {0}")]
-    Image(#[from] bbolt::Error),
+    Image(#[from] crate::bbolt::Error),
     /// The engine failed.
     #[error("storage engine: {0}")]
     Engine(String),

@@ -14,7 +14,7 @@ mod tests;
 
 use std::{io, ops::ControlFlow};
 
-use bbolt::{Plan, Source, Writer};
+use crate::bbolt::{Plan, Source, Writer};
 use bytes::{Bytes, BytesMut};
 
 use crate::{Backend, Bucket, Error, Op, ReadTx, mem::MemBackend};
@@ -79,7 +79,7 @@ impl<'t> Image<'t> {
         let mut writer = Writer::stream(&self.plan, &mut pieces)?;
         feed(&mut writer, self.tx, self.with_v2, &mut |_| {})?;
         writer.finish()?;
-        chunks.end().map_err(bbolt::Error::from)?;
+        chunks.end().map_err(crate::bbolt::Error::from)?;
         Ok(())
     }
 }
@@ -145,13 +145,13 @@ impl Chunks<'_> {
 }
 
 /// Makes the backend hold what a bbolt file holds, and nothing else: see [`Backend::replace`].
-pub fn restore<S: Source>(backend: &dyn Backend, db: &bbolt::Db<S>) -> Result<(), Error> {
+pub fn restore<S: Source>(backend: &dyn Backend, db: &crate::bbolt::Db<S>) -> Result<(), Error> {
     backend.replace(&mut import(db))
 }
 
 /// Reads the small buckets that describe the cluster from a bbolt file: `meta`, `cluster`, `members`
 /// and `members_removed`.
-pub fn cluster_buckets<S: Source>(db: &bbolt::Db<S>) -> Result<MemBackend, Error> {
+pub fn cluster_buckets<S: Source>(db: &crate::bbolt::Db<S>) -> Result<MemBackend, Error> {
     let mut ops = Vec::new();
     for bucket in [Bucket::Meta, Bucket::Cluster, Bucket::Members, Bucket::MembersRemoved] {
         let Some(found) = db.bucket(bucket.name().as_bytes())? else { continue };

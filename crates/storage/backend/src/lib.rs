@@ -9,6 +9,7 @@
 //! - Only [`engine`] names the engine; all else sees [`Backend`] and [`ReadTx`].
 
 mod backend;
+pub mod bbolt;
 mod bucket;
 mod damage;
 mod db_sum;

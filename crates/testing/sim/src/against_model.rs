@@ -2,13 +2,13 @@
 
 use std::ops::ControlFlow;
 
+use crate::model::{Answer, Model};
 use api::{
     etcdserverpb::{InternalRaftRequest, RequestHeader},
     event::{Changes, EventKind},
     ids::LeaseId,
 };
 use apply::Applied;
-use model::{Answer, Model};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use crate::{

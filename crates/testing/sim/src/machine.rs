@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::model::{Answer, Model};
 use api::{
     error::Error,
     etcdserverpb::{InternalRaftRequest, RangeRequest},
@@ -10,7 +11,6 @@ use api::{
 };
 use apply::{Applied, Context, Effect, Response, Shared, StateMachine};
 use backend::{Backend, Window, mem::MemBackend};
-use model::{Answer, Model};
 use mvcc::{Compaction, RangeQuery, ReadError};
 use prost::Message;
 

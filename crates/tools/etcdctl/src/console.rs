@@ -8,9 +8,9 @@ use std::{
     rc::Rc,
 };
 
+use crate::browser::{Etcdctl, Keyspace, Look, View, decode::paint::Screen};
 use api::etcdserverpb::{PutRequest, PutResponse, RangeRequest, RangeResponse};
 use client::client::Client;
-use etcdctl_shell::{Etcdctl, Keyspace, Look, View, decode::paint::Screen};
 use go_flags::{
     Command,
     exit::{Failure, Outcome},
@@ -34,7 +34,8 @@ pub fn console(mut sh: mini_sh::Shell) -> ExitCode {
     if let Err(mini_sh::Exit(code)) = sh.run(&export) {
         return code.into();
     }
-    etcdctl_shell::console(sh, &ROOT, connect).map_or_else(|failure| failure.exit(), ExitCode::from)
+    crate::browser::console(sh, &ROOT, connect)
+        .map_or_else(|failure| failure.exit(), ExitCode::from)
 }
 
 fn connect(runtime: &Runtime, sh: &mini_sh::Shell) -> Result<(View, Rc<dyn Etcdctl>), Failure> {

@@ -6,6 +6,7 @@
 //! **Architecture invariant:** what scripts read (standard output, exit codes, `Error:` lines) is
 //! etcdctl's to the byte; help texts are our own.
 
+pub mod browser;
 mod commands;
 mod console;
 mod global;
@@ -14,6 +15,7 @@ mod printer;
 mod process;
 mod progress;
 mod session;
+pub mod v2;
 
 use std::{ffi::OsString, io::Write, os::unix::ffi::OsStringExt, process::ExitCode};
 
@@ -29,7 +31,7 @@ pub type Main = fn(Vec<OsString>) -> ExitCode;
 /// passed to `etcdutl` and `v2_backup`.
 ///
 /// `ETCDCTL_API=2` in the environment asks for the command line of the v2 store.
-pub fn main(args: Vec<OsString>, etcdutl: Main, v2_backup: etcdctl_v2::Backup) -> ExitCode {
+pub fn main(args: Vec<OsString>, etcdutl: Main, v2_backup: crate::v2::Backup) -> ExitCode {
     commands::snapshot::ETCDUTL.get_or_init(|| etcdutl);
     if std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2") {
         for name in ["ETCDCTL_CA_FILE", "ETCDCTL_CERT_FILE", "ETCDCTL_KEY_FILE"] {
@@ -38,7 +40,7 @@ pub fn main(args: Vec<OsString>, etcdutl: Main, v2_backup: etcdctl_v2::Backup) -
                 return Failure::error(why).exit();
             }
         }
-        return etcdctl_v2::main(args, v2_backup);
+        return crate::v2::main(args, v2_backup);
     }
     let words: Vec<_> = args.into_iter().skip(1).map(OsString::into_vec).collect();
     run(&ROOT, &words).unwrap_or_else(|failure| failure.exit())

@@ -19,13 +19,13 @@ use api::{
     walpb,
 };
 use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use backend::bbolt::{Db, Source};
 use backend::{
     Backend, Bucket, Op,
     engine::{LmdbBackend, LmdbOptions, Share, open_db},
     image::Image,
     schema::meta,
 };
-use bbolt::{Db, Source};
 use go_flags::{exit::Failure, flag::Flags};
 use prost::Message;
 use vfs::os::OsFs;

@@ -9,8 +9,8 @@ use std::{
 };
 
 use aws_lc_rs::digest::{SHA256, digest};
+use backend::bbolt::{Bucket, Db, Error};
 use backend::engine::{DbFile, Share};
-use bbolt::{Bucket, Db, Error};
 use go_flags::{
     exit::Failure,
     flag::{Flag, Kind},
@@ -266,8 +266,10 @@ fn from_hex(text: &[u8]) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    const ETCD_3_7: &str =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../storage/bbolt/testdata/etcd-3.7.snap");
+    const ETCD_3_7: &str = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../storage/backend/src/bbolt/testdata/etcd-3.7.snap"
+    );
 
     /// What a command prints, or why it fails.
     fn output(work: Work, command: &'static Command, words: &[&str]) -> Result<String, String> {

@@ -12,8 +12,8 @@ use std::{
     path::Path,
 };
 
+use backend::bbolt::{Db, Plan, Source, Writer};
 use backend::{Backend, Bucket};
-use bbolt::{Db, Plan, Source, Writer};
 use go_flags::{exit::Failure, progress::Progress};
 
 use crate::exit::io;

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, fs, path::Path, time::Instant};
 
+use backend::bbolt::Db;
 use backend::engine::{self, DbFile, Share};
-use bbolt::Db;
 use go_flags::exit::Failure;
 use go_text::size;
 use serde_json::Value;

@@ -2,8 +2,8 @@
 
 use std::{borrow::Cow, collections::BTreeMap, ops::ControlFlow};
 
+use backend::bbolt::{Db, Source};
 use backend::{Backend, Bucket, Error, Op, ReadTx, Size, Visit, image, schema::revision};
-use bbolt::{Db, Source};
 
 /// The most bytes that the entries of the meta bucket may have.
 const META_BYTES_MAX: usize = 1 << 20;

@@ -6,12 +6,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use backend::bbolt::{Db, Source};
 use backend::{
     Backend,
     engine::{DATA_NAME, DB_NAME, DbFile, STORE_NAME, Share, read_cluster_buckets},
     schema::read_consistent,
 };
-use bbolt::{Db, Source};
 use datadir::DataDir;
 use go_flags::{exit::Failure, progress::Step};
 use repair::tail;

@@ -91,10 +91,10 @@ impl PeerQuery {
                 };
             }
         };
-        let mut connection = http_base::Connection::over(Box::new(stream)).await?;
+        let mut connection = http_stack::base::Connection::over(Box::new(stream)).await?;
         let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
         let request = http::Request::get(format!("{PATH}?{QUORUM_QUERY}")).header("host", host);
-        let response = connection.send(request.body(http_base::empty())?).await;
+        let response = connection.send(request.body(http_stack::base::empty())?).await;
         // With TLS 1.3, a server rejects the client's certificate only after the handshake.
         let response = response.map_err(|error| match is_tls {
             true => anyhow!(error).context(

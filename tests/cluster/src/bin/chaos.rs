@@ -137,11 +137,11 @@ fn plant_all(summary: &Summary, seed: u64) -> bool {
             println!("  {name:<18} no place for it in this history");
             continue;
         }
-        let report = history_checker::check(&mut copy, summary.judgement.options);
+        let report = cluster::history::check(&mut copy, summary.judgement.options);
         let by: Vec<&str> = report
             .verdicts()
             .into_iter()
-            .filter(|(_, verdict)| matches!(verdict, history_checker::Verdict::Violation(_)))
+            .filter(|(_, verdict)| matches!(verdict, cluster::history::Verdict::Violation(_)))
             .map(|(name, _)| name)
             .collect();
         let found = if by.is_empty() { "NOT FOUND".to_owned() } else { by.join(", ") };

@@ -1,8 +1,8 @@
 //! Faults planted into a recorded history, to show that the checkers find such.
 
-use history_checker::{
+use crate::history::{
     History,
-    history::{Consistency, Operation, Outcome, Response, StepResult, lease, watch},
+    operations::{Consistency, Operation, Outcome, Response, StepResult, lease, watch},
 };
 use rand::{Rng, rngs::SmallRng};
 
@@ -223,7 +223,7 @@ fn stream(what: Planted, history: &mut History, rng: &mut SmallRng) -> bool {
 
 /// Says that a lease was renewed just before its keys went.
 fn early_expiry(history: &mut History, rng: &mut SmallRng) -> bool {
-    let serial = history_checker::serial::check(history);
+    let serial = crate::history::serial::check(history);
     let expiries = &serial.expiries;
     for _ in 0..expiries.len() * 2 {
         let expiry = &expiries[rng.random_range(0..expiries.len())];

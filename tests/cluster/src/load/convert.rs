@@ -1,11 +1,11 @@
 //! Requests and answers between the protocol and the checkers' terms.
 
+use crate::history::operations::{
+    Compare, Consistency, Event, Kv, Relation, Request, Response, Step, StepResult, Target, watch,
+};
 use anyhow::{Context, Result, bail};
 use api::{etcdserverpb as pb, kv::RawKeyValue, mvccpb};
 use bytes::Bytes;
-use history_checker::history::{
-    Compare, Consistency, Event, Kv, Relation, Request, Response, Step, StepResult, Target, watch,
-};
 use pb::{request_op, response_op};
 
 /// The message of a request. Every request can be a transaction; those of one step without

@@ -2,10 +2,10 @@
 
 use std::{collections::HashMap, sync::Arc, sync::atomic::Ordering, time::Duration};
 
-use bytes::Bytes;
-use history_checker::history::{
+use crate::history::operations::{
     Compare, Consistency, History, Relation, Request, Response, Step, StepResult, Target,
 };
+use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use tonic::Status;
 

@@ -5,11 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api::etcdserverpb as pb;
-use history_checker::history::{
+use crate::history::operations::{
     History, Request, Step,
     lease::{Action, Kind, Record},
 };
+use api::etcdserverpb as pb;
 use rand::Rng;
 
 use super::{Shared, keys::Client};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::history::operations::{History, Request, Step};
 use bytes::Bytes;
-use history_checker::history::{History, Request, Step};
 use rand::{Rng, RngCore, rngs::SmallRng, seq::IndexedRandom};
 use thresholds::Kind;
 

@@ -2,12 +2,12 @@
 
 use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
 
-use api::etcdserverpb::{self as pb, watch_request::RequestUnion};
-use bytes::Bytes;
-use history_checker::history::{
+use crate::history::operations::{
     History,
     watch::{Kind, Record},
 };
+use api::etcdserverpb::{self as pb, watch_request::RequestUnion};
+use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::UnboundedReceiverStream;

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::history::History;
 use anyhow::{Context, Result, anyhow, ensure};
-use history_checker::History;
 use rand::Rng;
 use serde_json::Value;
 

@@ -4,17 +4,17 @@
 //! checkers need one history without gaps. So the changes that an epoch inherits are put in front of its history
 //! as writes of their own, and its revisions are renumbered without the skipped ones.
 
-use anyhow::{Result, bail, ensure};
-use bytes::Bytes;
-use history_checker::{
+use crate::history::{
     History, Options,
-    history::{
+    operations::{
         Consistency, Event, Kv, Operation, Outcome, Request, Response, Step, StepResult, Target,
         show, watch,
     },
     serial::Timeline,
     store::Store,
 };
+use anyhow::{Result, bail, ensure};
+use bytes::Bytes;
 
 /// The precision that a point-in-time restore promises, in nanoseconds.
 const TIME_PRECISION: u64 = 10_000_000;
@@ -205,7 +205,7 @@ mod tests {
         let mut history = History { operations, ..History::default() };
         let mut options = Options::default();
         model.complete(&mut history, &mut options);
-        let report = history_checker::check(&mut history, options);
+        let report = crate::history::check(&mut history, options);
         report.is_ok().then(|| model.learn(&report.serial.timeline)).map(|()| history)
     }
 

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
+use crate::history::History;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::etcdserverpb as pb;
-use history_checker::History;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 use super::{

@@ -72,8 +72,8 @@ fn no_value_password_or_token_is_logged_through_grpc_the_gateway_or_v2() -> Resu
         macro_rules! both {
             ($client:expr, $call:ident, $path:literal, $url:literal, $request:expr, $fields:tt) => {
                 let mut request = tonic::Request::new($request);
-                let schema = protojson::method($path).context("a method")?.input;
-                let body = protojson::encode(schema, &request.get_ref().encode_to_vec())?;
+                let schema = go_text::protojson::method($path).context("a method")?.input;
+                let body = go_text::protojson::encode(schema, &request.get_ref().encode_to_vec())?;
                 request.metadata_mut().insert("token", token.parse()?);
                 let _any_outcome = $client.$call(request).await;
                 http::ask(

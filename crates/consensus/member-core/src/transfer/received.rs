@@ -14,8 +14,8 @@ use api::{
     ids::RaftIndex,
     raftpb::{Message, MessageType},
 };
+use backend::bbolt::Db;
 use backend::{Backend, DbSum, Op, SUM_SUFFIX, image, schema::meta};
-use bbolt::Db;
 use mutants::{Mutant, is_on};
 use vfs::{File, Fs, OpenMode};
 
@@ -160,7 +160,7 @@ pub struct Source {
     len: u64,
 }
 
-impl bbolt::Source for Source {
+impl backend::bbolt::Source for Source {
     fn len(&self) -> u64 {
         self.len
     }

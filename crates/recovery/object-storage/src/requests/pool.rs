@@ -8,8 +8,8 @@ use std::{
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, Uri, uri::Scheme};
-use http_base::{Connection, Sender};
 use http_body_util::BodyExt as _;
+use http_stack::base::{Connection, Sender};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use object_store::client::HttpRequestBody;
 
@@ -46,11 +46,11 @@ impl Origin {
 pub(super) struct Pool {
     connector: tls::Connector,
     proxy: Option<tls::Proxy>,
-    idle: http_base::Pool<Origin>,
+    idle: http_stack::base::Pool<Origin>,
 }
 
 /// A connection with an answer under way.
-pub(super) type Busy = http_base::Busy<Origin>;
+pub(super) type Busy = http_stack::base::Busy<Origin>;
 
 impl From<hyper::Error> for Failure {
     fn from(error: hyper::Error) -> Failure {
@@ -60,7 +60,7 @@ impl From<hyper::Error> for Failure {
 
 impl Pool {
     pub(super) fn new(connector: tls::Connector, proxy: Option<tls::Proxy>) -> Pool {
-        Pool { connector, proxy, idle: http_base::Pool::default() }
+        Pool { connector, proxy, idle: http_stack::base::Pool::default() }
     }
 
     /// Sends a request over a connection that is kept, or over a new one.

@@ -77,7 +77,8 @@ impl Filter {
         }
         methods.retain(|word| !["writes", "reads", "all"].contains(&word.as_str()));
         let exists = |name: &str| {
-            let is_in = |service| protojson::method(&format!("/{service}/{name}")).is_some();
+            let is_in =
+                |service| go_text::protojson::method(&format!("/{service}/{name}")).is_some();
             READS.contains(&name) || OTHER_WRITES.contains(&name) || SERVICES.iter().any(is_in)
         };
         if let Some(name) = methods.iter().find(|name| !exists(name)) {

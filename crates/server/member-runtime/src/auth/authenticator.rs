@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::jwt::Provider;
 use config::Config;
-use jwt::Provider;
 use tokio::sync::Semaphore;
 
 use super::{Authenticator, login::Passwords};

@@ -14,6 +14,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use crate::jwt::Provider;
 use api::{
     error::Error,
     etcdserverpb::{
@@ -24,7 +25,6 @@ use api::{
 use apply::{Permit, Response};
 use auth::Identity;
 use aws_lc_rs::digest;
-use jwt::Provider;
 use rand::Rng;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},

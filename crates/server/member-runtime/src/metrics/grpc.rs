@@ -21,7 +21,7 @@ use prometheus::{
 use tonic::{Status, body::Body};
 
 use super::{counter, register};
-use diagnostics::trace::Span;
+use crate::diagnostics::trace::Span;
 
 const CANCELED: usize = 1;
 const UNKNOWN: usize = 2;
@@ -170,7 +170,7 @@ impl GrpcMetrics {
 
 /// Every method with what it streams.
 fn all() -> Vec<(String, &'static str)> {
-    let mut all: Vec<(String, &'static str)> = protojson::METHODS
+    let mut all: Vec<(String, &'static str)> = go_text::protojson::METHODS
         .iter()
         .map(|method| {
             let kind = match (method.client_streams, method.server_streams) {

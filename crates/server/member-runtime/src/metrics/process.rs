@@ -148,7 +148,7 @@ fn runtime(page: &mut Page, tasks: &tokio::runtime::Handle) {
         "# HELP go_info {help}\n# TYPE go_info gauge\ngo_info{{version=\"{TOOLCHAIN}\"}} 1"
     )
     .expect("a string takes everything");
-    let memory = diagnostics::profile::Memory::now();
+    let memory = crate::diagnostics::profile::Memory::now();
     let help = "Requested size of all live heap allocations.";
     for name in ["alloc", "heap_alloc", "heap_inuse"] {
         page.add(&format!("go_memstats_{name}_bytes"), "gauge", help, Some(memory.in_use));

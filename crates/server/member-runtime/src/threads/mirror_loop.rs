@@ -1,5 +1,5 @@
 //! The thread that maintains etcd's database while a migration is reversible, by the rules of
-//! `export::reversible`.
+//! `repair::export::reversible`.
 
 use std::{
     io,
@@ -14,8 +14,8 @@ use backend::{
     engine::{DB_NAME, DbFile, Share, disk_room},
 };
 use config::GoDuration;
-use export::reversible::{Facts, Member, Mirror, Step};
 use member_core::snapshots::Recording;
+use repair::export::reversible::{Facts, Member, Mirror, Step};
 
 use super::{NodeEvent, snapshots, spread::Spread, storage_loop};
 use crate::{handle::Handle, reversible::Start, room::keeper, versions::shown};
@@ -91,8 +91,8 @@ fn lock(handle: &Handle) -> Option<DbFile> {
 
 fn facts(handle: &Handle) -> Facts {
     let release = handle.store().reversible().release(&handle.shared().membership());
-    let release = release.unwrap_or(export::NEWEST);
-    let has_v2_keys = export::check_v2_keys(&handle.shared().v2(), release).is_err();
+    let release = release.unwrap_or(repair::export::NEWEST);
+    let has_v2_keys = repair::export::check_v2_keys(&handle.shared().v2(), release).is_err();
     Facts {
         applied: handle.progress().applied(),
         release,

@@ -250,7 +250,7 @@ fn newest_covered(
              file `db` is next to the backend, rename the backend to {} and start again to take over \
              `db`. Otherwise restore a snapshot into a new data dir, or remove the member and add it again",
             path.display(),
-            export::EXPORTED_NAME
+            repair::export::EXPORTED_NAME
         );
     }
     let newest = records.into_iter().max_by_key(|snapshot| snapshot.index);

@@ -11,12 +11,12 @@ use backend::{
     schema::{cluster, meta},
 };
 use datadir::{DataDir, Reversible};
-use export::reversible::{Limits, Mirror};
 use futures_util::future::join_all;
 use member_runtime::{
     peer_client::PeerClient, reversible::Start, threads::mirror_loop::RETRY_MS, versions::shown,
 };
 use membership::{InitialCluster, Membership, Version};
+use repair::export::reversible::{Limits, Mirror};
 use wal::{Keep, Outline, Wal};
 
 use crate::settings::Settings;
@@ -39,7 +39,7 @@ pub(super) fn mark(settings: &Settings, release: Version) -> Result<()> {
     if dir.is_reversible() {
         return Ok(());
     }
-    let release = release.clamp(export::OLDEST, export::NEWEST);
+    let release = release.clamp(repair::export::OLDEST, repair::export::NEWEST);
     if requested(settings).is_some_and(|requested| requested != release) {
         tracing::warn!(
             release = shown(release),

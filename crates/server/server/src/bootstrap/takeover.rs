@@ -49,7 +49,7 @@ impl Takeover {
     /// Completes the takeover once the member has started. A reversible member removes its former
     /// backend, which nobody was told to do.
     pub(crate) fn finish(self) {
-        let former = self.snap_dir.join(export::EXPORTED_NAME);
+        let former = self.snap_dir.join(repair::export::EXPORTED_NAME);
         if self.is_reversible
             && former.exists()
             && let Err(error) = fs::remove_dir_all(&former)
@@ -88,13 +88,13 @@ pub(super) fn run(
     let plan = Plan::make(settings, snap_dir, &mut adoption)?;
     let (backend, adopted) = match import(&adoption, snap_dir, options) {
         // Every restart during a downgrade exports and takes over, and `db` is newer than both copies.
-        Err(backend::Error::Full(_)) if snap_dir.join(export::EXPORTED_NAME).exists() => {
+        Err(backend::Error::Full(_)) if snap_dir.join(repair::export::EXPORTED_NAME).exists() => {
             tracing::warn!(
                 "not enough disk space to import the database; removing the backends from before \
                  the last export"
             );
             let _none = fs::remove_file(snap_dir.join(ADOPTED_NAME));
-            fs::remove_dir_all(snap_dir.join(export::EXPORTED_NAME))?;
+            fs::remove_dir_all(snap_dir.join(repair::export::EXPORTED_NAME))?;
             import(&adoption, snap_dir, options)
         }
         imported => imported,
@@ -217,9 +217,9 @@ impl Stored {
     /// and a restored one whose cluster was still at an older version. Undoing an export is not.
     fn reversible_to(&self, settings: &Settings, snap_dir: &Path) -> Option<Version> {
         let (release, requested) =
-            (export::release_of(&self.members), reversible::requested(settings));
-        let is_older = self.members.cluster_version().is_some() && release < export::NEWEST;
-        let is_restored = is_older && !snap_dir.join(export::EXPORTED_NAME).exists();
+            (repair::export::release_of(&self.members), reversible::requested(settings));
+        let is_older = self.members.cluster_version().is_some() && release < repair::export::NEWEST;
+        let is_restored = is_older && !snap_dir.join(repair::export::EXPORTED_NAME).exists();
         let is_marked = reversible::data_dir(settings).is_reversible();
         let is_wanted = is_marked || requested.is_some() || !self.is_unmodified || is_restored;
         is_wanted.then(|| {
@@ -348,7 +348,7 @@ impl Plan {
         // A follower applies committed entries while it writes them, possibly over older ones.
         let is_ahead = reached.0 < applied || log.hard_state.commit < applied && reached.1 < term;
         let is_swap = reversible::data_dir(settings).is_reversible()
-            && snap_dir.join(export::EXPORTED_NAME).is_dir();
+            && snap_dir.join(repair::export::EXPORTED_NAME).is_dir();
         // An etcd that lacked its --wal-dir has started a new WAL, and written other entries to its file.
         let own = settings.data_dir.join("member/wal");
         let has_other_wal = own.canonicalize().ok() != wal_dir.canonicalize().ok()
@@ -362,7 +362,7 @@ impl Plan {
              oxetcd's, move db out of {}, and rename {} there to {}",
             wal_dir.display(),
             snap_dir.display(),
-            export::EXPORTED_NAME,
+            repair::export::EXPORTED_NAME,
             engine::STORE_NAME
         );
         // After a swap, a short gap is the work of a crash. A long one points to an outdated WAL.

@@ -4,7 +4,7 @@ use api::etcdserverpb::{
     RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse, watch_request::RequestUnion,
 };
 use client::{client::Client, config::Config as ClientConfig, endpoint::Endpoint};
-use http_server::framing::Decoder;
+use http_stack::framing::Decoder;
 use prost::Message as _;
 use tokio::time::timeout;
 

@@ -151,8 +151,8 @@ async fn every_path_serves_a_response_that_exceeds_the_budget() {
         range_with_gzip(&rig, RangeRequest { limit: 3, ..all() }).await.unwrap();
     assert!(is_compressed && page.kvs == kvs[..3] && page.more);
 
-    let schema = protojson::method("/etcdserverpb.KV/Range").unwrap().output;
-    let json = Some(protojson::encode(schema, &response.encode_to_vec()).unwrap());
+    let schema = go_text::protojson::method("/etcdserverpb.KV/Range").unwrap().output;
+    let json = Some(go_text::protojson::encode(schema, &response.encode_to_vec()).unwrap());
     assert!(joined(&body_of(post(&rig, "range", ALL).await.1).await) == json);
     assert!(range_in_websocket(&rig).await == json);
 

@@ -1,9 +1,9 @@
 //! Tests of the spans that a member sends to a collector.
 
 use api::etcdserverpb::{LeaseGrantRequest, RangeRequest, TxnRequest};
-use diagnostics::trace::collector::{Collector, Seen};
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
+use member_runtime::diagnostics::trace::collector::{Collector, Seen};
 use prost::Message;
 use tonic::body::Body;
 

@@ -1,8 +1,8 @@
 //! Leaves a data dir for etcd when a member stops during a downgrade: the next program on it is the
 //! older release (docs/start/rollback.md).
 
-use export::{Files, Target};
 use membership::Version;
+use repair::export::{Files, Target};
 
 use member_runtime::{handle::Handle, versions as decide};
 
@@ -40,12 +40,12 @@ pub(crate) fn export_if_due(handle: &Handle, files: &Files, seen: Option<Version
         "exporting the data dir for etcd; if this is interrupted, run etcdutl export"
     );
     let target = Target { release: Some(release), all_stopped: false };
-    match export::export(files, handle.store().backend(), target, &mut |_, _| {}) {
+    match repair::export::export(files, handle.store().backend(), target, &mut |_, _| {}) {
         Ok(done) => tracing::info!(
             "target-version" = %release,
             bytes = done.bytes,
             "consistent-index" = done.tail.applied,
-            "former-store" = export::EXPORTED_NAME,
+            "former-store" = repair::export::EXPORTED_NAME,
             "exported the data dir for etcd"
         ),
         Err(error) => tracing::error!(

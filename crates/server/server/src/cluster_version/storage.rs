@@ -67,7 +67,7 @@ pub(crate) fn follow_cluster(
             "server-version" = api::version::SERVER,
             "The server is ready to downgrade"
         );
-        if let Err(error) = export::check_v2_keys(&handle.status().shared().v2(), target) {
+        if let Err(error) = repair::export::check_v2_keys(&handle.status().shared().v2(), target) {
             tracing::warn!(%error, "the data dir cannot be exported for the target version yet");
         }
     }

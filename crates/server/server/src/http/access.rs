@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use config::Config;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
-use http_server::{INVALID_AUTHORITY, reply::go_error};
+use http_stack::{INVALID_AUTHORITY, reply::go_error};
 use tonic::body::Body;
 
 use member_runtime::{auth::CommonName, member_status::MemberStatus};

@@ -4,7 +4,7 @@ use std::{future::Future, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
-use http_server::{framing, grpc::PREFIX_BYTES, payload::keeping};
+use http_stack::{framing, grpc::PREFIX_BYTES, payload::keeping};
 use prost::Message;
 use tonic::{Request, Status};
 

@@ -4,8 +4,8 @@ use std::{io, sync::Arc, time::Duration};
 
 use executor::Cores;
 use http::Extensions;
-use http_base::limits::SILENCE;
-use http_server::{Settings, Versions};
+use http_stack::base::limits::SILENCE;
+use http_stack::{Settings, Versions};
 use tls::{Acceptor, PeerIdentity};
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -159,7 +159,7 @@ async fn serve_connection(
     let connection = router.connection.clone();
     let served = tokio::select! {
         biased;
-        served = http_server::serve(stream, remote, router, known, &settings) => served,
+        served = http_stack::serve(stream, remote, router, known, &settings) => served,
         () = connection.evicted() => return,
     };
     if let Err(error) = served {

@@ -1,13 +1,13 @@
 //! `/debug/vars` and `/debug/pprof/` (`docs/internals/spec/http.md`, section 1).
 
 use api::ids::MemberId;
-use diagnostics::profile::{HeapPart, Memory, Page};
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
-use http_server::{
+use http_stack::{
     Incoming,
     reply::{go_error, reply},
 };
+use member_runtime::diagnostics::profile::{HeapPart, Memory, Page};
 use serde_json::{Map, Value, json};
 use tonic::body::Body;
 
@@ -64,7 +64,7 @@ async fn pprof_page(
     };
     let page = tokio::select! {
         biased;
-        page = diagnostics::profile::page(name, &query, symbols, unflushed) => page,
+        page = member_runtime::diagnostics::profile::page(name, &query, symbols, unflushed) => page,
         () = handle.status().progress().wait_stopping(), if name == "profile" => {
             Page::Refused(StatusCode::SERVICE_UNAVAILABLE, "the profile was cancelled because the member is shutting down".to_owned())
         }

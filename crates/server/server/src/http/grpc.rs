@@ -24,7 +24,7 @@ use api::{
     v3lockpb::lock_server::LockServer,
 };
 use http::{HeaderMap, HeaderValue, Request, Response};
-use http_server::{
+use http_stack::{
     cutoff,
     grpc::{ENCODING, deadline, split_path, translate, unknown_service},
 };
@@ -243,7 +243,8 @@ impl Grpc {
                 }
             }
         };
-        let serving = calls::within(record, diagnostics::trace::within(span, serving));
+        let serving =
+            calls::within(record, member_runtime::diagnostics::trace::within(span, serving));
         async move {
             let (served, record) = serving.await;
             (served, call, record)
@@ -305,7 +306,8 @@ impl Grpc {
 /// Returns the name under which a call to `path` is recorded. [`Record::end`] renames a method that
 /// does not exist.
 fn method_name(path: &str) -> Cow<'static, str> {
-    protojson::method(path).map_or_else(|| path.to_owned().into(), |method| method.path.into())
+    go_text::protojson::method(path)
+        .map_or_else(|| path.to_owned().into(), |method| method.path.into())
 }
 
 /// Returns the purpose of the memory that a call of `bytes` takes first. A small write may renew a

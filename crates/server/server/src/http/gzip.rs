@@ -8,7 +8,7 @@ use std::io::{self, Read as _};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use flate2::bufread::MultiGzDecoder;
 use http_body_util::{BodyExt as _, StreamBody};
-use http_server::{framing, grpc::PREFIX_BYTES};
+use http_stack::{framing, grpc::PREFIX_BYTES};
 use hyper::body::Frame;
 use tonic::{Status, body::Body};
 

@@ -8,15 +8,15 @@ use api::{
 };
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
-use http_server::reply::{go_error, method_not_allowed, reply};
+use http_stack::reply::{go_error, method_not_allowed, reply};
 use mvcc::RangeQuery;
 use tonic::body::Body;
 
+use crate::v2http::Form;
 use member_runtime::{
     failure::Failure, handle::Handle, member_status::MemberStatus, observers::Observers,
     reader::Reader, store_handle::StoreHandle,
 };
-use v2http::Form;
 
 /// The ports that checks of health ask.
 #[derive(Clone)]
@@ -219,8 +219,9 @@ async fn probe(ports: &Probes, serializable: bool) -> Result<(), String> {
         Ok::<(), Failure>(())
     };
     let told = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
-    let span = ports.observers.tracer().own("range", diagnostics::trace::range(&told));
-    let read = diagnostics::trace::within(span, read).await;
+    let span =
+        ports.observers.tracer().own("range", member_runtime::diagnostics::trace::range(&told));
+    let read = member_runtime::diagnostics::trace::within(span, read).await;
     read.map_err(|failure: Failure| failure.message().to_owned())
 }
 

@@ -7,7 +7,7 @@ use bytes::{Buf as _, Bytes};
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, Response};
 use http_body_util::StreamBody;
-use http_server::{grpc::PREFIX_BYTES, payload::Payload};
+use http_stack::{grpc::PREFIX_BYTES, payload::Payload};
 use hyper::body::Frame;
 use member_runtime::{calls::Connection, failure::Failure, lists::WHOLE_BYTES_MAX};
 use tonic::{Status, body::Body};

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use api::version;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
-use http_server::{
+use http_stack::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use http::Response;
-use http_server::{grpc::PREFIX_BYTES, payload::keeping};
+use http_stack::{grpc::PREFIX_BYTES, payload::keeping};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use member_core::fair::memory::SMALL_BYTES;
 use member_runtime::{

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use api::error::Code;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
-use http_server::{
+use http_stack::{
     Application, Call, Held, Incoming, Next,
     grpc::{is_call, not_grpc, not_post},
 };
@@ -58,7 +58,7 @@ pub(super) struct Router {
     pub(super) ports: Arc<Paths>,
     pub(super) grpc: Arc<Grpc>,
     pub(super) gateway: Option<Gateway>,
-    pub(super) v2: Option<v2http::V2>,
+    pub(super) v2: Option<crate::v2http::V2>,
     pub(super) access: Arc<Access>,
     /// The connection that this router serves.
     pub(super) connection: Arc<Connection>,
@@ -71,7 +71,7 @@ impl Router {
         let connection = handle.clients().connect(Ends::default(), None);
         let gateway = || Gateway::new(handle.status().clone(), grpc.clone(), connection.clone());
         let gateway = access.gateway.then(gateway);
-        let v2 = access.v2.then(|| v2http::V2::new(handle.into(), access.cert_auth));
+        let v2 = access.v2.then(|| crate::v2http::V2::new(handle.into(), access.cert_auth));
         let access = Arc::new(access);
         Router { surface, ports: Arc::new(handle.into()), grpc, gateway, v2, access, connection }
     }
@@ -85,7 +85,7 @@ impl Router {
     }
 
     /// Serves and records a request of the v2 API.
-    async fn serve_v2(&self, v2: &v2http::V2, request: Request<Incoming>) -> Response<Body> {
+    async fn serve_v2(&self, v2: &crate::v2http::V2, request: Request<Incoming>) -> Response<Body> {
         let method = match *request.method() {
             Method::GET | Method::HEAD => "/v2/GET",
             Method::PUT => "/v2/PUT",
@@ -111,7 +111,7 @@ impl Router {
             } else {
                 StatusCode::SERVICE_UNAVAILABLE
             };
-            return http_server::reply::go_error(status, refusal);
+            return http_stack::reply::go_error(status, refusal);
         }
         record.transferred(bytes_in, response.body().size_hint().lower());
         let failed = response.status().is_client_error() || response.status().is_server_error();
@@ -196,7 +196,7 @@ impl Application for Router {
     }
 
     fn streams_requests(&self, path: &str) -> bool {
-        protojson::method(path).is_some_and(|method| method.client_streams)
+        go_text::protojson::method(path).is_some_and(|method| method.client_streams)
     }
 
     fn receive_max(&self) -> usize {

@@ -6,7 +6,7 @@ use super::access::Access;
 #[derive(Clone, Debug)]
 pub(crate) struct HttpSettings {
     /// How each connection is served, as far as its listener does not decide that.
-    pub(crate) connections: http_server::Settings,
+    pub(crate) connections: http_stack::Settings,
     /// The hosts and origins that may use the HTTP paths.
     pub(crate) access: Access,
 }

@@ -15,7 +15,7 @@ use std::{
 use bytes::Buf as _;
 use h2::{SendStream, server::SendResponse};
 use http::{HeaderMap, HeaderValue, Response, header, request::Parts};
-use http_server::{Call, Next, has_room, payload::Payload};
+use http_stack::{Call, Next, has_room, payload::Payload};
 use prost::Message;
 use tonic::{Request, Status, metadata::MetadataMap};
 

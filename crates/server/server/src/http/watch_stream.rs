@@ -13,7 +13,7 @@ use std::{
 use api::etcdserverpb::{WatchRequest, watch_server::Watch as _};
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderValue, Request, Response, header};
-use http_server::{framing, grpc::ENCODING};
+use http_stack::{framing, grpc::ENCODING};
 use hyper::body::{Body as HttpBody, Frame};
 use prost::Message as _;
 use tonic::{

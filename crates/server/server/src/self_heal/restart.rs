@@ -21,7 +21,7 @@ pub(super) fn restart(why: &str) -> ! {
     tracing::warn!("restarting {why}");
     member_runtime::fatal::restart_if_embedded();
     logging::written();
-    diagnostics::profile::stop_before_exec();
+    member_runtime::diagnostics::profile::stop_before_exec();
     crate::systemd::feed_watchdog();
     // LMDB leaves its file open across `exec`, which would keep its space after it is deleted. Kernels
     // before 5.11 refuse the call, and do keep it.

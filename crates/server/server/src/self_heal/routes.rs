@@ -7,7 +7,7 @@ use datadir::Superseded;
 use futures_util::future::join_all;
 use http::{Method, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
-use http_server::reply::{go_error, method_not_allowed, reply};
+use http_stack::reply::{go_error, method_not_allowed, reply};
 use hyper::body::Incoming;
 use member_runtime::{
     failure::Failure, handle::Handle, member_status::MemberStatus, peer_client::PeerClient,

@@ -7,7 +7,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::future::select_all;
 use http::{Response, StatusCode};
-use http_server::reply::{go_error, reply};
+use http_stack::reply::{go_error, reply};
 use parking_lot::Mutex;
 use repair::standing::{self, Activity, Standing};
 use tls::Acceptor;

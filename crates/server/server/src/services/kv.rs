@@ -87,8 +87,12 @@ impl KvService {
             call.touches(&request.key);
             call.asks(Asked::Range(request.clone()));
         });
-        let span = diagnostics::trace::child("range", || diagnostics::trace::range(&request));
-        let answer = diagnostics::trace::within(span, read(self, &caller, &request, began)).await;
+        let span = member_runtime::diagnostics::trace::child("range", || {
+            member_runtime::diagnostics::trace::range(&request)
+        });
+        let answer =
+            member_runtime::diagnostics::trace::within(span, read(self, &caller, &request, began))
+                .await;
         let error = answer.as_ref().err().map(|failure| failure.message());
         slow::warn_of_apply(
             self.observers.slow_apply(),
@@ -116,9 +120,14 @@ impl KvService {
     ) -> Result<Reply<PutResponse>, Status> {
         let (caller, request) = Caller::split(request);
         calls::note(|call| call.touches(&request.key));
-        let span = diagnostics::trace::child("put", || diagnostics::trace::key_only(&request.key));
+        let span = member_runtime::diagnostics::trace::child("put", || {
+            member_runtime::diagnostics::trace::key_only(&request.key)
+        });
         let proposal = self.admission.propose(&caller, Proposal::Put(request));
-        match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
+        match self
+            .complete(member_runtime::diagnostics::trace::within(span, proposal).await?)
+            .await?
+        {
             (Applied::Put(mut response), lists) => {
                 self.status.complete_header(&mut response.header);
                 note_response(0, true, response.header);
@@ -135,10 +144,14 @@ impl KvService {
     ) -> Result<Reply<DeleteRangeResponse>, Status> {
         let (caller, request) = Caller::split(request);
         calls::note(|call| call.touches(&request.key));
-        let span =
-            diagnostics::trace::child("delete_range", || diagnostics::trace::deletion(&request));
+        let span = member_runtime::diagnostics::trace::child("delete_range", || {
+            member_runtime::diagnostics::trace::deletion(&request)
+        });
         let proposal = self.admission.propose(&caller, Proposal::DeleteRange(request));
-        match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
+        match self
+            .complete(member_runtime::diagnostics::trace::within(span, proposal).await?)
+            .await?
+        {
             (Applied::DeleteRange(mut response), lists) => {
                 self.status.complete_header(&mut response.header);
                 note_response(response.deleted, true, response.header);
@@ -163,15 +176,17 @@ impl KvService {
                 .map_err(Failure::from)?;
             self.admission.note_read();
         }
-        let span = diagnostics::trace::child("txn", || {
-            diagnostics::trace::transaction(&request, read_only)
+        let span = member_runtime::diagnostics::trace::child("txn", || {
+            member_runtime::diagnostics::trace::transaction(&request, read_only)
         });
         let (mut response, lists) = if read_only {
             let began = Instant::now();
             calls::note(|call| call.asks(Asked::Reads(request.clone())));
-            let read =
-                diagnostics::trace::within(span, Box::pin(read_only_txn(self, &caller, &request)))
-                    .await;
+            let read = member_runtime::diagnostics::trace::within(
+                span,
+                Box::pin(read_only_txn(self, &caller, &request)),
+            )
+            .await;
             self.observers.metrics().observe_request("ReadonlyTxn", read.is_ok(), began.elapsed());
             let error = read.as_ref().err().map(|failure| failure.message());
             slow::warn_of_apply(
@@ -184,7 +199,10 @@ impl KvService {
             read?
         } else {
             let proposal = self.admission.propose(&caller, Proposal::Txn(request));
-            match self.complete(diagnostics::trace::within(span, proposal).await?).await? {
+            match self
+                .complete(member_runtime::diagnostics::trace::within(span, proposal).await?)
+                .await?
+            {
                 (Applied::Txn(response), lists) => (response, lists),
                 (other, _) => unreachable!("a transaction was answered by {other:?}"),
             }
@@ -232,8 +250,8 @@ impl Kv for KvService {
         self.admission.note_read();
         validate::check_range(&request).map_err(Failure::from)?;
         validate::check_range_stream(&request).map_err(Failure::from)?;
-        let span = diagnostics::trace::child("range_streaming", || {
-            diagnostics::trace::range_stream(&request)
+        let span = member_runtime::diagnostics::trace::child("range_streaming", || {
+            member_runtime::diagnostics::trace::range_stream(&request)
         });
         if !request.serializable {
             self.reader.linearizable().await?;
@@ -264,13 +282,14 @@ impl Kv for KvService {
         let (caller, request) = Caller::split(request);
         self.auth.require_admin(&caller).await?;
         let (physical, revision) = (request.physical, request.revision);
-        let span =
-            diagnostics::trace::child("compact", || diagnostics::trace::compaction(&request));
+        let span = member_runtime::diagnostics::trace::child("compact", || {
+            member_runtime::diagnostics::trace::compaction(&request)
+        });
         let compaction = Some(request);
         let request = InternalRaftRequest { compaction, ..Default::default() };
         // For a physical compaction, the span continues until the history has been removed.
         let proposal = self.admission.propose(&caller, request);
-        let outcome = diagnostics::trace::within(span.clone(), proposal).await;
+        let outcome = member_runtime::diagnostics::trace::within(span.clone(), proposal).await;
         // A request for an already compacted revision also waits, for the compaction that superseded
         // it.
         let compacted = |failure: &Failure| failure.is(Error::Compacted);

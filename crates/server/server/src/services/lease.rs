@@ -18,8 +18,8 @@ use api::{
     ids::LeaseId,
 };
 use apply::Response as Applied;
-use diagnostics::trace::Span;
 use futures_core::Stream;
+use member_runtime::diagnostics::trace::Span;
 use tokio::time::{Sleep, sleep};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -123,7 +123,8 @@ impl KeepAlives {
             }
         }
         let renewal = keep_alive(self.ports.clone(), self.caller.clone(), ids);
-        self.renewing = Some(Box::pin(diagnostics::trace::within(self.span.clone(), renewal)));
+        self.renewing =
+            Some(Box::pin(member_runtime::diagnostics::trace::within(self.span.clone(), renewal)));
         true
     }
 }
@@ -187,10 +188,17 @@ impl Lease for LeaseService {
             // A positive id: the sign bit is cleared.
             request.id = (self.proposer.next_id() & (u64::MAX >> 1)) as i64;
         }
-        let span = diagnostics::trace::child("lease_grant", || diagnostics::trace::grant(&request));
+        let span = member_runtime::diagnostics::trace::child("lease_grant", || {
+            member_runtime::diagnostics::trace::grant(&request)
+        });
         let lease_grant = Some(request);
         let request = InternalRaftRequest { lease_grant, ..Default::default() };
-        match diagnostics::trace::within(span, self.admission.propose(&caller, request)).await? {
+        match member_runtime::diagnostics::trace::within(
+            span,
+            self.admission.propose(&caller, request),
+        )
+        .await?
+        {
             Applied::LeaseGrant(mut response) => {
                 self.status.complete_header(&mut response.header);
                 Ok(Response::new(response))
@@ -204,11 +212,17 @@ impl Lease for LeaseService {
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        let span =
-            diagnostics::trace::child("lease_revoke", || diagnostics::trace::id_only(request.id));
+        let span = member_runtime::diagnostics::trace::child("lease_revoke", || {
+            member_runtime::diagnostics::trace::id_only(request.id)
+        });
         let lease_revoke = Some(request);
         let request = InternalRaftRequest { lease_revoke, ..Default::default() };
-        match diagnostics::trace::within(span, self.admission.propose(&caller, request)).await? {
+        match member_runtime::diagnostics::trace::within(
+            span,
+            self.admission.propose(&caller, request),
+        )
+        .await?
+        {
             Applied::LeaseRevoke(mut response) => {
                 self.status.complete_header(&mut response.header);
                 Ok(Response::new(response))
@@ -227,7 +241,7 @@ impl Lease for LeaseService {
         Ok(Response::new(KeepAlives {
             ports: Arc::new(self.clone()),
             caller: Arc::new(caller),
-            span: diagnostics::trace::current(),
+            span: member_runtime::diagnostics::trace::current(),
             requests,
             end: None,
             queue: Queue::default(),
@@ -266,7 +280,9 @@ impl Lease for LeaseService {
 async fn keep_alive(ports: Arc<LeaseService>, caller: Arc<Caller>, ids: Vec<LeaseId>) -> Renewal {
     let header = ports.status.header(0);
     let begin = |id: &LeaseId| {
-        diagnostics::trace::child("lease_renew", || diagnostics::trace::id_only(id.0))
+        member_runtime::diagnostics::trace::child("lease_renew", || {
+            member_runtime::diagnostics::trace::id_only(id.0)
+        })
     };
     let _spans: Vec<Span> = ids.iter().map_while(begin).collect();
     let who = ports.auth.identify(&caller).await?;

@@ -113,7 +113,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
-        let deadline = http_server::grpc::deadline(&request.metadata().clone().into_headers());
+        let deadline = http_stack::grpc::deadline(&request.metadata().clone().into_headers());
         self.auth.require_admin(&Caller::split(request).0).await?;
         let patience = deadline.map_or(UNTIL_THE_CLIENT_LEAVES, |deadline| deadline / 5 * 4);
         room::defrag::request(&self.store, patience).await?;

@@ -112,7 +112,7 @@ fn send(handle: &StoreHandle, sender: &mpsc::Sender<Message>, last_word: &LastWo
                 "successfully sent database snapshot to client"
             );
         }
-        Err(backend::Error::Image(bbolt::Error::Io(_))) => {
+        Err(backend::Error::Image(backend::bbolt::Error::Io(_))) => {
             let why = last_word.get().unwrap_or(&"the client disconnected");
             tracing::warn!(why, "aborted sending a database snapshot");
         }
@@ -210,7 +210,7 @@ fn send_view(
         Ok(())
     })?;
     assert_eq!(left, 0, "an image has the size that was planned");
-    post(0, Bytes::copy_from_slice(hash.finish().as_ref())).map_err(bbolt::Error::from)?;
+    post(0, Bytes::copy_from_slice(hash.finish().as_ref())).map_err(backend::bbolt::Error::from)?;
     Ok(total)
 }
 

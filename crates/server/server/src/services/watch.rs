@@ -22,9 +22,9 @@ use api::{
     etcdserverpb::{WatchRequest, WatchResponse, watch_request::RequestUnion, watch_server::Watch},
     range::KeyRange,
 };
-use diagnostics::trace::Span;
 use futures_core::Stream;
 use futures_util::{StreamExt as _, stream::BoxStream};
+use member_runtime::diagnostics::trace::Span;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 use watch::{
@@ -102,7 +102,10 @@ impl Watch for WatchService {
         let connection = calls::note(|call| call.connection().clone()).expect("a stream is a call");
         let input = Input { caller, connection: connection.clone(), requests, account };
         let work = serve(self.clone(), stream, input, outlet.clone(), end);
-        executor::spawn(diagnostics::trace::within(diagnostics::trace::current(), work));
+        executor::spawn(member_runtime::diagnostics::trace::within(
+            member_runtime::diagnostics::trace::current(),
+            work,
+        ));
         Ok(Response::new(Responses {
             ports: self.clone(),
             stream,
@@ -220,7 +223,9 @@ impl Spans {
         let Some(RequestUnion::CreateRequest(create)) = &request.request_union else {
             return None;
         };
-        diagnostics::trace::child("watch", || diagnostics::trace::watcher(create))
+        member_runtime::diagnostics::trace::child("watch", || {
+            member_runtime::diagnostics::trace::watcher(create)
+        })
     }
 
     fn follow(&mut self, action: &Action, span: &Option<Span>) {

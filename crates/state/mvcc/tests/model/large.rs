@@ -226,7 +226,7 @@ impl Case {
             Ok(())
         });
         written.unwrap();
-        let db = bbolt::Db::open(&file).unwrap();
+        let db = backend::bbolt::Db::open(&file).unwrap();
         let replace = || {
             store.replace(image::import(&db), |rows| backend.replace(rows))?;
             Ok(((), store.revision()))

@@ -18,8 +18,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::bbolt::Source;
 use api::ids::{RaftIndex, Term};
-use bbolt::Source;
 
 use crate::{Backend, Error, Op, image, schema};
 

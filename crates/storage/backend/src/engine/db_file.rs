@@ -9,7 +9,7 @@ use std::{
     sync::OnceLock,
 };
 
-use bbolt::{Db, Source};
+use crate::bbolt::{Db, Source};
 
 use crate::{Error, image, mem::MemBackend};
 

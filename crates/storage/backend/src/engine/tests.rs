@@ -227,7 +227,7 @@ fn a_start_removes_an_unfinished_replacement() {
     );
 }
 
-const ETCD_3_5: &[u8] = include_bytes!("../../../bbolt/testdata/etcd-3.5.snap");
+const ETCD_3_5: &[u8] = include_bytes!("../bbolt/testdata/etcd-3.5.snap");
 
 #[test]
 fn the_store_of_an_etcd_is_adopted_once() {

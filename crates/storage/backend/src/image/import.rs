@@ -1,7 +1,7 @@
 //! A bbolt file as the operations that fill a backend.
 
+use crate::bbolt::{Cursor, Db, Source};
 use api::{ids::Revision, kv::KeyValue};
-use bbolt::{Cursor, Db, Source};
 use bytes::Bytes;
 use prost::Message;
 

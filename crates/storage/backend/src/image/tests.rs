@@ -76,7 +76,7 @@ fn all(backend: &dyn Backend) -> Vec<(Bucket, Vec<u8>, Vec<u8>)> {
 fn an_image_restores_every_bucket() {
     for entries in [0, 3, 2000] {
         let written = store(entries);
-        let db = bbolt::Db::open(bytes_of(&written)).unwrap();
+        let db = crate::bbolt::Db::open(bytes_of(&written)).unwrap();
         db.check(&mut |fault| panic!("{fault}")).unwrap();
         let read = MemBackend::new();
         read.commit(&entry(99, "old", 3)).unwrap();
@@ -97,7 +97,7 @@ fn a_gone_receiver_ends_the_image() {
         chunks += 1;
         Err(io::ErrorKind::BrokenPipe.into())
     });
-    assert!(matches!(result, Err(Error::Image(bbolt::Error::Io(_)))));
+    assert!(matches!(result, Err(Error::Image(crate::bbolt::Error::Io(_)))));
     assert_eq!(chunks, 1);
 }
 
@@ -125,7 +125,7 @@ fn a_key_bucket_that_no_etcd_wrote_is_refused_and_nothing_changes() {
     let cases: [(&[u8], &[u8]); 3] =
         [(b"not a revision", b""), (&good[..16], b""), (&good, b"\x0a\x05k")];
     for (key, value) in cases {
-        let db = bbolt::Db::open(with_key(key, value)).unwrap();
+        let db = crate::bbolt::Db::open(with_key(key, value)).unwrap();
         let backend = store(3);
         let before = all(&backend);
         let error = restore(&backend, &db).unwrap_err();
@@ -133,7 +133,7 @@ fn a_key_bucket_that_no_etcd_wrote_is_refused_and_nothing_changes() {
         assert_eq!(all(&backend), before);
     }
     // The row that `--bump-revision` leaves.
-    let db = bbolt::Db::open(with_key(&good, b"")).unwrap();
+    let db = crate::bbolt::Db::open(with_key(&good, b"")).unwrap();
     let backend = MemBackend::new();
     restore(&backend, &db).unwrap();
     let view = backend.read().unwrap();
@@ -156,7 +156,7 @@ fn v2_keys_are_in_an_image_only_where_they_are_wanted() {
         };
         image.write(&mut sink).unwrap();
         assert_eq!(file.len() as u64, image.bytes());
-        bbolt::Db::open(file).unwrap()
+        crate::bbolt::Db::open(file).unwrap()
     };
     let (plain, whole) =
         (file(Image::plan(&*view).unwrap()), file(Image::plan_with_v2(&*view).unwrap()));

@@ -1,7 +1,7 @@
 //! What a client knows between two requests, and how far it is with its lock.
 
+use crate::model::Who;
 use bytes::Bytes;
-use model::Who;
 
 /// Lockers use leases above this.
 pub(super) const LOCK_LEASES: i64 = 1_000;

@@ -4,13 +4,13 @@ mod check;
 
 use std::collections::BTreeMap;
 
+pub(super) use crate::model::Who;
 use api::{
     etcdserverpb::{InternalRaftRequest, RangeRequest},
     raftpb::Entry,
 };
 use apply::Response;
 use backend::{Bucket, Op};
-pub(super) use model::Who;
 use mvcc::RangeAnswer;
 
 use super::{client::Claim, swarm::Swarm};

@@ -5,9 +5,9 @@ use std::{io, sync::Arc};
 use api::{ids::RaftIndex, range::KeyRange};
 use apply::{Context, StateMachine};
 use backend::{Backend, ReadTx, engine::DB_NAME, image, mem::MemBackend, schema};
-use export::reversible::{Facts, Limits, Member, Mirror, Step};
 use member_core::{snapshots::Recording, transfer::received};
 use mvcc::RangeQuery;
+use repair::export::reversible::{Facts, Limits, Member, Mirror, Step};
 use vfs::Fs;
 use wal::{Keep, Outline, Wal};
 
@@ -83,7 +83,7 @@ impl Live {
         let Some(mut mirror) = env.mirror.take() else { return Ok(()) };
         let facts = Facts {
             applied,
-            release: export::OLDEST,
+            release: repair::export::OLDEST,
             uses_v2: false,
             // A run is too short to write twice the size of its backend more than once.
             size: 0,

@@ -12,7 +12,7 @@ use h2::{
     RecvStream,
     client::{ResponseFuture, SendRequest},
 };
-use http_server::framing::Decoder;
+use http_stack::framing::Decoder;
 use std::{future::poll_fn, rc::Rc, time::Duration};
 use tokio::time::timeout;
 
@@ -69,7 +69,7 @@ impl Channel {
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let (sender, task) =
-            http_server::connect(stream, builder).await.context("HTTP/2 handshake failed")?;
+            http_stack::connect(stream, builder).await.context("HTTP/2 handshake failed")?;
         tokio::task::spawn_local(task);
         Ok(Self { sender, heads: Rc::new(heads) })
     }

@@ -5,7 +5,7 @@ use prost::Message;
 
 /// Appends `message` with its prefix to `out`.
 pub(crate) fn encode(message: &impl Message, out: &mut BytesMut) {
-    http_server::framing::begin(message.encoded_len(), out);
+    http_stack::framing::begin(message.encoded_len(), out);
     message.encode(out).expect("room was reserved");
 }
 

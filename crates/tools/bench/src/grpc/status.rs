@@ -2,7 +2,7 @@
 
 use api::error::CODE_NAMES;
 use http::HeaderMap;
-use http_server::framing::FrameError;
+use http_stack::framing::FrameError;
 
 /// The code under which failures are counted that are no answers of the server.
 pub(crate) const TRANSPORT: &str = "Transport";

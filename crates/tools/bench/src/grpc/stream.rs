@@ -7,7 +7,7 @@ use crate::grpc::{
 };
 use bytes::Bytes;
 use h2::{RecvStream, SendStream, client::ResponseFuture};
-use http_server::framing::Decoder;
+use http_stack::framing::Decoder;
 
 /// The sending side. Dropping it before [`Sender::close`] resets the stream.
 #[derive(Debug)]

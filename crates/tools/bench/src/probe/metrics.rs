@@ -51,9 +51,9 @@ pub(crate) async fn scrape(authority: &str) -> Result<DiskMetrics> {
 /// Returns the body of an answer with status 200.
 async fn get(authority: &str, path: &str) -> Result<String> {
     let stream = TcpStream::connect(authority).await.context("failed to connect for /metrics")?;
-    let mut connection = http_base::Connection::over(Box::new(stream)).await?;
+    let mut connection = http_stack::base::Connection::over(Box::new(stream)).await?;
     let request = http::Request::get(path).header(http::header::HOST, authority);
-    let answer = connection.send(request.body(http_base::empty())?).await?;
+    let answer = connection.send(request.body(http_stack::base::empty())?).await?;
     ensure!(answer.status() == 200, "HTTP status {}", answer.status());
     let body = connection.collect(answer.into_body(), ANSWER_MAX_BYTES).await?;
     Ok(String::from_utf8_lossy(&body).into_owned())

@@ -118,7 +118,7 @@ async fn keep_alive(mut channel: Channel, lease: i64, run: &Run) -> Result<(), F
         let Some(message) = receiver.next().await? else {
             return Err(Failure::Transport("the keep-alive stream was closed".into()));
         };
-        let bytes = message.len() + http_server::grpc::PREFIX_BYTES;
+        let bytes = message.len() + http_stack::grpc::PREFIX_BYTES;
         let answer = LeaseKeepAliveResponse::decode(message)
             .map_err(|error| Failure::Transport(format!("invalid keep-alive response: {error}")))?;
         if answer.id != lease || answer.ttl <= 0 {

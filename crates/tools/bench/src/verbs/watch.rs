@@ -207,7 +207,7 @@ impl Deliveries {
     fn take(&self, message: Bytes) -> Result<(), Failure> {
         let now = Instant::now();
         let broken = |what: String| Failure::Transport(format!("watch: {what}"));
-        let mut bytes = message.len() + http_server::grpc::PREFIX_BYTES;
+        let mut bytes = message.len() + http_stack::grpc::PREFIX_BYTES;
         let answer = WatchResponse::decode(message).map_err(|error| broken(error.to_string()))?;
         if answer.canceled {
             return Err(broken(format!("canceled: {}", answer.cancel_reason)));

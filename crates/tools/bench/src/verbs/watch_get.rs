@@ -120,7 +120,7 @@ async fn watch(mut channel: Channel, from: i64, events: u64, run: &Run) -> Resul
             let Some(message) = receiver.next().await? else {
                 return Err(broken("the stream was closed".into()));
             };
-            bytes += message.len() + http_server::grpc::PREFIX_BYTES;
+            bytes += message.len() + http_stack::grpc::PREFIX_BYTES;
             let answer =
                 WatchResponse::decode(message).map_err(|error| broken(error.to_string()))?;
             if answer.canceled {

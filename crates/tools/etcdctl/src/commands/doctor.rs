@@ -1,12 +1,12 @@
 //! `doctor`: prints what the `doctor` crate finds wrong with a cluster (docs/operate/doctor.md).
 
 use client::config::Credentials;
-use doctor::{Access, Commands, Finding, shell_word};
 use go_flags::{
     Command, Group, Invocation,
     exit::{Failure, Outcome},
     flag::{Flag, Flags, Kind},
 };
+use inspect::doctor::{Access, Commands, Finding, shell_word};
 use tracing::subscriber::{NoSubscriber, set_default};
 
 use crate::{
@@ -48,8 +48,8 @@ fn run(invocation: &Invocation) -> Outcome {
     };
     let access = Access { runtime: session.runtime(), timeout: session.timeout(), config: &config };
     let hashes = !session.flags().bool("skip-hashes");
-    let visits = doctor::examine(access, commands(invocation.flags(), &session), hashes)?;
-    let findings = doctor::diagnose(&visits);
+    let visits = inspect::doctor::examine(access, commands(invocation.flags(), &session), hashes)?;
+    let findings = inspect::doctor::diagnose(&visits);
     let records: Vec<_> = findings.iter().map(record).collect();
     let text: String = findings.iter().map(Finding::line).collect();
     Records::Told(&records, &text).print(session.format())?;

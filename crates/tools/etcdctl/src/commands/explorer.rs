@@ -9,9 +9,9 @@ use std::{
     rc::Rc,
 };
 
+use crate::browser::{Etcdctl, Keyspace, Look, View, decode::paint::Screen};
 use api::etcdserverpb::{PutRequest, PutResponse, RangeRequest, RangeResponse};
 use client::config::Credentials;
-use etcdctl_shell::{Etcdctl, Keyspace, Look, View, decode::paint::Screen};
 use go_flags::{
     Command, Invocation,
     exit::{Code, Failure, Outcome},
@@ -33,7 +33,7 @@ pub(crate) const fn runs(command: Command) -> Command {
 
 fn run(invocation: &Invocation) -> Outcome {
     let name = invocation.command().name();
-    let path = etcdctl_shell::arguments(invocation)?;
+    let path = crate::browser::arguments(invocation)?;
     let session = Session::open(invocation)?;
     let json = match session.format() {
         Format::Simple => false,
@@ -44,10 +44,10 @@ fn run(invocation: &Invocation) -> Outcome {
     let view = View { keys, look: Look { screen: Screen::stdout(), json } };
     if name == "shell" {
         let shell = Rc::new(Shell::new(invocation, &session));
-        return etcdctl_shell::shell(session.runtime(), view, shell, session.flags(), path);
+        return crate::browser::shell(session.runtime(), view, shell, session.flags(), path);
     }
     let mut out = BufWriter::new(stdout().lock());
-    let outcome = session.run(etcdctl_shell::read(name, &view, session.flags(), path, &mut out));
+    let outcome = session.run(crate::browser::read(name, &view, session.flags(), path, &mut out));
     out.flush()?;
     outcome
 }

@@ -2,6 +2,7 @@
 
 mod revisions;
 
+use crate::browser::decode::print::{DECODE, MANAGED_FIELDS, REVEAL};
 use api::{
     etcdserverpb::{
         RangeRequest,
@@ -10,7 +11,6 @@ use api::{
     range::prefix_end,
 };
 use bytes::Bytes;
-use etcdctl_shell::decode::print::{DECODE, MANAGED_FIELDS, REVEAL};
 use go_flags::{
     Command, Group, Invocation,
     exit::{Failure, Outcome},

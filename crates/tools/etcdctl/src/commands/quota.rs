@@ -6,7 +6,7 @@ use go_flags::{
     exit::{Failure, Outcome},
 };
 use go_text::size::{self, bytes};
-use top::{Gatherer, Order, QuotaRow};
+use inspect::top::{Gatherer, Order, QuotaRow};
 use tracing::subscriber::{NoSubscriber, set_default};
 
 use super::replication::failure;
@@ -73,7 +73,11 @@ fn change(invocation: &Invocation, quota: Quota, remove: bool) -> Outcome {
     let response = session.run(session.timed_client()?.set_quota(request));
     let mut uses = response.map_err(|error| failure("the endpoint", &error))?.quotas;
     uses.retain(|used| used.quota.as_ref().is_some_and(|it| it.pattern == quota.pattern));
-    print(&session, &uses, &format!("Removed the quota of {}.\n", top::text(&quota.pattern)))?;
+    print(
+        &session,
+        &uses,
+        &format!("Removed the quota of {}.\n", inspect::top::text(&quota.pattern)),
+    )?;
     if !remove && quota.limit > 0 {
         warn_of_other_members(&session)?;
     }
@@ -87,7 +91,7 @@ fn warn_of_other_members(session: &Session) -> Outcome {
     let spec = session.spec();
     let mut gatherer = Gatherer::new(spec.config()?, spec.endpoints.clone(), session.timeout());
     let samples = session.run(gatherer.gather());
-    for member in top::merge(&samples, Order::Cost, 1).members {
+    for member in inspect::top::merge(&samples, Order::Cost, 1).members {
         let verdict = match member.state {
             "ok" => continue,
             "not-supported" => "does not enforce quotas",

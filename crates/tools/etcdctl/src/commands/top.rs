@@ -11,7 +11,7 @@ use go_flags::{
     flag::{Flag, Kind},
     format::Format,
 };
-use top::{Gatherer, Order, Report};
+use inspect::top::{Gatherer, Order, Report};
 use tracing::subscriber::{NoSubscriber, set_default};
 
 use crate::session::Session;
@@ -72,7 +72,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let mut gatherer = Gatherer::new(spec.config()?, spec.endpoints.clone(), session.timeout());
     for number in 1.. {
         let samples = session.run(gatherer.gather());
-        let report = |limit| top::merge(&samples, order, limit);
+        let report = |limit| inspect::top::merge(&samples, order, limit);
         let whole = report(limit.unwrap_or(LIMIT_DEFAULT));
         if number == 1 {
             require_a_member(&whole)?;

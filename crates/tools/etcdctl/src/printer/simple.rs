@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use crate::browser::decode::text;
 use api::{
     authpb::{Permission, permission},
     etcdserverpb::{self as pb, AlarmType, response_op::Response},
@@ -10,7 +11,6 @@ use api::{
     range::prefix_end,
 };
 use client::watch::WatchResponse;
-use etcdctl_shell::decode::text;
 use go_flags::exit::Outcome;
 
 use super::{

@@ -119,7 +119,7 @@ fn the_v3_store_is_copied_without_members() {
     let failure = backup(&config, &mut |_| {}).unwrap_err();
     assert!(failure.message().contains("no such file"), "{failure}");
     // A snapshot is such a file, with a hash behind it.
-    let content = include_bytes!("../../../../storage/bbolt/testdata/etcd-3.5.snap");
+    let content = include_bytes!("../../../../storage/backend/src/bbolt/testdata/etcd-3.5.snap");
     let db = config.data_dir.join("member/snap/db");
     fs::write(&db, &content[..content.len() - 32]).unwrap();
     fs::remove_dir_all(&config.backup_dir).unwrap();

@@ -31,8 +31,9 @@ pub(super) struct Received {
 impl Received {
     /// Reads and verifies the whole file.
     pub(super) fn check(path: &Path, cluster: ClusterId) -> Result<Received> {
-        let len =
-            bbolt::Source::len(&snapshot::verified(path, false).map_err(|why| anyhow!("{why}"))?);
+        let len = backend::bbolt::Source::len(
+            &snapshot::verified(path, false).map_err(|why| anyhow!("{why}"))?,
+        );
         let _step = Step::begin("Verifying the snapshot");
         // The hash at the end is not part of the database.
         let opened = fs::File::options().write(true).open(path);

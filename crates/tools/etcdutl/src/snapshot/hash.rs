@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use aws_lc_rs::digest::{self, Context, SHA256, SHA256_OUTPUT_LEN};
+use backend::bbolt::{Db, Source};
 use backend::engine::DbFile;
-use bbolt::{Db, Source};
 use go_flags::{exit::Failure, progress::Progress};
 
 use crate::{exit::io, open};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bbolt::Db;
+use backend::bbolt::Db;
 use go_flags::exit::Failure;
 use serde_json::Value;
 

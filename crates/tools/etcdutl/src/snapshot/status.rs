@@ -3,12 +3,12 @@
 use std::{collections::HashSet, path::Path};
 
 use api::kv::KeyValue;
+use backend::bbolt::{Db, Entry};
 use backend::{
     Bucket,
     engine::{DbFile, Share},
     schema::key,
 };
-use bbolt::{Db, Entry};
 use go_flags::exit::Failure;
 use go_text::{quote::quote, size};
 use prost::Message;

@@ -12,8 +12,10 @@ use tempfile::TempDir;
 use super::*;
 use crate::{defrag, hashkv, migrate};
 
-const ETCD_3_5: &[u8] = include_bytes!("../../../../storage/bbolt/testdata/etcd-3.5.snap");
-const ETCD_3_7: &[u8] = include_bytes!("../../../../storage/bbolt/testdata/etcd-3.7.snap");
+const ETCD_3_5: &[u8] =
+    include_bytes!("../../../../storage/backend/src/bbolt/testdata/etcd-3.5.snap");
+const ETCD_3_7: &[u8] =
+    include_bytes!("../../../../storage/backend/src/bbolt/testdata/etcd-3.7.snap");
 const NOW: Option<Duration> = Some(Duration::ZERO);
 
 /// A directory with a file `snap`.
@@ -163,7 +165,7 @@ fn bad_snapshots_are_refused_and_nothing_is_written() {
     }
     let mut broken_page = ETCD_3_7.to_vec();
     // The root page's count of elements.
-    let root = bbolt::Db::open(ETCD_3_7).unwrap().meta().root as usize * 4096;
+    let root = backend::bbolt::Db::open(ETCD_3_7).unwrap().meta().root as usize * 4096;
     broken_page[root + 10..root + 12].copy_from_slice(&u16::MAX.to_le_bytes());
     let cases: [(&[u8], bool, &str); 13] = [
         (b"", false, "is empty"),
@@ -255,7 +257,7 @@ fn a_folder_without_a_store_has_no_hash_and_stays_as_it_is() {
 #[test]
 fn damage_is_found_by_the_check_of_status() {
     let mut file = ETCD_3_7.to_vec();
-    let db = bbolt::Db::open(ETCD_3_7).unwrap();
+    let db = backend::bbolt::Db::open(ETCD_3_7).unwrap();
     // The second key of the first branch page: still a file to walk, but out of order.
     let pages = db.size() as usize / 4096;
     let branch = (2..pages).find(|page| file[page * 4096 + 8] == 1).unwrap() * 4096;
@@ -388,7 +390,7 @@ fn a_log_with_newer_entries_forbids_going_down() {
 }
 
 fn restore_without_finishing(config: &Restore) {
-    let db = bbolt::Db::open(ETCD_3_7).unwrap();
+    let db = backend::bbolt::Db::open(ETCD_3_7).unwrap();
     Creation::begin(config).unwrap().write(config, &db, None).unwrap();
 }
 

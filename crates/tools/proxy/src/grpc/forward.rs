@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use client::client::Client;
 use http::{HeaderMap, Request, Response, Uri, Version, header};
 use http_body_util::{BodyExt as _, Full};
-use http_server::grpc::PREFIX_BYTES;
+use http_stack::grpc::PREFIX_BYTES;
 use tonic::{Status, body::Body};
 
 /// The largest message that a client may send, as etcd's gRPC library has it.

@@ -10,7 +10,7 @@ use client::{
     kv::get,
 };
 use http::{Method, Request, Response, StatusCode, header};
-use http_server::reply::{go_error, method_not_allowed, reply};
+use http_stack::reply::{go_error, method_not_allowed, reply};
 use rand::seq::IndexedRandom as _;
 use tonic::body::Body;
 
@@ -98,9 +98,9 @@ async fn scrape(connector: &tls::Connector, endpoint: &Endpoint, encrypted: bool
         Security::Optional | Security::Plain => tls::Scheme::Plain,
     };
     let stream = connector.connect(scheme, host, port.parse().ok()?).await.ok()?;
-    let mut connection = http_base::Connection::over(Box::new(stream)).await.ok()?;
+    let mut connection = http_stack::base::Connection::over(Box::new(stream)).await.ok()?;
     let request = Request::get("/metrics").header(header::HOST, &endpoint.authority);
-    let response = connection.send(request.body(http_base::empty()).ok()?).await.ok()?;
+    let response = connection.send(request.body(http_stack::base::empty()).ok()?).await.ok()?;
     connection.collect(response.into_body(), SCRAPE_MAX).await.ok()
 }
 

@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use http::Extensions;
-use http_base::limits::SILENCE;
+use http_stack::base::limits::SILENCE;
 use tls::{Acceptor, ListenOptions};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -74,7 +74,7 @@ async fn serve_connection(stream: TcpStream, acceptor: Acceptor, proxy: Proxy, s
     let (stream, identity) = match accepted {
         Ok(Ok(accepted)) => accepted,
         Ok(Err(error)) if !error.error.is_closed() => {
-            return http_server::refusal::log(remote, "the TLS handshake failed", &error);
+            return http_stack::refusal::log(remote, "the TLS handshake failed", &error);
         }
         Ok(Err(error)) => {
             tracing::debug!(%error, "rejected connection");
@@ -85,7 +85,7 @@ async fn serve_connection(stream: TcpStream, acceptor: Acceptor, proxy: Proxy, s
     let settings = *proxy.connections();
     let entrance = Entrance { proxy, surface, encrypted: identity.is_tls };
     if let Err(error) =
-        http_server::serve(stream, remote, entrance, Extensions::new(), &settings).await
+        http_stack::serve(stream, remote, entrance, Extensions::new(), &settings).await
     {
         tracing::debug!(%error, "client connection ended");
     }

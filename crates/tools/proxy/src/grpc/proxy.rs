@@ -8,7 +8,7 @@ use api::etcdserverpb::{
 use client::{client::Client, endpoint::Endpoint};
 use http::{HeaderMap, Request, Response, StatusCode, Version, header, request::Parts as Head};
 use http_body_util::BodyExt as _;
-use http_server::{
+use http_stack::{
     Application, Call, Incoming, Next, Settings, Versions, cutoff,
     grpc::{ENCODING, is_call, not_grpc, split_path, translate, unknown_service},
     reply::{go_error, reply},
@@ -182,7 +182,7 @@ impl Proxy {
     /// Answers one call.
     async fn call(&self, request: Request<Body>) -> Response<Body> {
         let path = request.uri().path().to_owned();
-        let method = protojson::METHODS.iter().find(|method| method.path == path);
+        let method = go_text::protojson::METHODS.iter().find(|method| method.path == path);
         let is_stream = method.is_some_and(|method| method.server_streams);
         let outcome = method.map(|method| {
             let kind = match (method.client_streams, method.server_streams) {
@@ -286,7 +286,7 @@ impl Application for Entrance {
     }
 
     fn streams_requests(&self, path: &str) -> bool {
-        protojson::method(path).is_some_and(|method| method.client_streams)
+        go_text::protojson::method(path).is_some_and(|method| method.client_streams)
     }
 
     fn receive_max(&self) -> usize {

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use go_text::protojson::{Encoder, Method, Splitter};
 use http::Response;
 use http_body_util::{BodyExt as _, Full, StreamBody};
-use http_server::{
+use http_stack::{
     framing::{self, Decoder},
     grpc::PREFIX_BYTES,
 };
@@ -15,7 +16,6 @@ use member_runtime::{
     calls::{Connection, Limit, Need, Reservation},
     failure::Failure,
 };
-use protojson::{Encoder, Method, Splitter};
 use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
@@ -68,7 +68,7 @@ impl Values {
 
     /// The next value; `None` at the end.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        let broken = |error: protojson::Error| Status::invalid_argument(error.to_string());
+        let broken = |error: go_text::protojson::Error| Status::invalid_argument(error.to_string());
         loop {
             if let Some(value) = self.splitter.next_value().map_err(broken)? {
                 self.memory.set_waits_for_client(false);
@@ -102,7 +102,7 @@ impl Values {
 }
 
 fn decoded(method: &Method, value: &[u8]) -> Result<Bytes, Status> {
-    let message = protojson::decode(method.input, value);
+    let message = go_text::protojson::decode(method.input, value);
     let message = message.map_err(|error| Status::invalid_argument(error.to_string()))?;
     Ok(framed(&message))
 }
@@ -207,7 +207,7 @@ impl Answers {
                     continue;
                 }
             } else if let Some(message) = self.decoder.next_message().map_err(internal)? {
-                let json = protojson::encode(method.output, &message).map_err(internal)?;
+                let json = go_text::protojson::encode(method.output, &message).map_err(internal)?;
                 return Ok(Some(format!("{{\"result\":{json}}}\n")));
             }
             if !self.receive().await? {

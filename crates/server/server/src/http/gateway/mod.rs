@@ -12,11 +12,11 @@ mod websocket;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use go_text::protojson::{Encoder, Method};
 use http::{HeaderValue, Method as Verb, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, BodyStream, Full, StreamBody};
-use http_server::{Incoming, grpc::PREFIX_BYTES, payload::keeping};
+use http_stack::{Incoming, grpc::PREFIX_BYTES, payload::keeping};
 use hyper::body::Frame;
-use protojson::{Encoder, Method};
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
@@ -197,7 +197,7 @@ fn unsent(connection: &Arc<Connection>, mut json: String) -> Bytes {
 }
 
 fn json(method: &Method, message: &[u8]) -> Result<String, Status> {
-    let json = protojson::encode(method.output, message);
+    let json = go_text::protojson::encode(method.output, message);
     json.map_err(|error| Status::internal(error.to_string()))
 }
 
@@ -228,7 +228,7 @@ fn error_json(status: &Status) -> String {
     let mut json = format!("{{\"code\":{}", status.code() as i32);
     if !status.message().is_empty() {
         json.push_str(",\"message\":");
-        protojson::write_string(status.message(), &mut json);
+        go_text::protojson::write_string(status.message(), &mut json);
     }
     json.push('}');
     json

@@ -1,6 +1,6 @@
 //! The paths of the gateway and the methods that they call (`docs/internals/spec/http.md`, section 3.1).
 
-use protojson::Method;
+use go_text::protojson::Method;
 
 /// Path below `/v3/`, service, method.
 const ROUTES: &[(&str, &str, &str)] = &[
@@ -61,7 +61,7 @@ const ROUTES: &[(&str, &str, &str)] = &[
 pub(super) fn find(path: &str) -> Option<&'static Method> {
     let below = path.strip_prefix("/v3/")?;
     let (_, service, method) = ROUTES.iter().find(|(path, ..)| *path == below)?;
-    protojson::method(&format!("/{service}/{method}"))
+    go_text::protojson::method(&format!("/{service}/{method}"))
 }
 
 #[cfg(test)]
@@ -77,7 +77,8 @@ mod tests {
             .iter()
             .map(|(path, ..)| find(&format!("/v3/{path}")).expect("a method of the tables").path)
             .collect();
-        let all: BTreeSet<&str> = protojson::METHODS.iter().map(|method| method.path).collect();
+        let all: BTreeSet<&str> =
+            go_text::protojson::METHODS.iter().map(|method| method.path).collect();
         let without: Vec<_> = all.difference(&called).collect();
         assert_eq!(without, [&"/etcdserverpb.KV/RangeStream"]);
         assert!(find("/v3/kv/range/").is_none() && find("/v4/kv/range").is_none());

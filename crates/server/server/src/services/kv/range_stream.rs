@@ -15,8 +15,8 @@ use api::{
     kv::RawKeyValue,
 };
 use auth::Identity;
-use diagnostics::trace::Span;
 use futures_core::Stream;
+use member_runtime::diagnostics::trace::Span;
 use mvcc::RangeQuery;
 use prost::Message;
 use tonic::Status;

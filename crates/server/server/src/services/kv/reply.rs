@@ -18,7 +18,7 @@ use api::{
     kv::RawKeyValue,
 };
 use bytes::{Buf as _, BufMut as _, BytesMut};
-use http_server::{
+use http_stack::{
     grpc::PREFIX_BYTES,
     payload::{Builder, Payload, SHARED_MIN_BYTES},
 };

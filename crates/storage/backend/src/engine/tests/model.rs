@@ -239,14 +239,14 @@ impl Case {
         });
         written.unwrap();
         assert_eq!(file.len() as u64, image.bytes());
-        bbolt::Db::open(&file).unwrap().check(&mut |fault| panic!("{fault:?}")).unwrap();
+        crate::bbolt::Db::open(&file).unwrap().check(&mut |fault| panic!("{fault:?}")).unwrap();
         let mut rows = self.committed.clone();
         rows[Bucket::Checkpoint as usize].clear();
         self.snapshot = Some((file, rows));
     }
 
     fn install(&mut self, file: &[u8], rows: Rows) {
-        let db = bbolt::Db::open(file).unwrap();
+        let db = crate::bbolt::Db::open(file).unwrap();
         for (backend, window) in self.sides() {
             let mut ops = image::import(&db).chain(image::import_v2(&db).unwrap().unwrap());
             let replace = || backend.replace(&mut ops).map(|()| ((), 0));

@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::model::Model;
 use api::{error::Error, etcdserverpb::InternalRaftRequest, raftpb::EntryType};
-use model::Model;
 use prost::Message;
 
 use super::{Asked, Committed, Expiry, History, Told};
@@ -111,7 +111,7 @@ impl History {
         // A write that exceeds the quota of the responding member takes effect, as in etcd.
         let is_over_quota = self.has_quota
             && expected.is_ok()
-            && model::needs_space(&request)
+            && crate::model::needs_space(&request)
             && got.as_ref().as_ref().is_err_and(|error| error.is(Error::NoSpace));
         if !is_over_quota && !crate::machine::same_answer(&expected, got) {
             return Err(format!("answer to entry {index}: expected {expected:?}, got {got:?}"));
@@ -254,7 +254,7 @@ fn check_claim(claim: &Claim, model: &Model, committed: &Committed) -> Result<()
     // Only if its guards let it through.
     let mut after = model.clone();
     let written = after.apply(&request, 0);
-    let succeeded = matches!(&written, Ok(model::Answer::Txn(txn)) if txn.succeeded);
+    let succeeded = matches!(&written, Ok(crate::model::Answer::Txn(txn)) if txn.succeeded);
     let count = model.keys().get(COUNT).map(|kv| kv.value.clone());
     let Some(count) = count.filter(|_| succeeded) else { return Ok(()) };
     if count[..] == *before.to_string().as_bytes() {

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
+use crate::model::Model;
 use ::repair::{
     log::Log,
     plan::{self, Order, Plan, Wishes},
@@ -17,7 +18,6 @@ use api::{
     raftpb::{Entry, EntryType},
 };
 use backend::mem::MemBackend;
-use model::Model;
 use prost::Message;
 use raft_node::Input;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
@@ -135,7 +135,8 @@ pub(super) fn refound_copy<'a>(
     let log = Log::read(&old.fs, &wal_dir()).map_err(failed)?;
     let (image, copy) =
         (image_with_v2(&*view(&*old.store.open()?)).map_err(failed)?, MemBackend::new());
-    ::backup::replay::fill(&copy, &bbolt::Db::open(&image[..]).map_err(failed)?).map_err(failed)?;
+    ::backup::replay::fill(&copy, &backend::bbolt::Db::open(&image[..]).map_err(failed)?)
+        .map_err(failed)?;
     let disk = Disk { store: Store::Memory(copy.clone()), ..Disk::in_memory() };
     disk.fs.create_dir_all(&snap_dir()).map_err(failed)?;
     disk.fs.sync_dir(Path::new("/")).map_err(failed)?;

@@ -7,6 +7,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use crate::model::Model;
 use ::backup::{
     appends::Appends,
     catalog::Catalog,
@@ -26,7 +27,6 @@ use api::{
 use apply::StateMachine;
 use backend::{hash_all, mem::MemBackend};
 use bytes::Bytes;
-use model::Model;
 use mvcc::RangeQuery;
 use rand::Rng;
 
@@ -319,7 +319,7 @@ impl Backup {
         };
         let backend = MemBackend::new();
         let snapshot: Bytes = object(Object::Image(plan.history, plan.base))?;
-        replay::fill(&backend, &bbolt::Db::open(&snapshot[..])?)?;
+        replay::fill(&backend, &backend::bbolt::Db::open(&snapshot[..])?)?;
         let mut replay = Replay::open(Arc::new(backend.clone()), Rules::default(), plan)?;
         for (segment, _) in &plan.segments {
             let bytes = object(Object::Segment(plan.history, *segment))?;

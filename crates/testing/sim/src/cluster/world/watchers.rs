@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::{Keyspace, Watched, expected_events};
 use api::{
     etcdserverpb::{WatchCreateRequest, watch_create_request::FilterType},
     kv::KeyValue,
@@ -14,7 +15,6 @@ use api::{
     mvccpb::event::EventType,
     range::KeyRange,
 };
-use model::{Keyspace, Watched, expected_events};
 use rand::Rng;
 use watch::delivery::StreamId;
 
@@ -211,8 +211,8 @@ fn without_superseded(
 
 #[cfg(test)]
 mod tests {
+    use crate::model::Change;
     use bytes::Bytes;
-    use model::Change;
 
     use super::*;
 

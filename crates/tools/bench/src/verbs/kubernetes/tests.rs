@@ -19,7 +19,7 @@ fn txn_response(succeeded: bool, revision: i64) -> Bytes {
 }
 
 fn txn_of(request: &Request) -> TxnRequest {
-    TxnRequest::decode(&request.message[http_server::grpc::PREFIX_BYTES..]).expect("a transaction")
+    TxnRequest::decode(&request.message[http_stack::grpc::PREFIX_BYTES..]).expect("a transaction")
 }
 
 #[test]

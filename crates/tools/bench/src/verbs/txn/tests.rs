@@ -24,7 +24,7 @@ fn sent(requests: &mut impl Requests) -> (Call, TxnRequest) {
     let mut message = BytesMut::new();
     let call = requests.next(&mut message);
     let txn =
-        TxnRequest::decode(&message[http_server::grpc::PREFIX_BYTES..]).expect("a transaction");
+        TxnRequest::decode(&message[http_stack::grpc::PREFIX_BYTES..]).expect("a transaction");
     (call, txn)
 }
 

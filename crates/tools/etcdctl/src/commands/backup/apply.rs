@@ -3,8 +3,8 @@
 
 use std::io::{IsTerminal, stdin};
 
+use crate::browser::decode::text;
 use api::{error::Error, etcdserverpb::TxnRequest};
-use etcdctl_shell::decode::text;
 use go_flags::{
     Invocation,
     exit::{Failure, Outcome},

@@ -6,15 +6,7 @@ use std::{
     io::{BufWriter, Write, stdout},
 };
 
-use api::{event::EventKind, ids::RaftIndex, kv::KeyValue};
-use backup::{
-    catalog::Catalog,
-    lineage,
-    plan::{Moment, Nearest, PlanError, Selection, Target},
-    replay::Change,
-};
-use bytes::Bytes;
-use etcdctl_shell::{
+use crate::browser::{
     Look,
     decode::{
         Show, Style,
@@ -23,6 +15,14 @@ use etcdctl_shell::{
         text,
     },
 };
+use api::{event::EventKind, ids::RaftIndex, kv::KeyValue};
+use backup::{
+    catalog::Catalog,
+    lineage,
+    plan::{Moment, Nearest, PlanError, Selection, Target},
+    replay::Change,
+};
+use bytes::Bytes;
 use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},
@@ -326,7 +326,13 @@ fn print(
     let screen = Screen::stdout();
     if let Some(previous) = previous {
         let values = (Some(&previous.value[..]), Some(&kv.value[..]));
-        return etcdctl_shell::difference(Look { screen, json: false }, &kv.key, values, show, out);
+        return crate::browser::difference(
+            Look { screen, json: false },
+            &kv.key,
+            values,
+            show,
+            out,
+        );
     }
     let mut value = Vec::new();
     Printer { style: Style::Yaml, show, value_only: true, screen, some: false }

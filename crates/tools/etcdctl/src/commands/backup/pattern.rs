@@ -1,10 +1,10 @@
 //! Selects keys by name, prefix or wildcard pattern. In a pattern, `*` matches any bytes and `?` matches one,
 //! but neither matches `/`.
 
+use crate::browser::glob;
 use api::etcdserverpb::RangeRequest;
 use bytes::Bytes;
 use client::kv::get;
-use etcdctl_shell::glob;
 use go_flags::{
     exit::Failure,
     flag::{Flag, Flags, Kind},

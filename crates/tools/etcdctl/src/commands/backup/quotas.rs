@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use crate::browser::decode::text;
 use api::{
     etcdserverpb::{StatusRequest, StatusResponse},
     kv::KeyValue,
     oxetcdpb::QuotaUse,
     prefix,
 };
-use doctor::{Commands, shell_word};
-use etcdctl_shell::decode::text;
 use go_flags::exit::Failure;
 use go_text::size::bytes;
+use inspect::doctor::{Commands, shell_word};
 
 use crate::session::Session;
 

@@ -7,10 +7,7 @@ use std::{
     io::{BufWriter, Write, stdout},
 };
 
-use api::kv::KeyValue;
-use backup::plan::{Moment, Target};
-use bytes::Bytes;
-use etcdctl_shell::{
+use crate::browser::{
     Look,
     decode::{
         Show,
@@ -19,6 +16,9 @@ use etcdctl_shell::{
         text,
     },
 };
+use api::kv::KeyValue;
+use backup::plan::{Moment, Target};
+use bytes::Bytes;
 use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},
@@ -309,7 +309,7 @@ fn show(session: &Session, changes: &[Change], json: bool) -> Outcome {
     for change in changes {
         let key = change.key();
         if !session.flags().bool("brief") {
-            etcdctl_shell::difference(look, &key, change.values(), show, &mut out)?;
+            crate::browser::difference(look, &key, change.values(), show, &mut out)?;
             continue;
         }
         let (mark, name) = match change.values() {

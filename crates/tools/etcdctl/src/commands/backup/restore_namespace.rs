@@ -10,8 +10,8 @@ mod plan;
 
 use std::collections::{BTreeMap, HashSet};
 
+use crate::browser::decode::text;
 use backup::plan::{Moment, Target};
-use etcdctl_shell::decode::text;
 use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},

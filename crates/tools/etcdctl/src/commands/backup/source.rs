@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 
+use crate::browser::decoded;
 use api::{etcdserverpb::RangeRequest, kv::KeyValue, range::prefix_end};
 use backup::plan::Selection;
 use bytes::Bytes;
 use client::kv::get;
-use etcdctl_shell::decoded;
 use go_flags::exit::Failure;
 use restore::{Fetch, State};
 

@@ -58,9 +58,9 @@ async fn fetch(endpoint: &Endpoint) -> Result<String, Box<dyn std::error::Error 
     let proxy = tls::Proxy::from_environment();
     let stream =
         endpoint.connector.connect_via(proxy.as_ref(), endpoint.scheme, host, port).await?;
-    let mut connection = http_base::Connection::over(Box::new(stream)).await?;
+    let mut connection = http_stack::base::Connection::over(Box::new(stream)).await?;
     let request = Request::get("/metrics").header(HOST, &endpoint.authority);
-    let answer = connection.send(request.body(http_base::empty())?).await?;
+    let answer = connection.send(request.body(http_stack::base::empty())?).await?;
     if answer.status() != 200 {
         return Err(format!("HTTP status {}", answer.status().as_u16()).into());
     }

@@ -2,8 +2,7 @@
 
 use std::io::Write;
 
-use api::etcdserverpb::{RangeRequest, RangeResponse};
-use etcdctl_shell::{
+use crate::browser::{
     decode::{
         Show,
         paint::Screen,
@@ -11,6 +10,7 @@ use etcdctl_shell::{
     },
     decoded,
 };
+use api::etcdserverpb::{RangeRequest, RangeResponse};
 use go_flags::{
     exit::{Code, Failure, Outcome},
     flag::{Flag, Flags, Kind},
@@ -100,5 +100,5 @@ fn revisions(flags: &Flags, rev: i64) -> Result<Vec<i64>, Failure> {
         let text = "`--rev` and `--at-rev` cannot be set at the same time, choose one";
         return Err(Failure::bad_args(text));
     }
-    flags.list(AT_REV.name()).iter().map(|text| etcdctl_shell::revision(text)).collect()
+    flags.list(AT_REV.name()).iter().map(|text| crate::browser::revision(text)).collect()
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use go_text::{duration, size::bytes, time::rfc3339};
-use top::{Rate, Report};
+use inspect::top::{Rate, Report};
 
 /// The most rows in a list that fills a terminal, and the range of widths of a name.
 const ROWS_MAX: usize = 20;

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use doctor::shell_word;
-use etcdctl_shell::decode::text;
+use crate::browser::decode::text;
 use go_flags::exit::Failure;
+use inspect::doctor::shell_word;
 use serde_json::json;
 
 use super::{

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdctl_shell::decode::text;
+use crate::browser::decode::text;
 use go_flags::exit::Failure;
 
 use super::{

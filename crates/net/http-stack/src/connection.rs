@@ -1,0 +1,140 @@
+//! Detects a connection's HTTP version and passes it to the server for that version.
+
+use std::{fmt, io, net::SocketAddr, time::Duration};
+
+use crate::base::limits::SILENCE;
+use http::Extensions;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::{
+    application::Application,
+    authority::AuthorityFilter,
+    h2, http1,
+    preface::{Preface, Rewound},
+    refusal,
+};
+
+/// The HTTP versions that a client may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Versions {
+    /// HTTP/1 and HTTP/2.
+    All,
+    /// Only HTTP/1.
+    Http1,
+    /// Only HTTP/2.
+    Http2,
+}
+
+/// The settings of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// The HTTP versions that the client may use.
+    pub versions: Versions,
+    /// The limit on open HTTP/2 streams.
+    pub concurrent_streams_max: u32,
+    /// The idle time after which the client is pinged, or `None` to never ping it.
+    pub ping_interval: Option<Duration>,
+    /// The time within which the client must respond to a ping.
+    pub ping_timeout: Duration,
+    /// The minimum interval between the client's pings, or `None` for no limit.
+    pub ping_min: Option<Duration>,
+}
+
+/// The reason why a connection closed early.
+#[derive(Debug)]
+pub enum Broken {
+    /// An HTTP/1 protocol or connection error.
+    Http1(hyper::Error),
+    /// The client did not begin with the HTTP/2 preface.
+    Preface(::h2::Error),
+    /// An HTTP/2 connection error.
+    Http2(::h2::Error),
+    /// The connection failed.
+    Socket(io::Error),
+    /// The client did not respond to a keepalive ping.
+    Silent,
+    /// The client pings too often.
+    TooManyPings,
+}
+
+impl fmt::Display for Broken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Broken::Http1(error) => error.fmt(f),
+            Broken::Preface(error) | Broken::Http2(error) => error.fmt(f),
+            Broken::Socket(error) => error.fmt(f),
+            Broken::Silent => f.write_str("the client did not respond to a keepalive ping"),
+            Broken::TooManyPings => f.write_str("got too many pings from the client"),
+        }
+    }
+}
+
+impl Broken {
+    /// Logs the error if it means that the server rejected the client, not that the client went away.
+    fn log_refusal(&self, remote: Option<SocketAddr>) {
+        let cause = match self {
+            Broken::Http1(error) => return refusal::log_http1(remote, error),
+            Broken::Preface(_) => {
+                "the client did not send the HTTP/2 preface, and this port serves only gRPC; check its \
+                 endpoint and TLS settings"
+            }
+            Broken::Http2(error) if !error.is_library() => return,
+            Broken::Http2(error) if error.reason() == Some(::h2::Reason::ENHANCE_YOUR_CALM) => {
+                "the client exceeded a limit on HTTP/2 headers, frames or resets"
+            }
+            Broken::Http2(_) => "the client violated the HTTP/2 protocol or sent an invalid header",
+            Broken::TooManyPings => {
+                "the client sends keepalive pings too often; see --grpc-keepalive-min-time"
+            }
+            Broken::Socket(_) | Broken::Silent => return,
+        };
+        refusal::log(remote, cause, self);
+    }
+}
+
+/// Serves a connection until it closes. `known` is attached to each of its requests. Whatever is rejected
+/// before `application` sees it is logged with the address `remote`.
+pub async fn serve<S, A>(
+    stream: S,
+    remote: Option<SocketAddr>,
+    application: A,
+    known: Extensions,
+    settings: &Settings,
+) -> Result<(), Broken>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    A: Application,
+{
+    let served = serve_any_version(stream, remote, application, known, settings).await;
+    served.inspect_err(|broken| broken.log_refusal(remote))
+}
+
+async fn serve_any_version<S, A>(
+    mut stream: S,
+    remote: Option<SocketAddr>,
+    application: A,
+    known: Extensions,
+    settings: &Settings,
+) -> Result<(), Broken>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    A: Application,
+{
+    if settings.versions == Versions::Http1 {
+        return http1::serve(stream, application, known).await.map_err(Broken::Http1);
+    }
+    let mut preface = Preface::default();
+    let read = tokio::select! {
+        read = tokio::time::timeout(SILENCE, preface.read(&mut stream)) => read,
+        () = application.stopping() => return Ok(()),
+    };
+    if !matches!(read, Ok(Ok(()))) {
+        return Ok(());
+    }
+    let is_http2 = preface.is_http2() || settings.versions == Versions::Http2;
+    let stream = Rewound::new(preface, stream);
+    if is_http2 {
+        return h2::serve(AuthorityFilter::new(stream), remote, application, known, settings).await;
+    }
+    http1::serve(stream, application, known).await.map_err(Broken::Http1)
+}

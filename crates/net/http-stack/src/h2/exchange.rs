@@ -1,0 +1,360 @@
+//! Adapts HTTP/2 streams to the requests and responses of the `http` crate.
+//!
+//! A request body never reports that its stream was reset or its connection closed. It stays pending, and
+//! the sending side, which sees the same event, drops the call. No service can therefore mistake a
+//! client's departure for the end of its requests or for an error, and every such call counts as canceled.
+
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use crate::base::limits::{REST_MAX_BYTES, REST_PATIENCE};
+use bytes::Bytes;
+use h2::{Reason, RecvStream, SendStream, server::SendResponse};
+use http::{HeaderMap, Response, header};
+use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tonic::body::Body;
+
+use super::unread::Counted;
+use crate::{framing, grpc::PREFIX_BYTES, payload::Payload};
+
+/// A frame up to this size is passed to the library without checking the flow control window. The check
+/// would wake the task needlessly, because the frame has been sent by then.
+const SHORT_BYTES: usize = 1024;
+/// After this many unchecked bytes on a stream, the sender waits until the client has accepted all of
+/// them.
+const UNASKED_MAX_BYTES: usize = 16 * 1024;
+
+/// The HTTP/1 connection headers that HTTP/2 forbids.
+const OF_CONNECTIONS: [&str; 3] = ["keep-alive", "proxy-connection", "upgrade"];
+
+/// The data that a client sends on one stream.
+pub struct Received {
+    /// The data that was received before this body was created.
+    first: Option<Bytes>,
+    /// The stream, which is taken out only when this body is dropped.
+    stream: Option<RecvStream>,
+    data_ended: bool,
+    rest: Option<UnreadBody>,
+    /// The progress of the only message, if this is the body of a call that has just one.
+    message: Option<Progress>,
+    counted: Option<Counted>,
+}
+
+/// The amount of a gRPC message that has been read.
+#[derive(Default)]
+struct Progress {
+    prefix: [u8; PREFIX_BYTES],
+    bytes: usize,
+}
+
+impl Progress {
+    fn pass(&mut self, data: &[u8]) {
+        self.prefix.iter_mut().skip(self.bytes).zip(data).for_each(|(to, from)| *to = *from);
+        self.bytes += data.len();
+    }
+
+    fn is_complete(&self) -> bool {
+        framing::prefix(&self.prefix).is_some_and(|(_, length)| self.bytes >= PREFIX_BYTES + length)
+    }
+}
+
+impl Received {
+    /// Creates a body that begins with `first` and continues in `stream`.
+    pub(super) fn new(first: Bytes, stream: RecvStream) -> Received {
+        let first = Some(first).filter(|first| !first.is_empty());
+        Received {
+            first,
+            stream: Some(stream),
+            data_ended: false,
+            rest: None,
+            message: None,
+            counted: None,
+        }
+    }
+
+    /// Creates the body of a stream whose unread data is `counted`.
+    pub(super) fn counted(stream: RecvStream, counted: Option<Counted>) -> Received {
+        let mut received = Received::new(Bytes::new(), stream);
+        received.counted = counted;
+        received
+    }
+
+    /// Ends the body after its first gRPC message, without waiting for the client to close its side.
+    pub(super) fn end_after_message(&mut self) {
+        self.message = Some(Progress::default());
+    }
+
+    fn data(&mut self, data: Bytes) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
+        if let Some(message) = &mut self.message {
+            message.pass(&data);
+        }
+        Poll::Ready(Some(Ok(Frame::data(data))))
+    }
+
+    /// Keeps the unread part of the body after it is dropped.
+    pub(super) fn keep_rest(&mut self) -> UnreadBody {
+        self.rest.get_or_insert_default().clone()
+    }
+
+    fn stream(&mut self) -> &mut RecvStream {
+        self.stream.as_mut().expect("it is there until the end")
+    }
+}
+
+impl Drop for Received {
+    fn drop(&mut self) {
+        let Some(rest) = &self.rest else { return };
+        *rest.0.lock() = self.stream.take().filter(|stream| !stream.is_end_stream());
+    }
+}
+
+/// The unread part of a request that already has its response. Dropping it while the client is still
+/// sending resets the stream ([`REST_PATIENCE`]).
+#[derive(Clone, Default)]
+pub(super) struct UnreadBody(Arc<Mutex<Option<RecvStream>>>);
+
+impl UnreadBody {
+    /// Takes over a stream whose remaining data is not needed.
+    pub(super) fn keep(&self, stream: RecvStream) {
+        *self.0.lock() = Some(stream);
+    }
+
+    /// Discards data until the client has finished sending, within limits on time and size.
+    pub(super) async fn read(self) {
+        let Some(mut stream) = self.0.lock().take() else { return };
+        let all = async {
+            let mut bytes = 0;
+            while let Some(Ok(data)) = poll_fn(|cx| stream.poll_data(cx)).await {
+                // This fails only if the stream has closed.
+                let _over = stream.flow_control().release_capacity(data.len());
+                bytes += data.len();
+                if bytes > REST_MAX_BYTES {
+                    return;
+                }
+            }
+        };
+        // A client that takes longer has its stream reset.
+        let _late = tokio::time::timeout(REST_PATIENCE, all).await;
+    }
+}
+
+impl HttpBody for Received {
+    type Data = Bytes;
+    type Error = h2::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, h2::Error>>> {
+        if let Some(first) = self.first.take() {
+            return self.data(first);
+        }
+        if !self.data_ended {
+            match self.stream().poll_data(cx) {
+                Poll::Ready(Some(Ok(data))) => {
+                    // This fails only if the stream has closed.
+                    let _over = self.stream().flow_control().release_capacity(data.len());
+                    if let Some(counted) = &self.counted {
+                        counted.read(data.len());
+                    }
+                    return self.data(data);
+                }
+                Poll::Pending if self.message.as_ref().is_some_and(Progress::is_complete) => {
+                    return Poll::Ready(None);
+                }
+                Poll::Pending | Poll::Ready(Some(Err(_))) => return Poll::Pending,
+                Poll::Ready(None) => self.data_ended = true,
+            }
+        }
+        match ready!(self.stream().poll_trailers(cx)) {
+            Ok(trailers) => Poll::Ready(trailers.map(|trailers| Ok(Frame::trailers(trailers)))),
+            Err(_) => Poll::Pending,
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.first.is_none() && self.stream.as_ref().is_none_or(RecvStream::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::default()
+    }
+}
+
+/// Runs `work` to completion, or drops it if the client resets the stream.
+pub(super) async fn while_wanted<T>(
+    respond: &mut SendResponse<Payload>,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let mut work = std::pin::pin!(work);
+    poll_fn(|cx| {
+        if respond.poll_reset(cx).is_ready() {
+            return Poll::Ready(None);
+        }
+        work.as_mut().poll(cx).map(Some)
+    })
+    .await
+}
+
+/// Sends a whole response. It is not an error if the client disconnects first. If flow control still
+/// blocks the response at `deadline`, no status can reach the client, so the stream is reset.
+pub(super) async fn send(
+    mut respond: SendResponse<Payload>,
+    response: Response<Body>,
+    deadline: Option<Instant>,
+) {
+    // Any error means that the stream or the connection has closed.
+    let _over = try_send(&mut respond, response, deadline).await;
+}
+
+async fn try_send(
+    respond: &mut SendResponse<Payload>,
+    response: Response<Body>,
+    deadline: Option<Instant>,
+) -> Result<(), h2::Error> {
+    let (mut head, mut body) = response.into_parts();
+    strip(&mut head.headers);
+    if let Some(length) = body.size_hint().exact().filter(|length| *length > 0)
+        && !head.headers.contains_key(header::CONTENT_LENGTH)
+    {
+        head.headers.insert(header::CONTENT_LENGTH, length.into());
+    }
+    let ended = body.is_end_stream();
+    let mut stream = respond.send_response(Response::from_parts(head, ()), ended)?;
+    if ended {
+        return Ok(());
+    }
+    let mut unasked = 0;
+    loop {
+        let next = poll_fn(|cx| match Pin::new(&mut body).poll_frame(cx) {
+            Poll::Ready(frame) => Poll::Ready(Some(frame)),
+            Poll::Pending if stream.poll_reset(cx).is_ready() => Poll::Ready(None),
+            Poll::Pending => Poll::Pending,
+        });
+        match next.await {
+            None => return Ok(()),
+            Some(None) => return stream.send_data(Bytes::new().into(), true),
+            Some(Some(Err(_))) => {
+                stream.send_reset(Reason::INTERNAL_ERROR);
+                return Ok(());
+            }
+            Some(Some(Ok(frame))) => match frame.into_data() {
+                Ok(data) if data.is_empty() => {}
+                Ok(data) => {
+                    unasked += data.len();
+                    if data.len() > SHORT_BYTES || unasked > UNASKED_MAX_BYTES {
+                        let room = has_room(&mut stream, data.len());
+                        let is_open = match deadline {
+                            Some(at) => tokio::time::timeout_at(at, room).await == Ok(true),
+                            None => room.await,
+                        };
+                        if !is_open {
+                            stream.send_reset(Reason::CANCEL);
+                            return Ok(());
+                        }
+                        unasked = 0;
+                    }
+                    let last = body.is_end_stream();
+                    stream.send_data(data.into(), last)?;
+                    if last {
+                        return Ok(());
+                    }
+                }
+                Err(frame) => {
+                    let trailers = frame.into_trailers().unwrap_or_default();
+                    return stream.send_trailers(trailers);
+                }
+            },
+        }
+    }
+}
+
+/// Waits until the flow control window accepts some of `bytes`. Returns `false` if the stream has
+/// closed.
+pub async fn has_room(stream: &mut SendStream<Payload>, bytes: usize) -> bool {
+    stream.reserve_capacity(bytes);
+    poll_fn(|cx| {
+        loop {
+            if stream.capacity() > 0 {
+                return Poll::Ready(true);
+            }
+            match ready!(stream.poll_capacity(cx)) {
+                Some(Ok(_)) => {}
+                Some(Err(_)) | None => return Poll::Ready(false),
+            }
+        }
+    })
+    .await
+}
+
+fn strip(headers: &mut HeaderMap) {
+    headers.remove(header::CONNECTION);
+    headers.remove(header::TRANSFER_ENCODING);
+    for name in OF_CONNECTIONS {
+        headers.remove(name);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use http::Request;
+
+    use super::*;
+
+    /// Runs a client that sends `pieces` of its request after the response has arrived, and finishes
+    /// the request if `ends` is set. Returns the reset that it received, and how long the server kept
+    /// reading.
+    async fn late(pieces: usize, ends: bool) -> (Option<Reason>, Duration) {
+        let (near, far) = tokio::io::duplex(1 << 20);
+        let server = tokio::spawn(async move {
+            let mut connection = h2::server::handshake(far).await.unwrap();
+            let (request, mut respond) = connection.accept().await.unwrap().unwrap();
+            let mut body = Received::new(Bytes::new(), request.into_body());
+            let rest = body.keep_rest();
+            drop(body);
+            respond.send_response(Response::new(()), true).unwrap();
+            drop(respond);
+            let answered = Instant::now();
+            let reading = tokio::spawn(async move {
+                rest.read().await;
+                answered.elapsed()
+            });
+            while connection.accept().await.is_some() {}
+            reading.await.unwrap()
+        });
+        let (sender, connection) = h2::client::handshake(near).await.unwrap();
+        let driver = tokio::spawn(connection);
+        let request = Request::post("http://localhost/").body(()).unwrap();
+        let mut sender = sender.ready().await.unwrap();
+        let (answer, mut body) = sender.send_request(request, false).unwrap();
+        assert_eq!(answer.await.unwrap().status(), 200);
+        for piece in 1..=pieces {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            body.send_data(vec![7; 1000].into(), ends && piece == pieces).unwrap();
+        }
+        let reset = async { poll_fn(|cx| body.poll_reset(cx)).await.unwrap() };
+        let reset = tokio::time::timeout(REST_PATIENCE * 3, reset).await.ok();
+        drop((sender, body));
+        driver.await.unwrap().unwrap();
+        (reset, server.await.unwrap())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_has_its_answer_may_end_its_request() {
+        let (reset, took) = late(3, true).await;
+        assert_eq!(reset, None);
+        assert!(took < REST_PATIENCE, "{took:?}");
+        // A client that never finishes eventually has its stream reset.
+        let (reset, took) = late(3, false).await;
+        assert_eq!(reset, Some(Reason::NO_ERROR));
+        assert!(took >= REST_PATIENCE, "{took:?}");
+    }
+}

@@ -1,0 +1,445 @@
+//! A socket wrapper that batches the writes of one turn of the connection's task.
+//!
+//! The HTTP/2 library would pass each larger DATA frame to the kernel separately. [`Socket`] buffers
+//! its writes and ignores its flushes. The connection's task sends the whole buffer when the library
+//! has nothing more to write.
+//!
+//! Invariants:
+//! - Exactly the written bytes are sent, in order.
+//! - Bytes stay in the buffer only while the connection's task runs, or while the socket is full and
+//!   will wake that task.
+//! - The buffer has a limit, beyond which writes wait for the socket.
+//!
+//! The library reads and retains all available data before it returns the first request. To bound its
+//! memory, each turn reads a limited amount, and nothing is read while requests wait.
+//!
+//! The library also responds to pings without reporting them, so the ping limit is enforced here by
+//! following the frame headers in both directions.
+
+use std::{
+    cell::Cell,
+    io::{self, IoSlice},
+    net::SocketAddr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use crate::base::limits::TURN_BYTES;
+use bytes::{Buf as _, BytesMut};
+use parking_lot::Mutex;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::Instant,
+};
+
+use super::{
+    frames::{ACK, DATA, Frames, HEADERS, PING, PREFACE, go_away},
+    ping_limit::PingLimit,
+    resets::Resets,
+    unread::Arrivals,
+};
+
+/// A buffer of this size is sent before it accepts more. Each write wakes the client. With half this
+/// size, a large range over TLS takes a fifth longer, and twice this size gains nothing.
+const BUFFERED_MAX_BYTES: usize = 256 * 1024;
+/// The capacity that an empty buffer may keep.
+const KEPT_BYTES: usize = 16 * 1024;
+/// The capacity of a large buffer, which covers the limit and one further write.
+pub(super) const ROOM_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
+/// The number of unused bytes at the start of a large buffer. Large allocations are page-aligned, and
+/// frames and TLS records have headers of a few bytes. Some AMD CPUs copy much more slowly when the
+/// destination's offset in its page is just after the source's.
+const SKEW_BYTES: usize = 2048;
+
+thread_local! {
+    /// An empty large buffer, which the next connection on this thread with much to send reuses.
+    static SPARE: Cell<Option<BytesMut>> = const { Cell::new(None) };
+}
+
+/// A connection and its unsent data.
+pub(super) struct Outgoing<S> {
+    stream: S,
+    buffer: BytesMut,
+    /// Whether anything was received since the last call of `take_heard`.
+    heard: bool,
+    /// The number of bytes that may still be read in this turn. A read may slightly exceed it.
+    room: usize,
+    /// Whether the library would have read more.
+    held_back: bool,
+    pings: Option<Pings>,
+    /// `None` on the client's end of a connection.
+    resets: Option<Resets>,
+    /// `None` on the client's end of a connection.
+    pub(super) arrivals: Option<Arrivals>,
+}
+
+/// State for deciding whether a client pings too often.
+struct Pings {
+    limit: PingLimit,
+    received: Frames,
+    sent: Frames,
+    last_stream: u32,
+    /// Whether calls were in flight at the end of the last turn, or have arrived since.
+    has_calls: bool,
+    /// Whether headers or data were sent since the last ping.
+    has_answered: bool,
+    too_many: bool,
+}
+
+impl Pings {
+    fn new(limit: PingLimit) -> Pings {
+        Pings {
+            limit,
+            received: Frames::after(PREFACE.len()),
+            sent: Frames::after(0),
+            last_stream: 0,
+            has_calls: false,
+            has_answered: false,
+            too_many: false,
+        }
+    }
+
+    fn received(&mut self, bytes: &[u8]) {
+        self.received.follow(bytes, |head, _| match head.kind {
+            HEADERS => {
+                self.last_stream = self.last_stream.max(head.stream);
+                self.has_calls = true;
+            }
+            PING if head.flags & ACK == 0 => {
+                let has_answered = std::mem::take(&mut self.has_answered);
+                self.too_many |= self.limit.count(Instant::now(), has_answered, self.has_calls);
+            }
+            _ => {}
+        });
+    }
+
+    fn sent(&mut self, bytes: &[u8]) {
+        self.sent.follow(bytes, |head, _| self.has_answered |= matches!(head.kind, DATA | HEADERS));
+    }
+}
+
+/// The connection as the HTTP/2 library sees it.
+pub(super) struct Socket<S>(Arc<Mutex<Outgoing<S>>>);
+
+impl<S: AsyncWrite + Unpin> Outgoing<S> {
+    /// Wraps an unread `stream`. The second result is for the task that flushes it.
+    pub(super) fn new(stream: S, limit: Option<PingLimit>) -> (Socket<S>, Arc<Mutex<Outgoing<S>>>) {
+        let pings = limit.map(Pings::new);
+        let (buffer, room) = (BytesMut::new(), TURN_BYTES);
+        let outgoing = Outgoing {
+            stream,
+            buffer,
+            heard: false,
+            room,
+            held_back: false,
+            pings,
+            resets: None,
+            arrivals: None,
+        };
+        let outgoing = Arc::new(Mutex::new(outgoing));
+        (Socket(outgoing.clone()), outgoing)
+    }
+
+    /// Writes the buffer to the socket. Returns `Pending` while the socket is full.
+    pub(super) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.buffer.is_empty() {
+            // TLS may still hold records that the socket did not accept last time.
+            return Pin::new(&mut self.stream).poll_flush(cx);
+        }
+        while !self.buffer.is_empty() {
+            let sent = ready!(Pin::new(&mut self.stream).poll_write(cx, &self.buffer))?;
+            if sent == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            self.buffer.advance(sent);
+        }
+        // The capacity is meaningful only after the space of the sent bytes has been reclaimed.
+        if self.buffer.try_reclaim(ROOM_BYTES) {
+            SPARE.set(Some(std::mem::take(&mut self.buffer)));
+        } else if self.buffer.capacity() > KEPT_BYTES {
+            self.buffer = BytesMut::new();
+        }
+        // TLS has a buffer of its own.
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    /// Appends to the buffer. A buffer that is no longer small gets its full capacity at once, because
+    /// growing it in steps would copy more data than it holds.
+    fn add(&mut self, bytes: &[u8]) {
+        let length = self.buffer.len() + bytes.len();
+        if length > KEPT_BYTES
+            && length > self.buffer.capacity()
+            && length <= ROOM_BYTES - SKEW_BYTES
+        {
+            let spare = SPARE.take();
+            let mut roomy = spare.unwrap_or_else(|| BytesMut::with_capacity(ROOM_BYTES));
+            roomy.resize(SKEW_BYTES, 0);
+            roomy.advance(SKEW_BYTES);
+            roomy.extend_from_slice(&self.buffer);
+            self.buffer = roomy;
+        }
+        self.buffer.extend_from_slice(bytes);
+        if let Some(pings) = &mut self.pings {
+            pings.sent(bytes);
+        }
+        if let Some(resets) = &mut self.resets {
+            resets.sent(bytes);
+        }
+    }
+
+    /// Makes this the server's end, which logs the streams that the library rejects and follows the data
+    /// that arrives. Must be called before anything is read or written.
+    pub(super) fn serve(&mut self, remote: Option<SocketAddr>) {
+        (self.resets, self.arrivals) = (Some(Resets::new(remote)), Some(Arrivals::new()));
+    }
+
+    /// Returns the number of streams that the library has refused since the last call.
+    pub(super) fn take_refused(&mut self) -> usize {
+        self.resets.as_mut().map_or(0, |resets| std::mem::take(&mut resets.refused))
+    }
+
+    /// Finishes a turn. If `has_more` is set, requests are waiting and the next turn reads nothing.
+    /// Returns whether reading was held back, in which case the caller must schedule the next turn
+    /// itself.
+    pub(super) fn end_turn(&mut self, has_more: bool) -> bool {
+        self.room = if has_more { 0 } else { TURN_BYTES };
+        std::mem::take(&mut self.held_back)
+    }
+
+    /// Returns whether anything was received since the last call.
+    pub(super) fn take_heard(&mut self) -> bool {
+        std::mem::take(&mut self.heard)
+    }
+
+    /// Returns whether the client pings too often. `has_calls` means that calls are in flight.
+    pub(super) fn pings_too_much(&mut self, has_calls: bool) -> bool {
+        let Some(pings) = &mut self.pings else { return false };
+        pings.has_calls = has_calls;
+        pings.too_many
+    }
+
+    /// Appends the GOAWAY for a client that pings too often, unless another frame is only partly
+    /// written.
+    pub(super) fn say_too_many_pings(&mut self) {
+        let Some(pings) = self.pings.as_ref().filter(|pings| pings.sent.is_whole()) else { return };
+        let reason = h2::Reason::ENHANCE_YOUR_CALM;
+        self.buffer.extend_from_slice(&go_away(pings.last_stream, reason, b"too_many_pings"));
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Outgoing<S> {
+    /// Sends the buffer, and then reads until the client closes. Closing with unread data would reset
+    /// the connection, and the client could lose what was sent.
+    pub(super) fn poll_leave(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.buffer.is_empty() {
+            ready!(self.poll_flush(cx))?;
+        }
+        ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
+        let mut bytes = [0; 1024];
+        loop {
+            let mut read = ReadBuf::new(&mut bytes);
+            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read))?;
+            if read.filled().is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+        }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Socket<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let mut outgoing = self.0.lock();
+        if outgoing.room == 0 {
+            outgoing.held_back = true;
+            return Poll::Pending;
+        }
+        let before = buf.filled().len();
+        let read = Pin::new(&mut outgoing.stream).poll_read(cx, buf);
+        outgoing.room = outgoing.room.saturating_sub(buf.filled().len() - before);
+        outgoing.heard |= matches!(read, Poll::Ready(Ok(())));
+        if let Some(pings) = &mut outgoing.pings {
+            pings.received(&buf.filled()[before..]);
+        }
+        if let Some(arrivals) = &mut outgoing.arrivals {
+            arrivals.received(&buf.filled()[before..]);
+        }
+        read
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Socket<S> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let mut outgoing = self.0.lock();
+        if outgoing.buffer.len() >= BUFFERED_MAX_BYTES {
+            ready!(outgoing.poll_flush(cx))?;
+        }
+        outgoing.add(bytes);
+        Poll::Ready(Ok(bytes.len()))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let mut outgoing = self.0.lock();
+        if outgoing.buffer.len() >= BUFFERED_MAX_BYTES {
+            ready!(outgoing.poll_flush(cx))?;
+        }
+        let mut taken = 0;
+        for part in parts {
+            if outgoing.buffer.len() >= BUFFERED_MAX_BYTES {
+                break;
+            }
+            outgoing.add(part);
+            taken += part.len();
+        }
+        Poll::Ready(Ok(taken))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut outgoing = self.0.lock();
+        ready!(outgoing.poll_flush(cx))?;
+        Pin::new(&mut outgoing.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn written_bytes_go_out_when_the_owner_says_so() {
+        let (near, mut far) = tokio::io::duplex(1 << 20);
+        let (mut socket, outgoing) = Outgoing::new(near, None);
+        socket.write_all(b"one").await.unwrap();
+        socket.flush().await.unwrap();
+        socket.write_all(b" two").await.unwrap();
+        let mut cx = Context::from_waker(Waker::noop());
+        let mut seen = [0; 16];
+        let mut buf = ReadBuf::new(&mut seen);
+        assert!(Pin::new(&mut far).poll_read(&mut cx, &mut buf).is_pending());
+        assert!(outgoing.lock().poll_flush(&mut cx).is_ready());
+        assert_eq!(far.read(&mut seen).await.unwrap(), 7);
+        assert_eq!(&seen[..7], b"one two");
+        far.write_all(b"x").await.unwrap();
+        assert!(!outgoing.lock().take_heard());
+        assert_eq!(socket.read(&mut seen).await.unwrap(), 1);
+        assert!(outgoing.lock().take_heard());
+        assert!(!outgoing.lock().take_heard());
+    }
+
+    #[tokio::test]
+    async fn a_turn_reads_so_much_and_nothing_while_requests_wait() {
+        let (near, mut far) = tokio::io::duplex(4 * TURN_BYTES);
+        far.write_all(&vec![1; 2 * TURN_BYTES + 1]).await.unwrap();
+        let (mut socket, outgoing) = Outgoing::new(near, None);
+        let mut turn = || {
+            let (mut cx, mut count) = (Context::from_waker(Waker::noop()), 0);
+            loop {
+                let mut bytes = vec![0; TURN_BYTES / 4];
+                let mut buf = ReadBuf::new(&mut bytes);
+                match Pin::new(&mut socket).poll_read(&mut cx, &mut buf) {
+                    Poll::Ready(read) => read.unwrap(),
+                    Poll::Pending => return count,
+                }
+                count += buf.filled().len();
+            }
+        };
+        assert_eq!(turn(), TURN_BYTES);
+        assert!(outgoing.lock().end_turn(true));
+        assert_eq!(turn(), 0);
+        assert!(outgoing.lock().end_turn(false));
+        assert_eq!(turn(), TURN_BYTES);
+        assert!(outgoing.lock().end_turn(false));
+        assert_eq!(turn(), 1);
+        assert!(!outgoing.lock().end_turn(false));
+    }
+
+    #[tokio::test]
+    async fn the_buffer_has_a_limit() {
+        let (near, mut far) = tokio::io::duplex(1024);
+        let (mut socket, outgoing) = Outgoing::new(near, None);
+        let written = tokio::spawn(async move {
+            socket.write_all(&vec![7; 2 * BUFFERED_MAX_BYTES]).await.unwrap();
+            socket.write_all(&[8]).await.unwrap();
+            socket.shutdown().await.unwrap();
+        });
+        let mut seen = Vec::new();
+        far.read_to_end(&mut seen).await.unwrap();
+        written.await.unwrap();
+        assert_eq!(seen.len(), 2 * BUFFERED_MAX_BYTES + 1);
+        assert_eq!(seen.last(), Some(&8));
+        assert!(outgoing.lock().buffer.capacity() <= KEPT_BYTES);
+    }
+
+    #[tokio::test]
+    async fn parts_are_taken_in_order_up_to_the_limit() {
+        let (near, mut far) = tokio::io::duplex(1024);
+        let (mut socket, _outgoing) = Outgoing::new(near, None);
+        assert!(socket.is_write_vectored());
+        let (one, two) = (vec![1; BUFFERED_MAX_BYTES - 1], [2; 3]);
+        let parts = [&one[..], &two, &[3]].map(IoSlice::new);
+        let mut cx = Context::from_waker(Waker::noop());
+        let taken = Pin::new(&mut socket).poll_write_vectored(&mut cx, &parts);
+        let Poll::Ready(Ok(taken)) = taken else { panic!("it has room: {taken:?}") };
+        assert_eq!(taken, one.len() + two.len());
+        let parts = [&[3][..], &[4; 2]].map(IoSlice::new);
+        assert!(Pin::new(&mut socket).poll_write_vectored(&mut cx, &parts).is_pending());
+        let written = tokio::spawn(async move {
+            let parts = [&[3][..], &[4; 2]].map(IoSlice::new);
+            assert_eq!(socket.write_vectored(&parts).await.unwrap(), 3);
+            socket.shutdown().await.unwrap();
+        });
+        let mut seen = Vec::new();
+        far.read_to_end(&mut seen).await.unwrap();
+        written.await.unwrap();
+        assert_eq!(seen[..one.len()], one);
+        assert_eq!(seen[one.len()..], [2, 2, 2, 3, 4, 4]);
+    }
+
+    #[test]
+    fn a_large_buffer_is_one_piece_of_memory_and_goes_to_the_next() {
+        SPARE.set(None);
+        let mut cx = Context::from_waker(Waker::noop());
+        let mut seen = None;
+        for _ in 0..3 {
+            let (near, _far) = tokio::io::duplex(1 << 20);
+            let (_socket, outgoing) = Outgoing::new(near, None);
+            let mut outgoing = outgoing.lock();
+            outgoing.add(&[1; KEPT_BYTES]);
+            assert!(outgoing.buffer.capacity() < ROOM_BYTES);
+            outgoing.add(&[2; KEPT_BYTES]);
+            let memory = outgoing.buffer.as_ptr();
+            outgoing.add(&[3; BUFFERED_MAX_BYTES - KEPT_BYTES]);
+            assert_eq!(outgoing.buffer.as_ptr(), memory);
+            assert_eq!(*seen.get_or_insert(memory), memory);
+            assert_eq!(outgoing.buffer[KEPT_BYTES - 1..=KEPT_BYTES], [1, 2]);
+            assert!(outgoing.poll_flush(&mut cx).is_ready());
+            assert_eq!(outgoing.buffer.capacity(), 0);
+        }
+        let spare = SPARE.take().expect("the last one's");
+        assert!(spare.is_empty() && spare.capacity() >= ROOM_BYTES);
+    }
+}

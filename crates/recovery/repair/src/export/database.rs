@@ -1,0 +1,105 @@
+//! Writes etcd's database from a view of the store, with some records about the cluster changed.
+
+use std::{borrow::Cow, io, ops::ControlFlow, path::Path};
+
+use backend::{Backend, Bucket, Op, ReadTx, Visit, image::Image, mem::MemBackend};
+use vfs::{Fs, OpenMode};
+
+use crate::export::{
+    UNFINISHED_DB,
+    error::{Error, failed},
+};
+
+/// Writeback is started after this many bytes, so that the final sync does not stall the WAL.
+const WRITE_BACK_BYTES: u64 = 1 << 20;
+
+/// Receives the size of each piece that was written, beginning with 0, and that of the whole file. An
+/// error ends the work.
+pub(crate) type Progress<'a> = dyn FnMut(u64, u64) -> io::Result<()> + 'a;
+
+/// Writes and syncs [`UNFINISHED_DB`], and returns its size. After an error the file is removed.
+pub(crate) fn write(
+    fs: &dyn Fs,
+    snap_dir: &Path,
+    view: &dyn ReadTx,
+    changes: &[Op],
+    progress: &mut Progress<'_>,
+) -> Result<u64, Error> {
+    let path = snap_dir.join(UNFINISHED_DB);
+    write_file(fs, &path, view, changes, progress).inspect_err(|_| {
+        // The first error is the one to report.
+        let _ = fs.remove(&path);
+    })
+}
+
+/// The buckets of `changes` are held in memory.
+fn write_file(
+    fs: &dyn Fs,
+    path: &Path,
+    view: &dyn ReadTx,
+    changes: &[Op],
+    progress: &mut Progress<'_>,
+) -> Result<u64, Error> {
+    let mut buckets = Bucket::ALL.to_vec();
+    buckets.retain(|bucket| changes.iter().any(|op| op.bucket() == *bucket));
+    let mut rows = Vec::new();
+    for &bucket in &buckets {
+        view.scan(bucket, b"", &mut |key, value| {
+            rows.push(Op::Put { bucket, key: key.to_vec().into(), value: value.to_vec().into() });
+            ControlFlow::Continue(())
+        })?;
+    }
+    let copy = MemBackend::new();
+    copy.commit(&rows)?;
+    copy.commit(changes)?;
+    let changed = Changed { view, buckets, copy: copy.read()? };
+
+    let image = Image::plan(&changed)?;
+    progress(0, image.bytes()).map_err(failed("write", path))?;
+    let file = fs.open(path, OpenMode::Truncate).map_err(failed("open", path))?;
+    file.preallocate(image.bytes()).map_err(failed("allocate disk space for", path))?;
+    let (mut written, mut begun) = (0, 0);
+    image.write(&mut |chunk| {
+        file.write_at(&chunk, written)?;
+        written += chunk.len() as u64;
+        if written - begun >= WRITE_BACK_BYTES {
+            file.write_back(begun, written - begun);
+            begun = written;
+        }
+        progress(chunk.len() as u64, image.bytes())
+    })?;
+    file.sync_all().map_err(failed("sync", path))?;
+    Ok(written)
+}
+
+/// A view of which some buckets are read from a copy.
+struct Changed<'a> {
+    view: &'a dyn ReadTx,
+    buckets: Vec<Bucket>,
+    copy: Box<dyn ReadTx + 'a>,
+}
+
+impl Changed<'_> {
+    fn of(&self, bucket: Bucket) -> &dyn ReadTx {
+        if self.buckets.contains(&bucket) { &*self.copy } else { self.view }
+    }
+}
+
+impl ReadTx for Changed<'_> {
+    fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, backend::Error> {
+        self.of(bucket).get(bucket, key)
+    }
+
+    fn scan(
+        &self,
+        bucket: Bucket,
+        from: &[u8],
+        visit: &mut Visit<'_>,
+    ) -> Result<(), backend::Error> {
+        self.of(bucket).scan(bucket, from, visit)
+    }
+
+    fn forget(&self) {
+        self.view.forget();
+    }
+}

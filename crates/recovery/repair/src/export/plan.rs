@@ -1,0 +1,217 @@
+//! Decides whether a release of etcd can go on from a store and its log, and what it has to be given.
+
+use crate::{log::Log, standing::Position};
+use api::{
+    etcdserverpb::InternalRaftRequest,
+    ids::{ClusterId, MemberId, Term},
+    raftpb::{Entry, EntryType, HardState},
+    walpb,
+};
+use backend::{
+    Op, ReadTx,
+    schema::{auth, meta},
+};
+use membership::{Downgrade, Membership, Version};
+use prost::Message;
+
+use crate::export::error::Error;
+
+/// The oldest release that is exported for: the last with v2 keys and without a storage version.
+pub const OLDEST: Version = Version { major: 3, minor: 5, patch: 0 };
+/// The newest release whose files are known.
+pub const NEWEST: Version = Version { major: 3, minor: 7, patch: 0 };
+
+/// The etcd that is to start from the data dir.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Target {
+    /// Its release; without one, that of the cluster version.
+    pub release: Option<Version>,
+    /// All members are stopped and are exported alike, so the cluster version may be lowered here.
+    pub all_stopped: bool,
+}
+
+/// Everything that an export writes beside the rows of the store.
+pub(crate) struct Plan {
+    pub(crate) release: Version,
+    /// Records in which the database differs from the store.
+    pub(crate) changes: Vec<Op>,
+    /// The place from which etcd reads the log.
+    pub(crate) cut: walpb::Snapshot,
+    /// The content of the `.snap` file, from which 3.5 reads its members.
+    pub(crate) v2_store: String,
+    /// A state that makes the record of the cut count.
+    pub(crate) hard_state: HardState,
+}
+
+impl Plan {
+    /// Plans for a store that has the committed entries of `log`, which was opened as `read`.
+    pub(crate) fn make(
+        view: &dyn ReadTx,
+        log: &Log,
+        read: &wal::Recovered,
+        target: Target,
+    ) -> Result<Plan, Error> {
+        let (applied, _) = meta::read_consistent(view)?.unwrap_or_default();
+        let mut members = Membership::load(view, ClusterId(read.metadata.cluster_id), usize::MAX)?;
+        let end = log.position(applied.0).filter(|_| members.members().next().is_some());
+        let end = end.ok_or(Error::StoreBehind(applied.0))?;
+
+        let cluster = release_of(&members);
+        let release = target.release.unwrap_or(cluster);
+        for version in [release, cluster] {
+            if !(OLDEST..=NEWEST).contains(&version) {
+                return Err(Error::UnknownRelease(version));
+            }
+        }
+        let v2 = v2store::Store::load(view)?;
+        check_v2_keys(&v2, release)?;
+        let lowers = release < cluster;
+        // Permissions are checked before a proposal only while the cluster version is an older one.
+        let is_unchecked = lowers && auth::read_enabled(view)?;
+        let kind = |entry: &Entry| match kind(entry) {
+            Kind::Txn { is_ambiguous } if release < NEWEST && (is_ambiguous || is_unchecked) => {
+                Kind::Ambiguous
+            }
+            kind => kind,
+        };
+        let mut may_replay_last = false;
+        for entry in log.entries(applied.0.saturating_sub(1)) {
+            let entry = entry?;
+            if entry.index > applied.0 {
+                check_waiting(entry.index, kind(&entry), release, lowers)?;
+            } else {
+                may_replay_last = end == log.last && may_be_replayed(kind(&entry), &v2);
+            }
+        }
+
+        let mut changes = Vec::new();
+        if lowers {
+            if !target.all_stopped && !members.is_only(MemberId(read.metadata.node_id)) {
+                return Err(Error::ClusterIsNewer(cluster));
+            }
+            members.set_version(release, &mut changes);
+            members.set_downgrade(Downgrade::default(), &mut changes);
+        }
+        changes.extend(required_rows(&members));
+        changes.extend(meta::put_consistent(applied, Term(end.term)));
+
+        // etcd drops entries that a later leader has overwritten only if it reads a newer entry behind
+        // the cut. So one is left there where that does no harm.
+        let before = log.position(applied.0.saturating_sub(1)).filter(|_| may_replay_last);
+        let Position { index, term } = before.unwrap_or(end);
+        Ok(Plan {
+            release,
+            changes,
+            cut: walpb::Snapshot { index, term, conf_state: Some(members.conf_state()) },
+            v2_store: v2.save(&members.to_v2_node()),
+            // An entry in the store was committed, even if that word of the log was lost.
+            hard_state: HardState {
+                commit: read.hard_state.commit.max(applied.0),
+                term: read.hard_state.term.max(end.term),
+                vote: read.hard_state.vote,
+            },
+        })
+    }
+}
+
+/// Returns the oldest release of etcd that can be a member of this cluster.
+pub fn release_of(members: &Membership) -> Version {
+    members.cluster_version().map_or(OLDEST, Version::minor_only).max(OLDEST)
+}
+
+/// Returns rows that etcd needs, and that a backend which came from an older release may lack.
+pub(crate) fn required_rows(members: &Membership) -> Vec<Op> {
+    let mut rows = Vec::new();
+    members.store_all(&mut rows);
+    rows.push(match release_of(members) {
+        OLDEST => meta::delete_storage_version(),
+        version => meta::put_storage_version(&version.to_string()),
+    });
+    rows
+}
+
+/// Refuses keys, users and roles of the v2 API for a release without it.
+pub fn check_v2_keys(store: &v2store::Store, release: Version) -> Result<(), Error> {
+    match first_v2_key(store) {
+        Some(key) if release > OLDEST => Err(Error::V2Keys(key)),
+        _ => Ok(()),
+    }
+}
+
+/// Looks where etcd 3.6 does before it refuses to start.
+fn first_v2_key(store: &v2store::Store) -> Option<String> {
+    ["/1", "/2/users", "/2/roles"].into_iter().find_map(|folder| {
+        let listed = store.get(folder, false, 0).ok()?;
+        // Clients do not see the first part.
+        Some(listed.below.first()?.1.key["/1".len()..].to_owned())
+    })
+}
+
+/// The kinds of entries that releases differ about.
+enum Kind {
+    /// etcd passes over it if its database has it.
+    Plain,
+    Txn {
+        is_ambiguous: bool,
+    },
+    /// A transaction that oxetcd may reject on one member, and the target apply on another.
+    Ambiguous,
+    Attributes,
+    Members,
+    ClusterVersion(Option<Version>),
+    Downgrade,
+    /// etcd's own test of downgrades, an entry that claims to be of this version.
+    Test(Option<Version>),
+    V2,
+}
+
+fn kind(entry: &Entry) -> Kind {
+    if entry.r#type != EntryType::EntryNormal as i32 {
+        return Kind::Members;
+    }
+    if entry.data.is_empty() {
+        return Kind::Plain;
+    }
+    use InternalRaftRequest as Request;
+    match Request::decode(entry.data.clone()) {
+        Err(_) | Ok(Request { header: None, .. }) => Kind::V2,
+        Ok(Request { cluster_version_set: Some(set), .. }) => {
+            Kind::ClusterVersion(Version::parse(&set.ver))
+        }
+        Ok(Request { downgrade_version_test: Some(test), .. }) => {
+            Kind::Test(Version::parse(&test.ver))
+        }
+        Ok(Request { downgrade_info_set: Some(_), .. }) => Kind::Downgrade,
+        Ok(Request { cluster_member_attr_set: Some(_), .. }) => Kind::Attributes,
+        Ok(Request { txn: Some(txn), .. }) => {
+            Kind::Txn { is_ambiguous: apply::compat::is_ambiguous(&txn) }
+        }
+        Ok(_) => Kind::Plain,
+    }
+}
+
+/// Refuses an entry that etcd would have to apply, and cannot. `lowers`: the export lowers the cluster
+/// version, and has judged the cluster by the store for that.
+fn check_waiting(index: u64, kind: Kind, release: Version, lowers: bool) -> Result<(), Error> {
+    let what = match kind {
+        Kind::Ambiguous => "a transaction that needs the checks of etcd 3.7",
+        Kind::V2 if release > OLDEST => "a v2 API request",
+        Kind::ClusterVersion(version) if version > Some(release) => "a cluster version upgrade",
+        Kind::Test(version) if version > Some(release) || release == OLDEST => {
+            "from a newer etcd version"
+        }
+        Kind::Members | Kind::Downgrade if lowers => "a membership or downgrade change",
+        _ => return Ok(()),
+    };
+    Err(Error::Entry(index, what))
+}
+
+/// Tells whether an entry that the store has may be read once more.
+fn may_be_replayed(kind: Kind, v2: &v2store::Store) -> bool {
+    match kind {
+        Kind::Plain | Kind::Txn { .. } => true,
+        // It would count twice in the index of the v2 store.
+        Kind::Attributes => first_v2_key(v2).is_none(),
+        _ => false,
+    }
+}

@@ -1,0 +1,5 @@
+//! What `etcdctl` and the web console both show of a cluster: its health, its load and its keys.
+
+pub mod doctor;
+pub mod key_view;
+pub mod top;

@@ -1,0 +1,26 @@
+//! The web console: embedded pages, and the JSON API behind them (docs/operate/console.md).
+//!
+//! A request passes `guard` (host, origin and transport), is attributed to a `viewer`, and is then
+//! served by a handler in `api`. Handlers read and write through an in-process gRPC client that carries
+//! the viewer's credentials, so the member checks, queues and audits them like any other call. Only the
+//! state of the members takes another way: `cluster` gathers it from each member's [`Reporter`].
+
+mod api;
+mod assets;
+mod attempts;
+mod cluster;
+mod connection;
+mod guard;
+mod listeners;
+mod query;
+mod reply;
+mod report;
+mod routes;
+mod series;
+mod sessions;
+mod state;
+mod viewer;
+
+pub use connection::Console;
+pub(crate) use listeners::{reporter, spawn};
+pub use report::{PEER_PATH, Reporter, Services};

@@ -1,0 +1,253 @@
+//! What a member reports to a console, which may be its own or another member's.
+//!
+//! Consoles ask on the peer URLs, because a browser's certificate cannot be presented to a second
+//! member. Every member responds, whether or not it has a console. A report has what any authenticated
+//! user may see, and the details for administrators only if the sender is entitled to them.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use api::{
+    error::Error,
+    ids::LeaseId,
+    oxetcdpb::{BackupStatusResponse, InspectResponse, TopResponse, WatchersResponse, Writer},
+};
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use http_stack::reply::{go_error, reply};
+use hyper::body::Incoming;
+use member_runtime::{
+    auth::{Authenticator, Caller},
+    calls::Connection,
+    failure::Failure,
+    handle::Handle,
+    member_status::MemberStatus,
+    observers::Observers,
+    oversight::Oversight,
+    reader::Reader,
+    usage::Reports,
+};
+use prost::Message;
+use tokio::time::timeout;
+use tonic::{Status, body::Body, metadata::MetadataMap};
+
+/// The path on the peer URLs that takes a console's questions.
+pub const PEER_PATH: &str = "/oxetcd/console";
+/// How long a member waits for a quorum to confirm a read.
+const QUORUM_TIMEOUT: Duration = Duration::from_millis(1500);
+const QUESTION_BYTES_MAX: usize = 8 << 10;
+/// The most watchers that a member lists.
+pub(crate) const WATCHERS_MAX: u32 = 500;
+
+/// What the console needs from the member's gRPC services.
+#[async_trait::async_trait]
+pub trait Services: Send + Sync {
+    /// Serves a gRPC request as a client listener would.
+    async fn call(&self, request: Request<Body>, connection: &Arc<Connection>) -> Response<Body>;
+
+    /// Returns the response to `Inspect`, for an administrator or for another user.
+    async fn inspect(&self, is_admin: bool) -> Result<InspectResponse, Status>;
+
+    /// Returns the status of the continuous backup and its restorable periods, if there is a backup.
+    fn backup(&self) -> Option<(BackupStatusResponse, Vec<(u64, u64)>)>;
+}
+
+/// The parts of a report that a console wants.
+#[derive(Clone, Message)]
+pub(crate) struct Question {
+    /// The member that is meant. Addresses are reused, also by other clusters.
+    #[prost(uint64, tag = "1")]
+    pub(crate) cluster: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) member: u64,
+    /// Whether the console has found its user to be an administrator.
+    #[prost(bool, tag = "3")]
+    pub(crate) is_for_admin: bool,
+    /// The auth revision at which it did; absent if authentication was disabled.
+    #[prost(uint64, optional, tag = "4")]
+    pub(crate) auth_revision: Option<u64>,
+    #[prost(bool, tag = "5")]
+    pub(crate) wants_state: bool,
+    #[prost(bool, tag = "6")]
+    pub(crate) wants_watchers: bool,
+    /// The revisions whose writers are wanted.
+    #[prost(int64, repeated, tag = "7")]
+    pub(crate) revisions: Vec<i64>,
+    /// The leases whose holders are wanted.
+    #[prost(uint64, repeated, tag = "8")]
+    pub(crate) leases: Vec<u64>,
+}
+
+/// A member's response to a [`Question`].
+#[derive(Clone, Message)]
+pub(crate) struct Report {
+    /// Why the details for administrators are missing, although they were asked for.
+    #[prost(string, optional, tag = "1")]
+    pub(crate) withheld: Option<String>,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) inspected: Option<InspectResponse>,
+    /// Whether a quorum has just confirmed a read.
+    #[prost(bool, tag = "3")]
+    pub(crate) serves: bool,
+    /// The mean duration of a WAL sync in the last minute.
+    #[prost(uint64, optional, tag = "4")]
+    pub(crate) sync_us: Option<u64>,
+    #[prost(message, optional, tag = "5")]
+    pub(crate) top: Option<TopResponse>,
+    #[prost(message, optional, tag = "6")]
+    pub(crate) backup: Option<BackupStatusResponse>,
+    #[prost(message, repeated, tag = "7")]
+    pub(crate) periods: Vec<Period>,
+    #[prost(message, optional, tag = "8")]
+    pub(crate) watchers: Option<WatchersResponse>,
+    #[prost(message, repeated, tag = "9")]
+    pub(crate) writers: Vec<Writer>,
+    /// The clients to which this member granted the leases in question.
+    #[prost(btree_map = "uint64, string", tag = "10")]
+    pub(crate) holders: BTreeMap<u64, String>,
+}
+
+/// A period that the backup can restore, in Unix milliseconds.
+#[derive(Clone, Message, serde::Serialize)]
+pub(crate) struct Period {
+    #[prost(uint64, tag = "1")]
+    from_ms: u64,
+    #[prost(uint64, tag = "2")]
+    to_ms: u64,
+}
+
+/// Makes this member's reports.
+#[derive(Clone)]
+pub struct Reporter {
+    status: Arc<MemberStatus>,
+    auth: Arc<Authenticator>,
+    reader: Arc<Reader>,
+    oversight: Arc<Oversight>,
+    observers: Arc<Observers>,
+    usage: Reports,
+    services: Arc<dyn Services>,
+    /// Whether clients need a certificate, so that disabled authentication does not admit everybody.
+    requires_certificates: bool,
+}
+
+impl Reporter {
+    /// Creates the reporter of a member.
+    pub fn new(handle: &Handle, config: &config::Config, services: Arc<dyn Services>) -> Reporter {
+        let tls = config.client_tls();
+        Reporter {
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            reader: handle.reader().clone(),
+            oversight: handle.oversight().clone(),
+            observers: handle.observers().clone(),
+            usage: handle.into(),
+            services,
+            requires_certificates: tls.client_cert_auth || !tls.trusted_ca_file.is_empty(),
+        }
+    }
+
+    pub(crate) fn services(&self) -> &Arc<dyn Services> {
+        &self.services
+    }
+
+    /// Returns the auth revision, or `None` if authentication is disabled.
+    pub(crate) fn auth_revision(&self) -> Option<u64> {
+        let auth = self.status.shared().auth();
+        auth.is_enabled().then(|| auth.revision())
+    }
+
+    /// Responds to a request for [`PEER_PATH`]. `is_verified` says whether its sender has presented a
+    /// member's certificate.
+    pub async fn respond(&self, is_verified: bool, request: Request<Incoming>) -> Response<Body> {
+        let (head, body) = request.into_parts();
+        let limit = self.status.limits().request_timeout;
+        let body = timeout(limit, Limited::new(body, QUESTION_BYTES_MAX).collect())
+            .await
+            .ok()
+            .and_then(Result::ok);
+        let Some(question) = body.and_then(|body| Question::decode(body.to_bytes()).ok()) else {
+            return go_error(StatusCode::BAD_REQUEST, "the request is malformed");
+        };
+        if (question.cluster, question.member) != (self.status.cluster().0, self.status.member().0)
+        {
+            return go_error(
+                StatusCode::PRECONDITION_FAILED,
+                "another member listens at its peer URL",
+            );
+        }
+        let caller = Caller::new(&MetadataMap::from_headers(head.headers), &head.extensions);
+        let withheld = match question.is_for_admin {
+            true => self.objection(is_verified, &caller, question.auth_revision).await,
+            false => None,
+        };
+        let question =
+            Question { is_for_admin: question.is_for_admin && withheld.is_none(), ..question };
+        match self.report(&question).await {
+            Ok(report) => {
+                let report = Report { withheld: withheld.map(str::to_owned), ..report };
+                reply(StatusCode::OK, "application/protobuf", report.encode_to_vec())
+            }
+            Err(status) => go_error(StatusCode::SERVICE_UNAVAILABLE, status.message()),
+        }
+    }
+
+    /// Returns why the sender of a question may not have the details for administrators.
+    async fn objection(
+        &self,
+        is_verified: bool,
+        caller: &Caller,
+        seen: Option<u64>,
+    ) -> Option<&'static str> {
+        let own = self.auth_revision();
+        if seen < own {
+            return Some(
+                "the console's member has not applied the latest changes to users and roles",
+            );
+        }
+        let is_entitled = is_verified
+            || match own {
+                None => !self.requires_certificates,
+                Some(_) => {
+                    timeout(QUORUM_TIMEOUT, self.auth.require_admin(caller)).await == Ok(Ok(()))
+                }
+            };
+        (!is_entitled).then_some(
+            "it reports details only to members with a verified peer certificate, or to an \
+             administrator who signed in with a password",
+        )
+    }
+
+    /// Makes a report without checking any permission.
+    pub(crate) async fn report(&self, question: &Question) -> Result<Report, Status> {
+        if self.status.progress().stopping() {
+            return Err(Failure::from(Error::Stopped).into());
+        }
+        let mut report = Report::default();
+        if question.wants_state {
+            report.serves = self.status.progress().is_ready()
+                && !self.status.is_learner()
+                && timeout(QUORUM_TIMEOUT, self.reader.linearizable()).await == Ok(Ok(()));
+            report.inspected = Some(self.services.inspect(question.is_for_admin).await?);
+            report.sync_us = self.oversight.findings().sync_us;
+        }
+        if !question.is_for_admin {
+            return Ok(report);
+        }
+        if question.wants_state {
+            report.top = Some(self.usage.top().await);
+            if let Some((status, periods)) = self.services.backup() {
+                report.backup = Some(status);
+                report.periods =
+                    periods.into_iter().map(|(from_ms, to_ms)| Period { from_ms, to_ms }).collect();
+            }
+        }
+        if question.wants_watchers {
+            report.watchers = Some(self.usage.watchers(WATCHERS_MAX).await);
+        }
+        report.writers = self.usage.writers(&question.revisions).writers;
+        for &lease in &question.leases {
+            let holder = self.observers.usage().holder(LeaseId(lease.cast_signed()));
+            report.holders.extend(holder.map(|client| (lease, client.to_string())));
+        }
+        Ok(report)
+    }
+}

@@ -1,0 +1,75 @@
+//! What the requests of all console listeners share.
+
+use std::sync::Arc;
+
+use config::Config;
+use member_runtime::{
+    auth::Authenticator, calls::Clients, handle::Handle, member_status::MemberStatus,
+    observers::Observers,
+};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::console::{
+    attempts::Attempts,
+    cluster::{Cluster, Peers},
+    guard::Hosts,
+    report::{Reporter, Services},
+    series::Series,
+    sessions::Sessions,
+};
+
+/// The number of values that are decoded or compared at a time.
+const DECODERS: usize = 2;
+
+/// The ports of the member, and the console's own memory.
+pub(crate) struct State {
+    /// The value of `--name`.
+    pub(crate) name: String,
+    pub(crate) allows_edits: bool,
+    /// Whether a connection without TLS may see only the state of the members.
+    pub(crate) keys_need_tls: bool,
+    pub(crate) hosts: Hosts,
+    pub(crate) status: Arc<MemberStatus>,
+    pub(crate) auth: Arc<Authenticator>,
+    pub(crate) clients: Arc<Clients>,
+    pub(crate) observers: Arc<Observers>,
+    pub(crate) services: Arc<dyn Services>,
+    pub(crate) peers: Arc<Peers>,
+    /// The members' reports for ordinary users.
+    pub(crate) cluster: Arc<Cluster>,
+    /// Their reports for administrators. The two never mix, so nothing has to be redacted.
+    pub(crate) detailed_cluster: Arc<Cluster>,
+    pub(crate) sessions: Sessions,
+    pub(crate) attempts: Mutex<Attempts>,
+    pub(crate) series: Mutex<Series>,
+    pub(crate) decoders: Arc<Semaphore>,
+}
+
+impl State {
+    pub(crate) fn new(handle: &Handle, config: &Config, reporter: Reporter) -> State {
+        let services = reporter.services().clone();
+        let peers = Arc::new(Peers::new(handle, reporter));
+        let urls = config.listen_console_urls().iter().chain(config.advertise_client_urls().iter());
+        let tls = config.client_tls();
+        let requires_certificates = tls.client_cert_auth || !tls.trusted_ca_file.is_empty();
+        State {
+            name: config.name().clone(),
+            allows_edits: config.console_allow_edits(),
+            keys_need_tls: requires_certificates && !config.console_allow_keys_without_tls(),
+            hosts: Hosts::new(urls.map(|url| url.hostname()), config.console_allowed_hosts()),
+            status: handle.status().clone(),
+            auth: handle.auth().clone(),
+            clients: handle.clients().clone(),
+            observers: handle.observers().clone(),
+            services,
+            cluster: Arc::new(Cluster::new(peers.clone(), false)),
+            detailed_cluster: Arc::new(Cluster::new(peers.clone(), true)),
+            peers,
+            sessions: Sessions::new(),
+            attempts: Mutex::default(),
+            series: Mutex::default(),
+            decoders: Arc::new(Semaphore::new(DECODERS)),
+        }
+    }
+}

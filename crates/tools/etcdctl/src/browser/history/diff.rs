@@ -1,0 +1,228 @@
+//! `diff`: what changed below a prefix between two revisions.
+//!
+//! Both revisions are read in order, without values; values are read for the keys that changed.
+
+use std::{collections::VecDeque, io::Write};
+
+use api::kv::KeyValue;
+use go_flags::{
+    Command, Group,
+    exit::{Failure, Outcome},
+    flag::{Flag, Flags, Kind},
+};
+use inspect::key_view::decode::{
+    Show, json,
+    node::Node,
+    print::{MANAGED_FIELDS, REVEAL},
+    value_node,
+};
+
+use super::{lines, revision};
+use crate::browser::tree::{
+    Look,
+    keyspace::{Pages, Read, What, get},
+    ls::name_node,
+};
+
+/// Keys that are read at once.
+const PAGE: i64 = 1000;
+
+/// `diff`.
+pub(crate) const COMMAND: Command =
+    Command::named("diff [options] [prefix]", "Shows what changed between two revisions")
+        .long(
+            "Shows which keys with the prefix were added (+), removed (-) or changed (~) \
+             between two\nrevisions, and how their values changed.",
+        )
+        .example(
+            "  etcdctl diff --rev 100 --rev 120 /registry/pods/\n  etcdctl diff --rev 100 \
+             /registry/   # up to the current revision",
+        )
+        .group(Group::Own)
+        .flags(&[
+            Flag::new(
+                "rev",
+                Kind::List,
+                "revision to compare; give it twice, or once to compare with the current \
+                 revision",
+            )
+            .short('r'),
+            Flag::new(
+                "brief",
+                Kind::Bool,
+                "show only the keys, without the changes to their values",
+            )
+            .short('b'),
+            REVEAL,
+            MANAGED_FIELDS,
+        ]);
+
+/// The revisions that `--rev` names, the second 0 for now. Without any, what changed since `past`.
+pub(crate) fn span(flags: &Flags, past: i64) -> Result<(i64, i64), Failure> {
+    let revisions: Result<Vec<_>, _> =
+        flags.list("rev").iter().map(|text| revision(text)).collect();
+    match revisions?[..] {
+        [] if past != 0 => Ok((past, 0)),
+        [] => Err(Failure::bad_args("diff requires a revision to compare with: use --rev")),
+        [from] => Ok((from, 0)),
+        [from, to] => Ok((from, to)),
+        _ => Err(Failure::bad_args("diff accepts at most two revisions")),
+    }
+}
+
+/// What is shown.
+#[derive(Clone, Copy)]
+pub(crate) struct Options {
+    brief: bool,
+    show: Show,
+}
+
+impl Options {
+    /// What the flags ask for.
+    pub(crate) fn from_flags(flags: &Flags) -> Options {
+        Options { brief: flags.bool("brief"), show: Show::from_flags(flags) }
+    }
+}
+
+/// The keys of one revision, in order.
+struct Side<'a, R> {
+    pages: Pages<'a, R>,
+    read: VecDeque<KeyValue>,
+}
+
+impl<'a, R: Read> Side<'a, R> {
+    fn new(reader: &'a R, prefix: &[u8], revision: i64) -> Side<'a, R> {
+        Side { pages: Pages::new(reader, prefix, revision), read: VecDeque::new() }
+    }
+
+    async fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
+        if self.read.is_empty() {
+            self.read = self.pages.next(PAGE, What::Keys).await?.into();
+        }
+        Ok(self.read.front())
+    }
+}
+
+/// What happened to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Change {
+    Added,
+    Removed,
+    Changed,
+}
+
+/// Shows the differences between the two revisions of `span`.
+pub(crate) async fn diff<R: Read>(
+    reader: &R,
+    look: Look,
+    prefix: &[u8],
+    (from, to): (i64, i64),
+    options: Options,
+    out: &mut dyn Write,
+) -> Outcome {
+    let mut before = Side::new(reader, prefix, from);
+    let mut after = Side::new(reader, prefix, to);
+    let mut counts = [0_u64; 3];
+    loop {
+        let (one, other) = (before.peek().await?.cloned(), after.peek().await?.cloned());
+        let change = match (&one, &other) {
+            (None, None) => break,
+            (Some(_), None) => Change::Removed,
+            (None, Some(_)) => Change::Added,
+            (Some(one), Some(other)) => match one.key.cmp(&other.key) {
+                std::cmp::Ordering::Less => Change::Removed,
+                std::cmp::Ordering::Greater => Change::Added,
+                std::cmp::Ordering::Equal => Change::Changed,
+            },
+        };
+        if change != Change::Added {
+            before.read.pop_front();
+        }
+        if change != Change::Removed {
+            after.read.pop_front();
+        }
+        let same = change == Change::Changed
+            && one.as_ref().map(|kv| kv.mod_revision) == other.as_ref().map(|kv| kv.mod_revision);
+        if same {
+            continue;
+        }
+        counts[change as usize] += 1;
+        let kv = if change == Change::Removed { one } else { other };
+        let key = kv.map(|kv| kv.key).unwrap_or_default();
+        let revisions = (before.pages.revision(), after.pages.revision());
+        show(reader, look, change, &key, revisions, options, out).await?;
+    }
+    if !look.json {
+        let [added, removed, changed] = counts;
+        writeln!(out, "{added} added, {removed} removed, {changed} changed")?;
+    }
+    Ok(())
+}
+
+async fn show(
+    reader: &impl Read,
+    look: Look,
+    change: Change,
+    key: &[u8],
+    (from, to): (i64, i64),
+    options: Options,
+    out: &mut dyn Write,
+) -> Outcome {
+    let value = async |revision, wanted: bool| match wanted && !options.brief {
+        true => get(reader, key, revision).await.map(|kv| kv.map(|kv| kv.value)),
+        false => Ok(None),
+    };
+    // People see how a value changed; programs see all of them.
+    let is_shown = |without| change != without && (look.json || change == Change::Changed);
+    let before = value(from, is_shown(Change::Added)).await?;
+    let after = value(to, is_shown(Change::Removed)).await?;
+    write(look, change, key, (before.as_deref(), after.as_deref()), options.show, out)
+}
+
+/// Shows how a key differs from what it was: its value before and after, `None` where it is not there.
+pub fn difference(
+    look: Look,
+    key: &[u8],
+    (before, after): (Option<&[u8]>, Option<&[u8]>),
+    show: Show,
+    out: &mut dyn Write,
+) -> Outcome {
+    let change = match (before, after) {
+        (None, _) => Change::Added,
+        (_, None) => Change::Removed,
+        _ => Change::Changed,
+    };
+    write(look, change, key, (before, after), show, out)
+}
+
+fn write(
+    look: Look,
+    change: Change,
+    key: &[u8],
+    (before, after): (Option<&[u8]>, Option<&[u8]>),
+    show: Show,
+    out: &mut dyn Write,
+) -> Outcome {
+    if look.json {
+        let name = format!("{change:?}").to_lowercase();
+        let mut members = vec![("change", Node::text(name)), ("key", name_node(key))];
+        for (name, value) in [("before", before), ("after", after)] {
+            members.extend(value.map(|value| (name, value_node(value, show))));
+        }
+        let members = members.into_iter().map(|(name, node)| (name.to_owned(), node)).collect();
+        return Ok(writeln!(out, "{}", json::write_line(&Node::Map(members)))?);
+    }
+    let paint = look.screen.paint;
+    let mark = match change {
+        Change::Added => paint.added("+ "),
+        Change::Removed => paint.removed("- "),
+        Change::Changed => paint.changed("~ "),
+    };
+    out.write_all(mark.as_bytes())?;
+    out.write_all(&look.screen.key(key))?;
+    out.write_all(b"\n")?;
+    if let (Some(before), Some(after)) = (before, after) {
+        lines::changed(before, after, show, paint, out)?;
+    }
+    Ok(())
+}

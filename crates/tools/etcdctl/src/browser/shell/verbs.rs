@@ -1,0 +1,222 @@
+//! The shell's own verbs, as tables, and what each does.
+
+use std::io::Write;
+
+use api::etcdserverpb::RangeRequest;
+use go_flags::{
+    Command, Invocation,
+    exit::{Failure, Outcome},
+    flag::{Flag, Kind},
+};
+use inspect::key_view::decode::print::{MANAGED_FIELDS, REVEAL};
+
+use super::{etcdctl::child, place::Place, read, watching, write};
+use crate::browser::{
+    history::{diff, log, revision},
+    reading,
+    tree::{
+        children::{prefix_of, top},
+        du,
+        keyspace::{Read, range_of},
+        ls, nothing_at, walk,
+    },
+};
+
+const FORCE: Flag =
+    Flag::new("force", Kind::Bool, "do not ask for confirmation, and overwrite existing keys")
+        .short('f');
+const RECURSIVE: Flag =
+    Flag::new("recursive", Kind::Bool, "apply to all keys under the prefix").short('r');
+
+macro_rules! verb {
+    ($name:ident, $usage:literal, $short:literal $(, $flag:expr)*) => {
+        static $name: Command =
+            Command::named($usage, $short).flags(&[$($flag),*]);
+    };
+}
+
+verb!(
+    CD,
+    "cd [prefix]",
+    "Changes the current prefix; `cd -` returns to the previous one, and `cd` to the root"
+);
+verb!(PWD, "pwd", "Prints the current prefix");
+verb!(
+    CAT,
+    "cat [options] <key>...",
+    "Prints values, decoding Kubernetes objects and JSON as YAML",
+    Flag::new("json", Kind::Bool, "print decoded values as JSON").short('j'),
+    Flag::new("raw", Kind::Bool, "print the stored bytes without decoding them"),
+    REVEAL,
+    MANAGED_FIELDS
+);
+verb!(RM, "rm [options] <key>...", "Deletes keys after asking for confirmation", RECURSIVE, FORCE);
+verb!(
+    CP,
+    "cp [options] <from> <to>",
+    "Copies a key, or all keys under a prefix (leases are not copied)",
+    RECURSIVE,
+    FORCE
+);
+verb!(
+    MV,
+    "mv [options] <from> <to>",
+    "Moves a key, or all keys under a prefix; each key moves atomically",
+    RECURSIVE,
+    FORCE
+);
+verb!(
+    WATCH,
+    "watch [options] [key or prefix]",
+    "Watches a key or a prefix and prints each change, until Ctrl-C",
+    Flag::new("values", Kind::Bool, "show what changed in the values").short('v'),
+    Flag::new("count", Kind::Uint, "stop after this many changes").short('n'),
+    Flag::new("rev", Kind::Int, "start watching at this revision"),
+    REVEAL,
+    MANAGED_FIELDS
+);
+verb!(
+    FIND,
+    "find <pattern> [prefix]",
+    "Lists keys that contain the pattern, or match it if it has * or ?"
+);
+verb!(
+    GREP,
+    "grep [options] <text> [prefix]",
+    "Shows the lines of decoded values that contain the text",
+    Flag::new("ignore-case", Kind::Bool, "ignore case when matching").short('i'),
+    Flag::new("keys", Kind::Bool, "print only the keys whose values match").short('l'),
+    REVEAL,
+    MANAGED_FIELDS
+);
+verb!(
+    REV,
+    "rev [revision | now]",
+    "Switches to a past revision; without an argument, prints the current one"
+);
+verb!(HELP, "help [verb]", "Lists the commands, or shows help for one command");
+verb!(EXIT, "exit", "Exits the shell (as do quit and Ctrl-D)");
+
+/// Every verb, in the order of the help; `get` and `put` are those of etcdctl.
+pub(super) fn verbs(root: &'static Command) -> [&'static Command; 19] {
+    let own = |name: &str| child(root, name.as_bytes()).expect("etcdctl has get and put");
+    [
+        &ls::COMMAND,
+        &CD,
+        &PWD,
+        &walk::COMMAND,
+        &du::COMMAND,
+        &CAT,
+        own("get"),
+        &FIND,
+        &GREP,
+        own("put"),
+        &CP,
+        &MV,
+        &RM,
+        &WATCH,
+        &log::COMMAND,
+        &diff::COMMAND,
+        &REV,
+        &HELP,
+        &EXIT,
+    ]
+}
+
+/// Short words for commands of etcdctl.
+pub(super) const ALIASES: &[(&str, &[&str])] = &[
+    ("status", &["endpoint", "status", "--cluster", "--write-out=table"]),
+    ("health", &["endpoint", "health", "--cluster"]),
+    ("members", &["member", "list", "--write-out=table"]),
+    ("leases", &["lease", "list"]),
+];
+
+/// What is left to do after a verb.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// Nothing.
+    Done,
+    /// The shell ends.
+    Exit,
+    /// These ranges are deleted if the answer is yes.
+    Confirm(write::Deletion),
+}
+
+/// Does what a verb says.
+pub(super) async fn run(
+    place: &mut Place,
+    invocation: &Invocation,
+    out: &mut dyn Write,
+) -> Result<Step, Failure> {
+    let (flags, args) = (invocation.flags(), invocation.args());
+    match invocation.command().name() {
+        name @ ("ls" | "tree" | "du" | "diff") => {
+            let path = place.argument(args)?;
+            reading::read(name, &place.view, flags, Some(&path), out).await?;
+        }
+        "history" => {
+            let [key] = args else {
+                return Err(Failure::bad_args("history expects exactly one key"));
+            };
+            reading::read("history", &place.view, flags, Some(&place.resolve(key)), out).await?;
+        }
+        "cd" => cd(place, args).await?,
+        "pwd" => writeln!(out, "{}", place.shown())?,
+        "cat" => read::cat(place, flags, args, out).await?,
+        "get" => read::get(place, flags, args, out).await?,
+        "find" => read::find(place, args, out).await?,
+        "grep" => read::grep(place, flags, args, out).await?,
+        "put" => write::put(place, flags, args, out).await?,
+        "cp" => write::copy(place, flags, args, false, out).await?,
+        "mv" => write::copy(place, flags, args, true, out).await?,
+        "rm" => return write::rm(place, flags, args, out).await,
+        "watch" => watching::watch(place, flags, args, out).await?,
+        "rev" => rev(place, args, out).await?,
+        "exit" => return Ok(Step::Exit),
+        name => unreachable!("{name} is run where its table is known"),
+    }
+    Ok(Step::Done)
+}
+
+async fn cd(place: &mut Place, args: &[Vec<u8>]) -> Outcome {
+    let keys = &place.view.keys;
+    let to = match args {
+        [] => top(keys, 0).await?,
+        [word] if word == b"-" => place.before.clone(),
+        [word] => prefix_of(&place.resolve(word)),
+        _ => return Err(Failure::bad_args("cd expects at most one prefix")),
+    };
+    if !to.is_empty() && keys.range(any_key(&to)).await?.kvs.is_empty() {
+        return Err(nothing_at(&to));
+    }
+    place.before = std::mem::replace(&mut place.at, to);
+    Ok(())
+}
+
+/// Asks whether any key has this prefix.
+fn any_key(prefix: &[u8]) -> RangeRequest {
+    let (key, range_end) = range_of(prefix);
+    RangeRequest { key, range_end, limit: 1, keys_only: true, ..RangeRequest::default() }
+}
+
+async fn rev(place: &mut Place, args: &[Vec<u8>], out: &mut dyn Write) -> Outcome {
+    let keys = &mut place.view.keys;
+    let revision = match args {
+        [] => {
+            let now = keys.call().range(any_key(&place.at)).await?;
+            let now = now.header.unwrap_or_default().revision;
+            match keys.revision {
+                0 => writeln!(out, "current revision: {now}")?,
+                past => writeln!(out, "viewing revision {past}; current revision: {now}")?,
+            }
+            return Ok(());
+        }
+        [word] if word == b"now" => 0,
+        [word] => revision(&String::from_utf8_lossy(word))?,
+        _ => return Err(Failure::bad_args("rev expects one revision, or `now`")),
+    };
+    // Refused when it is compacted, or yet to come.
+    keys.call().range(RangeRequest { revision, ..any_key(&place.at) }).await?;
+    keys.revision = revision;
+    Ok(())
+}

@@ -1,0 +1,200 @@
+//! `ls`: the children of a prefix.
+
+use std::io::Write;
+
+use api::{etcdserverpb::RangeRequest, kv::KeyValue};
+use go_flags::{
+    Command, Group,
+    exit::{Failure, Outcome},
+    flag::{Flag, Kind},
+};
+use go_text::size;
+use inspect::key_view::decode::{json, node::Node, text};
+
+use super::{
+    Look,
+    children::{Child, Children, prefix_of},
+    keyspace::{Read, count, decoded, get},
+    nothing_at,
+};
+
+/// Keys whose values are measured with one read.
+const MEASURED: usize = 16;
+
+/// `ls`.
+pub(crate) const COMMAND: Command =
+    Command::named("ls [options] [prefix]", "Lists the keys and prefixes directly under a prefix")
+        .long(
+            "Lists the keys and prefixes directly under a prefix, treating keys as paths \
+             separated by '/'.\n\nA name that ends with '/' is a prefix with more keys under \
+             it; those keys are not listed.\nWith -l, the size of a key is the size of its \
+             value.",
+        )
+        .group(Group::Own)
+        .flags(&[LONG, REV]);
+
+/// Revisions, leases and sizes.
+const LONG: Flag = Flag::new(
+    "long",
+    Kind::Bool,
+    "show the revision, version, lease and size of each key, and the key count of each prefix",
+)
+.short('l');
+
+/// The past.
+pub(crate) const REV: Flag =
+    Flag::new("rev", Kind::Int, "read the keys as they were at this revision");
+
+/// Lists what is at `path`: the key of that name, and the children of the prefix.
+pub(crate) async fn ls<R: Read>(
+    reader: &R,
+    look: Look,
+    path: &[u8],
+    long: bool,
+    out: &mut dyn Write,
+) -> Outcome {
+    let prefix = prefix_of(path);
+    let mut children = Children::new(reader, &prefix, 0);
+    let mut next = children.next().await?;
+    let mut rows = Rows { reader, revision: children.revision(), look, long, out, some: false };
+    if path != prefix
+        && let Some(kv) = get(reader, path, rows.revision).await?
+    {
+        rows.keys(vec![(path.to_vec(), kv)]).await?;
+    }
+    let mut keys = Vec::new();
+    while let Some(child) = next {
+        match child {
+            Child::Key { name, kv } => keys.push((name, kv)),
+            Child::Prefix(name) => {
+                rows.keys(std::mem::take(&mut keys)).await?;
+                rows.prefix(&prefix, &name).await?;
+            }
+        }
+        if keys.len() == MEASURED {
+            rows.keys(std::mem::take(&mut keys)).await?;
+        }
+        next = children.next().await?;
+    }
+    rows.keys(keys).await?;
+    match rows.some || path.is_empty() {
+        true => Ok(()),
+        false => Err(nothing_at(path)),
+    }
+}
+
+/// Rows that are written as they come.
+struct Rows<'a, R> {
+    reader: &'a R,
+    revision: i64,
+    look: Look,
+    long: bool,
+    out: &'a mut dyn Write,
+    /// Whether there were any.
+    some: bool,
+}
+
+impl<R: Read> Rows<'_, R> {
+    /// Writes the rows of keys that are adjacent in the key space.
+    async fn keys(&mut self, mut keys: Vec<(Vec<u8>, KeyValue)>) -> Outcome {
+        if self.long
+            && let (Some((_, first)), Some((_, last))) = (keys.first(), keys.last())
+        {
+            // The keys were read without values and leases. At the same revision, this range holds
+            // exactly the same keys.
+            let request = RangeRequest {
+                range_end: [&last.key[..], &[0]].concat().into(),
+                revision: self.revision,
+                ..client::kv::get(first.key.clone())
+            };
+            let response = self.reader.range(request).await?;
+            for ((_, kv), complete) in keys.iter_mut().zip(decoded(&response)?) {
+                *kv = complete;
+            }
+        }
+        keys.iter().try_for_each(|(name, kv)| self.key(name, kv))
+    }
+
+    fn key(&mut self, name: &[u8], kv: &KeyValue) -> Outcome {
+        self.head()?;
+        let size = kv.value.len();
+        // A key that is the prefix itself.
+        let name = if name.is_empty() { b"." } else { name };
+        if self.look.json {
+            let mut members = vec![("name", name_node(name))];
+            if self.long {
+                members.extend([
+                    ("create_revision", Node::Int(kv.create_revision)),
+                    ("mod_revision", Node::Int(kv.mod_revision)),
+                    ("version", Node::Int(kv.version)),
+                    ("lease", Node::text(format!("{:016x}", kv.lease))),
+                    ("size", Node::Int(i64::try_from(size).unwrap_or(i64::MAX))),
+                ]);
+            }
+            return self.line(members);
+        }
+        if self.long {
+            let lease = match kv.lease {
+                0 => "-".to_owned(),
+                lease => format!("{lease:016x}"),
+            };
+            let size = size::bytes(size as u64);
+            let (revision, version) = (kv.mod_revision, kv.version);
+            write!(self.out, "{revision:>10} {version:>8} {lease:>16} {size:>12}  ")?;
+        }
+        self.out.write_all(&self.look.screen.key(name))?;
+        Ok(self.out.write_all(b"\n")?)
+    }
+
+    async fn prefix(&mut self, prefix: &[u8], name: &[u8]) -> Outcome {
+        self.head()?;
+        let keys = match self.long {
+            true => count(self.reader, &[prefix, name].concat(), self.revision).await?,
+            false => 0,
+        };
+        if self.look.json {
+            let mut members = vec![("prefix", name_node(name))];
+            if self.long {
+                members.push(("keys", Node::Int(keys)));
+            }
+            return self.line(members);
+        }
+        if self.long {
+            let keys = keys_text(keys);
+            write!(self.out, "{:>10} {:>8} {:>16} {keys:>12}  ", "-", "-", "-")?;
+        }
+        self.out.write_all(&self.look.screen.prefix(name))?;
+        Ok(self.out.write_all(b"\n")?)
+    }
+
+    /// What stands above the first row.
+    fn head(&mut self) -> Result<(), Failure> {
+        if !std::mem::replace(&mut self.some, true) && self.long && !self.look.json {
+            let head =
+                format!("{:>10} {:>8} {:>16} {:>12}  NAME", "REVISION", "VERSION", "LEASE", "SIZE");
+            writeln!(self.out, "{}", self.look.screen.paint.faint(&head))?;
+        }
+        Ok(())
+    }
+
+    fn line(&mut self, members: Vec<(&str, Node)>) -> Outcome {
+        let members = members.into_iter().map(|(name, node)| (name.to_owned(), node)).collect();
+        Ok(writeln!(self.out, "{}", json::write_line(&Node::Map(members)))?)
+    }
+}
+
+/// A name in JSON, which has no bytes.
+pub(crate) fn name_node(name: &[u8]) -> Node {
+    match std::str::from_utf8(name) {
+        Ok(name) => Node::text(name),
+        Err(_) => Node::text(text::key(name)),
+    }
+}
+
+/// `1 key`, `2 keys`.
+pub(crate) fn keys_text(count: i64) -> String {
+    match count {
+        1 => "1 key".to_owned(),
+        count => format!("{count} keys"),
+    }
+}
