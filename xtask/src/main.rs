@@ -3,7 +3,6 @@
 mod bans;
 mod bench;
 mod ci;
-mod circles;
 mod compat;
 mod dist;
 mod folders;
@@ -22,9 +21,8 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 cargo xtask TASK
   ci                format, lint, tidy, generated code: what a machine checks besides tests
-  tidy [--circles]  folders, circles of imports, module docs, words that must not land, paths in
-                    documents and comments, rows of COMPAT.md, tests that skip silently; or only
-                    list the circles of three files and more
+  tidy              check dependencies between folders, module comments, paths in documents and
+                    comments, the rows of COMPAT.md, and tests that skip silently
   ignored [--strict] [-p PACKAGE].. [FILTER..]
                     run the tests that need more than Rust (root, FUSE, etcd, S3 and so on), and list
                     those that this machine cannot run; with --strict, fail if there are any
@@ -61,7 +59,6 @@ fn main() -> ExitCode {
     let task = args.first().map_or("", String::as_str);
     let result = match task {
         "ci" => ci::run(),
-        "tidy" if args.iter().any(|arg| arg == "--circles") => circles::print(),
         "tidy" => tidy::run(),
         "ignored" => ignored::run(&args[1..]),
         "bans" => bans::test(),

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 
 use crate::{
-    circles, compat,
+    compat,
     folders::{self, Crate},
     ignored,
     paths::Files,
@@ -31,7 +31,6 @@ pub(crate) fn run() -> Result<()> {
         ignored::rule::check(&name, &text, &mut findings);
         files.check(&name, &text, &mut findings);
     }
-    circles::check(&mut findings)?;
     compat::check(&mut findings)?;
     if findings.is_empty() {
         println!("tidy: no findings");

@@ -4,6 +4,8 @@
 //! **Architecture invariant:** depends on no other crate of the workspace. Messages are always
 //! there; gRPC stubs only with the `server` and `client` features, which the deterministic crates never ask for.
 
+#![deny(missing_docs)]
+
 pub mod encode;
 pub mod error;
 pub mod event;

@@ -30,6 +30,8 @@
 //!
 //! The manual page is `docs/reference/client.md`. This crate depends on none of the server's crates.
 
+#![deny(missing_docs)]
+
 mod balancer;
 pub mod builders;
 mod channel;

@@ -13,6 +13,8 @@
 //!
 //! The manual page is `docs/reference/embed.md`.
 
+#![deny(missing_docs)]
+
 mod builder;
 mod cluster;
 mod error;

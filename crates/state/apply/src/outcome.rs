@@ -30,7 +30,6 @@ pub struct Applied {
 
 /// The response to a request. Its header contains only the revision.
 #[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs)]
 pub enum Response {
     /// There is no response, because the entry is internal or was already applied.
     Empty,

@@ -5,7 +5,6 @@ use prost::{Message, encoding};
 
 /// A request of the v2 API. Its strings are bytes, because clients may send invalid UTF-8.
 #[derive(Clone, PartialEq, Message)]
-#[allow(missing_docs)]
 pub struct V2Request {
     #[prost(uint64, tag = "1")]
     pub id: u64,

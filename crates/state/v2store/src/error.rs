@@ -5,7 +5,6 @@ use crate::text;
 /// The number of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u16)]
-#[allow(missing_docs)]
 pub enum Code {
     KeyNotFound = 100,
     TestFailed = 101,

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 /// How many requests of each kind succeeded and failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[allow(missing_docs)]
 pub struct Stats {
     #[serde(rename = "getsSuccess")]
     pub get_success: u64,

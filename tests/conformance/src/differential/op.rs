@@ -85,7 +85,6 @@ impl Op {
 
 /// What a server answered.
 #[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs, reason = "named after the messages they hold")]
 pub enum Answer {
     Range(pb::RangeResponse),
     Put(pb::PutResponse),

@@ -27,7 +27,6 @@ pub use text::text;
 
 /// What the messages of the services look like.
 #[rustfmt::skip]
-#[allow(missing_docs)]
 mod tables {
     use super::{Enum, Field, Kind, Message, Method};
 

@@ -43,7 +43,6 @@ pub struct Model {
 
 /// What a request is answered with. Headers carry the revision only.
 #[derive(Clone, Debug, PartialEq)]
-#[allow(missing_docs)]
 pub enum Answer {
     Range(RangeResponse),
     Put(PutResponse),
