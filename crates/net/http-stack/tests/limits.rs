@@ -1,6 +1,8 @@
 //! What is allowed here works with the libraries: more than they allow by themselves, on a connection
 //! that goes on.
 
+#![allow(clippy::disallowed_methods, reason = "a test has one runtime")]
+
 use std::future::poll_fn;
 
 use bytes::Bytes;
