@@ -209,7 +209,7 @@ async fn tokens_from_the_future_are_refused() -> Result<()> {
 fn testdata(name: &str) -> String {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     repository
-        .join("crates/server/member-runtime/src/jwt/testdata")
+        .join("crates/server/member-runtime/src/auth/jwt/testdata")
         .join(name)
         .display()
         .to_string()

@@ -17,24 +17,19 @@ use member_core::renewals::Renewals;
 use parking_lot::Mutex;
 
 use crate::{
+    admission::{
+        Proposer, RangeReaders, Reader, calls::Clients, checks::Admission, limits::Limits,
+    },
     auth::Authenticator,
     backup::view::Backup,
-    calls::Clients,
-    inbox::Inbox,
-    leases::waiting::Waiting,
-    limits::Limits,
-    lists::RangeReaders,
-    member_status::MemberStatus,
-    observers::Observers,
-    oversight::Oversight,
-    peer_client::PeerClient,
-    progress::Progress,
-    proposal::{Proposer, admission::Admission},
-    reader::Reader,
-    store_handle::StoreHandle,
+    common::Inbox,
+    disk::StoreHandle,
+    operations::leases::waiting::Waiting,
+    peers::client::PeerClient,
+    status::{MemberStatus, Oversight, Progress},
+    telemetry::Observers,
     threads::{
-        NodeEvent, WatchCommand,
-        backlog::Backlog,
+        Backlog, NodeEvent, WatchCommand,
         events::{self, Inspection},
     },
 };

@@ -1,56 +1,27 @@
 //! A running member: its threads, and the ports through which services use it.
 //!
 //! A member's logic is deterministic and lives in `member-core`, `raft-node` and `apply`. This crate
-//! connects it to clocks, disks and threads. [`handle`] describes the ports, [`proposal::admission`] is
-//! where a write enters, and [`threads`] shows how it continues.
+//! connects it to clocks, disks and threads. [`handle`] describes the ports, [`admission`] is where a
+//! request enters, and [`threads`] shows how a write continues.
+//!
+//! A module imports from those listed before it: [`common`], [`status`], [`telemetry`], [`admission`],
+//! [`auth`], [`disk`], [`peers`], [`operations`], [`threads`], [`backup`], [`running`]. The exception is
+//! the [`handle::Handle`], which holds the ports of all of them and is passed to every background task.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
-mod accounting;
-pub mod audit;
+pub mod admission;
 pub mod auth;
-mod available;
 pub mod backup;
-pub mod calls;
-pub mod clock;
-pub mod damaged;
-pub mod describe;
-#[allow(clippy::disallowed_methods, reason = "traces are exported on the runtime of the member")]
-pub mod diagnostics;
-pub mod failure;
-pub mod fatal;
+pub mod common;
+pub mod disk;
 pub mod handle;
-pub mod inbox;
-pub mod jwt;
-pub mod leadership;
-pub mod leases;
-pub mod limits;
-pub mod lists;
-pub mod member_events;
-pub mod member_status;
-pub mod members;
-pub mod metrics;
-pub mod observers;
-pub mod oversight;
-pub mod peer_client;
+pub mod operations;
 pub mod peers;
-pub mod progress;
-pub mod proposal;
-pub mod reader;
-pub mod request_id;
-pub mod reversible;
-pub mod room;
 pub mod running;
-pub mod setup;
-pub mod slow;
-pub mod store_handle;
+pub mod status;
+pub mod telemetry;
 pub mod threads;
-pub mod usage;
-pub mod v2;
-pub mod v2_stats;
-pub mod versions;
-mod volumes;
-pub mod waiters;
 
 #[cfg(test)]
 mod port_tests;

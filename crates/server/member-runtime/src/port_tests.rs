@@ -15,24 +15,23 @@ use prost::Message as _;
 use tokio::{runtime, sync::Semaphore};
 
 use crate::{
+    admission::{Proposer, Reader, checks::Admission, limits::Limits},
     auth::{Authenticator, Caller},
-    damaged::Damaged,
-    failure::Failure,
-    inbox::Inbox,
-    leases::{self, Leases, Unanswered},
-    limits::Limits,
-    member_status::MemberStatus,
-    members::{self, Members},
-    observers::Observers,
-    oversight::Oversight,
-    peer_client::PeerClient,
-    progress::Progress,
-    proposal::{Proposer, admission::Admission},
-    reader::Reader,
-    room::{Room, keeper},
-    store_handle::{StoreHandle, StoreParts},
-    threads::{NodeEvent, compaction::CompactionProgress},
-    v2::{V2Failure, V2Keys},
+    common::{Failure, Inbox},
+    disk::{
+        StoreHandle, StoreParts,
+        corrupt_rows::Damaged,
+        space::{Room, keeper},
+    },
+    operations::{
+        leases::{self, Leases, Unanswered},
+        members::{self, Members},
+        v2::{V2Failure, V2Keys},
+    },
+    peers::client::PeerClient,
+    status::{MemberStatus, Oversight, Progress},
+    telemetry::Observers,
+    threads::{CompactionProgress, NodeEvent},
 };
 
 fn ports(change: impl FnOnce(&mut Limits)) -> (Arc<Proposer>, Arc<Observers>) {

@@ -5,31 +5,24 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
-mod autopilot;
 mod bootstrap;
-mod certificates;
-mod cluster_version;
-mod compactor;
 mod config_warnings;
 pub mod console;
-mod corruption;
-mod damage;
 mod discovery;
 pub mod embedded;
 mod http;
 mod listen;
 mod member;
-mod monitors;
 mod peer_http;
 mod peer_listener;
 mod peer_trust;
+mod periodic;
 mod publish;
 mod record;
 mod self_heal;
 mod services;
 mod settings;
 mod startup_log;
-mod sync_times;
 mod systemd;
 mod tls_setup;
 pub mod v2http;
@@ -71,13 +64,14 @@ pub struct Allocator {
 
 /// Runs `etcd` with these arguments (the program's name first) until it is told to stop.
 pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
-    member_runtime::diagnostics::profile::Memory::count_by(allocator.in_use);
+    member_runtime::telemetry::profile::Memory::count_by(allocator.in_use);
     let config = match config::start(args) {
         Ok((config, _logger)) => config,
         Err(status) => return ExitCode::from(u8::try_from(status).unwrap_or(1)),
     };
     datadir::create_files_as_owner(config.data_dir().as_ref());
-    let is_small = member_runtime::limits::Limits::new(&config).memory_bytes <= SMALL_MEMORY_BYTES;
+    let is_small =
+        member_runtime::admission::limits::Limits::new(&config).memory_bytes <= SMALL_MEMORY_BYTES;
     (allocator.retain_for)(if is_small { 0 } else { RETAIN_MS });
     let runtime = runtime_builder(&config).build();
     let result = runtime
@@ -97,7 +91,9 @@ pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
 /// Configures the runtime for peer connections and periodic tasks.
 fn runtime_builder(config: &Config) -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(member_runtime::limits::Limits::new(config).task_threads()).enable_all();
+    builder
+        .worker_threads(member_runtime::admission::limits::Limits::new(config).task_threads())
+        .enable_all();
     builder
 }
 

@@ -7,17 +7,17 @@ use executor::Cores;
 use member_runtime::{
     auth,
     handle::Handle,
-    peer_client::PeerClient,
+    peers::client::PeerClient,
     running::{self, Options, Threads},
     threads::lease_loop,
 };
 
 use crate::{
-    bootstrap,
-    cluster_version::departure,
-    corruption, http,
+    bootstrap, http,
     listen::{self, Bound, Listener},
-    monitors, peer_listener, publish, self_heal,
+    peer_listener,
+    periodic::{self, cluster_version::departure, corruption},
+    publish, self_heal,
     settings::Settings,
     startup_log, systemd,
 };
@@ -118,7 +118,7 @@ impl Member {
             )));
         }
         // Requests still time out during shutdown, so this task outlives the others.
-        let expiring = member_runtime::proposal::expire_waits(
+        let expiring = member_runtime::admission::expire_waits(
             handle.proposer().clone(),
             handle.clients().clone(),
         );
@@ -135,11 +135,11 @@ impl Member {
         }
         crate::console::spawn(&handle, &settings.config, reporter, listeners.console, &mut tasks);
         tasks.spawn(lease_loop::run(handle.clone()));
-        tasks.spawn(member_runtime::v2::sync((&handle).into()));
+        tasks.spawn(member_runtime::operations::v2::sync((&handle).into()));
         tasks.spawn(auth::sweep(handle.status().clone()));
         tasks.spawn(systemd::run(handle.clone()));
         let dir = datadir::DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
-        monitors::spawn(&handle, &settings.monitors, &settings.security, &dir, &mut tasks);
+        periodic::spawn(&handle, &settings.monitors, &settings.security, &dir, &mut tasks);
         let repairs = self_heal::Monitor::new(&handle, &local);
         tasks.spawn(repairs.clone().run());
         let publish = publish::run(

@@ -22,23 +22,25 @@ use prost::Message;
 use tonic::{body::Body, metadata::MetadataMap};
 
 use member_runtime::{
+    admission::Reader,
     auth::{Authenticator, Caller},
-    failure::Failure,
+    common::Failure,
+    disk::StoreHandle,
     handle::Handle,
-    leases::{self, Leases, Unanswered},
-    member_status::MemberStatus,
-    members::{self, Members},
-    peer_client::{
+    operations::{
+        leases::{self, Leases, Unanswered},
+        members::{self, Members},
+    },
+    peers::client::{
         CLUSTER_ID,
         hash_kv::{HashAnswer, HashHeader, HashRequest},
         lease::{ManyRenewals, ManyRenewed, RENEWALS},
         promote::{IN_SYNC, NOT_LEARNER},
     },
-    reader::Reader,
-    store_handle::StoreHandle,
+    status::MemberStatus,
 };
 
-use crate::{corruption, http::plain::peer_version_json};
+use crate::{http::plain::peer_version_json, periodic::corruption};
 
 /// The ports behind these paths.
 #[derive(Clone)]
@@ -207,7 +209,7 @@ async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body
                 }
                 // As in `status`: the member stops rather than to go on without its store.
                 mvcc::ReadError::Storage(error) => {
-                    member_runtime::fatal::fatal("failed to read the backend", &error)
+                    member_runtime::common::fatal("failed to read the backend", &error)
                 }
             };
             go_error(StatusCode::BAD_REQUEST, text)

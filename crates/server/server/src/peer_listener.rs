@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
-use member_runtime::peer_client::lease::RENEWALS;
+use member_runtime::peers::client::lease::RENEWALS;
 use rafthttp::Served;
 use tls::Acceptor;
 use tokio::task::JoinSet;

@@ -6,7 +6,11 @@ use api::{etcdserverpb::InternalRaftRequest, membershippb};
 use membership::Version;
 use tokio::time::{sleep, timeout};
 
-use member_runtime::{proposal::Outcome, proposal::Proposer, v2, versions};
+use member_runtime::{
+    admission::{Outcome, Proposer},
+    operations::v2,
+    peers::versions,
+};
 
 /// Between two attempts.
 const RETRY: Duration = Duration::from_millis(500);

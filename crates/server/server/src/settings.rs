@@ -9,11 +9,11 @@ use std::{
 use config::Config;
 use http_stack::Versions;
 
-use member_runtime::{backup::Keep, limits::Limits};
+use member_runtime::{admission::limits::Limits, backup::Keep};
 
 use crate::{
     http::{access::Access, settings::HttpSettings},
-    monitors::MonitorSettings,
+    periodic::MonitorSettings,
     tls_setup::Security,
 };
 
@@ -111,7 +111,7 @@ fn monitor_settings(config: &Config) -> anyhow::Result<MonitorSettings> {
         version_check: Duration::from_secs(4),
         downgrade_check: config.downgrade_check_time().to_std(),
         corrupt_check: config.corrupt_check_time().to_std(),
-        defrag: member_runtime::room::defrag::Automatic::new(config),
+        defrag: member_runtime::disk::space::defrag::Automatic::new(config),
         scrub: config.scrub_interval().to_std(),
         compaction_check: compactions.then(|| config.compact_hash_check_time().to_std()),
         retention: config.auto_compaction_retention().map_err(anyhow::Error::msg)?,

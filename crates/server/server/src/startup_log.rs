@@ -4,7 +4,7 @@
 use config::{Config, GoDuration, Retention, UrlsMap};
 use logging::strings;
 
-use member_runtime::member_status::MemberStatus;
+use member_runtime::status::MemberStatus;
 
 /// Says what a member is about to start with.
 pub(crate) fn announce(config: &Config, cpus_used: usize, initialized: bool) {

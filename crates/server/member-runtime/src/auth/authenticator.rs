@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::jwt::Provider;
+use super::{Authenticator, jwt::Provider, login::Passwords};
 use config::Config;
 use tokio::sync::Semaphore;
 
-use super::{Authenticator, login::Passwords};
-use crate::{limits::LOGINS_AT_ONCE_MAX, proposal::Proposer, reader::Reader};
+use crate::admission::{Proposer, Reader, limits::LOGINS_AT_ONCE_MAX};
 
 impl Authenticator {
     /// The port that the flags describe.

@@ -8,7 +8,7 @@ use apply::Permit;
 use auth::Identity;
 
 use super::{Authenticator, Caller};
-use crate::failure::Failure;
+use crate::common::Failure;
 
 impl Authenticator {
     /// Whether a lease may be renewed: as one may be revoked, by who may write all its keys.

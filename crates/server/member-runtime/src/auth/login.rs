@@ -23,8 +23,8 @@ use tokio::{
 };
 
 use crate::{
-    failure::Failure,
-    limits::{PASSWORDS_KEPT_MAX, PASSWORDS_WAITING_MAX, PASSWORDS_WAITING_OF_USER_MAX},
+    admission::limits::{PASSWORDS_KEPT_MAX, PASSWORDS_WAITING_MAX, PASSWORDS_WAITING_OF_USER_MAX},
+    common::Failure,
 };
 
 type Digest = [u8; 32];

@@ -5,6 +5,7 @@
 
 mod authenticator;
 mod caller;
+mod jwt;
 mod leases;
 mod login;
 mod v2;
@@ -14,7 +15,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use crate::jwt::Provider;
+use crate::auth::jwt::Provider;
 use api::{
     error::Error,
     etcdserverpb::{
@@ -34,11 +35,9 @@ use tokio::{
 pub use caller::{Caller, CommonName};
 
 use crate::{
-    calls,
-    failure::Failure,
-    member_status::MemberStatus,
-    proposal::{Outcome, Proposal, Proposer},
-    reader::Reader,
+    admission::{Outcome, Proposal, Proposer, Reader, calls},
+    common::Failure,
+    status::MemberStatus,
 };
 
 /// The interval at which expired tokens are removed.

@@ -4,7 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 
 use super::Authenticator;
-use crate::failure::Failure;
+use crate::common::Failure;
 
 impl Authenticator {
     /// Whether `password` is the one of `hash`, which is stored for a user of the v2 API.

@@ -17,10 +17,10 @@ use object_storage::{
 
 use super::objects::Objects;
 use crate::{
-    clock::unix_ms,
+    common::clock::unix_ms,
+    disk::space,
     handle::Handle,
-    room,
-    threads::{spread::Spread, storage_loop},
+    threads::{Spread, storage_loop},
 };
 
 /// How often a view is taken anew because a compaction came between it and its hash.
@@ -45,7 +45,7 @@ pub(super) fn make(
     let mut spread = Spread::over(image.bytes());
     image.write(&mut |chunk| {
         spread.pass(handle.progress().stopping(), chunk.len());
-        if room::keeper::pins_too_much(handle.store(), &*view) {
+        if space::keeper::pins_too_much(handle.store(), &*view) {
             return Err(io::Error::other(
                 "the full backup was aborted because its read transaction kept too much free \
                  space in the backend from being reused",

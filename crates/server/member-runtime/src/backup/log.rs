@@ -9,7 +9,7 @@ use ::backup::shipper::{Answer, LogState};
 use api::ids::RaftIndex;
 use wal::{Followed, Follower};
 
-use crate::{clock::unix_ms, handle::Handle};
+use crate::{common::clock::unix_ms, handle::Handle};
 
 /// How often the files are measured.
 const MEASURE: Duration = Duration::from_secs(5);

@@ -30,7 +30,10 @@ use parking_lot::Mutex;
 use restore::{Fetch, Reporter, State};
 
 use super::{base, objects::Objects};
-use crate::{available, clock::unix_ms, handle::Handle};
+use crate::{
+    common::{clock::unix_ms, resources},
+    handle::Handle,
+};
 
 /// The directory of a test restore, next to `snap`: the data dir is the one place that a member is sure to have.
 const DIRECTORY: &str = "backup-verify";
@@ -209,7 +212,7 @@ fn shortage(
         return Ok(Some("not enough free disk space for a test restore"));
     }
     let read = |name: &str| fs::read_to_string(name).ok();
-    let (used, free) = memory(available::memory_bytes() as u64, read);
+    let (used, free) = memory(resources::memory_bytes() as u64, read);
     Ok((free < memory_bytes(used)).then_some("not enough memory for a test restore"))
 }
 

@@ -3,10 +3,14 @@
 //! The transport holds this member as its `Sink`, and the member holds the transport.
 //! [`connections::Connections::stop`] closes the connections and breaks that reference cycle.
 
-pub mod connections;
+pub mod client;
+mod connections;
 mod members;
 mod send;
 mod sink;
+pub mod versions;
+
+pub(crate) use self::connections::Connections;
 
 use api::raftpb::{Message, MessageType};
 use parking_lot::Mutex;

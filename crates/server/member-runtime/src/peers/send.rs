@@ -9,9 +9,9 @@ use member_core::transfer::Outgoing;
 use rafthttp::SnapshotBody;
 
 use crate::{
+    disk::space,
     handle::Handle,
-    room,
-    threads::{NodeEvent, spread::Spread, storage_loop},
+    threads::{NodeEvent, Spread, storage_loop},
 };
 
 /// Why a transfer is broken off; the member asks for the store of that time.
@@ -50,7 +50,7 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let mut spread = Spread::over(image.bytes());
     let mut send = |chunk: Bytes| {
         spread.pass(handle.progress().stopping(), chunk.len());
-        if room::keeper::pins_too_much(handle.store(), outgoing.view()) {
+        if space::keeper::pins_too_much(handle.store(), outgoing.view()) {
             return Err(io::Error::other(TOO_SLOW));
         }
         feed.send(chunk)

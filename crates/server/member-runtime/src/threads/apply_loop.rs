@@ -29,7 +29,12 @@ use super::{
     storage_loop::{self, StorageEvent},
     worker::WorkerThread,
 };
-use crate::{clock, describe, fatal::fatal, handle::Handle, inbox::Inbox, metrics::Metrics, slow};
+use crate::{
+    admission::slow,
+    common::{Inbox, clock, fatal},
+    handle::Handle,
+    telemetry::{describe, metrics::Metrics},
+};
 
 /// A job for the apply worker.
 pub(crate) enum ApplyJob {
@@ -116,7 +121,7 @@ impl ApplyLoop {
         let had_quotas = !handle.shared().membership().quotas().is_empty();
         let install = || {
             let (done, replaced) = mpsc::channel();
-            let mut v2 = crate::v2::rows_of(&snapshot.data);
+            let mut v2 = crate::operations::v2::rows_of(&snapshot.data);
             let db = crate::peers::received_path(handle.snap_dir(), at.0);
             v2.extend(crate::peers::member_corrections(&db, snapshot));
             self.outputs.storage.push_always(StorageEvent::Restore { at, v2, done });
@@ -192,7 +197,7 @@ impl ApplyHooks for MemberHooks<'_> {
             Effect::RaiseNoSpace => {
                 let handle = handle.clone();
                 self.outputs.tasks.spawn(async move {
-                    crate::room::keeper::raise_no_space(handle.store()).await
+                    crate::disk::space::keeper::raise_no_space(handle.store()).await
                 });
             }
             Effect::ClusterVersion { version, last } => {

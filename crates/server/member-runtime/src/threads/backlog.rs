@@ -26,7 +26,7 @@ use watch::{
 };
 
 use super::{WatchCommand, outlet::Outlet};
-use crate::{fatal::fatal, inbox::Inbox};
+use crate::common::{Inbox, fatal};
 
 /// The most memory of one delivery, whatever the budget.
 const DELIVERY_BYTES_MAX: usize = 64 << 20;

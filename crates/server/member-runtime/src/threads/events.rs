@@ -17,7 +17,7 @@ use watch::{
 };
 
 use super::outlet::Outlet;
-use crate::inbox::Inbox;
+use crate::common::Inbox;
 
 /// An event for the node thread.
 pub(crate) enum NodeEvent {

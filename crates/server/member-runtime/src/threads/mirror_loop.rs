@@ -18,7 +18,11 @@ use member_core::snapshots::Recording;
 use repair::export::reversible::{Facts, Member, Mirror, Step};
 
 use super::{NodeEvent, snapshots, spread::Spread, storage_loop};
-use crate::{handle::Handle, reversible::Start, room::keeper, versions::shown};
+use crate::{
+    disk::{reversible::Start, space::keeper},
+    handle::Handle,
+    peers::versions::shown,
+};
 
 /// The pause between two steps.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -18,22 +18,31 @@
 //! [`worker`]). On a member with peers, the thread that has an event for a sleeping node thread handles
 //! it itself (`stand_in.rs`).
 
-pub mod apply_loop;
-pub mod backlog;
+pub(crate) mod apply_loop;
+mod backlog;
 pub mod checkpoint_loop;
-pub mod compaction;
-pub mod events;
+mod compaction;
+pub(crate) mod events;
 pub mod lease_loop;
 pub mod mirror_loop;
-pub mod node_loop;
-pub mod outlet;
+mod node_loop;
+mod outlet;
 pub mod snapshots;
-pub mod spread;
+mod spread;
 mod stand_in;
 pub mod storage_loop;
-pub mod wal_loop;
-pub mod watch_loop;
-pub mod worker;
+pub(crate) mod wal_loop;
+pub(crate) mod watch_loop;
+mod worker;
+
+pub use self::outlet::{Item, Outlet};
+pub(crate) use self::{
+    backlog::Backlog,
+    compaction::CompactionProgress,
+    node_loop::{NodeLoop, Workers},
+    spread::Spread,
+    worker::Worker,
+};
 
 pub(crate) use events::NodeEvent;
 pub use events::WatchCommand;

@@ -32,7 +32,11 @@ use super::{
     wal_loop::{RestoreSignal, WalLoop},
     worker::Worker,
 };
-use crate::{fatal::fatal, handle::Handle, inbox::Gather, peers};
+use crate::{
+    common::{Gather, fatal},
+    handle::Handle,
+    peers,
+};
 
 /// The node thread's state.
 pub(crate) struct NodeLoop {

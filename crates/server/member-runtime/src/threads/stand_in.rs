@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 
 use super::{NodeEvent, node_loop::NodeLoop};
 use crate::{
+    common::{Inbox, StandIn},
     handle::Handle,
-    inbox::{Inbox, StandIn},
 };
 
 /// A stand-in also handles the events that arrive meanwhile, but returns to its own work after this many

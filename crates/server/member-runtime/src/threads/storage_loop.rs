@@ -19,8 +19,10 @@ use member_core::{
 
 use super::{NodeEvent, snapshots, spread::Spread};
 use crate::{
-    fatal::fatal, handle::Handle, inbox::Inbox, metrics::Compactions, room,
-    store_handle::StoreHandle,
+    common::{Inbox, fatal},
+    disk::{StoreHandle, space},
+    handle::Handle,
+    telemetry::metrics::Compactions,
 };
 
 /// The interval at which free space is measured while idle, because other programs can fill the disks
@@ -140,7 +142,7 @@ fn compaction_step(handle: &Handle, pace: &mut Pace) -> Option<Instant> {
             "finished scheduled compaction"
         );
     }
-    step.is_behind |= room::keeper::is_space_scarce(handle.store());
+    step.is_behind |= space::keeper::is_space_scarce(handle.store());
     let pause = pace.after(&step, began.elapsed(), written.saturating_sub(of_clients));
     handle.shared().store().compacting().map(|_| Instant::now() + pause)
 }
@@ -177,7 +179,7 @@ fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
 pub fn flush(handle: &StoreHandle) {
     handle.status().progress().disarm_flush();
     let (began, bytes) = (Instant::now(), handle.window().pending_bytes());
-    match room::keeper::while_full(handle, || parts(handle).flush()) {
+    match space::keeper::while_full(handle, || parts(handle).flush()) {
         Ok(None) => {}
         Ok(Some(flushed)) => {
             if began.elapsed() > COMMIT_SLOW {
@@ -248,7 +250,7 @@ pub(crate) fn refresh_size(handle: &StoreHandle) {
 
 /// Works like [`refresh_size`], and also takes the logical size if rows have changed.
 pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) {
-    if let Err(error) = room::keeper::measure(handle, rows_changed) {
+    if let Err(error) = space::keeper::measure(handle, rows_changed) {
         fatal("failed to read the backend size", &error);
     }
 }

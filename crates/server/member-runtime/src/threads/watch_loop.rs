@@ -21,7 +21,7 @@ use super::{
     backlog::{Outlets, Watchers},
     events::Surveyed,
 };
-use crate::{fatal::fatal, handle::Handle};
+use crate::{common::fatal, handle::Handle};
 
 /// The interval at which streams that lack memory check the budget again.
 const MEMORY_RETRY: Duration = Duration::from_millis(20);
@@ -54,7 +54,7 @@ struct WatchLoop<'a> {
 }
 
 /// Runs until [`WatchCommand::Stop`].
-pub fn run(handle: &Handle) {
+pub(crate) fn run(handle: &Handle) {
     /// Closes all streams when the thread exits, also if the member halts.
     struct Close<'a>(&'a Handle);
     impl Drop for Close<'_> {

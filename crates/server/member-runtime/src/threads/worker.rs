@@ -13,7 +13,7 @@ use std::sync::mpsc;
 #[cfg(test)]
 use interleave::mpsc;
 
-use crate::inbox::Inbox;
+use crate::common::Inbox;
 
 /// The node thread's side of a worker with the state `S` and jobs of type `J`.
 pub(crate) struct Worker<S, J> {

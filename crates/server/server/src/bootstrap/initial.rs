@@ -13,7 +13,7 @@ use membership::{InitialCluster, Member};
 use raft_node::bootstrap_entries;
 
 use super::{Identity, check_learners, urls_of_others};
-use member_runtime::peer_client::PeerClient;
+use member_runtime::peers::client::PeerClient;
 
 use crate::settings::Settings;
 

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use membership::{Member, Membership};
 
 use super::{Identity, check_learners, urls_of_others};
-use member_runtime::peer_client::PeerClient;
+use member_runtime::peers::client::PeerClient;
 
 use crate::settings::Settings;
 

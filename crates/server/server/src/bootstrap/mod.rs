@@ -30,7 +30,7 @@ use wal::Wal;
 pub(crate) use discover::discover;
 pub(crate) use takeover::Takeover;
 
-use member_runtime::{peer_client::PeerClient, running::Parts};
+use member_runtime::{peers::client::PeerClient, running::Parts};
 
 use member_runtime::peers;
 

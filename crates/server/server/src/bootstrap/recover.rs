@@ -16,7 +16,7 @@ use wal::{Keep, Outline, Wal};
 use super::{
     Identity, Parts, check_learners, force, initial, pairing, reversible, takeover, wal_options,
 };
-use member_runtime::{threads::snapshots, v2};
+use member_runtime::{operations::v2, threads::snapshots};
 
 use member_runtime::peers;
 

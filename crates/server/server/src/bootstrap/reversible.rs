@@ -13,7 +13,9 @@ use backend::{
 use datadir::{DataDir, Reversible};
 use futures_util::future::join_all;
 use member_runtime::{
-    peer_client::PeerClient, reversible::Start, threads::mirror_loop::RETRY_MS, versions::shown,
+    disk::reversible::Start,
+    peers::{client::PeerClient, versions::shown},
+    threads::mirror_loop::RETRY_MS,
 };
 use membership::{InitialCluster, Membership, Version};
 use repair::export::reversible::{Limits, Mirror};

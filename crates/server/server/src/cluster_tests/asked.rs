@@ -16,12 +16,12 @@ use http::{HeaderMap, Method};
 
 use super::*;
 use member_runtime::{
-    failure::Failure,
-    members,
-    peer_client::{Answer, Ask},
+    common::Failure,
+    operations::members,
+    peers::client::{Answer, Ask},
 };
 
-use crate::{bootstrap, cluster_version::storage};
+use crate::{bootstrap, periodic::cluster_version::storage};
 
 impl Rig {
     pub(super) async fn client(&self, number: usize) -> Client {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::*;
-use crate::corruption;
+use crate::periodic::corruption;
 
 impl Rig {
     /// Changes the first value in the store of a member that does not run.

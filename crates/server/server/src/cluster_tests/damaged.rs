@@ -12,7 +12,7 @@ use tonic::Request;
 use super::*;
 use member_runtime::threads::storage_loop;
 
-use crate::{cluster_version::storage, services::MaintenanceService};
+use crate::{periodic::cluster_version::storage, services::MaintenanceService};
 
 impl Rig {
     /// Turns over a bit behind each place in the store's file where `text` stands.

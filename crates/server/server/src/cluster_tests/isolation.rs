@@ -33,7 +33,7 @@ async fn member() -> (Rig, Client) {
 }
 
 fn metric(rig: &Rig, name: &str) -> u64 {
-    let text = member_runtime::metrics::exposition::text(&rig.handle(1).into());
+    let text = member_runtime::telemetry::metrics::exposition::text(&rig.handle(1).into());
     let text = String::from_utf8(text).unwrap();
     text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
 }

@@ -1,7 +1,7 @@
 //! Members that come and go.
 
 use super::*;
-use member_runtime::members;
+use member_runtime::operations::members;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_join_learn_vote_and_leave() {

@@ -82,7 +82,7 @@ async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 /// Tries again until it succeeds.
-async fn persist<T, F: Future<Output = Result<T, member_runtime::failure::Failure>>>(
+async fn persist<T, F: Future<Output = Result<T, member_runtime::common::Failure>>>(
     what: &str,
     mut attempt: impl FnMut() -> F,
 ) -> T {

@@ -11,11 +11,11 @@ use api::{
 };
 use futures_util::future::FutureExt as _;
 use lease::{Lessor, RenewError};
-use member_runtime::{leases, versions};
+use member_runtime::{operations::leases, peers::versions};
 use tonic::Request;
 
 use super::*;
-use crate::{cluster_version::downgrade::downgrade, services::Sessions};
+use crate::{periodic::cluster_version::downgrade::downgrade, services::Sessions};
 
 fn grant(id: i64, ttl: i64) -> InternalRaftRequest {
     InternalRaftRequest { lease_grant: Some(LeaseGrantRequest { id, ttl }), ..Default::default() }

@@ -7,7 +7,7 @@ use prost::Message as _;
 use tokio::task::JoinSet;
 
 use super::*;
-use member_runtime::peer_client::lease::RENEWALS;
+use member_runtime::peers::client::lease::RENEWALS;
 
 /// More than are taken off a stream at once.
 const BURST: usize = 70_000;

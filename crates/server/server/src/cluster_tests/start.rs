@@ -22,8 +22,9 @@ async fn three_members_become_one_cluster() {
     let transport = || rig.handle(follower).status().network().transport().unwrap();
     let connected = || transport().active_peers() == 2;
     eventually("the follower is connected to both other members", connected).await;
-    let series =
-        String::from_utf8(member_runtime::metrics::exposition::text(&rig.handle(follower).into()));
+    let series = String::from_utf8(member_runtime::telemetry::metrics::exposition::text(
+        &rig.handle(follower).into(),
+    ));
     let series = series.unwrap();
     for name in [
         "etcd_server_heartbeat_send_failures_total",
@@ -106,8 +107,9 @@ async fn joining_that_was_cut_off_goes_on() {
     rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
-    let learner = member_runtime::members::new_member(&[rig.peer_url(2)], true).unwrap();
-    member_runtime::members::add(&rig.handle(1).into(), &learner).await.unwrap();
+    let learner =
+        member_runtime::operations::members::new_member(&[rig.peer_url(2)], true).unwrap();
+    member_runtime::operations::members::add(&rig.handle(1).into(), &learner).await.unwrap();
     leave_empty_log(&rig, 2, learner.id, rig.handle(1).cluster());
     // The member's identity comes from the log, even if the flags have changed.
     rig.try_start(2, rig.settings_of(2, [1, 2], "new")).await.unwrap();
@@ -171,8 +173,9 @@ async fn force_does_not_split_off_a_member_with_an_empty_wal() {
     rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
-    let learner = member_runtime::members::new_member(&[rig.peer_url(2)], true).unwrap();
-    member_runtime::members::add(&rig.handle(1).into(), &learner).await.unwrap();
+    let learner =
+        member_runtime::operations::members::new_member(&[rig.peer_url(2)], true).unwrap();
+    member_runtime::operations::members::add(&rig.handle(1).into(), &learner).await.unwrap();
     leave_empty_log(&rig, 2, learner.id, rig.handle(1).cluster());
     rig.config.set("force-new-cluster", true).unwrap();
     rig.try_start(2, rig.settings_of(2, [1, 2], "existing")).await.unwrap();
@@ -191,8 +194,9 @@ async fn the_first_write_is_never_stored_without_the_storage_version() {
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
     member_runtime::threads::storage_loop::flush(rig.handle(1).store());
-    let version = crate::cluster_version::storage::version(rig.handle(1).store()).unwrap();
-    assert_eq!(version, Some(member_runtime::versions::server().minor_only()));
+    let version =
+        crate::periodic::cluster_version::storage::version(rig.handle(1).store()).unwrap();
+    assert_eq!(version, Some(member_runtime::peers::versions::server().minor_only()));
     rig.end().await;
 }
 
@@ -216,7 +220,7 @@ async fn sizes_include_writes_that_wait_for_their_commit() {
 
     rig.put(1, "b", "1").await;
     let store = handle.shared().store();
-    member_runtime::usage::Reports::from(&handle).top().await;
+    member_runtime::telemetry::usage::Reports::from(&handle).top().await;
     eventually("the prefixes are counted", || store.sizes().is_complete(None)).await;
     drop(handle);
     rig.end().await;

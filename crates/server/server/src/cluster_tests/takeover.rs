@@ -17,7 +17,10 @@ use backend::{
     mem::MemBackend,
     schema::{self, meta},
 };
-use member_runtime::{peer_client::PeerClient, peers::received_path, running::Parts};
+use member_runtime::{
+    peers::{client::PeerClient, received_path},
+    running::Parts,
+};
 
 use super::*;
 use crate::bootstrap;

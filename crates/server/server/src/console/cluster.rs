@@ -16,8 +16,8 @@ use inspect::doctor::unix_ms;
 use inspect::top::Absence;
 use member_runtime::{
     handle::Handle,
-    member_status::MemberStatus,
-    peer_client::{Ask, PeerClient},
+    peers::client::{Ask, PeerClient},
+    status::MemberStatus,
 };
 use parking_lot::Mutex;
 use prost::Message;

@@ -9,7 +9,10 @@ use std::{
 use config::Config;
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use member_runtime::{calls::Ends, clock::unix_ms, handle::Handle, metrics::totals::Totals};
+use member_runtime::{
+    admission::calls::Ends, common::clock::unix_ms, handle::Handle,
+    telemetry::metrics::totals::Totals,
+};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::console::{

@@ -7,7 +7,7 @@ use api::oxetcdpb::{BackupStatusResponse, InspectResponse};
 use config::Config;
 use futures_util::future::join_all;
 use http::{Request, Response};
-use member_runtime::{calls::Connection, handle::Handle, member_status::MemberStatus};
+use member_runtime::{admission::calls::Connection, handle::Handle, status::MemberStatus};
 use tls::Acceptor;
 use tokio::task::{AbortHandle, JoinSet};
 use tonic::{Status, body::Body};

@@ -5,7 +5,7 @@ use client::Code;
 use http::{Response, StatusCode};
 use http_stack::reply::reply;
 use inspect::key_view::decode::text;
-use member_runtime::failure::Failure;
+use member_runtime::common::Failure;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde_json::{Value, json};
 use tonic::body::Body;

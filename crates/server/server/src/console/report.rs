@@ -16,15 +16,12 @@ use http_body_util::{BodyExt, Limited};
 use http_stack::reply::{go_error, reply};
 use hyper::body::Incoming;
 use member_runtime::{
+    admission::{Reader, calls::Connection},
     auth::{Authenticator, Caller},
-    calls::Connection,
-    failure::Failure,
+    common::Failure,
     handle::Handle,
-    member_status::MemberStatus,
-    observers::Observers,
-    oversight::Oversight,
-    reader::Reader,
-    usage::Reports,
+    status::{MemberStatus, Oversight},
+    telemetry::{Observers, usage::Reports},
 };
 use prost::Message;
 use tokio::time::timeout;

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use member_runtime::metrics::totals::{Latency, Totals};
+use member_runtime::telemetry::metrics::totals::{Latency, Totals};
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use config::Config;
 use member_runtime::{
-    auth::Authenticator, calls::Clients, handle::Handle, member_status::MemberStatus,
-    observers::Observers,
+    admission::calls::Clients, auth::Authenticator, handle::Handle, status::MemberStatus,
+    telemetry::Observers,
 };
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;

@@ -8,7 +8,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use http_stack::{INVALID_AUTHORITY, reply::go_error};
 use tonic::body::Body;
 
-use member_runtime::{auth::CommonName, member_status::MemberStatus};
+use member_runtime::{auth::CommonName, status::MemberStatus};
 
 /// Marks the requests of connections with TLS.
 #[derive(Clone, Copy, Debug)]

@@ -12,7 +12,7 @@ use super::{
     grpc::{Grpc, Serving},
     recorded,
 };
-use member_runtime::calls::{CALL_BYTES, Connection, Record};
+use member_runtime::admission::calls::{CALL_BYTES, Connection, Record};
 
 use crate::services::{KvService, Pieces, Reply};
 

@@ -10,7 +10,7 @@ use tls::{Acceptor, PeerIdentity};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{access::Encrypted, router::Router, settings::HttpSettings};
-use member_runtime::{auth::CommonName, calls::Ends, handle::Handle};
+use member_runtime::{admission::calls::Ends, auth::CommonName, handle::Handle};
 
 use crate::{
     listen::{Bound, Surface},

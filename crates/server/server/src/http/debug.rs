@@ -7,11 +7,11 @@ use http_stack::{
     Incoming,
     reply::{go_error, reply},
 };
-use member_runtime::diagnostics::profile::{HeapPart, Memory, Page};
+use member_runtime::telemetry::profile::{HeapPart, Memory, Page};
 use serde_json::{Map, Value, json};
 use tonic::body::Body;
 
-use member_runtime::{metrics::open_files_max, store_handle::StoreHandle};
+use member_runtime::{disk::StoreHandle, telemetry::metrics::open_files_max};
 
 /// Bytes of a request for names.
 const SYMBOLS_BYTES_MAX: usize = 1 << 20;
@@ -64,7 +64,7 @@ async fn pprof_page(
     };
     let page = tokio::select! {
         biased;
-        page = member_runtime::diagnostics::profile::page(name, &query, symbols, unflushed) => page,
+        page = member_runtime::telemetry::profile::page(name, &query, symbols, unflushed) => page,
         () = handle.status().progress().wait_stopping(), if name == "profile" => {
             Page::Refused(StatusCode::SERVICE_UNAVAILABLE, "the profile was cancelled because the member is shutting down".to_owned())
         }

@@ -33,13 +33,14 @@ use tower_service::Service;
 
 use super::{gzip, long, recorded, watch_stream};
 use member_runtime::{
-    calls::{self, Connection, Need, Record},
-    failure::Failure,
+    admission::{
+        calls::{self, Connection, Need, Record},
+        checks::Admission,
+    },
+    common::Failure,
     handle::Handle,
-    member_status::MemberStatus,
-    metrics::Call,
-    observers::Observers,
-    proposal::admission::Admission,
+    status::MemberStatus,
+    telemetry::{Observers, metrics::Call},
 };
 
 use crate::services::{self, Health};
@@ -244,7 +245,7 @@ impl Grpc {
             }
         };
         let serving =
-            calls::within(record, member_runtime::diagnostics::trace::within(span, serving));
+            calls::within(record, member_runtime::telemetry::trace::within(span, serving));
         async move {
             let (served, record) = serving.await;
             (served, call, record)

@@ -14,8 +14,8 @@ use tonic::body::Body;
 
 use crate::v2http::Form;
 use member_runtime::{
-    failure::Failure, handle::Handle, member_status::MemberStatus, observers::Observers,
-    reader::Reader, store_handle::StoreHandle,
+    admission::Reader, common::Failure, disk::StoreHandle, handle::Handle, status::MemberStatus,
+    telemetry::Observers,
 };
 
 /// The ports that checks of health ask.
@@ -220,8 +220,8 @@ async fn probe(ports: &Probes, serializable: bool) -> Result<(), String> {
     };
     let told = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
     let span =
-        ports.observers.tracer().own("range", member_runtime::diagnostics::trace::range(&told));
-    let read = member_runtime::diagnostics::trace::within(span, read).await;
+        ports.observers.tracer().own("range", member_runtime::telemetry::trace::range(&told));
+    let read = member_runtime::telemetry::trace::within(span, read).await;
     read.map_err(|failure: Failure| failure.message().to_owned())
 }
 

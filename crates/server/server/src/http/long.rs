@@ -9,7 +9,10 @@ use http::{HeaderMap, Response};
 use http_body_util::StreamBody;
 use http_stack::{grpc::PREFIX_BYTES, payload::Payload};
 use hyper::body::Frame;
-use member_runtime::{calls::Connection, failure::Failure, lists::WHOLE_BYTES_MAX};
+use member_runtime::{
+    admission::{WHOLE_BYTES_MAX, calls::Connection},
+    common::Failure,
+};
 use tonic::{Status, body::Body};
 
 use crate::services::{Carried, Pieces};

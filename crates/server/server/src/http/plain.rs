@@ -9,12 +9,14 @@ use http_stack::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };
-use member_runtime::{handle::Handle, metrics::exposition::Exposition, store_handle::StoreHandle};
+use member_runtime::{
+    disk::StoreHandle, handle::Handle, telemetry::metrics::exposition::Exposition,
+};
 use tonic::body::Body;
 
 use super::health;
 
-use crate::{cluster_version::storage, listen::Surface};
+use crate::{listen::Surface, periodic::cluster_version::storage};
 
 /// The ports behind the plain paths.
 #[derive(Clone)]
@@ -47,7 +49,7 @@ pub(crate) async fn route(
     match path {
         "/metrics" => {
             let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
-            let text = member_runtime::metrics::exposition::text(&ports.exposition);
+            let text = member_runtime::telemetry::metrics::exposition::text(&ports.exposition);
             if takes_gzip(request.headers()) {
                 let mut response = reply(StatusCode::OK, kind, gzipped(&text));
                 let gzip = HeaderValue::from_static("gzip");

@@ -14,9 +14,11 @@ use http_stack::{grpc::PREFIX_BYTES, payload::keeping};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use member_core::fair::memory::SMALL_BYTES;
 use member_runtime::{
-    calls::{self, Asked, Connection, Need, Record, Reservation},
-    failure::Failure,
-    slow,
+    admission::{
+        calls::{self, Asked, Connection, Need, Record, Reservation},
+        slow,
+    },
+    common::Failure,
 };
 use parking_lot::Mutex;
 use tonic::{Status, body::Body};

@@ -23,11 +23,11 @@ use super::{
     plain, unary,
 };
 use member_runtime::{
-    calls::{self, Clients, Connection, Ends, Limit, Need, Record},
-    failure::Failure,
+    admission::calls::{self, Clients, Connection, Ends, Limit, Need, Record},
+    common::Failure,
+    disk::StoreHandle,
     handle::Handle,
-    member_status::MemberStatus,
-    store_handle::StoreHandle,
+    status::MemberStatus,
 };
 
 use crate::listen::Surface;

@@ -2,7 +2,7 @@
 
 use api::ids::ClusterId;
 use datadir::{DataDir, Superseded, shell_word};
-use member_runtime::peer_client::PeerClient;
+use member_runtime::peers::client::PeerClient;
 use repair::{
     fence::{are_twins, yields_to},
     loss::Loss,

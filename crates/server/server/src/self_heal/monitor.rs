@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use api::ids::MemberId;
 use datadir::{Repair, Roster, Superseded};
-use member_runtime::{fatal::fatal, handle::Handle};
+use member_runtime::{common::fatal, handle::Handle};
 use repair::{
     fence::{absent, are_twins, yields_to},
     healing::{self, Answer, Request},

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::ids::ClusterId;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use member_runtime::peer_client::{self, Ask, PeerClient};
+use member_runtime::peers::client::{self, Ask, PeerClient};
 use rafthttp::headers;
 use repair::{
     healing::{Answer, Request},
@@ -45,7 +45,7 @@ async fn send(
     (method, url, path): (Method, &str, &str),
     (headers, body): (HeaderMap, Vec<u8>),
     limit: Duration,
-) -> Option<peer_client::Answer> {
+) -> Option<client::Answer> {
     let answer_max = standing::ANSWER_BYTES_MAX;
     client.ask(Ask { method, url, path, headers, body: body.into(), limit, answer_max }).await.ok()
 }
@@ -69,7 +69,7 @@ pub(super) async fn ask(
         .iter()
         .map(|url| send(client, (Method::GET, url, &path), Default::default(), limit))
         .collect();
-    let read = |response: Option<peer_client::Answer>| match response {
+    let read = |response: Option<client::Answer>| match response {
         Some(response) if response.status == StatusCode::NOT_FOUND => Reply::Unsupported,
         Some(response) => {
             serde_json::from_slice(&response.body).map_or(Reply::Silent, Reply::Report)

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, Result};
 use api::{ids::MemberId, walpb::Metadata};
 use datadir::{DataDir, Repair, Roster};
-use member_runtime::peer_client::PeerClient;
+use member_runtime::peers::client::PeerClient;
 use repair::{
     healing::{Answer, Request},
     record::Recovery,

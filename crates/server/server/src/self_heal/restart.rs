@@ -2,7 +2,7 @@
 
 use std::{os::unix::process::CommandExt, process::Command};
 
-use member_runtime::fatal::fatal;
+use member_runtime::common::fatal;
 
 /// The environment variable by which [`restart`] tells the new program that no operator started it.
 const RESTARTED: &str = "OXETCD_RESTARTED";
@@ -19,9 +19,9 @@ pub(crate) fn has_restarted() -> bool {
 /// graceful stop would tell systemd that the service is exiting.
 pub(super) fn restart(why: &str) -> ! {
     tracing::warn!("restarting {why}");
-    member_runtime::fatal::restart_if_embedded();
+    member_runtime::common::restart_if_embedded();
     logging::written();
-    member_runtime::diagnostics::profile::stop_before_exec();
+    member_runtime::telemetry::profile::stop_before_exec();
     crate::systemd::feed_watchdog();
     // LMDB leaves its file open across `exec`, which would keep its space after it is deleted. Kernels
     // before 5.11 refuse the call, and do keep it.

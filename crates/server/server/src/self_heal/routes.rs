@@ -10,8 +10,12 @@ use http_body_util::{BodyExt, Limited};
 use http_stack::reply::{go_error, method_not_allowed, reply};
 use hyper::body::Incoming;
 use member_runtime::{
-    failure::Failure, handle::Handle, member_status::MemberStatus, peer_client::PeerClient,
-    proposal::Proposer, reader::Reader, store_handle::StoreHandle,
+    admission::{Proposer, Reader},
+    common::Failure,
+    disk::StoreHandle,
+    handle::Handle,
+    peers::client::PeerClient,
+    status::MemberStatus,
 };
 use repair::{
     fence,

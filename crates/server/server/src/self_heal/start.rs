@@ -5,7 +5,7 @@ mod recover;
 
 use anyhow::{Context, Result, bail, ensure};
 use datadir::{DataDir, Superseded};
-use member_runtime::{peer_client::PeerClient, running::Parts};
+use member_runtime::{peers::client::PeerClient, running::Parts};
 use membership::Member;
 use repair::{
     fence,

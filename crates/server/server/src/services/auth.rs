@@ -10,11 +10,11 @@ use apply::Response as Applied;
 use tonic::{Request, Response, Status};
 
 use member_runtime::{
+    admission::checks::Admission,
     auth::{Authenticator, Caller},
-    failure::Failure,
+    common::Failure,
     handle::Handle,
-    member_status::MemberStatus,
-    proposal::admission::Admission,
+    status::MemberStatus,
 };
 
 /// Serves `Auth`.

@@ -13,10 +13,9 @@ use backup::{names::History, shipper};
 use member_runtime::{
     auth::{Authenticator, Caller},
     backup::view,
-    clock::unix_ms,
-    failure::Failure,
+    common::{Failure, clock::unix_ms},
     handle::Handle,
-    member_status::MemberStatus,
+    status::MemberStatus,
 };
 use tonic::{Request, Response, Status};
 

@@ -14,12 +14,12 @@ use http::HeaderValue;
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use member_runtime::{
+    admission::Reader,
     auth::{Authenticator, Caller},
     handle::Handle,
-    member_status::MemberStatus,
-    members::{self, Members},
-    observers::Observers,
-    reader::Reader,
+    operations::members::{self, Members},
+    status::MemberStatus,
+    telemetry::Observers,
 };
 
 /// Serves `Cluster`.

@@ -10,7 +10,7 @@ use futures_core::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use member_runtime::member_status::MemberStatus;
+use member_runtime::status::MemberStatus;
 
 /// Answers health checks of one member.
 #[derive(Clone)]

@@ -28,18 +28,18 @@ use tonic::{Request, Response, Status};
 use self::range_stream::RangeStream;
 pub(crate) use self::reply::{Carried, Pieces, Reply};
 use member_runtime::{
+    admission::{
+        Lists, Proposal, RangeReaders, Read, Reader,
+        calls::{self, Answered, Asked},
+        checks::Admission,
+        slow,
+    },
     auth::{Authenticator, Caller},
-    calls::{self, Answered, Asked},
-    describe,
-    failure::Failure,
+    common::Failure,
+    disk::StoreHandle,
     handle::Handle,
-    lists::{Lists, RangeReaders, Read},
-    member_status::MemberStatus,
-    observers::Observers,
-    proposal::{Proposal, admission::Admission},
-    reader::Reader,
-    slow,
-    store_handle::StoreHandle,
+    status::MemberStatus,
+    telemetry::{Observers, describe},
 };
 
 /// Serves `KV`.
@@ -87,11 +87,11 @@ impl KvService {
             call.touches(&request.key);
             call.asks(Asked::Range(request.clone()));
         });
-        let span = member_runtime::diagnostics::trace::child("range", || {
-            member_runtime::diagnostics::trace::range(&request)
+        let span = member_runtime::telemetry::trace::child("range", || {
+            member_runtime::telemetry::trace::range(&request)
         });
         let answer =
-            member_runtime::diagnostics::trace::within(span, read(self, &caller, &request, began))
+            member_runtime::telemetry::trace::within(span, read(self, &caller, &request, began))
                 .await;
         let error = answer.as_ref().err().map(|failure| failure.message());
         slow::warn_of_apply(
@@ -120,13 +120,11 @@ impl KvService {
     ) -> Result<Reply<PutResponse>, Status> {
         let (caller, request) = Caller::split(request);
         calls::note(|call| call.touches(&request.key));
-        let span = member_runtime::diagnostics::trace::child("put", || {
-            member_runtime::diagnostics::trace::key_only(&request.key)
+        let span = member_runtime::telemetry::trace::child("put", || {
+            member_runtime::telemetry::trace::key_only(&request.key)
         });
         let proposal = self.admission.propose(&caller, Proposal::Put(request));
-        match self
-            .complete(member_runtime::diagnostics::trace::within(span, proposal).await?)
-            .await?
+        match self.complete(member_runtime::telemetry::trace::within(span, proposal).await?).await?
         {
             (Applied::Put(mut response), lists) => {
                 self.status.complete_header(&mut response.header);
@@ -144,13 +142,11 @@ impl KvService {
     ) -> Result<Reply<DeleteRangeResponse>, Status> {
         let (caller, request) = Caller::split(request);
         calls::note(|call| call.touches(&request.key));
-        let span = member_runtime::diagnostics::trace::child("delete_range", || {
-            member_runtime::diagnostics::trace::deletion(&request)
+        let span = member_runtime::telemetry::trace::child("delete_range", || {
+            member_runtime::telemetry::trace::deletion(&request)
         });
         let proposal = self.admission.propose(&caller, Proposal::DeleteRange(request));
-        match self
-            .complete(member_runtime::diagnostics::trace::within(span, proposal).await?)
-            .await?
+        match self.complete(member_runtime::telemetry::trace::within(span, proposal).await?).await?
         {
             (Applied::DeleteRange(mut response), lists) => {
                 self.status.complete_header(&mut response.header);
@@ -176,13 +172,13 @@ impl KvService {
                 .map_err(Failure::from)?;
             self.admission.note_read();
         }
-        let span = member_runtime::diagnostics::trace::child("txn", || {
-            member_runtime::diagnostics::trace::transaction(&request, read_only)
+        let span = member_runtime::telemetry::trace::child("txn", || {
+            member_runtime::telemetry::trace::transaction(&request, read_only)
         });
         let (mut response, lists) = if read_only {
             let began = Instant::now();
             calls::note(|call| call.asks(Asked::Reads(request.clone())));
-            let read = member_runtime::diagnostics::trace::within(
+            let read = member_runtime::telemetry::trace::within(
                 span,
                 Box::pin(read_only_txn(self, &caller, &request)),
             )
@@ -200,7 +196,7 @@ impl KvService {
         } else {
             let proposal = self.admission.propose(&caller, Proposal::Txn(request));
             match self
-                .complete(member_runtime::diagnostics::trace::within(span, proposal).await?)
+                .complete(member_runtime::telemetry::trace::within(span, proposal).await?)
                 .await?
             {
                 (Applied::Txn(response), lists) => (response, lists),
@@ -250,8 +246,8 @@ impl Kv for KvService {
         self.admission.note_read();
         validate::check_range(&request).map_err(Failure::from)?;
         validate::check_range_stream(&request).map_err(Failure::from)?;
-        let span = member_runtime::diagnostics::trace::child("range_streaming", || {
-            member_runtime::diagnostics::trace::range_stream(&request)
+        let span = member_runtime::telemetry::trace::child("range_streaming", || {
+            member_runtime::telemetry::trace::range_stream(&request)
         });
         if !request.serializable {
             self.reader.linearizable().await?;
@@ -282,14 +278,14 @@ impl Kv for KvService {
         let (caller, request) = Caller::split(request);
         self.auth.require_admin(&caller).await?;
         let (physical, revision) = (request.physical, request.revision);
-        let span = member_runtime::diagnostics::trace::child("compact", || {
-            member_runtime::diagnostics::trace::compaction(&request)
+        let span = member_runtime::telemetry::trace::child("compact", || {
+            member_runtime::telemetry::trace::compaction(&request)
         });
         let compaction = Some(request);
         let request = InternalRaftRequest { compaction, ..Default::default() };
         // For a physical compaction, the span continues until the history has been removed.
         let proposal = self.admission.propose(&caller, request);
-        let outcome = member_runtime::diagnostics::trace::within(span.clone(), proposal).await;
+        let outcome = member_runtime::telemetry::trace::within(span.clone(), proposal).await;
         // A request for an already compacted revision also waits, for the compaction that superseded
         // it.
         let compacted = |failure: &Failure| failure.is(Error::Compacted);

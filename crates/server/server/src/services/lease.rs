@@ -19,18 +19,18 @@ use api::{
 };
 use apply::Response as Applied;
 use futures_core::Stream;
-use member_runtime::diagnostics::trace::Span;
+use member_runtime::telemetry::trace::Span;
 use tokio::time::{Sleep, sleep};
 use tonic::{Request, Response, Status, Streaming};
 
 use member_runtime::{
+    admission::{Proposer, checks::Admission},
     auth::{Authenticator, Caller},
-    failure::Failure,
+    common::Failure,
     handle::Handle,
-    leases::{self, Leases, Queue, Renewed},
-    member_status::MemberStatus,
-    observers::Observers,
-    proposal::{Proposer, admission::Admission},
+    operations::leases::{self, Leases, Queue, Renewed},
+    status::MemberStatus,
+    telemetry::Observers,
 };
 
 /// Serves `Lease`.
@@ -124,7 +124,7 @@ impl KeepAlives {
         }
         let renewal = keep_alive(self.ports.clone(), self.caller.clone(), ids);
         self.renewing =
-            Some(Box::pin(member_runtime::diagnostics::trace::within(self.span.clone(), renewal)));
+            Some(Box::pin(member_runtime::telemetry::trace::within(self.span.clone(), renewal)));
         true
     }
 }
@@ -188,12 +188,12 @@ impl Lease for LeaseService {
             // A positive id: the sign bit is cleared.
             request.id = (self.proposer.next_id() & (u64::MAX >> 1)) as i64;
         }
-        let span = member_runtime::diagnostics::trace::child("lease_grant", || {
-            member_runtime::diagnostics::trace::grant(&request)
+        let span = member_runtime::telemetry::trace::child("lease_grant", || {
+            member_runtime::telemetry::trace::grant(&request)
         });
         let lease_grant = Some(request);
         let request = InternalRaftRequest { lease_grant, ..Default::default() };
-        match member_runtime::diagnostics::trace::within(
+        match member_runtime::telemetry::trace::within(
             span,
             self.admission.propose(&caller, request),
         )
@@ -212,12 +212,12 @@ impl Lease for LeaseService {
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         let (caller, request) = Caller::split(request);
-        let span = member_runtime::diagnostics::trace::child("lease_revoke", || {
-            member_runtime::diagnostics::trace::id_only(request.id)
+        let span = member_runtime::telemetry::trace::child("lease_revoke", || {
+            member_runtime::telemetry::trace::id_only(request.id)
         });
         let lease_revoke = Some(request);
         let request = InternalRaftRequest { lease_revoke, ..Default::default() };
-        match member_runtime::diagnostics::trace::within(
+        match member_runtime::telemetry::trace::within(
             span,
             self.admission.propose(&caller, request),
         )
@@ -241,7 +241,7 @@ impl Lease for LeaseService {
         Ok(Response::new(KeepAlives {
             ports: Arc::new(self.clone()),
             caller: Arc::new(caller),
-            span: member_runtime::diagnostics::trace::current(),
+            span: member_runtime::telemetry::trace::current(),
             requests,
             end: None,
             queue: Queue::default(),
@@ -280,8 +280,8 @@ impl Lease for LeaseService {
 async fn keep_alive(ports: Arc<LeaseService>, caller: Arc<Caller>, ids: Vec<LeaseId>) -> Renewal {
     let header = ports.status.header(0);
     let begin = |id: &LeaseId| {
-        member_runtime::diagnostics::trace::child("lease_renew", || {
-            member_runtime::diagnostics::trace::id_only(id.0)
+        member_runtime::telemetry::trace::child("lease_renew", || {
+            member_runtime::telemetry::trace::id_only(id.0)
         })
     };
     let _spans: Vec<Span> = ids.iter().map_while(begin).collect();

@@ -24,18 +24,17 @@ use membership::Downgrade;
 use tonic::{Request, Response, Status};
 
 use member_runtime::{
+    admission::{Proposer, checks::Admission},
     auth::{Authenticator, Caller},
-    failure::Failure,
+    common::Failure,
+    disk::{StoreHandle, space},
     handle::Handle,
-    member_status::MemberStatus,
-    observers::Observers,
-    proposal::{Proposer, admission::Admission},
-    room,
-    store_handle::StoreHandle,
+    status::MemberStatus,
+    telemetry::Observers,
     threads::storage_loop,
 };
 
-use crate::cluster_version::{self, downgrade};
+use crate::periodic::cluster_version::{self, downgrade};
 
 /// Serves `Maintenance`.
 #[derive(Clone)]
@@ -116,7 +115,7 @@ impl Maintenance for MaintenanceService {
         let deadline = http_stack::grpc::deadline(&request.metadata().clone().into_headers());
         self.auth.require_admin(&Caller::split(request).0).await?;
         let patience = deadline.map_or(UNTIL_THE_CLIENT_LEAVES, |deadline| deadline / 5 * 4);
-        room::defrag::request(&self.store, patience).await?;
+        space::defrag::request(&self.store, patience).await?;
         Ok(Response::new(DefragmentResponse { header: Some(self.status.header(0)) }))
     }
 
@@ -210,7 +209,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 
 fn status(handle: &StoreHandle) -> StatusResponse {
     let mut status = status_in_memory(handle);
-    if room::stalls::troubles(handle).next().is_none() {
+    if space::stalls::troubles(handle).next().is_none() {
         match cluster_version::storage::version(handle) {
             Ok(version) => {
                 status.storage_version = version.map(|it| it.to_string()).unwrap_or_default()
@@ -232,8 +231,8 @@ pub(super) fn status_in_memory(handle: &StoreHandle) -> StatusResponse {
         errors.push(Error::NoLeader.message().to_owned());
     }
     errors.extend(handle.status().shared().alarms().texts());
-    errors.extend(room::keeper::trouble(handle));
-    errors.extend(room::stalls::troubles(handle));
+    errors.extend(space::keeper::trouble(handle));
+    errors.extend(space::stalls::troubles(handle));
     let downgrade_info = {
         let membership = handle.status().shared().membership();
         let Downgrade { enabled, target_version } = membership.downgrade().clone();

@@ -16,14 +16,15 @@ use api::{
 use member_runtime::{
     auth::{Authenticator, Caller},
     backup::view,
-    clock::unix_ms,
+    common::clock::unix_ms,
+    disk::{
+        StoreHandle,
+        space::{defrag, stalls},
+    },
     handle::Handle,
-    member_status::MemberStatus,
-    oversight::Oversight,
-    room::{defrag, stalls},
-    store_handle::StoreHandle,
+    status::{MemberStatus, Oversight},
+    telemetry::usage::Reports,
     threads::mirror_loop,
-    usage::Reports,
 };
 use tonic::{Request, Response, Status};
 

@@ -32,13 +32,10 @@ use watch::{
 use super::{KvService, LeaseService, watch::next_stream};
 use member_runtime::{
     auth::{Authenticator, Caller},
+    common::Inbox,
     handle::Handle,
-    inbox::Inbox,
-    member_status::MemberStatus,
-    threads::{
-        WatchCommand,
-        outlet::{Item, Outlet},
-    },
+    status::MemberStatus,
+    threads::{Item, Outlet, WatchCommand},
 };
 
 /// Serves `Lock` and `Election`.

@@ -25,7 +25,10 @@ use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio_stream::{Stream, wrappers::ReceiverStream};
 use tonic::Status;
 
-use member_runtime::{room, store_handle::StoreHandle, threads::storage_loop};
+use member_runtime::{
+    disk::{StoreHandle, space},
+    threads::storage_loop,
+};
 
 /// Messages that are made and not yet taken by the connection.
 const QUEUED_MAX: usize = 8;
@@ -175,7 +178,7 @@ fn send_view(
         let mut message = Ok(SnapshotResponse { header, remaining_bytes, blob, version });
         let began = Instant::now();
         let why = loop {
-            if room::keeper::pins_too_much(handle, &*view) {
+            if space::keeper::pins_too_much(handle, &*view) {
                 break TOO_SLOW;
             }
             match handle.tasks().block_on(sender.send_timeout(message, LOOK)) {

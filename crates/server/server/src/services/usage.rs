@@ -13,12 +13,11 @@ use api::{
 };
 use go_text::quote::{escape, quote};
 use member_runtime::{
+    admission::{Reader, checks::Admission},
     auth::{Authenticator, Caller},
     handle::Handle,
-    member_status::MemberStatus,
-    proposal::admission::Admission,
-    reader::Reader,
-    usage::Reports,
+    status::MemberStatus,
+    telemetry::usage::Reports,
 };
 use tonic::{Request, Response, Status};
 
@@ -117,7 +116,8 @@ impl Usage for UsageService {
     ) -> Result<Response<QuotasResponse>, Status> {
         let pattern = request.get_ref().quota.clone().unwrap_or_default().pattern;
         // The audit record of a refused change names its prefix.
-        let note = |_: &Status| _ = member_runtime::calls::note(|call| call.touches(&pattern));
+        let note =
+            |_: &Status| _ = member_runtime::admission::calls::note(|call| call.touches(&pattern));
         let (caller, request) = self.of_admin(request).await.inspect_err(note)?;
         self.reader.linearizable().await?;
         self.check(&request).inspect_err(note)?;

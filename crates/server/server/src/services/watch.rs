@@ -24,7 +24,7 @@ use api::{
 };
 use futures_core::Stream;
 use futures_util::{StreamExt as _, stream::BoxStream};
-use member_runtime::diagnostics::trace::Span;
+use member_runtime::telemetry::trace::Span;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 use watch::{
@@ -35,19 +35,13 @@ use watch::{
 
 use self::{large::Sending, memory::WatcherMemory, rights::Rights};
 use member_runtime::{
+    admission::calls::{self, Connection},
     auth::{Authenticator, Caller},
-    calls::{self, Connection},
-    failure::Failure,
+    common::{Failure, Inbox},
     handle::Handle,
-    inbox::Inbox,
-    member_status::MemberStatus,
-    metrics::sent::SentEvents,
-    observers::Observers,
-    threads::{
-        WatchCommand,
-        outlet::{Item, Outlet},
-    },
-    usage::WatchStream,
+    status::MemberStatus,
+    telemetry::{Observers, metrics::sent::SentEvents, usage::WatchStream},
+    threads::{Item, Outlet, WatchCommand},
 };
 
 pub(crate) use large::Part;
@@ -102,8 +96,8 @@ impl Watch for WatchService {
         let connection = calls::note(|call| call.connection().clone()).expect("a stream is a call");
         let input = Input { caller, connection: connection.clone(), requests, account };
         let work = serve(self.clone(), stream, input, outlet.clone(), end);
-        executor::spawn(member_runtime::diagnostics::trace::within(
-            member_runtime::diagnostics::trace::current(),
+        executor::spawn(member_runtime::telemetry::trace::within(
+            member_runtime::telemetry::trace::current(),
             work,
         ));
         Ok(Response::new(Responses {
@@ -223,8 +217,8 @@ impl Spans {
         let Some(RequestUnion::CreateRequest(create)) = &request.request_union else {
             return None;
         };
-        member_runtime::diagnostics::trace::child("watch", || {
-            member_runtime::diagnostics::trace::watcher(create)
+        member_runtime::telemetry::trace::child("watch", || {
+            member_runtime::telemetry::trace::watcher(create)
         })
     }
 

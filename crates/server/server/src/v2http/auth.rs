@@ -13,7 +13,7 @@ use v2store::Code;
 use super::{
     Requester, V2, internal_error, json, keys, message, roles::Role, users::User, with_cluster_id,
 };
-use member_runtime::v2::V2Failure;
+use member_runtime::operations::v2::V2Failure;
 
 /// The role that may do everything.
 pub(super) const ROOT: &str = "root";
@@ -97,7 +97,7 @@ impl V2 {
         serde_json::from_str(value).map_err(|error| {
             let message = format!("a stored v2 user or role is not valid JSON: {error}").into();
             let code = api::error::Code::Internal;
-            V2Failure::Member(member_runtime::failure::Failure::new(code, message))
+            V2Failure::Member(member_runtime::common::Failure::new(code, message))
         })
     }
 
@@ -188,7 +188,7 @@ impl V2 {
             tracing::warn!("user-name" = %name, "incorrect password");
             return None;
         }
-        member_runtime::calls::note(|call| call.identified(name));
+        member_runtime::admission::calls::note(|call| call.identified(name));
         Some(user)
     }
 

@@ -11,7 +11,9 @@ use tonic::body::Body;
 use v2store::{Action, Code, Error, Event, text};
 
 use super::{KEYS, Requester, V2, form::Form, header, json, watch};
-use member_runtime::{clock, limits::V2_PATH_PARTS_MAX, v2::V2Failure};
+use member_runtime::{
+    admission::limits::V2_PATH_PARTS_MAX, common::clock, operations::v2::V2Failure,
+};
 
 /// Where keys are in the store.
 pub(super) const NAMESPACE: &str = "/1";

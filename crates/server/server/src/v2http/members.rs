@@ -16,7 +16,7 @@ use super::{
     form::read_body,
     internal_error, json, message, with_cluster_id,
 };
-use member_runtime::{auth::Caller, failure::Failure, members};
+use member_runtime::{auth::Caller, common::Failure, operations::members};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

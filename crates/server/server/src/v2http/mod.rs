@@ -21,8 +21,11 @@ use v2store::text;
 
 pub use form::Form;
 use member_runtime::{
-    auth::Authenticator, handle::Handle, member_status::MemberStatus, members::Members,
-    observers::Observers, v2::V2Keys,
+    auth::Authenticator,
+    handle::Handle,
+    operations::{members::Members, v2::V2Keys},
+    status::MemberStatus,
+    telemetry::Observers,
 };
 use requester::Requester;
 

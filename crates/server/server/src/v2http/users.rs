@@ -13,7 +13,7 @@ use super::{
     json, message,
     roles::Role,
 };
-use member_runtime::v2::V2Failure;
+use member_runtime::operations::v2::V2Failure;
 
 /// A user, as it is stored, asked for and answered. Lists that are not there are `null`, as in etcd.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

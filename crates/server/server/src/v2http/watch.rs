@@ -12,9 +12,11 @@ use v2store::{Code, Error, Event, Sink, WatcherId};
 
 use super::{Ports, add_indexes, json, keys::NAMESPACE};
 use member_runtime::{
-    calls::{self, Limit},
-    failure::Failure,
-    limits::{V2_WATCHER_EVENTS_MAX, V2_WATCHERS_MAX},
+    admission::{
+        calls::{self, Limit},
+        limits::{V2_WATCHER_EVENTS_MAX, V2_WATCHERS_MAX},
+    },
+    common::Failure,
 };
 
 /// The end of a watcher that the store holds.

@@ -8,7 +8,7 @@ use api::{
 };
 use client::Client;
 use inspect::key_view::keyspace::Read;
-use member_runtime::{audit, failure::Failure};
+use member_runtime::{common::Failure, telemetry::audit};
 use tokio::time::timeout;
 
 use crate::console::{query::Query, reply::Refusal, state::State, viewer::Viewer};

@@ -6,8 +6,8 @@ use api::{error::Error as Etcd, etcdserverpb::AuthenticateRequest};
 use client::Code;
 use http::{StatusCode, header};
 use member_runtime::{
-    calls::{Connection, Limit},
-    failure::Failure,
+    admission::calls::{Connection, Limit},
+    common::Failure,
 };
 use serde::Deserialize;
 use serde_json::json;

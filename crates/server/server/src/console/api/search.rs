@@ -8,7 +8,7 @@ use api::{
 };
 use bytes::Bytes;
 use inspect::key_view::keyspace::{Read, decoded, range_of};
-use member_runtime::failure::Failure;
+use member_runtime::common::Failure;
 use serde_json::json;
 
 use super::Call;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use api::{error::Error as Etcd, range::prefix_end};
-use member_runtime::failure::Failure;
+use member_runtime::common::Failure;
 use serde_json::{Value, json};
 
 use super::Call;

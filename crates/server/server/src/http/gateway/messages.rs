@@ -13,8 +13,8 @@ use http_stack::{
 };
 use hyper::body::Frame;
 use member_runtime::{
-    calls::{Connection, Limit, Need, Reservation},
-    failure::Failure,
+    admission::calls::{Connection, Limit, Need, Reservation},
+    common::Failure,
 };
 use tokio::{sync::mpsc, task::JoinHandle};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};

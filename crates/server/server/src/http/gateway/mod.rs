@@ -22,7 +22,7 @@ use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
 
 use super::{grpc::Grpc, long::InPieces};
-use member_runtime::{calls::Connection, member_status::MemberStatus};
+use member_runtime::{admission::calls::Connection, status::MemberStatus};
 use messages::{Answers, Values};
 
 /// How much longer JSON may be than the message that it says: base64 whose every character is

@@ -16,13 +16,13 @@ use api::{
 };
 use auth::Identity;
 use futures_core::Stream;
-use member_runtime::diagnostics::trace::Span;
+use member_runtime::telemetry::trace::Span;
 use mvcc::RangeQuery;
 use prost::Message;
 use tonic::Status;
 
 use super::KvService;
-use member_runtime::{failure::Failure, lists::Payer};
+use member_runtime::{admission::Payer, common::Failure};
 
 const FIRST_CHUNK_KEYS: i64 = 10;
 

@@ -20,11 +20,12 @@ use futures_util::{
 };
 use member_core::history::StoreHistory;
 use member_runtime::{
-    calls::{Connection, Limit, Need, Reservation},
-    failure::Failure,
-    fatal::fatal,
-    lists::TimedPin,
-    member_status::MemberStatus,
+    admission::{
+        TimedPin,
+        calls::{Connection, Limit, Need, Reservation},
+    },
+    common::{Failure, fatal},
+    status::MemberStatus,
 };
 use mvcc::{Pin, ReadError};
 use prost::Message as _;

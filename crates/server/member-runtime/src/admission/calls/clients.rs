@@ -1,0 +1,270 @@
+//! Identifies who sends a call: a client, and one of its connections.
+//!
+//! A client is a user, or otherwise the name in a certificate, or otherwise an address. The registry is
+//! locked only when a connection opens, closes or changes its user, and never for an ordinary call.
+
+use std::{
+    collections::HashMap,
+    fmt,
+    net::SocketAddr,
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicIsize, AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Instant,
+};
+
+use config::Config;
+use member_core::fair::admission::{LONG_WRITE_WINDOW, READ_WINDOW, WRITE_WINDOW_MIN};
+use parking_lot::Mutex;
+use prometheus::Registry;
+
+use super::{
+    Consumer,
+    gate::Gate,
+    memory::{Account, Budget},
+    refusals::Recent,
+};
+use crate::{admission::limits::Limits, common::Failure, telemetry::metrics::series::Isolation};
+
+/// The name of a client that has no address, because it uses a unix socket.
+const LOCAL: &str = "local";
+
+/// The addresses of a connection, which are unknown for unix sockets.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Ends {
+    /// The client.
+    pub remote: Option<SocketAddr>,
+    /// This member.
+    pub local: Option<SocketAddr>,
+}
+
+/// One identity, with all of its connections.
+#[derive(Debug)]
+pub struct Client {
+    id: u64,
+    name: Arc<str>,
+    /// Its share in the fair queues (`--client-weights`).
+    pub(super) weight: u32,
+    /// The memory of the connections with this certificate or address, in the budget's units.
+    pub(super) memory: AtomicIsize,
+    /// The bytes of that which are held by watchers and open streams.
+    pub(super) lasting: AtomicUsize,
+}
+
+impl Client {
+    /// Returns a number that no other client or connection of this member has. A client gets a new one
+    /// after all of its connections have closed.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Returns `user:NAME`, `cert:NAME`, `addr:IP` or `addr:local`.
+    pub fn name(&self) -> &Arc<str> {
+        &self.name
+    }
+}
+
+/// One connection of a client.
+pub struct Connection {
+    id: u64,
+    ends: Ends,
+    clients: Arc<Clients>,
+    account: Account,
+    outstanding: [AtomicU64; 3],
+    /// The client of calls that name no user.
+    anonymous: Arc<Client>,
+    /// The user that was identified last.
+    user: Mutex<Option<Arc<Client>>>,
+    last_refusal: Mutex<Option<(Instant, Failure)>>,
+}
+
+impl Connection {
+    /// Returns a number that no other client or connection of this member has.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Returns the addresses.
+    pub fn ends(&self) -> Ends {
+        self.ends
+    }
+
+    /// Returns the client of calls that name no user: the certificate, or otherwise the address.
+    pub fn anonymous(&self) -> &Arc<Client> {
+        &self.anonymous
+    }
+
+    /// Returns the client of a call that `user` makes on this connection. An empty name means no user.
+    pub fn client_of(&self, user: &str) -> Arc<Client> {
+        if user.is_empty() {
+            return self.anonymous.clone();
+        }
+        let mut last = self.user.lock();
+        match &*last {
+            Some(client) if client.name.strip_prefix("user:") == Some(user) => client.clone(),
+            _ => last.insert(self.clients.named(format!("user:{user}"))).clone(),
+        }
+    }
+
+    /// Returns the user that was identified last on this connection.
+    pub(super) fn last_user(&self) -> Option<Arc<Client>> {
+        self.user.lock().clone()
+    }
+
+    /// Returns the last refusal that [`Connection::refuse`] has reported, with its time.
+    pub(super) fn last_refusal(&self) -> &Mutex<Option<(Instant, Failure)>> {
+        &self.last_refusal
+    }
+
+    pub(super) fn clients(&self) -> &Clients {
+        &self.clients
+    }
+
+    pub(super) fn account(&self) -> &Account {
+        &self.account
+    }
+
+    /// Returns the cost of its running and waiting requests in each queue.
+    pub(super) fn outstanding(&self) -> &[AtomicU64; 3] {
+        &self.outstanding
+    }
+
+    pub(super) fn consumer(&self) -> Option<&dyn Consumer> {
+        self.clients.consumer.get().map(|consumer| &**consumer)
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.clients.connections.lock().remove(&self.id);
+    }
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "connection {} of {}", self.id, self.anonymous.name)
+    }
+}
+
+/// The clients that are connected to a member, and the queues and the memory that they share.
+pub struct Clients {
+    next_id: AtomicU64,
+    by_name: Mutex<HashMap<Arc<str>, Weak<Client>>>,
+    connections: Mutex<HashMap<u64, Weak<Connection>>>,
+    consumer: OnceLock<Arc<dyn Consumer>>,
+    weights: HashMap<String, u32>,
+    /// The queues, or `None` if fair queuing is off.
+    pub(super) gates: Option<[Gate; 3]>,
+    pub(super) budget: Budget,
+    pub(super) refusals: Mutex<Recent>,
+    pub(super) metrics: Isolation,
+}
+
+impl Default for Clients {
+    /// Creates a registry with the default settings that belongs to no member.
+    fn default() -> Clients {
+        let config = Config::default();
+        Clients::new(&config, &Limits::new(&config), 1, Isolation::new(&Registry::new()))
+    }
+}
+
+impl Clients {
+    /// Creates the registry of a member that has `readers` threads for long reads.
+    pub(crate) fn new(
+        config: &Config,
+        limits: &Limits,
+        readers: usize,
+        metrics: Isolation,
+    ) -> Clients {
+        let windows = [WRITE_WINDOW_MIN, LONG_WRITE_WINDOW, READ_WINDOW * readers as u64];
+        metrics.memory_limit.set(i64::try_from(limits.client_memory_bytes).unwrap_or(i64::MAX));
+        Clients {
+            next_id: AtomicU64::new(0),
+            by_name: Mutex::default(),
+            connections: Mutex::default(),
+            consumer: OnceLock::new(),
+            weights: config.client_weights().collect(),
+            gates: config.fair_queuing().then(|| windows.map(Gate::new)),
+            budget: Budget::new(limits),
+            refusals: Recent::new(metrics.refusals.clone()),
+            metrics,
+        }
+    }
+
+    /// Returns all open connections.
+    pub(super) fn connections(&self) -> Vec<Arc<Connection>> {
+        self.connections.lock().values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Registers a connection. `certificate` is the common name of its verified certificate.
+    pub fn connect(self: &Arc<Self>, ends: Ends, certificate: Option<&str>) -> Arc<Connection> {
+        let name = match (certificate.filter(|name| !name.is_empty()), ends.remote) {
+            (Some(name), _) => format!("cert:{name}"),
+            (None, Some(remote)) => format!("addr:{}", remote.ip().to_canonical()),
+            (None, None) => format!("addr:{LOCAL}"),
+        };
+        let connection = Arc::new(Connection {
+            id: self.next_id.fetch_add(1, Ordering::Relaxed),
+            ends,
+            clients: self.clone(),
+            anonymous: self.named(name),
+            user: Mutex::default(),
+            last_refusal: Mutex::default(),
+            account: Account::default(),
+            outstanding: Default::default(),
+        });
+        self.connections.lock().insert(connection.id, Arc::downgrade(&connection));
+        connection
+    }
+
+    /// Sets the receiver of all records. It must not hold a [`Connection`] or the member's handle,
+    /// because the member would then never be freed.
+    ///
+    /// # Panics
+    /// If one is already set.
+    pub fn set_consumer(&self, consumer: Arc<dyn Consumer>) {
+        assert!(self.consumer.set(consumer).is_ok(), "a member has one consumer of records");
+    }
+
+    fn named(&self, name: String) -> Arc<Client> {
+        let mut by_name = self.by_name.lock();
+        if let Some(client) = by_name.get(name.as_str()).and_then(Weak::upgrade) {
+            return client;
+        }
+        // Clients that have left are removed before the map would grow.
+        if by_name.len() == by_name.capacity() {
+            by_name.retain(|_, client| client.strong_count() > 0);
+        }
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        // Enabling authentication turns `cert:NAME` into `user:NAME`, which must not lose its weight.
+        let of_certificate = || self.weights.get(&format!("cert:{}", name.strip_prefix("user:")?));
+        let weight = self.weights.get(&name).or_else(of_certificate).copied().unwrap_or(1);
+        let client = Arc::new(Client {
+            id,
+            name: name.into(),
+            weight,
+            memory: AtomicIsize::new(0),
+            lasting: AtomicUsize::new(0),
+        });
+        by_name.insert(client.name.clone(), Arc::downgrade(&client));
+        client
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_without_a_weight_has_that_of_the_certificate_with_its_name() {
+        let weights = [("cert:a", 10), ("cert:b", 10), ("user:b", 2)];
+        let weights = weights.into_iter().map(|(name, weight)| (name.to_owned(), weight)).collect();
+        let clients = Arc::new(Clients { weights, ..Clients::default() });
+        let connection = clients.connect(Ends::default(), Some("a"));
+        assert_eq!(
+            ["", "a", "b", "c"].map(|user| connection.client_of(user).weight),
+            [10, 10, 2, 1]
+        );
+    }
+}

@@ -1,0 +1,352 @@
+//! Runs the fair queues of [`member_core::fair`]: a request takes a [`Turn`] before it starts, and gives
+//! it back when it is done.
+//!
+//! A request that may start immediately only updates atomic counters. The lock is taken only by requests
+//! that wait, and by those that finish while others wait.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{
+            AtomicBool, AtomicU64,
+            Ordering::{Relaxed, SeqCst},
+        },
+    },
+    time::{Duration, Instant},
+};
+
+use member_core::fair::{
+    admission::{Lane, Load, NARROWED_COST, write_window},
+    queue::{FairQueue, Sender},
+};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::clients::{Client, Connection};
+
+/// The number of Raft terms whose requests are counted apart.
+const TERMS: usize = 4;
+
+/// The resource that a request waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Queue {
+    /// Raft, the WAL and the apply thread.
+    Write,
+    /// The apply thread, for a write that compares or deletes very many keys.
+    LongWrite,
+    /// The reader threads, and the sending of what they have read.
+    LongRead,
+}
+
+/// One queue and the requests that it has let through.
+pub(super) struct Gate {
+    window: AtomicU64,
+    /// The Raft term, and the cost in each lane of the requests that started in each of the last terms.
+    term: AtomicU64,
+    running: [[AtomicU64; 3]; TERMS],
+    has_waiting: AtomicBool,
+    waiting: Mutex<FairQueue<(oneshot::Sender<Turn>, Turn)>>,
+    /// Whether the request that began to wait last was part of a flood.
+    is_flooded: AtomicBool,
+    /// The cost of waiting requests that must still be served before the window is no longer narrowed.
+    narrowed: AtomicU64,
+    /// The latency of the last write that ran alone, in microseconds.
+    last_alone: AtomicU64,
+}
+
+impl Gate {
+    pub(super) fn new(window: u64) -> Gate {
+        Gate {
+            window: AtomicU64::new(window),
+            term: AtomicU64::new(0),
+            running: Default::default(),
+            has_waiting: AtomicBool::new(false),
+            waiting: Mutex::default(),
+            is_flooded: AtomicBool::new(false),
+            narrowed: AtomicU64::new(0),
+            last_alone: AtomicU64::new(u64::MAX),
+        }
+    }
+
+    /// Counts only the requests that start from now on, if `term` is new.
+    pub(super) fn begin_term(&self, term: u64) {
+        if self.term.swap(term, SeqCst) != term {
+            self.dispatch();
+        }
+    }
+
+    fn slot(&self) -> usize {
+        self.term.load(SeqCst) as usize % TERMS
+    }
+
+    /// Counts a request as running, and returns where.
+    fn start(&self, lane: Lane, cost: u64) -> (usize, Lane) {
+        let slot = self.slot();
+        self.running[slot][lane as usize].fetch_add(cost, SeqCst);
+        (slot, lane)
+    }
+
+    fn load(&self) -> Load {
+        Load {
+            window: self.window.load(Relaxed),
+            running: self.running[self.slot()].each_ref().map(|cost| cost.load(SeqCst)),
+            has_waiting: self.has_waiting.load(SeqCst),
+            is_narrowed: self.narrowed.load(Relaxed) > 0,
+        }
+    }
+
+    /// Starts waiting requests while there is capacity.
+    ///
+    /// No wake-up is lost: a request that begins to wait sets `has_waiting` before it reads `running`
+    /// here, and one that finishes lowers `running` before it reads `has_waiting`.
+    fn dispatch(&self) {
+        let mut started = Vec::new();
+        let mut waiting = self.waiting.lock();
+        while self.load().has_room()
+            && let Some((sender, mut turn)) = waiting.pop()
+        {
+            if !sender.is_closed() {
+                turn.lane = Some(self.start(Lane::Ordinary, turn.cost));
+                self.narrowed.store(self.narrowed.load(Relaxed).saturating_sub(turn.cost), Relaxed);
+            }
+            started.push((sender, turn));
+        }
+        self.has_waiting.store(!waiting.is_empty(), SeqCst);
+        // A turn whose request was cancelled is dropped below, which may take the lock again.
+        drop(waiting);
+        for (sender, turn) in started {
+            turn.connection.clients().metrics.waiting[turn.queue as usize].dec();
+            drop(sender.send(turn));
+        }
+    }
+}
+
+/// A request's claim on a queue's capacity, which ends when this is dropped.
+pub struct Turn {
+    connection: Arc<Connection>,
+    queue: Queue,
+    /// The term and the lane in which the request runs, or `None` until it has started.
+    lane: Option<(usize, Lane)>,
+    cost: u64,
+    /// Whether little else was running when the request started.
+    is_alone: bool,
+}
+
+impl Turn {
+    /// Starts a request of this `cost` if the queue allows that now. Otherwise the returned turn must
+    /// [`wait`](Turn::wait). Returns `None` if fair queuing is off.
+    pub(crate) fn request(
+        connection: &Arc<Connection>,
+        queue: Queue,
+        cost: u64,
+        is_urgent: bool,
+    ) -> Option<Turn> {
+        let gates = connection.clients().gates.as_ref()?;
+        let gate = &gates[queue as usize];
+        let outstanding = connection.outstanding()[queue as usize].fetch_add(cost, Relaxed) + cost;
+        let load = gate.load();
+        let lane = load.lane(outstanding, is_urgent).map(|lane| gate.start(lane, cost));
+        if queue == Queue::Write
+            && load.has_waiting
+            && load.is_light(outstanding)
+            && gate.is_flooded.load(Relaxed)
+        {
+            gate.narrowed.store(NARROWED_COST, Relaxed);
+        }
+        let is_alone = load.is_light(load.running.iter().sum()) && !has_long_write(gates);
+        Some(Turn { connection: connection.clone(), queue, lane, cost, is_alone })
+    }
+
+    /// Returns whether the request may run.
+    pub(crate) fn has_started(&self) -> bool {
+        self.lane.is_some()
+    }
+
+    /// Waits until the request may run, as one of `client`.
+    pub(crate) async fn wait(self, client: &Client) -> Turn {
+        if self.has_started() {
+            return self;
+        }
+        let (connection, queue, began) = (self.connection.clone(), self.queue, Instant::now());
+        let (gate, metrics) = (gate(&connection, queue), &connection.clients().metrics);
+        let from =
+            Sender { client: client.id(), weight: client.weight, connection: connection.id() };
+        let (sender, receiver) = oneshot::channel();
+        metrics.waiting[queue as usize].inc();
+        let outstanding = connection.outstanding()[queue as usize].load(Relaxed);
+        gate.is_flooded.store(gate.load().is_flood(outstanding), Relaxed);
+        {
+            let mut waiting = gate.waiting.lock();
+            waiting.push(from, self.cost, (sender, self));
+            gate.has_waiting.store(true, SeqCst);
+        }
+        if gate.load().has_room() {
+            gate.dispatch();
+        }
+        let turn = receiver.await.expect("a waiting request is never discarded");
+        metrics.waits[queue as usize].observe(began.elapsed().as_secs_f64());
+        turn
+    }
+
+    /// Returns the part of the cost that has not been released.
+    pub(crate) fn cost(&self) -> u64 {
+        self.cost
+    }
+
+    /// Releases the part of the cost that is done.
+    pub(crate) fn release(&mut self, cost: u64) {
+        let cost = cost.min(self.cost);
+        self.cost -= cost;
+        self.connection.outstanding()[self.queue as usize].fetch_sub(cost, Relaxed);
+        let Some((slot, lane)) = self.lane else { return };
+        let gate = gate(&self.connection, self.queue);
+        gate.running[slot][lane as usize].fetch_sub(cost, SeqCst);
+        if gate.has_waiting.load(SeqCst) && gate.load().has_room() {
+            gate.dispatch();
+        }
+    }
+
+    /// Adapts the window to the latency of a small write. Any write can show that the cluster has become
+    /// faster, but only two in a row that ran alone show that it has become slower. A write that a
+    /// flood or a long write has delayed must not widen the window, because that would delay all others.
+    pub(crate) fn observe_write(&self, took: Duration) {
+        let Some(gates) = &self.connection.clients().gates else { return };
+        let (gate, took) = (&gates[self.queue as usize], took.as_micros() as u64);
+        let is_still_alone = || {
+            let load = gate.load();
+            let others = load.running.iter().sum::<u64>().saturating_sub(self.cost);
+            load.is_light(others) && !has_long_write(gates)
+        };
+        if self.is_alone && is_still_alone() {
+            let latency = took.min(gate.last_alone.swap(took, Relaxed));
+            gate.window.store(write_window(latency), Relaxed);
+        } else if write_window(took) < gate.window.load(Relaxed) {
+            gate.window.store(write_window(took), Relaxed);
+        }
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.release(self.cost);
+    }
+}
+
+fn has_long_write(gates: &[Gate; 3]) -> bool {
+    gates[Queue::LongWrite as usize].load().running != [0; 3]
+}
+
+fn gate(connection: &Connection, queue: Queue) -> &Gate {
+    &connection.clients().gates.as_ref().expect("only fair queuing creates turns")[queue as usize]
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::admission::calls::{Clients, Ends};
+
+    const LARGE: u64 = 1 << 20;
+
+    fn connect(clients: &Arc<Clients>, name: &str) -> Arc<Connection> {
+        clients.connect(Ends::default(), Some(name))
+    }
+
+    async fn enter(connection: &Arc<Connection>, cost: u64) -> Turn {
+        let turn = Turn::request(connection, Queue::Write, cost, false).unwrap();
+        turn.wait(connection.anonymous()).await
+    }
+
+    #[test]
+    fn a_second_client_waits_for_at_most_one_queued_request_of_the_first() {
+        let clients = Arc::new(Clients::default());
+        let (greedy, modest) = (connect(&clients, "greedy"), connect(&clients, "modest"));
+        let running = enter(&greedy, LARGE).now_or_never().unwrap();
+        let mut backlog: Vec<_> = (0..10).map(|_| Box::pin(enter(&greedy, LARGE))).collect();
+        assert!(backlog.iter_mut().all(|waiting| waiting.now_or_never().is_none()));
+        assert!(enter(&modest, 10).now_or_never().is_some(), "a light request waits");
+        let mut large = Box::pin(enter(&modest, LARGE));
+        assert!((&mut large).now_or_never().is_none());
+        drop(running);
+        drop((&mut backlog[0]).now_or_never().unwrap());
+        let _turn = large.now_or_never().unwrap();
+        assert!((&mut backlog[1]).now_or_never().is_none());
+    }
+
+    /// Keeps 2,000 small writes of one connection outstanding until `count` have finished, and returns how
+    /// many are running then.
+    fn flood(connection: &Arc<Connection>, count: usize, meanwhile: impl FnOnce()) -> u64 {
+        let start = || {
+            let mut write = Box::pin(futures_util::future::maybe_done(enter(connection, 10)));
+            write.as_mut().now_or_never();
+            write
+        };
+        let mut writes: std::collections::VecDeque<_> = (0..2000).map(|_| start()).collect();
+        meanwhile();
+        for _ in 0..count {
+            writes.pop_front();
+            writes.push_back(start());
+        }
+        gate(connection, Queue::Write).load().running.iter().sum::<u64>() / 10
+    }
+
+    #[test]
+    fn a_flood_has_fewer_writes_in_flight_while_a_light_connection_writes() {
+        let clients = Arc::new(Clients::default());
+        let (greedy, modest) = (connect(&clients, "greedy"), connect(&clients, "modest"));
+        let write = || drop(enter(&modest, 10).now_or_never().unwrap());
+        assert_eq!(flood(&greedy, 1000, || {}), 600);
+        assert_eq!(flood(&greedy, 1000, write), 200);
+        assert_eq!(flood(&greedy, NARROWED_COST as usize / 10 + 1, write), 600);
+    }
+
+    #[test]
+    fn only_writes_that_nothing_has_delayed_widen_the_window() {
+        let clients = Arc::new(Clients::default());
+        let (connection, slow) = (connect(&clients, "a"), Duration::from_millis(20));
+        let window = || gate(&connection, Queue::Write).load().window;
+        let usual = window();
+        for queue in [Queue::Write, Queue::LongWrite] {
+            let write = enter(&connection, 10).now_or_never().unwrap();
+            let _delay = Turn::request(&connection, queue, LARGE, false);
+            write.observe_write(slow);
+            assert_eq!(window(), usual);
+        }
+        enter(&connection, 10).now_or_never().unwrap().observe_write(slow);
+        assert_eq!(window(), 80_000);
+    }
+
+    #[test]
+    fn writes_of_an_earlier_term_do_not_hold_back_new_ones() {
+        let clients = Arc::new(Clients::default());
+        let connection = connect(&clients, "a");
+        let lost = enter(&connection, LARGE).now_or_never().unwrap();
+        let mut next = Box::pin(enter(&connection, LARGE));
+        assert!((&mut next).now_or_never().is_none());
+        clients.begin_term(1);
+        let _running = next.now_or_never().unwrap();
+        drop(lost);
+        assert!(enter(&connection, LARGE).now_or_never().is_none());
+    }
+
+    #[test]
+    fn cancelled_requests_leave_no_cost_behind() {
+        let clients = Arc::new(Clients::default());
+        let connection = connect(&clients, "a");
+        let running = enter(&connection, LARGE).now_or_never().unwrap();
+        let [mut early, mut late, mut last] = [(); 3].map(|()| Box::pin(enter(&connection, LARGE)));
+        for waiting in [&mut early, &mut late, &mut last] {
+            assert!(waiting.now_or_never().is_none());
+        }
+        drop(early);
+        drop(running);
+        // This one has been started, and is cancelled before it notices.
+        drop(late);
+        drop(last.now_or_never().unwrap());
+        let load = gate(&connection, Queue::Write).load();
+        assert_eq!((load.running, load.has_waiting), ([0; 3], false));
+        assert_eq!(connection.outstanding()[0].load(Relaxed), 0);
+        assert_eq!(clients.metrics.waiting[0].get(), 0);
+    }
+}

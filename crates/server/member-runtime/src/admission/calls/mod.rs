@@ -1,0 +1,323 @@
+//! The record of each call: who sent it, what it touches and what it cost.
+//!
+//! The listener creates a [`Record`] and runs the service [`within`] it. Code below the service adds to
+//! it through [`note`], so it is not passed as an argument. When the response has been produced, or the
+//! client has cancelled the call, the record is dropped and the member's [`Consumer`] receives it.
+//!
+//! The same identities share the member: `gate.rs` has the fair queues, and `memory.rs` the memory budget.
+//! Work outside of a call is the member's own, and is subject to neither.
+
+mod body;
+mod clients;
+mod details;
+mod gate;
+mod memory;
+mod refusals;
+mod share;
+
+use std::{
+    borrow::Cow,
+    cell::RefCell,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use api::etcdserverpb::{RangeRequest, TxnRequest};
+use bytes::Bytes;
+use tonic::{Code, Status};
+
+pub use member_core::fair::memory::Need;
+
+pub use self::{
+    body::BodyError,
+    clients::{Client, Clients, Connection, Ends},
+    details::{Details, KeyUse},
+    gate::{Queue, Turn},
+    memory::Reservation,
+    refusals::Limit,
+    share::Share,
+};
+use crate::common::Failure;
+
+/// The memory of a call apart from its messages: its headers, its future and its stream.
+pub const CALL_BYTES: usize = 4 << 10;
+
+/// Receives the records of all calls. Its methods run on the threads that serve connections, so they
+/// must not block, and they must not call [`note`].
+pub trait Consumer: Send + Sync {
+    /// A call has finished, failed or been cancelled. For a stream, its cost has only the bytes that
+    /// [`Consumer::streamed`] has not reported.
+    fn finished(&self, call: &Record);
+
+    /// A stream that is still open has received and sent more bytes.
+    fn streamed(&self, call: &Record, bytes_in: u64, bytes_out: u64);
+}
+
+/// The request of a call.
+pub enum Asked {
+    /// An encoded `InternalRaftRequest`. It contains values and password hashes.
+    Proposal(Bytes),
+    /// A range.
+    Range(RangeRequest),
+    /// A read-only transaction.
+    Reads(TxnRequest),
+}
+
+/// A summary of a call's response.
+#[derive(Clone, Copy, Debug)]
+pub struct Answered {
+    /// The number of keys that were counted or deleted.
+    pub count: i64,
+    /// Whether a transaction took its success branch. It is true for other calls.
+    pub succeeded: bool,
+    /// The revision in the response's header.
+    pub revision: i64,
+}
+
+/// The resources that a call has used.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cost {
+    /// The size of its requests.
+    pub bytes_in: u64,
+    /// The size of its responses, as protocol buffers.
+    pub bytes_out: u64,
+    /// The number of keys that it visited.
+    pub keys: u64,
+}
+
+impl Cost {
+    /// Estimates the member's work in microseconds. Time spent waiting is not included.
+    pub fn micros(&self) -> u64 {
+        member_core::fair::cost(self.bytes_in, self.bytes_out, self.keys)
+    }
+}
+
+/// The record of one call.
+pub struct Record {
+    connection: Arc<Connection>,
+    user: Option<Arc<Client>>,
+    method: Cow<'static, str>,
+    is_stream: bool,
+    /// The memory of the call and its request.
+    memory: Reservation,
+    /// The bytes of the request that the transport counts until the call ends.
+    received: usize,
+    began: Instant,
+    ended: Option<Instant>,
+    key: Option<Bytes>,
+    asked: Option<Asked>,
+    answered: Option<Answered>,
+    cost: Cost,
+    code: Code,
+    error: Option<Box<str>>,
+    details: Option<Box<Details>>,
+}
+
+impl Record {
+    /// Begins the record of a call to `method`. It counts as cancelled until [`Record::end`].
+    pub fn new(connection: Arc<Connection>, method: Cow<'static, str>, is_stream: bool) -> Record {
+        Record {
+            memory: connection.hold(0),
+            received: 0,
+            connection,
+            user: None,
+            method,
+            is_stream,
+            began: Instant::now(),
+            ended: None,
+            key: None,
+            asked: None,
+            answered: None,
+            cost: Cost::default(),
+            code: Code::Cancelled,
+            error: None,
+            details: None,
+        }
+    }
+
+    /// Returns the user, once the service has identified one, or otherwise the certificate or address.
+    pub fn client(&self) -> &Arc<Client> {
+        self.user.as_ref().unwrap_or(self.connection.anonymous())
+    }
+
+    /// Returns the connection.
+    pub fn connection(&self) -> &Arc<Connection> {
+        &self.connection
+    }
+
+    /// Returns the gRPC path, such as `/etcdserverpb.KV/Put`, or `/v2/` and an HTTP method. It is
+    /// `unknown` if the client was told that the method does not exist.
+    pub fn method(&self) -> &str {
+        &self.method
+    }
+
+    /// Returns whether the call is a stream or a long poll, whose duration is not a latency.
+    pub fn is_stream(&self) -> bool {
+        self.is_stream
+    }
+
+    /// Returns the time from the start of the call to its end, or to now if it has not ended.
+    pub fn elapsed(&self) -> Duration {
+        self.ended_or_now().saturating_duration_since(self.began)
+    }
+
+    /// Returns the time of [`Record::end`], so that all consumers share one reading of the clock.
+    pub(crate) fn ended_or_now(&self) -> Instant {
+        self.ended.unwrap_or_else(Instant::now)
+    }
+
+    /// Returns the first key that the request names. It shares the buffer of the whole request, so copy
+    /// it to keep it.
+    pub fn key(&self) -> Option<&[u8]> {
+        self.key.as_deref()
+    }
+
+    /// Returns the request, if it was read from the key space or proposed.
+    pub fn asked(&self) -> Option<&Asked> {
+        self.asked.as_ref()
+    }
+
+    /// Returns the summary of a successful response of the KV service.
+    pub fn answered(&self) -> Option<Answered> {
+        self.answered
+    }
+
+    /// Returns the resources used so far.
+    pub fn cost(&self) -> Cost {
+        self.cost
+    }
+
+    /// Returns the outcome. A write that was cancelled or timed out may still take effect.
+    pub fn code(&self) -> Code {
+        self.code
+    }
+
+    /// Returns the message that the client received with a failure.
+    pub fn error(&self) -> Option<&str> {
+        self.error.as_deref()
+    }
+
+    /// Returns what was noted for the audit log.
+    pub fn details(&self) -> Option<&Details> {
+        self.details.as_deref()
+    }
+
+    /// Returns the details, to add to them. Use `Audit::note`, which does nothing without an audit log.
+    pub(crate) fn details_mut(&mut self) -> &mut Details {
+        self.details.get_or_insert_default()
+    }
+
+    /// Makes sure that the call has reserved memory for itself and for `bytes` of its request. The error is
+    /// "too many requests", or names the flag if the request can never fit.
+    pub fn reserve(&mut self, bytes: usize, need: Need) -> Result<(), Failure> {
+        match self.memory.try_grow_to(CALL_BYTES + bytes.saturating_sub(self.received), need) {
+            true => Ok(()),
+            false => Err(self.connection.lacks(CALL_BYTES + bytes)),
+        }
+    }
+
+    /// Notes that the transport counts `bytes` of the request, so that they are not reserved twice.
+    pub fn received(&mut self, bytes: usize) {
+        self.received = bytes;
+    }
+
+    /// Attributes the call to an authenticated user.
+    pub fn identified(&mut self, user: &str) {
+        if self.user.is_none() && !user.is_empty() {
+            self.user = Some(self.connection.client_of(user));
+        }
+    }
+
+    /// Notes a key that the request names. Only the first is kept.
+    pub fn touches(&mut self, key: &Bytes) {
+        self.key.get_or_insert_with(|| key.clone());
+    }
+
+    /// Notes the request.
+    pub fn asks(&mut self, asked: Asked) {
+        self.asked = Some(asked);
+    }
+
+    /// Notes the response.
+    pub fn answers(&mut self, answered: Answered) {
+        self.answered = Some(answered);
+    }
+
+    /// Counts keys that the call has visited.
+    pub fn visited(&mut self, keys: u64) {
+        self.cost.keys += keys;
+    }
+
+    /// Counts bytes that the call has received and sent. Those of a stream are reported immediately.
+    pub fn transferred(&mut self, bytes_in: u64, bytes_out: u64) {
+        if !self.is_stream {
+            self.cost.bytes_in += bytes_in;
+            self.cost.bytes_out += bytes_out;
+            return;
+        }
+        // A stream identifies its user in a task of its own.
+        if self.user.is_none() {
+            self.user = self.connection.last_user();
+        }
+        if let Some(consumer) = self.connection.consumer() {
+            consumer.streamed(self, bytes_in, bytes_out);
+        }
+    }
+
+    /// Reports a failure if a limit has caused it, for a call that does not end with that failure.
+    pub(crate) fn failed(&self, failure: &Failure) {
+        let status = Status::from(failure.clone());
+        self.connection.call_failed(self.client(), self.began, status.code(), status.message());
+    }
+
+    /// Notes the outcome, which is a success if there is no `failure`.
+    pub fn end(&mut self, failure: Option<&Status>) {
+        self.ended = Some(Instant::now());
+        let failure = failure.filter(|status| status.code() != Code::Ok);
+        self.code = failure.map_or(Code::Ok, Status::code);
+        self.error = failure.map(|status| status.message().into());
+        if self.code == Code::Unimplemented && matches!(self.method, Cow::Owned(_)) {
+            self.method = "unknown".into();
+        }
+    }
+}
+
+impl Drop for Record {
+    fn drop(&mut self) {
+        if let Some(error) = &self.error {
+            self.connection.call_failed(self.client(), self.began, self.code, error);
+        }
+        if let Some(consumer) = self.connection.consumer() {
+            consumer.finished(self);
+        }
+    }
+}
+
+/// Returns a method's path without its package, such as `KV/Put`.
+pub fn short_method(path: &str) -> &str {
+    let dot = path.bytes().position(|byte| byte == b'.');
+    dot.map_or_else(|| path.trim_start_matches('/'), |dot| &path[dot + 1..])
+}
+
+tokio::task_local! {
+    static CALL: RefCell<Record>;
+}
+
+/// Runs `work` as the call of `record`, and returns the record with its result.
+pub fn within<T>(
+    record: Record,
+    work: impl Future<Output = T>,
+) -> impl Future<Output = (T, Record)> {
+    // Without the box, every enclosing future would have room for several records, and be slow to move.
+    let mut scoped = Box::pin(CALL.scope(RefCell::new(record), work));
+    async move {
+        let done = scoped.as_mut().await;
+        (done, scoped.as_mut().take_value().expect("the record is taken once").into_inner())
+    }
+}
+
+/// Reads or changes the record of the current call. Returns `None` outside of a call, as in the member's
+/// own tasks. `change` must not call this function again.
+pub fn note<T>(change: impl FnOnce(&mut Record) -> T) -> Option<T> {
+    CALL.try_with(|record| change(&mut record.borrow_mut())).ok()
+}

@@ -1,0 +1,285 @@
+//! Every limit of a running member, by name (invariant: each queue has one).
+
+use std::time::Duration;
+
+use config::Config;
+use member_core::commits;
+
+/// Bytes by which a gRPC message may exceed the largest proposal.
+const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
+
+/// A connection to a peer keeps at most one thread busy, and a leader of five members has four peers.
+const TASK_THREADS_MAX: usize = 4;
+
+/// The bytes and changes above which the window is committed at once, unless a flag sets the batches. A
+/// commit holds its rows in memory twice, and LMDB never frees the page buffers of its largest one.
+const COMMIT_BYTES: usize = 2 << 20;
+const COMMIT_OPS: usize = 2500;
+
+/// Passwords that may wait to be compared or hashed.
+pub(crate) const PASSWORDS_WAITING_MAX: usize = 16_384;
+/// Passwords of one user that may wait.
+pub(crate) const PASSWORDS_WAITING_OF_USER_MAX: usize = 64;
+/// Logins that may be on their way through the cluster.
+pub const LOGINS_AT_ONCE_MAX: usize = 64;
+/// Comparisons of passwords whose result is kept: the last so many that were asked for, and up to as
+/// many before them.
+pub(crate) const PASSWORDS_KEPT_MAX: usize = 32_768;
+
+/// The keys that an entry may visit, and the bytes that it may read, only for its response. Longer reads
+/// leave the apply thread.
+pub(crate) const APPLY_READ_KEYS: usize = 1024;
+pub(crate) const APPLY_READ_BYTES: usize = 64 << 10;
+
+/// Bytes of the body of a request of the v2 API, as Go's forms have it.
+pub const V2_BODY_BYTES_MAX: usize = 10 << 20;
+/// Parts of a path of the v2 API.
+pub const V2_PATH_PARTS_MAX: usize = 1000;
+/// Watchers of the v2 API.
+pub const V2_WATCHERS_MAX: usize = 100_000;
+/// Events that may wait for one of them; beyond, it ends, as in etcd.
+pub const V2_WATCHER_EVENTS_MAX: usize = 100;
+
+/// Bounds on requests, queues and waits.
+#[derive(Clone, Debug)]
+pub struct Limits {
+    /// The CPUs by which thread pools are sized (`--max-cpus`). This is also the limit of connection
+    /// threads.
+    pub cpus: usize,
+    /// The memory that the process may use.
+    pub memory_bytes: usize,
+    /// Largest encoded proposal in bytes (`--max-request-bytes`).
+    pub request_bytes_max: usize,
+    /// How large the store may grow (`--quota-backend-bytes`).
+    pub quota: apply::Quota,
+    /// The quota as `Status` and metrics show it; negative for none.
+    pub quota_bytes: i64,
+    /// The quotas of `--quota-prefixes`.
+    pub prefix_quotas: Vec<api::oxetcdpb::Quota>,
+    /// Most operations in one list of a transaction (`--max-txn-ops`).
+    pub txn_ops_max: usize,
+    /// How long a request may take from proposal to answer: 5 s and two election timeouts.
+    pub request_timeout: Duration,
+    /// The raft election timeout.
+    pub election_timeout: Duration,
+    /// The length of a raft tick (`--heartbeat-interval`).
+    pub heartbeat: Duration,
+    /// Whether changes of members are judged before they are proposed (`--strict-reconfig-check`).
+    pub strict_reconfig: bool,
+    /// An apply, or a read, that takes longer is worth a warning (`--warning-apply-duration`).
+    pub slow_apply: Duration,
+    /// A unary call that takes longer is (`--warning-unary-request-duration`).
+    pub slow_request: Duration,
+    /// Whether the leader renews a lease only once it has applied what is committed (not the gate
+    /// FastLeaseKeepAlive).
+    pub slow_keep_alive: bool,
+    /// Whether leases may be revoked while twice as many entries wait for apply (gate
+    /// PriorityRequest).
+    pub priority_requests: bool,
+    /// Committed entries that may wait for apply before new proposals are refused.
+    pub apply_gap_max: u64,
+    /// Proposals and messages that may wait for the node thread.
+    pub node_inbox_max: usize,
+    /// Pending proposals from which on a batch waits for more of them.
+    pub batch_pending_min: usize,
+    /// The longest that it waits.
+    pub batch_linger: Duration,
+    /// New entries at once from which on a member without others saves and applies on several threads.
+    pub one_thread_entries_max: usize,
+    /// The memory budget of all clients (`--client-memory-bytes`).
+    pub client_memory_bytes: usize,
+    /// Bytes of applied entries that stay in memory for followers that lag.
+    pub raft_log_bytes_max: usize,
+    /// The limit that replaces it while a follower receives or installs a snapshot.
+    pub held_log_bytes_max: usize,
+    /// Bytes of proposals that may wait for a leader.
+    pub leaderless_bytes_max: usize,
+    /// Bytes of entries that may wait to be sent to one peer.
+    pub peer_stream_bytes_max: usize,
+    /// The recent changes that stay in memory for reads and watchers.
+    pub recent: mvcc::RecentLimits,
+    /// Unflushed bytes of the window at which large writes of clients wait.
+    pub window_bytes_wait: usize,
+    /// Unflushed bytes of the window before proposals are refused.
+    pub window_bytes_max: usize,
+    /// When the window is committed (`--backend-batch-interval` and `--backend-batch-limit`).
+    pub commits: commits::Rule,
+    /// Bytes of applied changes that may wait for the watch thread; beyond, watchers read history.
+    pub watch_backlog_bytes_max: usize,
+    /// Bytes of proposals and entries that may wait for the disk of the log.
+    pub unsynced_bytes_max: usize,
+    /// Bytes of messages of other members that may wait for the node thread; beyond, they are
+    /// dropped, as a network may.
+    pub peer_bytes_max: usize,
+    /// Bytes of entries that may wait for the disk of the log or for apply before a follower takes no
+    /// more of them: they are dropped, and the leader sends them again.
+    pub backlog_bytes_max: usize,
+    /// Responses that may wait for one slow watch stream.
+    pub watch_stream_max: usize,
+    /// Bytes of events per watch response above which a fragmenting watcher's is split, and the
+    /// receive limit of gRPC: `--max-request-bytes` and 512 KiB.
+    pub grpc_bytes_max: usize,
+    /// Revisions removed by one compaction step (`--compaction-batch-limit`).
+    pub compaction_batch: usize,
+    /// The fixed pause between compaction steps, if either compaction flag is set.
+    pub compaction_pause: Option<Duration>,
+    /// Applied entries between two snapshots of the log (`--snapshot-count`).
+    pub snapshot_count: u64,
+    /// Entries kept in memory behind a snapshot (`--snapshot-catchup-entries`).
+    pub catchup_entries: u64,
+    /// Entries after which the log in memory is cut, when the store has them.
+    pub memory_snapshot_count: u64,
+    /// `.snap` files kept (`--max-snapshots`); 0 keeps all.
+    pub snapshots_max: usize,
+    /// WAL segments kept (`--max-wals`); 0 keeps all.
+    pub wals_max: usize,
+    /// Snapshots of the store that are sent to clients at once; more wait.
+    pub snapshot_streams_max: usize,
+    /// Parallel revocations of expired leases.
+    pub lease_revokes_max: usize,
+    /// Interval of progress notifications to watchers that asked for them.
+    pub watch_progress_interval: Duration,
+}
+
+impl Limits {
+    /// Returns the size of each pool for slow work: long reads and password hashing. It leaves half of
+    /// the CPUs to short requests.
+    pub fn background_threads(&self) -> usize {
+        (self.cpus / 2).max(1)
+    }
+
+    /// Returns the number of threads for peer connections and periodic tasks. They all start at once.
+    pub fn task_threads(&self) -> usize {
+        self.cpus.min(TASK_THREADS_MAX)
+    }
+
+    /// The limits that the flags give, and the fixed ones.
+    pub fn new(config: &Config) -> Limits {
+        let defaults = Config::default();
+        let election_timeout = Duration::from_millis(config.election_timeout_ms());
+        // A gRPC message has a length of 32 bits. The bound also keeps sums of sizes from overflowing.
+        let request_bytes_max = config.max_request_bytes().min(u32::MAX.into()) as usize;
+        let catchup_entries =
+            if_zero(config.snapshot_catchup_entries(), defaults.snapshot_catchup_entries());
+        // Every queue of entries or values gets a share of the memory, because a fixed limit that suits
+        // a large machine would never be reached in a small container.
+        let memory = crate::common::resources::memory_bytes();
+        let share =
+            |divisor: usize, mebibytes_max: usize| (memory / divisor).min(mebibytes_max << 20);
+        let (window_bytes_wait, recent) = (share(16, 224), mvcc::RecentLimits::default());
+        Limits {
+            cpus: crate::common::resources::cpus(config.max_cpus()),
+            memory_bytes: memory,
+            quota: apply::Quota::new(config.quota_backend_bytes()),
+            quota_bytes: match config.quota_backend_bytes() {
+                0 => config::DEFAULT_QUOTA_BYTES as i64,
+                bytes => bytes,
+            },
+            request_bytes_max,
+            prefix_quotas: config.prefix_quotas().expect("the flags have been validated"),
+            txn_ops_max: usize::try_from(config.max_txn_ops()).unwrap_or(usize::MAX),
+            request_timeout: Duration::from_secs(5) + 2 * election_timeout,
+            election_timeout,
+            heartbeat: Duration::from_millis(config.heartbeat_interval_ms()),
+            strict_reconfig: config.strict_reconfig_check(),
+            slow_apply: config.warning_apply_duration().to_std(),
+            slow_request: config.warning_unary_request_duration().to_std(),
+            slow_keep_alive: !config.feature_gates().enabled("FastLeaseKeepAlive"),
+            priority_requests: config.feature_gates().enabled("PriorityRequest"),
+            apply_gap_max: 5000,
+            node_inbox_max: 65_536,
+            batch_pending_min: 128,
+            batch_linger: Duration::from_millis(10),
+            // With 300 clients, whose batches are smaller, one thread measured no slower than several. With more,
+            // only several keep `apply_gap_max`: one thread has applied whatever is committed.
+            one_thread_entries_max: thresholds::ONE_THREAD_ENTRIES_MAX,
+            client_memory_bytes: match config.client_memory_bytes() {
+                0 => memory / 4,
+                bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
+            },
+            raft_log_bytes_max: share(16, 256),
+            held_log_bytes_max: (memory / 8).max((memory / 2).saturating_sub(96 << 20)),
+            leaderless_bytes_max: share(8, 64),
+            peer_stream_bytes_max: (memory / 8).min(rafthttp::config::STREAM_BYTES_MAX),
+            recent: mvcc::RecentLimits { bytes: recent.bytes.min(memory / 16), ..recent },
+            window_bytes_wait,
+            window_bytes_max: share(4, 256),
+            commits: commit_rule(config, catchup_entries, window_bytes_wait),
+            watch_backlog_bytes_max: share(16, 32),
+            unsynced_bytes_max: share(4, 256),
+            peer_bytes_max: share(4, 256),
+            backlog_bytes_max: share(8, 128),
+            watch_stream_max: 128,
+            grpc_bytes_max: request_bytes_max.saturating_add(GRPC_OVERHEAD_BYTES),
+            compaction_batch: usize::try_from(config.compaction_batch_revisions()).unwrap_or(1000),
+            compaction_pause: (config.compaction_batch_limit() > 0
+                || !config.compaction_sleep_interval().is_zero())
+            .then(|| config.compaction_pause().to_std()),
+            snapshot_count: if_zero(config.snapshot_count(), defaults.snapshot_count()),
+            catchup_entries,
+            memory_snapshot_count: thresholds::LOG_TRIM_ENTRIES as u64,
+            snapshots_max: usize::try_from(config.max_snapshots()).unwrap_or(usize::MAX),
+            wals_max: usize::try_from(config.max_wals()).unwrap_or(usize::MAX),
+            snapshot_streams_max: 8,
+            lease_revokes_max: 16,
+            watch_progress_interval: config.progress_notify_interval().to_std(),
+        }
+    }
+}
+
+fn commit_rule(config: &Config, catchup_entries: u64, window_bytes_wait: usize) -> commits::Rule {
+    let (usual, interval) = (commits::Rule::default(), config.backend_commit_interval().to_std());
+    let is_explicit = !config.backend_batch_interval().is_zero();
+    let (full_bytes, full_ops) = if is_explicit || config.backend_batch_limit() > 0 {
+        (usual.full_bytes, usize::try_from(config.backend_commit_ops()).unwrap_or(usual.full_ops))
+    } else {
+        (COMMIT_BYTES, COMMIT_OPS)
+    };
+    commits::Rule {
+        interval,
+        lazy_interval: if is_explicit { interval } else { usual.lazy_interval },
+        // The Raft log in memory is trimmed only after a commit.
+        prompt_ops: catchup_entries.min(usual.prompt_ops as u64) as usize,
+        full_ops,
+        // The commit must begin before writes have to wait for it.
+        full_bytes: full_bytes.min(window_bytes_wait / 2),
+        ..usual
+    }
+}
+
+/// `value`, or what etcd takes in the place of 0.
+fn if_zero(value: u64, default: u64) -> u64 {
+    if value == 0 { default } else { value }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commits_are_small_unless_a_flag_sets_the_batches() {
+        let full_with = |flag, value| {
+            let mut config = Config::default();
+            config.set(flag, value).unwrap();
+            let rule = commit_rule(&config, 5000, usize::MAX);
+            (rule.full_bytes >> 20, rule.full_ops)
+        };
+        assert_eq!(full_with("backend-batch-limit", "0"), (2, 2500));
+        assert_eq!(full_with("backend-batch-limit", "50000"), (16, 50_000));
+        assert_eq!(full_with("backend-batch-interval", "1s"), (16, 10_000));
+    }
+
+    #[test]
+    fn an_explicit_batch_interval_applies_to_every_commit() {
+        let mut config = Config::default();
+        let intervals = |config: &Config| {
+            let rule = Limits::new(config).commits;
+            (rule.interval.as_millis(), rule.lazy_interval.as_millis())
+        };
+        assert_eq!(intervals(&config), (100, 1000));
+        for (flag, millis) in [("100ms", 100), ("1m", 60_000)] {
+            config.set("backend-batch-interval", flag).unwrap();
+            assert_eq!(intervals(&config), (millis, millis));
+        }
+    }
+}

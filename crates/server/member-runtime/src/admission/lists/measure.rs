@@ -1,0 +1,244 @@
+//! The first pass of a long read, which finds the length of its response.
+//!
+//! It keeps the first values, so that a response for which there is enough memory is read only once.
+//! From the first page that it cannot keep, it looks up only lengths, and leaves the values to `send.rs`.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use api::{error::Code, kv::RawKeyValue};
+use executor::{LongAnswer, priority};
+use member_core::fair;
+use mvcc::{
+    Cursor, ListSize, Meter, Pin, RangeAnswer, RangeQuery, ReadError, SELECTED_KEY_BYTES,
+    SortTarget, Store, Value,
+};
+
+use super::{
+    Lists, PAGE_BYTES, Payer, RangeReaders, Read, bytes_of, send::Rest, take_memory, take_turn,
+};
+use crate::{
+    admission::calls::{self, Need, Reservation, Share, Turn},
+    common::Failure,
+};
+
+/// The number of pages after which other reads get the thread, and about the keys that they have.
+const STEP_PAGES: usize = 40;
+const STEP_KEYS: u64 = 10_000;
+/// The number of keys from which the size of a response is estimated.
+const SAMPLE_KEYS: usize = 8;
+/// The number of keys that a sorted read holds beyond twice its limit.
+const SORTED_KEYS: usize = 1500;
+/// The memory that a response may use for sorting without waiting for it.
+const SORTING_BYTES: usize = 256 << 10;
+/// One response keeps at most this fraction of the memory that it could wait for.
+const KEPT_FRACTION: usize = 3;
+/// The connection of a response of this size moves to a background thread.
+const LONG_BYTES: usize = 1 << 20;
+/// The length of the longest gRPC message.
+const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
+
+/// Measures the response to `queries` for the current call, and starts the second pass if it needs one.
+pub(super) async fn read(
+    readers: &Arc<RangeReaders>,
+    store: &Arc<Store>,
+    queries: &[RangeQuery],
+    pin: Option<Arc<Pin>>,
+) -> Result<Read<Vec<RangeAnswer>>, Failure> {
+    let payer = Payer::current();
+    let pin = pin.map_or_else(|| super::pin(store, queries).map(Arc::new), Ok)?;
+    let bytes_max = payer.as_ref().map_or(usize::MAX, |payer| payer.connection.response_max());
+    let (mut sorting_bytes, mut sorting) = (SORTING_BYTES, None);
+    let (pass, answers) = 'attempt: loop {
+        let mut pass = Pass::new(store, payer.clone(), bytes_max / KEPT_FRACTION, sorting_bytes);
+        let mut answers = Vec::with_capacity(queries.len());
+        for query in queries {
+            let held = pass.meter.bytes();
+            let query = RangeQuery { pinned: Some(pin.generation()), ..query.clone() };
+            let answer;
+            (pass, answer) = pass.measure(readers, &query).await?;
+            if let Some(answer) = answer {
+                answers.push(answer);
+                continue;
+            }
+            if let Some(payer) = payer.as_ref().filter(|_| sorting_bytes >= bytes_max) {
+                return Err(payer.connection.too_large());
+            }
+            // Nobody may wait for memory while holding a turn or other memory.
+            drop((pass, sorting.take()));
+            let expected = held + sorted_keys(store, &query) * (SELECTED_KEY_BYTES + 8);
+            sorting_bytes = expected.max(2 * sorting_bytes).min(bytes_max);
+            sorting = take_memory(payer.as_ref(), sorting_bytes, readers.patience).await?;
+            continue 'attempt;
+        }
+        break (pass, answers);
+    };
+    calls::note(|call| call.visited(pass.meter.keys() as u64));
+    drop(sorting);
+    let Pass { sizes, kept, memory, rest, turn, meter, total, .. } = pass;
+    let long = payer.as_ref().filter(|_| total >= LONG_BYTES).and_then(|_| LongAnswer::begin());
+    let mut lists = Lists::new(sizes, kept, memory.map(|memory| Share::new(memory, turn, long)));
+    if !rest.is_empty() {
+        let sorted = payer.as_ref().map(|payer| payer.connection.hold(meter.bytes()));
+        let (readers, store) = (readers.clone(), store.clone());
+        lists.continue_with(Rest { readers, store, payer, cursors: rest, pin, _sorted: sorted });
+    }
+    Ok((answers, Some(Box::new(lists))))
+}
+
+fn limited(query: &RangeQuery, keys: usize) -> usize {
+    usize::try_from(query.limit).ok().filter(|limit| *limit > 0).map_or(keys, |it| it.min(keys))
+}
+
+/// Estimates the most keys that sorting `query` holds.
+fn sorted_keys(store: &Store, query: &RangeQuery) -> usize {
+    let all = store.keys_in(&query.range);
+    all.min(2 * limited(query, all) + SORTED_KEYS)
+}
+
+/// Estimates the work of a read that returns at most `bytes_max`, from the current number of keys in its
+/// range and the size of the first of them.
+pub(super) fn cost(store: &Store, query: &RangeQuery, bytes_max: usize) -> u64 {
+    let all = store.keys_in(&query.range);
+    if query.count_only {
+        return fair::cost(0, 0, all as u64 / 8);
+    }
+    let sample = RangeQuery {
+        limit: SAMPLE_KEYS as i64,
+        uncounted: true,
+        keys_only: query.keys_only,
+        revision: query.revision,
+        changes_visible: query.changes_visible,
+        pinned: query.pinned,
+        ..RangeQuery::new(query.range.clone())
+    };
+    let mut meter = Meter::measure(usize::MAX).visiting(SORTED_KEYS);
+    // The read itself reports any error.
+    let sampled =
+        store.range_within(&sample, &mut meter).ok().flatten().map_or(0, |it| it.kvs.len());
+    let returned = limited(query, all.max(sampled));
+    let bytes = returned.saturating_mul(meter.bytes() / sampled.max(1)).min(bytes_max);
+    let keys = match query.target {
+        _ if query.is_cut_by_key() && !query.has_filters() => returned,
+        SortTarget::Value => 4 * all,
+        _ => all,
+    };
+    fair::cost(0, bytes as u64, keys as u64)
+}
+
+/// The state of the pass, which moves to a reader thread for each step. It owns the turn, so that
+/// cancelling the call does not end the turn before the work.
+struct Pass {
+    store: Arc<Store>,
+    payer: Option<Payer>,
+    turn: Option<Turn>,
+    /// Counts the visited keys, and the memory of sorted ones.
+    meter: Meter,
+    /// The sizes of the lists that are complete and not empty, and their sum.
+    sizes: VecDeque<ListSize>,
+    total: usize,
+    kept: VecDeque<Vec<Value>>,
+    /// The memory of `kept`, and how much it may still grow.
+    memory: Option<Reservation>,
+    keep_left: usize,
+    /// The cursors for everything after `kept`.
+    rest: Vec<Cursor>,
+}
+
+impl Pass {
+    fn new(store: &Arc<Store>, payer: Option<Payer>, keep: usize, sorting: usize) -> Pass {
+        Pass {
+            store: store.clone(),
+            turn: None,
+            meter: Meter::up_to(sorting),
+            sizes: VecDeque::new(),
+            total: 0,
+            kept: VecDeque::new(),
+            memory: payer.as_ref().map(|payer| payer.connection.hold(0)),
+            keep_left: keep,
+            rest: Vec::new(),
+            payer,
+        }
+    }
+
+    /// Measures one range, and returns its answer unless sorting it needs more memory.
+    async fn measure(
+        mut self,
+        readers: &RangeReaders,
+        query: &RangeQuery,
+    ) -> Result<(Pass, Option<RangeAnswer>), Failure> {
+        self.turn = None;
+        self.turn = take_turn(self.payer.as_ref(), cost(&self.store, query, self.keep_left)).await;
+        let query = query.clone();
+        let mut step = readers.run(move || self.begin(&query)).await??;
+        loop {
+            let (mut pass, Some((cursor, size))) = step else { return Ok((step.0, None)) };
+            if pass.total + size.bytes > MESSAGE_BYTES_MAX {
+                let text = format!(
+                    "etcdserver: the response would have more than {MESSAGE_BYTES_MAX} bytes, which \
+                     is the limit of a gRPC message; request fewer keys at a time"
+                );
+                return Err(Failure::new(Code::OutOfRange, text.into()));
+            }
+            // The turn of the values that are kept lasts while they are sent. Other steps take their own.
+            pass.turn.take_if(|_| !pass.rest.is_empty());
+            if cursor.is_done() {
+                let kvs = vec![RawKeyValue::default(); usize::from(size.keys > 0)];
+                pass.sizes.extend((size.keys > 0).then_some(size));
+                pass.total += size.bytes;
+                return Ok((pass, Some(RangeAnswer { kvs, ..cursor.answer() })));
+            }
+            if !pass.rest.is_empty() {
+                pass.turn = take_turn(pass.payer.as_ref(), fair::cost(0, 0, STEP_KEYS)).await;
+            }
+            step = readers.run(move || pass.step(cursor, size)).await??;
+        }
+    }
+
+    fn begin(mut self, query: &RangeQuery) -> Result<Step, ReadError> {
+        let Some(cursor) = self.store.cursor(query, &mut self.meter)? else {
+            return Ok((self, None));
+        };
+        if !self.rest.is_empty() {
+            self.rest.push(cursor.clone());
+        }
+        self.step(cursor, ListSize::default())
+    }
+
+    fn step(mut self, mut cursor: Cursor, mut size: ListSize) -> Result<Step, ReadError> {
+        for _ in 0..STEP_PAGES {
+            if cursor.is_done() {
+                break;
+            }
+            if self.rest.is_empty() {
+                let before = cursor.clone();
+                let page = cursor.read(&self.store, PAGE_BYTES, &mut self.meter)?;
+                page.iter().for_each(|value| size.add(value.length()));
+                if !page.is_empty() && !self.keep(page) {
+                    self.keep_left = 0;
+                    self.rest.push(before);
+                }
+            } else {
+                cursor.measure(&self.store, &mut size, &mut self.meter)?;
+            }
+            priority::yield_now();
+        }
+        Ok((self, Some((cursor, size))))
+    }
+
+    /// Keeps a page if memory is plentiful, and returns whether it is.
+    fn keep(&mut self, page: Vec<Value>) -> bool {
+        let bytes = bytes_of(&page);
+        if let Some(memory) = &mut self.memory {
+            if bytes > self.keep_left || !memory.try_grow_to(memory.bytes() + bytes, Need::Backlog)
+            {
+                return false;
+            }
+            self.keep_left -= bytes;
+        }
+        self.kept.push_back(page);
+        true
+    }
+}
+
+/// The pass after a step, with its position in the current range and the size up to there.
+type Step = (Pass, Option<(Cursor, ListSize)>);

@@ -1,0 +1,286 @@
+//! Compares long reads with ranges that are read as one, and checks which thread reads them.
+
+use std::{future::Future, pin::pin, sync::mpsc, task::Context, task::Poll, task::Waker};
+
+use api::ids::LeaseId;
+use backend::{Backend as _, Op, mem::MemBackend};
+use bytes::Bytes;
+use mvcc::{Compaction, Opened, SortOrder, SortTarget};
+
+use super::*;
+use crate::{
+    admission::{
+        calls::{Clients, Ends, Record},
+        limits::Limits,
+    },
+    telemetry::metrics::series::Isolation,
+};
+
+const THREADS: usize = 1;
+const KEYS: usize = 12_000;
+/// A budget in which a response keeps only its first pages.
+const BUDGET: usize = 1 << 20;
+
+fn key(number: usize) -> Bytes {
+    format!("key-{number:06}").into()
+}
+
+/// A store with so many keys, each put in a transaction with 99 others.
+fn store(keys: usize) -> Arc<Store> {
+    store_in(Arc::new(MemBackend::new()), keys)
+}
+
+fn store_in(backend: Arc<MemBackend>, keys: usize) -> Arc<Store> {
+    let Opened { store, .. } = Store::open(backend.clone()).unwrap();
+    let mut ops: Vec<Op> = Vec::new();
+    for begin in (0..keys).step_by(100) {
+        let mut txn = store.write(&mut ops);
+        for number in begin..keys.min(begin + 100) {
+            txn.put(key(number), vec![7; number % 50].into(), LeaseId(0));
+        }
+        txn.end();
+    }
+    backend.commit(&ops).unwrap();
+    Arc::new(store)
+}
+
+fn all() -> RangeQuery {
+    RangeQuery::new(KeyRange::From(Bytes::from_static(b"\0")))
+}
+
+fn put(store: &Store, key: impl Into<Bytes>, value: Vec<u8>) {
+    let mut ops: Vec<Op> = Vec::new();
+    let mut txn = store.write(&mut ops);
+    txn.put(key.into(), value.into(), LeaseId(0));
+    txn.end();
+}
+
+fn readers() -> Arc<RangeReaders> {
+    Arc::new(RangeReaders::new(THREADS, Duration::from_secs(60)))
+}
+
+/// Connects to a member whose clients have `budget` bytes.
+fn connect(budget: usize) -> Arc<Connection> {
+    let config = config::Config::default();
+    let limits = Limits { client_memory_bytes: budget, ..Limits::new(&config) };
+    let clients = Arc::new(Clients::new(&config, &limits, 1, Isolation::new(&Default::default())));
+    clients.connect(Ends::default(), None)
+}
+
+/// Runs the first pass of `queries` in a call of `connection`.
+async fn begin(
+    connection: &Arc<Connection>,
+    store: &Arc<Store>,
+    queries: &[RangeQuery],
+) -> Result<Read<Vec<RangeAnswer>>, Failure> {
+    let record = Record::new(connection.clone(), "test".into(), false);
+    calls::within(record, measure::read(&readers(), store, queries, None)).await.0
+}
+
+/// Puts the key-values of the lists into their answers, and checks their measured sizes.
+async fn complete(
+    (mut answers, lists): Read<Vec<RangeAnswer>>,
+) -> Result<Vec<RangeAnswer>, Failure> {
+    let Some(mut lists) = lists else { return Ok(answers) };
+    let mut sizes = lists.sizes().clone().into_iter();
+    for answer in answers.iter_mut().filter(|answer| !answer.kvs.is_empty()) {
+        let (measured, mut size) = (sizes.next().unwrap(), mvcc::ListSize::default());
+        answer.kvs.clear();
+        while size.keys < measured.keys {
+            for value in lists.next_page().await? {
+                size.add(value.length());
+                let Value::Plain(kv) = value else { panic!("this backend does not compress") };
+                answer.kvs.push(kv);
+            }
+        }
+        assert_eq!(size, measured);
+    }
+    Ok(answers)
+}
+
+#[tokio::test]
+async fn two_passes_return_what_one_read_returns() {
+    let (connection, store) = (connect(BUDGET), store(KEYS));
+    let (revision, mut second_passes) = (store.revision(), 0);
+    let mut queries = Vec::new();
+    for range in [all().range, KeyRange::Span(key(10), key(20)), KeyRange::Single(key(3))] {
+        for limit in [0, 1, 250, 9000, KEYS as i64] {
+            let query = RangeQuery { range: range.clone(), limit, ..all() };
+            queries.push(vec![
+                RangeQuery { order: SortOrder::Descend, keys_only: true, ..query.clone() },
+                RangeQuery { min_mod_revision: 50, revision: revision - 3, ..query.clone() },
+                RangeQuery { max_mod_revision: -1, ..query.clone() },
+                RangeQuery { count_only: true, ..query.clone() },
+                query,
+            ]);
+        }
+    }
+    for target in [SortTarget::Mod, SortTarget::Value] {
+        for (order, keys_only) in [(SortOrder::None, true), (SortOrder::Descend, false)] {
+            queries.push(vec![RangeQuery { target, order, keys_only, limit: 4000, ..all() }]);
+        }
+    }
+    for queries in queries {
+        let read = begin(&connection, &store, &queries).await.unwrap();
+        second_passes += usize::from(!read.1.as_ref().unwrap().is_in_memory());
+        assert!(connection.held() < BUDGET);
+        let expected: Vec<_> = queries.iter().map(|query| store.range(query).unwrap()).collect();
+        assert!(complete(read).await.unwrap() == expected, "{queries:?}");
+    }
+    assert_eq!(second_passes, 7);
+    let future = RangeQuery { revision: revision + 1, ..all() };
+    assert!(begin(&connection, &store, &[future]).await.err().unwrap().is(Error::FutureRev));
+}
+
+#[tokio::test]
+async fn values_that_exceed_the_budget_are_sorted_by_value() {
+    let (connection, store) = (connect(4 * BUDGET), store(0));
+    for number in 0..45 {
+        put(&store, key(number), [vec![7; 400_000], vec![(number * 7 % 15) as u8]].concat());
+    }
+    for (order, limit) in [(SortOrder::Ascend, 0), (SortOrder::Descend, 20)] {
+        let mut expected = store.range(&all()).unwrap().kvs;
+        expected.sort_by_key(|kv| match (order, i32::from(*kv.0.last().unwrap())) {
+            (SortOrder::Descend, last) => -last,
+            (_, last) => last,
+        });
+        expected.truncate(if limit > 0 { limit as usize } else { 45 });
+        let query = RangeQuery { target: SortTarget::Value, order, limit, ..all() };
+        let read = begin(&connection, &store, &[query]).await.unwrap();
+        assert!(complete(read).await.unwrap()[0].kvs == expected, "{order:?}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_sort_whose_keys_exceed_the_budget_is_refused() {
+    let sorted = RangeQuery { target: SortTarget::Mod, order: SortOrder::Ascend, ..all() };
+    let (connection, store) = (connect(2 * BUDGET), store(KEYS));
+    assert!(begin(&connection, &store, &vec![sorted.clone(); 2]).await.is_ok());
+    let refusal = begin(&connection, &store, &vec![sorted; 3]).await.err().unwrap();
+    assert!(refusal.message().contains("--client-memory-bytes"), "{refusal:?}");
+}
+
+#[tokio::test]
+async fn a_chunk_of_large_values_ends_early_and_reports_that_there_are_more() {
+    let store = store(0);
+    for number in 0..8 {
+        put(&store, key(number), vec![7; CHUNK_BYTES / 4]);
+    }
+    for (first, limit, expected) in [(0, 8, (4, true)), (0, 4, (4, true)), (4, 4, (4, false))] {
+        let query = RangeQuery { range: KeyRange::From(key(first)), limit, ..all() };
+        let chunk = readers().chunk(None, &store, query).await.unwrap();
+        assert_eq!((chunk.kvs.len(), chunk.more), expected);
+    }
+}
+
+/// Overwrites every key, and begins a compaction of everything before that.
+fn compact(store: &Store, backend: &MemBackend) {
+    let mut ops: Vec<Op> = Vec::new();
+    let mut txn = store.write(&mut ops);
+    for number in 0..KEYS {
+        txn.put(key(number), "new".into(), LeaseId(0));
+    }
+    txn.end();
+    store.compact(store.revision(), &mut ops).unwrap();
+    backend.commit(&ops).unwrap();
+}
+
+/// Runs the compaction as far as it can.
+fn steps(store: &Store, backend: &MemBackend) -> Compaction {
+    let step = |_, _| {
+        let mut ops = Vec::new();
+        let state = store.compaction_step(2 * KEYS, &mut ops).unwrap();
+        backend.commit(&ops).unwrap();
+        state
+    };
+    (0..20).fold(Compaction::More, step)
+}
+
+#[tokio::test]
+async fn a_compaction_waits_for_a_response_that_is_being_read() {
+    let backend = Arc::new(MemBackend::new());
+    let store = store_in(backend.clone(), KEYS);
+    let expected = store.range(&all()).unwrap();
+    let read = begin(&connect(BUDGET), &store, &[all()]).await.unwrap();
+    compact(&store, &backend);
+    assert_eq!(steps(&store, &backend), Compaction::More);
+    assert!(complete(read).await.unwrap() == [expected]);
+    while steps(&store, &backend) == Compaction::More {
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_response_fails_only_if_it_delays_a_compaction() {
+    let backend = Arc::new(MemBackend::new());
+    let store = store_in(backend.clone(), KEYS);
+    let connection = connect(BUDGET);
+    let stall = || tokio::time::sleep(Duration::from_secs(25));
+    let read = begin(&connection, &store, &[all()]).await.unwrap();
+    stall().await;
+    assert!(complete(read).await.is_ok());
+    let read = begin(&connection, &store, &[all()]).await.unwrap();
+    compact(&store, &backend);
+    stall().await;
+    assert_eq!(steps(&store, &backend), Compaction::Done);
+    assert!(complete(read).await.err().unwrap().message().contains("read too slowly"));
+}
+
+fn poll<F: Future>(future: std::pin::Pin<&mut F>) -> Poll<F::Output> {
+    future.poll(&mut Context::from_waker(Waker::noop()))
+}
+
+/// Keeps all threads that read busy until the senders are dropped.
+async fn occupied(lists: &RangeReaders) -> Vec<mpsc::Sender<()>> {
+    let (told, began) = mpsc::channel();
+    let mut held = Vec::new();
+    for _ in 0..THREADS {
+        let (sender, receiver) = mpsc::channel::<()>();
+        let told = told.clone();
+        let mut run = Box::pin(lists.run(move || {
+            told.send(()).unwrap();
+            let _released = receiver.recv();
+        }));
+        assert!(poll(run.as_mut()).is_pending());
+        began.recv().unwrap();
+        held.push(sender);
+    }
+    held
+}
+
+#[tokio::test]
+async fn the_thread_that_asks_reads_what_is_short_and_no_more() {
+    let (lists, store) = (readers(), store(3000));
+    let held = occupied(&lists).await;
+    let short = RangeQuery { range: KeyRange::Span(key(0), key(200)), ..all() };
+    let mut short = pin!(lists.range(&store, short));
+    let Poll::Ready(Ok((answer, None))) = poll(short.as_mut()) else { panic!("it waits") };
+    assert_eq!(answer.kvs.len(), 200);
+    let newest =
+        RangeQuery { order: SortOrder::Descend, target: SortTarget::Mod, limit: 1, ..all() };
+    assert!(poll(pin!(lists.range(&store, newest))).is_pending());
+    let filtered = RangeQuery { min_mod_revision: 1000, limit: 1, ..all() };
+    let large = self::store(KEYS);
+    assert!(poll(pin!(lists.range(&large, filtered))).is_pending());
+    let mut long = pin!(lists.range(&store, all()));
+    assert!(poll(long.as_mut()).is_pending());
+    drop(held);
+    assert_eq!(long.await.unwrap().1.unwrap().sizes()[0].keys, 3000);
+    let name = lists.run(|| std::thread::current().name().map(str::to_owned)).await.unwrap();
+    assert!(name.unwrap().starts_with("range-"));
+}
+
+#[test]
+fn a_sorted_read_with_a_limit_holds_few_keys_and_returns_the_first_of_the_whole_order() {
+    let store = store(KEYS);
+    for target in [SortTarget::Mod, SortTarget::Version, SortTarget::Value] {
+        for order in [SortOrder::Ascend, SortOrder::Descend] {
+            let whole = store.range(&RangeQuery { order, target, ..all() }).unwrap();
+            let mut meter = Meter::up_to(300_000);
+            let first =
+                store.range_within(&RangeQuery { order, target, limit: 150, ..all() }, &mut meter);
+            let first = first.unwrap().expect("it holds too much");
+            assert!(first.kvs == whole.kvs[..150] && first.more && first.count == whole.count);
+        }
+    }
+}

@@ -1,0 +1,440 @@
+//! The [`Proposer`], which encodes a request, passes it to the node thread and waits for its result.
+//!
+//! Every request is encoded as an `InternalRaftRequest`. That struct has a field for every kind of
+//! request and is expensive to move, so the frequent kinds are encoded directly from a [`Proposal`].
+
+mod raft_control;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use api::{
+    error::Error,
+    etcdserverpb::{
+        DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestHeader, TxnRequest,
+    },
+    ids::{MemberId, Term},
+};
+use apply::{RequestKind, compat::Rewrite};
+use auth::Identity;
+use backend::Window;
+use bytes::Bytes;
+use prometheus::IntGauge;
+use prost::{Message, encoding::message};
+
+use super::{
+    calls::{self, Asked, Clients},
+    waiters::{Ended, Wait, Waiters},
+};
+use crate::{
+    common::{Failure, Inbox, RequestIds, clock},
+    status::MemberStatus,
+    telemetry::Observers,
+    threads::NodeEvent,
+};
+
+/// The field numbers in `InternalRaftRequest`.
+const PUT: u32 = 4;
+const DELETE_RANGE: u32 = 5;
+const TXN: u32 = 6;
+const HEADER: u32 = 100;
+
+/// A request to propose, without its header.
+#[derive(Debug)]
+pub enum Proposal {
+    /// A put.
+    Put(PutRequest),
+    /// A deletion of a key range.
+    DeleteRange(DeleteRangeRequest),
+    /// A transaction.
+    Txn(TxnRequest),
+    /// Any other request.
+    Other(Box<InternalRaftRequest>),
+}
+
+impl From<InternalRaftRequest> for Proposal {
+    fn from(request: InternalRaftRequest) -> Proposal {
+        Proposal::Other(Box::new(request))
+    }
+}
+
+impl Proposal {
+    fn kind(&self) -> RequestKind {
+        match self {
+            Proposal::Put(_) => RequestKind::Put,
+            Proposal::DeleteRange(_) => RequestKind::DeleteRange,
+            Proposal::Txn(_) => RequestKind::Txn,
+            Proposal::Other(request) => RequestKind::of(request),
+        }
+    }
+
+    /// Returns whether this request revokes a lease.
+    pub(crate) fn revokes(&self) -> bool {
+        matches!(self, Proposal::Other(request) if request.lease_revoke.is_some())
+    }
+
+    /// Returns a copy of the request in the form that the state machine sees.
+    pub(crate) fn to_request(&self) -> Box<InternalRaftRequest> {
+        let mut request = Box::<InternalRaftRequest>::default();
+        match self {
+            Proposal::Put(put) => request.put = Some(put.clone()),
+            Proposal::DeleteRange(delete) => request.delete_range = Some(delete.clone()),
+            Proposal::Txn(txn) => request.txn = Some(txn.clone()),
+            Proposal::Other(other) => request.clone_from(other),
+        }
+        request
+    }
+
+    /// Encodes the request with its header. Returns `None` if the result would exceed `bytes_max`.
+    pub fn encode(self, header: RequestHeader, bytes_max: usize) -> Option<Vec<u8>> {
+        match self {
+            Proposal::Put(put) => encode(PUT, &put, &header, bytes_max),
+            Proposal::DeleteRange(delete) => encode(DELETE_RANGE, &delete, &header, bytes_max),
+            Proposal::Txn(txn) => encode(TXN, &txn, &header, bytes_max),
+            Proposal::Other(mut request) => {
+                request.header = Some(header);
+                let size = request.encoded_len();
+                (size <= bytes_max).then(|| request.encode_to_vec())
+            }
+        }
+    }
+}
+
+fn encode(
+    number: u32,
+    request: &impl Message,
+    header: &RequestHeader,
+    bytes_max: usize,
+) -> Option<Vec<u8>> {
+    let size = message::encoded_len(number, request) + message::encoded_len(HEADER, header);
+    if size > bytes_max {
+        return None;
+    }
+    let mut data = Vec::with_capacity(size);
+    message::encode(number, request, &mut data);
+    message::encode(HEADER, header, &mut data);
+    Some(data)
+}
+
+/// The interval of [`expire_waits`] while a request is about to time out or clients hold memory.
+const EXPIRY: Duration = Duration::from_millis(100);
+/// Its interval otherwise. A request's timeout is longer, so a new request need not wake the task.
+const EXPIRY_IDLE: Duration = Duration::from_secs(1);
+
+/// While at most this many proposals are pending, the proposer's thread stands in for the node thread.
+/// With more, the node thread combines proposals into fewer messages.
+const STAND_IN_PENDING_MAX: usize = 4;
+
+/// The outcome of a proposal: the state machine's response, or the reason why there is none.
+pub type Outcome = Result<apply::Response, Failure>;
+
+/// Counts and times a v3 request while its caller waits.
+struct Pending<'a> {
+    count: &'a AtomicUsize,
+    gauge: &'a IntGauge,
+    kind: RequestKind,
+    began: Instant,
+}
+
+impl<'a> Pending<'a> {
+    fn new(count: &'a AtomicUsize, gauge: &'a IntGauge, kind: RequestKind) -> Pending<'a> {
+        count.fetch_add(1, Relaxed);
+        gauge.inc();
+        Pending { count, gauge, kind, began: Instant::now() }
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        self.count.fetch_sub(1, Relaxed);
+        self.gauge.dec();
+    }
+}
+
+/// A proposal that was passed to the node thread and whose result is awaited.
+pub(crate) struct Sent<'a> {
+    wait: Wait<'a, Outcome>,
+    began_ms: u64,
+    had_leader: bool,
+    pending: Option<Pending<'a>>,
+    /// How the proposed transaction differs from the client's.
+    rewrite: Option<Box<Rewrite>>,
+}
+
+/// The port that proposes requests to Raft.
+pub struct Proposer {
+    pub(super) status: Arc<MemberStatus>,
+    observers: Arc<Observers>,
+    ids: RequestIds,
+    waiters: Waiters<Outcome>,
+    pending: AtomicUsize,
+    /// Whether a client has read since the last long write began.
+    pub(super) has_reads: AtomicBool,
+    node_inbox: Arc<Inbox<NodeEvent>>,
+    /// Only its size is read, because proposals are rejected while the backend is far behind.
+    pub(super) window: Arc<Window>,
+}
+
+/// Periodically fails the requests that have timed out, and closes connections that have stalled with
+/// memory that others need. Never returns.
+pub async fn expire_waits(proposer: Arc<Proposer>, clients: Arc<Clients>) {
+    let progress = proposer.status.progress();
+    let mut leader = progress.watch_leader();
+    loop {
+        let now_ms = proposer.status.clock().now_ms();
+        let left =
+            proposer.waiters.expire(now_ms).map(|at_ms| Duration::from_millis(at_ms - now_ms));
+        let holds_memory = clients.sweep(now_ms);
+        if progress.leader() != MemberId(0) {
+            clients.begin_term(progress.term().0);
+        }
+        let is_busy = holds_memory || left.is_some_and(|left| left <= EXPIRY_IDLE);
+        tokio::select! {
+            () = executor::next_tick(if is_busy { EXPIRY } else { EXPIRY_IDLE }) => {}
+            changed = leader.changed() => changed.expect("the sender is in the proposer"),
+        }
+    }
+}
+
+impl Proposer {
+    /// Creates a proposer that submits to `node_inbox`.
+    pub(crate) fn new(
+        status: Arc<MemberStatus>,
+        observers: Arc<Observers>,
+        window: Arc<Window>,
+        node_inbox: Arc<Inbox<NodeEvent>>,
+    ) -> Proposer {
+        let ids = RequestIds::new(status.member(), clock::unix_ms());
+        let (waiters, pending, has_reads) =
+            (Waiters::new(), AtomicUsize::new(0), AtomicBool::new(false));
+        Proposer { status, observers, ids, waiters, pending, has_reads, node_inbox, window }
+    }
+
+    /// Returns the status of this member.
+    pub fn status(&self) -> &Arc<MemberStatus> {
+        &self.status
+    }
+
+    /// Returns the inbox of the node thread, for tests that play that thread.
+    #[cfg(test)]
+    pub(crate) fn node_inbox(&self) -> &Arc<Inbox<NodeEvent>> {
+        &self.node_inbox
+    }
+
+    /// Returns the requests that wait for their results.
+    pub(crate) fn waiters(&self) -> &Waiters<Outcome> {
+        &self.waiters
+    }
+
+    /// Returns the number of v3 requests that have been proposed and wait for their results.
+    pub(crate) fn pending(&self) -> usize {
+        self.pending.load(Relaxed)
+    }
+
+    /// Returns a request ID that is unique in the cluster.
+    pub fn next_id(&self) -> u64 {
+        self.ids.next()
+    }
+
+    /// Proposes one of the member's own requests, and returns the result of applying it. The steps are
+    /// those of etcd (`docs/internals/spec/raft-server.md`, section 4): check backpressure, check the size,
+    /// propose and wait. The requests of clients go through `admission` instead.
+    pub fn propose(
+        &self,
+        request: InternalRaftRequest,
+    ) -> impl Future<Output = Outcome> + Send + '_ {
+        // Converting outside the future keeps the large request out of it.
+        let proposal = Proposal::from(request);
+        async move {
+            self.check_pressure()?;
+            self.observers.note_subjects(&proposal);
+            self.propose_for(Identity::nobody(), proposal).await
+        }
+    }
+
+    /// Proposes a request on behalf of `who`. The caller must have checked backpressure.
+    pub(crate) async fn propose_for(&self, who: Identity, proposal: Proposal) -> Outcome {
+        let sent = self.send(who, proposal, None)?;
+        self.outcome(sent).await
+    }
+
+    /// Proposes a request that is dropped unless this member is still the leader of the given term.
+    pub(crate) async fn propose_in(
+        &self,
+        who: Identity,
+        proposal: Proposal,
+        as_leader_of: Term,
+    ) -> Outcome {
+        let sent = self.send(who, proposal, Some(as_leader_of))?;
+        self.outcome(sent).await
+    }
+
+    /// Registers a waiter for the request `id`, with the request timeout as its deadline.
+    pub(crate) fn wait_for(&self, id: u64) -> Sent<'_> {
+        let began_ms = self.status.clock().now_ms();
+        let limit_ms = self.status.limits().request_timeout.as_millis() as u64;
+        let had_leader = self.status.progress().leader() != MemberId(0);
+        Sent {
+            wait: self.waiters.register(id, began_ms + limit_ms),
+            began_ms,
+            had_leader,
+            pending: None,
+            rewrite: None,
+        }
+    }
+
+    /// Returns the port for metrics and the audit log.
+    pub(crate) fn observers(&self) -> &Observers {
+        &self.observers
+    }
+
+    /// Encodes and counts a request, and passes it to the node thread.
+    fn send(
+        &self,
+        who: Identity,
+        mut proposal: Proposal,
+        as_leader_of: Option<Term>,
+    ) -> Result<Sent<'_>, Failure> {
+        self.observers.audit().note(|details| details.is_proposed = true);
+        let rewrite = match &mut proposal {
+            Proposal::Txn(txn) => Rewrite::apply(txn).map(Box::new),
+            _ => None,
+        };
+        let (id, kind) = (self.next_id(), proposal.kind());
+        self.observers.audit().proposed(id, &proposal);
+        let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
+        let data = proposal.encode(header, self.status.limits().request_bytes_max);
+        let data = Bytes::from(data.ok_or(Error::RequestTooLarge)?);
+        // The request counts as pending from before the push until its future finishes or is cancelled.
+        let pending =
+            Pending::new(&self.pending, &self.observers.metrics().proposals_pending, kind);
+        calls::note(|call| call.asks(Asked::Proposal(data.clone())));
+        crate::telemetry::trace::event("Send raft proposal");
+        let sent = self.send_entry(id, data, as_leader_of)?;
+        Ok(Sent { pending: Some(pending), rewrite, ..sent })
+    }
+
+    /// Passes the encoded request `id` to the node thread. Fails if the thread's inbox is full.
+    pub(crate) fn send_entry(
+        &self,
+        id: u64,
+        data: Bytes,
+        as_leader_of: Option<Term>,
+    ) -> Result<Sent<'_>, Failure> {
+        let (sent, size) = (self.wait_for(id), data.len());
+        self.status.progress().add_unsynced(size);
+        let event = NodeEvent::Propose { id, data, as_leader_of };
+        let is_light = self.pending() <= STAND_IN_PENDING_MAX;
+        let is_light = executor::Shortcut::StandIn.forced().unwrap_or(is_light);
+        let handled = if is_light { self.node_inbox.try_handle(event) } else { Err(event) };
+        if handled.or_else(|event| self.node_inbox.push(event)).is_err() {
+            self.status.progress().remove_unsynced(size);
+            return Err(Error::TooManyRequests.into());
+        }
+        Ok(sent)
+    }
+
+    /// Waits until the request is applied, it times out, or the member stops.
+    pub(crate) async fn outcome(&self, mut sent: Sent<'_>) -> Outcome {
+        let ended = sent.wait.result().await;
+        if let Some(Pending { kind, began, .. }) = &sent.pending {
+            let answered = matches!(ended, Ended::Answered(_));
+            self.observers.metrics().observe_request(kind.name(), answered, began.elapsed());
+        }
+        match ended {
+            Ended::Answered(mut outcome) => {
+                crate::telemetry::trace::event("Receive raft result");
+                if let (Some(rewrite), Ok(response)) = (&sent.rewrite, &mut outcome) {
+                    rewrite.undo(response);
+                }
+                outcome.inspect(|response| self.observers.applied(response.written()))
+            }
+            Ended::Dropped => Err(Error::Stopped.into()),
+            Ended::Expired => {
+                self.observers.metrics().proposals_failed.inc();
+                let failure = self.timed_out(sent.began_ms, sent.had_leader);
+                crate::telemetry::trace::failed(failure.message());
+                Err(failure)
+            }
+        }
+    }
+
+    /// Applies backpressure: fails while the WAL, the state machine or the backend is too far behind.
+    pub(crate) fn check_pressure(&self) -> Result<(), Failure> {
+        self.check_gap(self.status.limits().apply_gap_max)
+    }
+
+    /// Applies backpressure to one request. With the PriorityRequest feature gate, lease revocations
+    /// tolerate twice the apply lag.
+    pub(crate) fn check_pressure_on(&self, proposal: &Proposal) -> Result<(), Failure> {
+        let goes_first = self.status.limits().priority_requests && proposal.revokes();
+        let factor = if goes_first { 2 } else { 1 };
+        self.check_gap(self.status.limits().apply_gap_max * factor)
+    }
+
+    fn check_gap(&self, apply_gap_max: u64) -> Result<(), Failure> {
+        if self.status.progress().stopping() {
+            return Err(Error::Stopped.into());
+        }
+        let behind =
+            self.status.progress().committed().0.saturating_sub(self.status.progress().applied().0);
+        let unflushed = self.window.pending_bytes() > self.status.limits().window_bytes_max;
+        let unsynced = self.status.progress().unsynced() > self.status.limits().unsynced_bytes_max;
+        if behind > apply_gap_max || unflushed || unsynced {
+            return Err(Error::TooManyRequests.into());
+        }
+        Ok(())
+    }
+
+    /// Returns the error for a proposal that timed out (`docs/internals/spec/raft-server.md`, section
+    /// 2). If no leader was known throughout, it was never proposed.
+    fn timed_out(&self, began_ms: u64, had_leader: bool) -> Failure {
+        if !had_leader && self.status.progress().leader() == MemberId(0) {
+            return Failure::DEADLINE;
+        }
+        let grace_ms = 2 * self.status.limits().election_timeout.as_millis() as u64;
+        let since = self.status.progress().leader_since_ms();
+        if since != 0 && began_ms < since && since - began_ms < grace_ms {
+            return Error::TimeoutDueToLeaderFail.into();
+        }
+        if self.status.progress().leader() != MemberId(0) && self.status.was_cut_off_since(began_ms)
+        {
+            return Error::TimeoutDueToConnectionLost.into();
+        }
+        Error::Timeout.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn proposals_are_encoded_as_the_message_that_they_are() {
+        let header = RequestHeader { id: 7 << 50, username: "who".into(), auth_revision: 3 };
+        let put = PutRequest { key: "k".into(), value: "v".into(), lease: 5, ..Default::default() };
+        let delete = DeleteRangeRequest { key: "k".into(), prev_kv: true, ..Default::default() };
+        let txn = TxnRequest::default();
+        let whole = InternalRaftRequest { header: Some(header.clone()), ..Default::default() };
+        let pairs = [
+            (Proposal::Put(put.clone()), InternalRaftRequest { put: Some(put), ..whole.clone() }),
+            (
+                Proposal::DeleteRange(delete.clone()),
+                InternalRaftRequest { delete_range: Some(delete), ..whole.clone() },
+            ),
+            (Proposal::Txn(txn.clone()), InternalRaftRequest { txn: Some(txn), ..whole.clone() }),
+            (Proposal::from(InternalRaftRequest::default()), whole),
+        ];
+        for (proposal, request) in pairs {
+            let bytes = request.encode_to_vec();
+            assert_eq!(proposal.encode(header.clone(), bytes.len()), Some(bytes));
+        }
+        let large = Proposal::Put(PutRequest { value: vec![0; 90].into(), ..Default::default() });
+        assert_eq!(large.encode(header, 90), None);
+    }
+}

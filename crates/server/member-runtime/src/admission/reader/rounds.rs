@@ -1,0 +1,176 @@
+//! Linearizable reads: a task runs the rounds of `member_core::reads` for as long as somebody waits, with
+//! clocks, log lines and metrics.
+//!
+//! A member without others that leads needs no rounds: whatever has been acknowledged, it has applied
+//! (`raft_node::Node::serves_reads_alone`).
+
+use std::{sync::Arc, time::Duration};
+
+use api::{
+    error::Error,
+    ids::{MemberId, RaftIndex},
+};
+use config::GoDuration;
+use executor::{JobBatch, ThreadQueue};
+use member_core::reads::{Failed, Step};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::sleep,
+};
+
+use super::{Answer, RETRY, Reader, Waiter};
+use crate::{common::Failure, threads::NodeEvent};
+
+impl Reader {
+    /// Returns once a read of the shared stores is linearizable: after a round that began after this call,
+    /// with its index applied.
+    pub async fn linearizable(self: &Arc<Self>) -> Result<(), Failure> {
+        if self.status.progress().serves_reads() {
+            return Ok(());
+        }
+        let (sender, receiver) = oneshot::channel();
+        if self.reads.lock().join((ThreadQueue::current(), sender)) {
+            // Not among the member's tasks: waking another thread twice a round costs a third of the reads.
+            executor::spawn(run_rounds(self.clone()));
+        }
+        receiver.await.unwrap_or_else(|_| Err(Error::Stopped.into()))
+    }
+
+    /// Whether this member still leads. One whose ticks stalled may have been replaced without
+    /// knowing: it asks a quorum.
+    pub(crate) async fn ensure_leadership(self: &Arc<Self>) -> bool {
+        if !self.status.events().is_tick_late(self.status.clock().now_ms()) {
+            return true;
+        }
+        if let Err(failure) = self.linearizable().await {
+            tracing::warn!(error = %failure.message(), "failed to confirm that this member is still the leader");
+            return false;
+        }
+        self.status.leads()
+    }
+
+    /// Whether a quorum confirms, after this call began, that this member is the leader. A leader that
+    /// was paused may have been replaced without noticing. On success, everything that any member had
+    /// acknowledged before this call has been applied here.
+    pub(crate) async fn is_confirmed_leader(self: &Arc<Self>) -> bool {
+        let term = self.status.progress().term();
+        self.linearizable().await.is_ok()
+            && self.status.leads()
+            && self.status.progress().term() == term
+    }
+}
+
+/// Runs rounds until nobody waits.
+async fn run_rounds(reader: Arc<Reader>) {
+    let mut events = Events::new(&reader);
+    loop {
+        let now_ms = reader.status.clock().now_ms();
+        let step = reader.reads.lock().step(now_ms);
+        match step {
+            Step::Ask { unanswered } => ask(&reader, unanswered, now_ms),
+            Step::Hurry => reader.node_inbox.handle_or_push(NodeEvent::HurryReads),
+            Step::Wait { until_ms, index } => {
+                let at_most = Duration::from_millis(until_ms.saturating_sub(now_ms));
+                events.next(&reader, at_most, index).await;
+            }
+            Step::Ended(readers, outcome) => {
+                answer_readers(readers, &outcome.map_err(|failed| explain(&reader, failed)));
+                events.pass_over();
+            }
+            Step::Idle => return,
+        }
+    }
+}
+
+/// Asks raft for an index, for the first time or again.
+fn ask(reader: &Reader, unanswered: Option<u64>, now_ms: u64) {
+    if let Some(id) = unanswered {
+        tracing::warn!(
+            "sent-request-id" = id,
+            "retry-timeout" = %GoDuration::from(RETRY),
+            "waiting for ReadIndex response took too long, retrying"
+        );
+    }
+    let id = reader.ids.next();
+    reader.reads.lock().asked(id, now_ms);
+    reader.node_inbox.handle_or_push(NodeEvent::ReadIndex { id });
+}
+
+/// Counts and logs a round that served nobody; returns what its readers are told.
+fn explain(reader: &Reader, failed: Failed) -> Failure {
+    if failed != Failed::Unapplied {
+        reader.observers.metrics().read_indexes_failed.inc();
+    }
+    if failed == Failed::Unconfirmed {
+        reader.observers.metrics().read_indexes_slow.inc();
+        tracing::warn!(
+            timeout = %GoDuration::from(reader.status.limits().request_timeout),
+            "timed out waiting for read index response (local node might have slow network)"
+        );
+    }
+    match failed {
+        Failed::LeaderChanged => Error::LeaderChanged.into(),
+        Failed::Unconfirmed | Failed::Unapplied => Error::Timeout.into(),
+        Failed::Stopped => Error::Stopped.into(),
+    }
+}
+
+fn answer_readers(readers: Vec<Waiter>, result: &Result<(), Failure>) {
+    let mut batch = JobBatch::default();
+    for (home, reader) in readers {
+        batch.add(home, (reader, result.clone()));
+    }
+    batch.deliver(|(reader, result)| {
+        let _gone = reader.send(result);
+    });
+}
+
+/// Everything that a round may wait for.
+struct Events {
+    answers: mpsc::UnboundedReceiver<Answer>,
+    leader: watch::Receiver<u64>,
+    first_commit: watch::Receiver<u64>,
+}
+
+impl Events {
+    /// Events from now on.
+    fn new(reader: &Reader) -> Events {
+        let (sender, answers) = mpsc::unbounded_channel();
+        *reader.answers.lock() = Some(sender);
+        let leader = reader.status.progress().watch_leader();
+        Events { answers, leader, first_commit: reader.status.events().watch_first_commit() }
+    }
+
+    /// Forgets changes of before the round that is about to begin.
+    fn pass_over(&mut self) {
+        self.leader.mark_unchanged();
+        self.first_commit.mark_unchanged();
+    }
+
+    /// Tells the round of the next event. `index` is the entry whose application it waits for.
+    async fn next(&mut self, reader: &Reader, at_most: Duration, index: Option<RaftIndex>) {
+        let applied = async {
+            match index {
+                Some(index) => reader.status.progress().wait_applied(index).await,
+                None => std::future::pending().await,
+            }
+        };
+        let reads = &reader.reads;
+        tokio::select! {
+            biased;
+            Some((id, index)) = self.answers.recv() => reads.lock().confirmed(id, index),
+            () = applied => reads.lock().applied(reader.status.progress().applied()),
+            changed = self.leader.changed() => {
+                changed.expect("the sender is in the status");
+                let leader = MemberId(*self.leader.borrow_and_update());
+                reads.lock().leader_changed(leader);
+            }
+            changed = self.first_commit.changed() => {
+                changed.expect("the sender is in the status");
+                reads.lock().first_commit();
+            }
+            () = reader.status.progress().wait_stopping() => reads.lock().stop(),
+            () = sleep(at_most) => {}
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! The tasks that wait for the results of their requests, by request ID.
+//!
+//! [`Waiters::expire`] enforces the deadlines. It scans all waiters periodically, which is
+//! cheaper than a timer for each request.
+
+use std::{
+    collections::HashMap,
+    hash::{BuildHasherDefault, Hasher},
+    sync::Arc,
+};
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use executor::{JobBatch, ThreadQueue};
+
+const SHARDS: usize = 16;
+
+/// One-shot channels by request ID. The map is sharded so that clients and the apply thread rarely
+/// contend.
+pub(crate) struct Waiters<T> {
+    shards: [Mutex<Shard<T>>; SHARDS],
+}
+
+type Shard<T> = HashMap<u64, Waiter<T>, BuildHasherDefault<ById>>;
+
+struct Waiter<T> {
+    sender: oneshot::Sender<Option<T>>,
+    /// The thread that runs the waiting task.
+    home: Option<Arc<ThreadQueue>>,
+    deadline_ms: u64,
+}
+
+/// A cheap hasher. The keys are sequential IDs that this member generates, so clients cannot choose
+/// them.
+#[derive(Default)]
+struct ById(u64);
+
+impl Hasher for ById {
+    fn finish(&self) -> u64 {
+        self.0
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64(self.0 ^ u64::from(*byte)));
+    }
+
+    fn write_u64(&mut self, id: u64) {
+        self.0 = id.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(32);
+    }
+}
+
+/// A registered waiter. Dropping it, as happens when a client disconnects, removes the registration.
+pub(crate) struct Wait<'a, T> {
+    waiters: &'a Waiters<T>,
+    id: u64,
+    receiver: oneshot::Receiver<Option<T>>,
+}
+
+/// The outcome of a wait.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Ended<T> {
+    /// The result arrived.
+    Answered(T),
+    /// The deadline passed.
+    Expired,
+    /// The member stopped, so no result will arrive.
+    Dropped,
+}
+
+impl<T: Send + 'static> Waiters<T> {
+    /// Creates an empty registry.
+    pub(crate) fn new() -> Waiters<T> {
+        Waiters { shards: std::array::from_fn(|_| Mutex::default()) }
+    }
+
+    fn shard(&self, id: u64) -> &Mutex<Shard<T>> {
+        &self.shards[id as usize % SHARDS]
+    }
+
+    /// Registers a waiter for the request `id`, which must be new, until `deadline_ms`.
+    pub(crate) fn register(&self, id: u64, deadline_ms: u64) -> Wait<'_, T> {
+        let (sender, receiver) = oneshot::channel();
+        let waiter = Waiter { sender, home: ThreadQueue::current(), deadline_ms };
+        let old = self.shard(id).lock().insert(id, waiter);
+        assert!(old.is_none(), "request id {id:x} is waited for twice");
+        Wait { waiters: self, id, receiver }
+    }
+
+    /// Delivers results, and discards those for which no task waits. Each thread that has waiting tasks
+    /// is woken once.
+    pub(crate) fn answer(&self, answers: impl IntoIterator<Item = (u64, T)>) {
+        let mut batch = JobBatch::default();
+        for (id, result) in answers {
+            let waiter = self.shard(id).lock().remove(&id);
+            if let Some(waiter) = waiter {
+                batch.add(waiter.home, (waiter.sender, result));
+            }
+        }
+        batch.deliver(|(sender, result)| {
+            let _gone = sender.send(Some(result));
+        });
+    }
+
+    /// Fails the waiters whose deadline has passed, and returns the earliest deadline of the others.
+    pub(crate) fn expire(&self, now_ms: u64) -> Option<u64> {
+        let mut next_ms = None::<u64>;
+        for shard in &self.shards {
+            let late = |_: &u64, &mut Waiter { deadline_ms, .. }: &mut Waiter<T>| {
+                if deadline_ms > now_ms {
+                    next_ms = Some(next_ms.map_or(deadline_ms, |next| next.min(deadline_ms)));
+                }
+                deadline_ms <= now_ms
+            };
+            let expired: Vec<_> = shard.lock().extract_if(late).collect();
+            for (_, waiter) in expired {
+                let _gone = waiter.sender.send(None);
+            }
+        }
+        next_ms
+    }
+
+    /// Drops all waiters, because no more results will arrive.
+    pub(crate) fn forget(&self) {
+        self.shards.iter().for_each(|shard| shard.lock().clear());
+    }
+
+    /// Returns whether a task waits for the request `id`.
+    pub(crate) fn waits(&self, id: u64) -> bool {
+        self.shard(id).lock().contains_key(&id)
+    }
+}
+
+impl<T> Wait<'_, T> {
+    /// Waits for the result from [`Waiters::answer`].
+    pub(crate) async fn result(&mut self) -> Ended<T> {
+        match (&mut self.receiver).await {
+            Ok(Some(result)) => Ended::Answered(result),
+            Ok(None) => Ended::Expired,
+            Err(_) => Ended::Dropped,
+        }
+    }
+}
+
+impl<T> Drop for Wait<'_, T> {
+    fn drop(&mut self) {
+        self.waiters.shards[self.id as usize % SHARDS].lock().remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_answer_reaches_only_the_waiter_of_its_id() {
+        let waiters = Waiters::new();
+        let mut wait = waiters.register(7, 100);
+        assert!(waiters.waits(7));
+        waiters.answer([(8, "other")]);
+        assert!(waiters.waits(7));
+        waiters.answer([(9, "other"), (7, "mine")]);
+        assert_eq!(wait.result().await, Ended::Answered("mine"));
+        drop(waiters.register(9, 100));
+        assert!(!waiters.waits(9));
+    }
+
+    #[tokio::test]
+    async fn waits_end_at_their_deadline() {
+        let waiters = Waiters::<()>::new();
+        let (mut early, mut late) = (waiters.register(1, 100), waiters.register(2, 101));
+        assert_eq!(waiters.expire(100), Some(101));
+        assert_eq!(early.result().await, Ended::Expired);
+        assert!(!waiters.waits(1) && waiters.waits(2));
+        waiters.forget();
+        assert_eq!(late.result().await, Ended::Dropped);
+    }
+
+    #[test]
+    fn ids_that_count_up_are_spread() {
+        let hash = |id: u64| {
+            let mut hasher = ById::default();
+            hasher.write_u64(id);
+            hasher.finish()
+        };
+        let of_one_shard = (0..1024_u64).map(|n| hash(n * SHARDS as u64));
+        let low: std::collections::HashSet<u64> = of_one_shard.map(|hash| hash % 1024).collect();
+        assert!(low.len() > 256, "{} of 1024 places", low.len());
+    }
+}

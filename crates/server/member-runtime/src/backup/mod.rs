@@ -1,0 +1,326 @@
+//! Runs a member's continuous backup: a thread that connects `backup::shipper` to the WAL, the backend and the
+//! object storage.
+//!
+//! ```text
+//! WAL     -> log.rs -> shipper -> objects.rs -> object storage
+//! backend -> base.rs ------------------^
+//! ```
+//!
+//! Nothing here delays a client: the WAL is read as a file, and the backend in a read transaction. Storage that
+//! does not respond costs disk space, up to a limit.
+
+mod base;
+mod hashes;
+mod idle;
+mod keys;
+mod log;
+mod objects;
+mod timeline_file;
+mod verify;
+pub mod view;
+mod warnings;
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    path::{Path, PathBuf},
+    sync::{Arc, mpsc},
+    time::{Duration, Instant},
+};
+
+pub use ::backup::retention::Keep;
+use ::backup::{
+    info::Info,
+    lineage::RecoveryPoint,
+    shipper::{Answer, Doing, Event, Request, Settings, Shipper, Status, Work},
+};
+use anyhow::{Context, Result};
+use api::ids::{ClusterId, RaftIndex, Term};
+use parking_lot::Mutex;
+
+use self::{
+    hashes::Hashes,
+    idle::IdleProbe,
+    keys::{KeyFile, fingerprint},
+    log::LogOnDisk,
+    objects::Objects,
+    timeline_file::TimelineFile,
+    verify::Verifier,
+    view::{Backup, Message},
+    warnings::Warnings,
+};
+use crate::{common::clock::unix_ms, disk::mounts, handle::Handle};
+
+/// How often the shipper is told how the log is. Moments are marked so often, too.
+const TICK_MS: u64 = 100;
+/// How long a member that shuts down continues to upload its last entries.
+const DRAIN_LIMIT: Duration = Duration::from_secs(5);
+/// Requests to a directory are free, so uploads are confirmed at this shorter interval.
+const DIRECTORY_LIST_MS: u64 = 1000;
+
+/// The settings of the backup.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// `--backup-url`.
+    pub url: String,
+    /// `--backup-encryption-key`.
+    pub key_file: Option<PathBuf>,
+    /// `--backup-upload-interval`.
+    pub upload_every: Duration,
+    /// `--backup-wal-limit`.
+    pub log_bytes_max: u64,
+    /// `--backup-keep` and `--backup-keep-daily`.
+    pub keep: Keep,
+    /// `--backup-verify-interval`; zero disables verification.
+    pub verify_every: Duration,
+    /// The WAL directory.
+    pub wal_dir: PathBuf,
+    /// `--max-learners`: a restore needs it.
+    pub max_learners: usize,
+    /// Whether checkpoints of leases are stored whatever the version of the cluster is; so does this.
+    pub store_checkpoints: bool,
+}
+
+impl Options {
+    /// Returns whether the URL is valid. It makes no request.
+    pub fn has_valid_url(&self) -> bool {
+        object_storage::Bucket::open(&self.url, &object_storage::Options::of_process()).is_ok()
+    }
+}
+
+/// Starts the thread. Invalid settings fail here; whether the storage responds, the thread finds out.
+pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
+    let key_file = KeyFile::new(options.key_file.clone());
+    let objects = Objects::open(&options.url, key_file.read()?)?;
+    let place = objects.place();
+    let mut settings = Settings {
+        log_bytes_max: options.log_bytes_max,
+        keep: options.keep,
+        verify_every_ms: options.verify_every.as_millis() as u64,
+        ..Settings::uploading_every(options.upload_every.as_millis() as u64)
+    };
+    if place.starts_with("file:") {
+        settings.list_ms = DIRECTORY_LIST_MS;
+    }
+    let timeline_file = TimelineFile::open(handle, &place);
+    // A recovery records the ID of the old cluster among the removed members.
+    let ancestors = handle.shared().membership().removed().map(|id| ClusterId(id.0)).collect();
+    let mut shipper = Shipper::new(settings, handle.cluster())
+        .with_past(timeline_file.timeline, ancestors)
+        .with_backed_up(timeline_file.backed_up)
+        .with_encrypted(timeline_file.encrypted)
+        .with_recovery_points(recovery_points(handle));
+    shipper.handle(Event::Key(Ok(fingerprint(&objects.keys))), 0, &mut Vec::new());
+    let (messages, inbox) = mpsc::channel();
+    let status = Arc::new(Mutex::new(shipper.status()));
+    let mut work = Shipping {
+        shipper,
+        key_file,
+        timeline_file,
+        log: LogOnDisk::new(handle, options.wal_dir.clone()),
+        objects,
+        messages: messages.clone(),
+        status: status.clone(),
+        warnings: Warnings::default(),
+        about: about(handle, &options),
+        hashes: Hashes::new(options.verify_every),
+        verifier: Verifier::new(handle, options.url, options.key_file),
+        handle: handle.clone(),
+    };
+    let thread = executor::spawn_thread("backup", move || {
+        work.run(&inbox);
+        // The process may exit before a test restore notices the shutdown.
+        work.verifier.remove_files();
+    });
+    let thread = thread.context("failed to start a thread")?;
+    tracing::info!(to = place, "starting continuous backup");
+    Ok(Backup::new(messages, status, place, thread))
+}
+
+/// Returns what the recoveries that led to this cluster have kept. The scrub reports a corrupt record.
+fn recovery_points(handle: &Handle) -> BTreeMap<ClusterId, RecoveryPoint> {
+    let read = handle.store().backend().read();
+    let recoveries = read.and_then(|read| datadir::load_recoveries(&*read, handle.cluster().0));
+    let points = recoveries.unwrap_or_default().into_iter().map(|recovery| {
+        let point = RecoveryPoint {
+            index: RaftIndex(recovery.point.index),
+            term: Term(recovery.point.term),
+            committed: RaftIndex(recovery.committed),
+            revision: recovery.revision,
+        };
+        (ClusterId(recovery.from), point)
+    });
+    points.collect()
+}
+
+/// Returns the description that all bases of this member share.
+fn about(handle: &Handle, options: &Options) -> Info {
+    Info {
+        version: ::backup::info::VERSION,
+        cluster_id: handle.cluster().to_string(),
+        member_id: handle.member().to_string(),
+        release: api::version::SERVER.to_owned(),
+        max_learners: options.max_learners,
+        store_checkpoints: options.store_checkpoints,
+        ..Info::default()
+    }
+}
+
+/// The thread's state.
+struct Shipping {
+    handle: Handle,
+    shipper: Shipper,
+    log: LogOnDisk,
+    objects: Objects,
+    /// For the answers of requests.
+    messages: mpsc::Sender<Message>,
+    status: Arc<Mutex<Status>>,
+    warnings: Warnings,
+    key_file: KeyFile,
+    timeline_file: TimelineFile,
+    about: Info,
+    hashes: Hashes,
+    verifier: Verifier,
+}
+
+impl Shipping {
+    fn run(&mut self, inbox: &mpsc::Receiver<Message>) {
+        executor::priority::set_background();
+        let mut end: Option<Instant> = None;
+        let mut tick = 0;
+        let mut idle = IdleProbe::new();
+        while !executor::must_halt() {
+            let now_ms = unix_ms();
+            let is_tick = std::mem::replace(&mut tick, now_ms / TICK_MS) != tick;
+            let pause = Duration::from_millis(TICK_MS - now_ms % TICK_MS);
+            let event = match (!is_tick).then(|| inbox.recv_timeout(pause)) {
+                None => {
+                    let state = self.log.state();
+                    idle.tick(&self.handle, &state, &self.messages);
+                    Event::Log(state)
+                }
+                Some(Err(_)) => continue,
+                Some(Ok(Message::Tell(event))) => event,
+                Some(Ok(Message::Stop)) => {
+                    end = Some(Instant::now() + DRAIN_LIMIT);
+                    let state = self.log.state();
+                    self.tell(Event::Log(state));
+                    Event::Stop
+                }
+            };
+            let status = self.tell(event);
+            self.warnings.log(&status, Instant::now());
+            self.timeline_file.record(&status);
+            self.reload_keys();
+            if status.doing == Doing::Shipping
+                && self.hashes.is_due(status.revision, Instant::now())
+            {
+                let handle = self.handle.clone();
+                let _or_the_next = self.aside(move || hashes::compute(&handle));
+            }
+            if end.is_some_and(|end| self.shipper.is_drained() || end <= Instant::now()) {
+                if !self.shipper.is_drained() {
+                    tracing::warn!(
+                        error = status.last_error,
+                        "shutting down before the last writes were uploaded to the backup"
+                    );
+                }
+                return;
+            }
+        }
+    }
+
+    /// Requests that are in flight keep the previous keys; they belong to the previous timeline.
+    fn reload_keys(&mut self) {
+        let Some(keys) = self.key_file.reload() else { return };
+        let key = keys.map_err(|error| error.to_string()).map(|keys| {
+            if keys.recipients() != self.objects.keys.recipients() {
+                let recipients = keys.recipients().join(",");
+                tracing::info!(recipients, "the backup encryption key has changed");
+            }
+            self.objects.keys = keys;
+            fingerprint(&self.objects.keys)
+        });
+        self.tell(Event::Key(key));
+    }
+
+    /// Passes an event to the shipper, and performs or starts the resulting requests.
+    fn tell(&mut self, event: Event) -> Status {
+        // Each response may have brought a newer reading of the storage's clock.
+        let storage_ms = self.objects.bucket.server_time_ms();
+        let storage_ms = storage_ms.filter(|_| matches!(event, Event::Done { .. }));
+        let mut events: VecDeque<Event> =
+            storage_ms.map(Event::StorageTime).into_iter().chain([event]).collect();
+        let mut requests = Vec::new();
+        while let Some(event) = events.pop_front() {
+            if matches!(event, Event::Log(_)) {
+                let appends = self.handle.progress().appends().lock().take();
+                self.shipper.handle(Event::Appended(appends), 0, &mut requests);
+            }
+            self.shipper.handle(event, self.handle.status().clock().now_ms(), &mut requests);
+            for Request { number, deadline_ms, work } in requests.drain(..) {
+                match work {
+                    Work::Read { from, to, bytes_max } => {
+                        let answer = self.log.read(from, to, bytes_max);
+                        events.push_back(Event::Done { number, answer });
+                    }
+                    work => self.begin(number, deadline_ms, work),
+                }
+            }
+        }
+        self.handle.progress().hold_log(self.shipper.hold());
+        let status = self.shipper.status();
+        if let Some(metrics) = &self.handle.observers().metrics().backup {
+            metrics.show(&status);
+        }
+        *self.status.lock() = status.clone();
+        status
+    }
+
+    /// Starts a request to the storage; the response arrives as a message.
+    fn begin(&self, number: u64, deadline_ms: u64, work: Work) {
+        let time = Duration::from_millis(
+            deadline_ms.saturating_sub(self.handle.status().clock().now_ms()),
+        );
+        let (handle, about) = (self.handle.clone(), self.about.clone());
+        let (objects, verifier) =
+            (self.objects.until(Instant::now() + time), self.verifier.clone());
+        let messages = self.messages.clone();
+        let begun = self.aside(move || {
+            // Shares are mounted and unmounted while the member runs, and a look at one may stall.
+            if matches!(work, Work::List { .. })
+                && let Some(directory) = objects.place().strip_prefix("file://")
+            {
+                let risk = mounts::risk(Path::new(directory), handle.snap_dir());
+                let _ended = messages.send(Message::Tell(Event::Location(risk)));
+            }
+            let answer = match work {
+                Work::List { after } => objects.list(&after).map(Answer::Listing),
+                Work::Put { name, bytes } => objects.put(&name, bytes).map(Answer::Stored),
+                Work::Store { name, bytes } => objects.store(&name, bytes).map(|()| Answer::Done),
+                Work::Copy { history, chain, into } => objects.copy(history, &chain, into),
+                Work::Delete { names } => objects.delete(&names),
+                Work::Base { history, clock_ahead_ms } => {
+                    base::make(&handle, &objects, history, clock_ahead_ms, about).map(Answer::Base)
+                }
+                Work::Verify(plan) => verifier.run(&handle, &objects, &plan).map(|()| Answer::Done),
+                Work::Read { .. } => unreachable!("the thread of the backup reads the log itself"),
+            };
+            let answer = answer.unwrap_or_else(|error| Answer::Failed(format!("{error:#}")));
+            Some(Event::Done { number, answer })
+        });
+        if let Err(error) = begun {
+            let answer = Answer::Failed(format!("failed to start a thread: {error}"));
+            let _ended = self.messages.send(Message::Tell(Event::Done { number, answer }));
+        }
+    }
+
+    /// Runs slow work on another thread, so that this one marks moments on time.
+    fn aside(&self, work: impl FnOnce() -> Option<Event> + Send + 'static) -> std::io::Result<()> {
+        let messages = self.messages.clone();
+        self.objects.aside(move || {
+            if let Some(event) = work() {
+                let _ended = messages.send(Message::Tell(event));
+            }
+        })
+    }
+}

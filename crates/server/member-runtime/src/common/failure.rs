@@ -1,0 +1,129 @@
+//! The error type of requests, and its conversion to a gRPC status.
+
+use std::borrow::Cow;
+
+use api::error::{Code, Error};
+use apply::ApplyError;
+use mvcc::ReadError;
+
+use super::fatal::fatal;
+
+/// The reason why a request failed, as its client will see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// The gRPC code.
+    code: Code,
+    message: Cow<'static, str>,
+    /// The row of etcd's error table, if this failure is one.
+    known: Option<Error>,
+}
+
+impl Failure {
+    /// etcd's error for a request whose own deadline has passed.
+    pub const DEADLINE: Failure = Failure {
+        code: Code::DeadlineExceeded,
+        message: Cow::Borrowed("context deadline exceeded"),
+        known: None,
+    };
+
+    /// Returns whether this is the given error of etcd's table.
+    pub fn is(&self, error: Error) -> bool {
+        self.known == Some(error)
+    }
+
+    /// Creates a failure that is not in etcd's error table. [`Failure::is`] never matches it.
+    pub const fn new(code: Code, message: Cow<'static, str>) -> Failure {
+        Failure { code, message, known: None }
+    }
+
+    /// Reports that the response to a write could not be read, although the write has been applied.
+    /// Neither the code nor its HTTP status makes a client repeat the request.
+    pub fn after_write(self) -> Failure {
+        let text = format!(
+            "etcdserver: the request has been applied and must not be repeated, but its response \
+             could not be read: {}",
+            self.message
+        );
+        Failure::new(Code::FailedPrecondition, text.into())
+    }
+
+    /// Returns the exact text that the client receives.
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure { code: error.code(), message: error.message().into(), known: Some(error) }
+    }
+}
+
+impl From<ReadError> for Failure {
+    fn from(error: ReadError) -> Failure {
+        match error {
+            ReadError::Compacted => Error::Compacted.into(),
+            ReadError::Future => Error::FutureRev.into(),
+            ReadError::Storage(error) => error.into(),
+        }
+    }
+}
+
+impl From<backend::Error> for Failure {
+    /// A corrupt row fails only the request that reads it. Any other backend error is fatal.
+    fn from(error: backend::Error) -> Failure {
+        if error.is_damage() {
+            return Error::Corrupt.into();
+        }
+        fatal("failed to read from the backend", &error)
+    }
+}
+
+impl From<ApplyError> for Failure {
+    fn from(error: ApplyError) -> Failure {
+        Failure { code: error.code(), known: error.known(), message: error.into_message() }
+    }
+}
+
+impl From<::auth::Error> for Failure {
+    fn from(error: ::auth::Error) -> Failure {
+        Failure { code: error.code, message: error.message.into(), known: error.known }
+    }
+}
+
+impl From<Failure> for tonic::Status {
+    fn from(failure: Failure) -> tonic::Status {
+        tonic::Status::new(tonic::Code::from(failure.code as i32), failure.message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_error_keeps_its_code_and_text() {
+        for error in Error::ALL {
+            let status = tonic::Status::from(Failure::from(*error));
+            assert_eq!(status.code() as i32, error.code() as i32);
+            assert_eq!(status.message(), error.message());
+        }
+    }
+
+    #[test]
+    fn an_error_is_recognized_by_its_variant_and_not_by_its_text() {
+        for &error in Error::ALL {
+            let auth = ::auth::Error::from(error);
+            let conversions: [Failure; 4] = [
+                error.into(),
+                auth.into(),
+                ApplyError::from(error).into(),
+                ApplyError::from(auth).into(),
+            ];
+            for failure in conversions {
+                assert!(Error::ALL.iter().all(|&other| failure.is(other) == (other == error)));
+            }
+            assert!(!Failure::new(error.code(), error.message().into()).is(error));
+        }
+    }
+}

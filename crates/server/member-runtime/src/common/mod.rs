@@ -1,0 +1,18 @@
+//! Small building blocks that the other folders share.
+
+pub mod clock;
+mod failure;
+mod fatal;
+mod inbox;
+mod request_id;
+pub(crate) mod resources;
+
+pub use self::{
+    failure::Failure,
+    fatal::{fatal, restart_if_embedded},
+    inbox::Inbox,
+};
+pub(crate) use self::{
+    inbox::{Gather, StandIn},
+    request_id::RequestIds,
+};

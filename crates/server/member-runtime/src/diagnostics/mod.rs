@@ -1,4 +1,0 @@
-//! Diagnostics of a running member: OpenTelemetry traces and pprof profiles.
-
-pub mod profile;
-pub mod trace;

@@ -1,0 +1,214 @@
+//! Runs defragmentations, one at a time, on a thread that gives way: upon requests, and by the rules of
+//! `member_core::defrag`.
+
+use std::{
+    sync::atomic::Ordering,
+    time::{Duration, Instant},
+};
+
+use api::error::{Code, Error};
+use backend::{Defragmented, Size};
+use config::{Config, GoDuration};
+use go_text::size;
+use member_core::defrag::{STEP_BYTES, Trigger, pause};
+use tokio::sync::oneshot;
+
+use super::{COMMIT_BYTES, keeper};
+use crate::{
+    common::Failure, disk::store_handle::StoreHandle, handle::Handle, threads::storage_loop,
+};
+
+/// Between two looks at the size of the file.
+const LOOK: Duration = Duration::from_secs(1);
+/// Bytes that an automatic copy leaves free, unless puts are refused already: the reserve, and two
+/// segments of the log.
+const SPARE_BYTES: u64 = 160 << 20;
+/// Bytes that a requested copy leaves free, so that puts are not refused because of it.
+const REQUESTED_SPARE_BYTES: u64 = 64 << 20;
+
+/// When a member defragments without a request.
+#[derive(Clone, Copy, Debug)]
+pub struct Automatic {
+    percent: u64,
+    delay: Duration,
+    at_start_bytes: u64,
+}
+
+impl Automatic {
+    /// Reads the flags.
+    pub fn new(config: &Config) -> Automatic {
+        Automatic {
+            percent: config.auto_defrag_percent(),
+            delay: config.auto_defrag_delay().to_std(),
+            at_start_bytes: config.bootstrap_defrag_threshold_megabytes().saturating_mul(1 << 20),
+        }
+    }
+}
+
+/// Has the store defragmented, and waits for that or for `patience`: the work goes on without the caller.
+pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Failure> {
+    let (sender, answer) = oneshot::channel();
+    {
+        let mut requests = handle.room().requests.lock();
+        requests.retain(|(_, waiting)| !waiting.is_closed());
+        requests.push((handle.status().shared().store().compact_revision(), sender));
+    }
+    handle.room().requested.notify_one();
+    tokio::select! {
+        answer = answer => answer.unwrap_or_else(|_| Err(Error::Stopped.into())),
+        () = handle.status().progress().wait_stopping() => Err(Error::Stopped.into()),
+        () = tokio::time::sleep(patience) => {
+            tracing::info!("responded before the client's deadline; defragmentation continues in the \
+                 background");
+            Ok(())
+        }
+    }
+}
+
+/// Returns how many bytes a requested defragmentation would release. Returns 0 if its copy would not fit,
+/// or if the backend would soon take those bytes again.
+pub fn gain(handle: &StoreHandle) -> u64 {
+    let (allocated, in_use) = handle.status().progress().db_size();
+    let fits = handle.room().store_free.load(Ordering::Relaxed)
+        >= in_use + spare(handle, REQUESTED_SPARE_BYTES);
+    let gain = allocated.saturating_sub(in_use);
+    if fits && gain >= 2 * COMMIT_BYTES { gain } else { 0 }
+}
+
+/// Returns the space that a copy must leave free, which is less once puts are being rejected anyway.
+fn spare(handle: &StoreHandle, usual: u64) -> u64 {
+    if keeper::trouble(handle).is_some() { COMMIT_BYTES } else { usual }
+}
+
+/// Serves requests and watches the file, until the member stops.
+pub async fn run(handle: Handle, automatic: Automatic) {
+    let Automatic { percent, delay, at_start_bytes } = automatic;
+    let mut trigger = Trigger::new(handle.member(), percent, delay.as_millis() as u64);
+    let (allocated, in_use) = handle.progress().db_size();
+    if at_start_bytes > 0 && allocated.saturating_sub(in_use) >= at_start_bytes {
+        defragment(&handle, "--bootstrap-defrag-threshold-megabytes", SPARE_BYTES).await;
+    }
+    while !handle.progress().stopping() {
+        let (allocated, in_use) = handle.progress().db_size();
+        let size = Size { allocated, in_use, ..Size::default() };
+        let is_requested = !handle.store().room().requests.lock().is_empty();
+        let spare = |usual| spare(handle.store(), usual);
+        if is_requested {
+            defragment(&handle, "request", spare(REQUESTED_SPARE_BYTES)).await;
+        } else if trigger.is_due(size, handle.status().clock().now_ms()) {
+            defragment(&handle, "--auto-defrag-percent", spare(SPARE_BYTES)).await;
+        }
+        tokio::select! {
+            () = executor::next_tick(LOOK) => {}
+            () = handle.store().room().requested.notified() => {}
+            () = handle.progress().wait_stopping() => {}
+        }
+    }
+}
+
+/// Defragments once, and leaves `spare` bytes of the disk free meanwhile.
+async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
+    // Revisions that are about to be removed are not copied. The oldest request waits only for the
+    // compactions that came before it.
+    let oldest = handle.store().room().requests.lock().iter().map(|(revision, _)| *revision).min();
+    let awaited = oldest.unwrap_or_else(|| handle.shared().store().compact_revision());
+    while tokio::time::timeout(LOOK, handle.store().compactions().wait(awaited)).await.is_err() {
+        if handle.store().room().is_disk_full() || handle.progress().stopping() {
+            break;
+        }
+    }
+    let compacted = awaited.max(handle.store().compactions().finished());
+    keeper::count(handle.store(), || false).await;
+    let (allocated, in_use) = handle.progress().db_size();
+    tracing::info!(
+        cause,
+        "current-db-size-bytes" = allocated,
+        "current-db-size-in-use-bytes" = in_use,
+        "defragmenting"
+    );
+    let (began, metrics) = (Instant::now(), &handle.observers().metrics().store);
+    metrics.defragmenting.set(1);
+    let outcome = on_a_thread(handle.clone(), in_use, spare).await;
+    metrics.defragmenting.set(0);
+    match &outcome {
+        Ok(()) => {
+            metrics.defrag.observe(began.elapsed().as_secs_f64());
+            let (now, in_use) = handle.progress().db_size();
+            tracing::info!(
+                "current-db-size-bytes-diff" = now as i64 - allocated as i64,
+                "current-db-size-bytes" = now,
+                "current-db-size-in-use-bytes" = in_use,
+                took = %GoDuration::from(began.elapsed()),
+                "finished defragmenting directory"
+            );
+        }
+        Err(failure) => tracing::warn!(error = %failure.message(), "failed to defragment"),
+    }
+    // A request that came after a further compaction needs a further copy.
+    let mut requests = handle.store().room().requests.lock();
+    for (_, waiting) in requests.extract_if(.., |(revision, _)| *revision <= compacted) {
+        let _client_left = waiting.send(outcome.clone());
+    }
+}
+
+async fn on_a_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Failure> {
+    check_room(&handle, in_use + spare)?;
+    let (sender, outcome) = oneshot::channel();
+    let work = move || {
+        executor::priority::set_background();
+        let outcome = take_steps(&handle, spare);
+        drop(handle);
+        let _stopping = sender.send(outcome);
+    };
+    executor::spawn_thread("defrag", work)
+        .map_err(|error| failed(format!("failed to start a thread to defragment: {error}")))?;
+    outcome.await.map_err(failed)?
+}
+
+/// Takes all steps, after a failure those that free the copy.
+fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
+    let mut outcome = Ok(());
+    while !handle.progress().stopping() {
+        let began = Instant::now();
+        let step = handle.store().backend().defragment(STEP_BYTES).unwrap_or_else(|error| {
+            outcome = Err(failed(error));
+            Defragmented::Released
+        });
+        let took = began.elapsed();
+        storage_loop::refresh_size(handle.store());
+        match step {
+            Defragmented::Copied(_) => {
+                outcome = check_room(handle, spare);
+                if outcome.is_err() {
+                    handle.store().backend().abandon_defragmentation();
+                }
+            }
+            Defragmented::Swapped => {
+                handle.observers().metrics().store.defrag_blocking.observe(took.as_secs_f64())
+            }
+            Defragmented::Held | Defragmented::Released => {}
+            Defragmented::Done => return outcome,
+        }
+        std::thread::sleep(pause(step, took));
+    }
+    handle.store().backend().abandon_defragmentation();
+    Err(Error::Stopped.into())
+}
+
+fn check_room(handle: &Handle, needed: u64) -> Result<(), Failure> {
+    let free = handle.store().room().store_free.load(Ordering::Relaxed);
+    if free >= needed && !handle.store().room().is_disk_full() {
+        return Ok(());
+    }
+    let message = format!(
+        "no space left on device to defragment: {} required, {} available; free up disk space, \
+         or delete keys and compact, which frees space inside the backend without a copy",
+        size::bytes(needed),
+        size::bytes(free)
+    );
+    Err(Failure::new(Code::ResourceExhausted, message.into()))
+}
+
+fn failed(error: impl std::fmt::Display) -> Failure {
+    Failure::new(Code::Unknown, error.to_string().into())
+}

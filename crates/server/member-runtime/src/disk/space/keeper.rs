@@ -1,0 +1,195 @@
+//! Rejects writes that exceed the quota or the free disk space, and retries commits on a full disk.
+
+use std::{
+    sync::atomic::Ordering,
+    time::{Duration, Instant},
+};
+
+use api::{
+    error::Error,
+    etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest, alarm_request::AlarmAction},
+};
+use backend::ReadTx;
+
+use super::{Short, Space};
+use crate::{common::Failure, disk::store_handle::StoreHandle, threads::storage_loop};
+
+/// How long a write that does not fit waits for a running compaction.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// The pause between attempts to commit to a full disk.
+const FULL_PAUSE: Duration = Duration::from_millis(100);
+/// The pause between warnings about a full disk.
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
+/// The message about a full disk, in the log and in `Status`.
+const FULL: &str = "no space left on device, or address space exhausted: writes are rejected, but reads and \
+     deletes still work; free up disk space, or delete keys and compact (`etcdctl doctor` prints \
+     the commands)";
+
+fn space(handle: &StoreHandle) -> Space {
+    let (allocated, in_use) = handle.status().progress().db_size();
+    Space {
+        quota: handle.status().limits().quota,
+        allocated,
+        in_use,
+        counted: handle.status().progress().db_counted(),
+        room: handle.status().progress().db_room(),
+        log_room: handle.room().log_room(),
+        wal_headroom: handle.room().wal_headroom,
+        waiting: (handle.window().pending_bytes() + handle.status().progress().unsynced()) as u64,
+    }
+}
+
+/// Returns whether writes are rejected for lack of space, or would be once the data grew by a quarter.
+pub(crate) fn is_space_scarce(handle: &StoreHandle) -> bool {
+    let space = space(handle);
+    space.lacks(space.counted / 4).is_some()
+        || handle.status().shared().alarms().has(AlarmType::Nospace)
+}
+
+impl StoreHandle {
+    /// Rejects a write that does not fit. Like etcd, callers check this before anything else. Exceeding
+    /// the quota raises the NOSPACE alarm. A full disk affects only this member, until there is space.
+    pub async fn check_quota(&self, cost: u64) -> Result<(), Failure> {
+        if self.room().count_write(cost) {
+            Box::pin(measure_aside(self)).await;
+        }
+        if cost == 0 || space(self).lacks(cost).is_none() {
+            return Ok(());
+        }
+        // This path is rare, so it is boxed to keep the future of every put small.
+        Box::pin(look_again(self, cost)).await
+    }
+}
+
+/// Measures on another thread, because the disk may stall. A stall then blocks only one such thread.
+async fn measure_aside(handle: &StoreHandle) {
+    if handle.room().volumes.is_locked() {
+        return;
+    }
+    let handle = handle.clone();
+    let work = executor::blocking(move || storage_loop::refresh_size(&handle));
+    let _in_time = tokio::time::timeout(PATIENCE, work).await;
+}
+
+async fn look_again(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
+    // With the alarm on, the write is refused in any case.
+    let has_alarm = || handle.status().shared().alarms().has(AlarmType::Nospace);
+    if !has_alarm() {
+        count(handle, || has_alarm() || space(handle).lacks(cost).is_none()).await;
+    }
+    match space(handle).lacks(cost) {
+        None => return Ok(()),
+        Some(Short::Quota) => {
+            // In a task of its own, the alarm does not become part of this call's audit record.
+            let handle = handle.clone();
+            let _stopped = executor::spawn(async move { raise_no_space(&handle).await }).await;
+        }
+        Some(Short::Disk) => warn(handle),
+    }
+    Err(Error::NoSpace.into())
+}
+
+/// Measures the space that deletes and compactions have freed. Callers take turns, and one skips the work
+/// if `known` is true when its turn comes.
+pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
+    // The time in the queue counts, so that the callers do not wait for a compaction one after another.
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let _one_counts = handle.room().counting.lock().await;
+    if known() {
+        return;
+    }
+    if let Some(revision) = handle.status().shared().store().compacting() {
+        let _in_time = tokio::time::timeout_at(deadline, handle.compactions().wait(revision)).await;
+    }
+    let counting = handle.clone();
+    let work = executor::blocking(move || match counting.room().is_disk_full() {
+        // A commit would wait for space, so only the current size is measured.
+        true => storage_loop::refresh_size(&counting),
+        false => storage_loop::flush(&counting),
+    });
+    let _in_time = tokio::time::timeout(PATIENCE, work).await;
+}
+
+/// Commits, and retries while the disk is full and the pending changes are within their limit. Those
+/// changes are safe in the WAL. Meanwhile puts are rejected and reads continue.
+pub(crate) fn while_full<T>(
+    handle: &StoreHandle,
+    commit: impl Fn() -> Result<T, backend::Error>,
+) -> Result<T, backend::Error> {
+    loop {
+        let done = handle.room().store_pulse.during(&commit);
+        let is_full = matches!(done, Err(backend::Error::Full(_)));
+        handle.room().disk_full.store(is_full, Ordering::Relaxed);
+        let may_wait = !handle.status().progress().stopping()
+            && handle.window().pending_bytes() <= handle.status().limits().window_bytes_max;
+        if !is_full || !may_wait {
+            return done;
+        }
+        storage_loop::refresh_size(handle);
+        warn(handle);
+        std::thread::sleep(FULL_PAUSE);
+    }
+}
+
+/// Measures the backend and the disks. The logical size is taken only after rows have changed, because
+/// during a commit it would lack the revisions that are being written.
+pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), backend::Error> {
+    // Held throughout: an older measurement must not take the place of a newer one.
+    let mut volumes = handle.room().volumes.lock();
+    let (store, log) = volumes.look(handle.room().is_disk_full());
+    let size = handle.backend().size()?;
+    if rows_changed {
+        handle.status().progress().set_db_logical(size.logical, handle.window().taken_growth());
+    }
+    handle
+        .status()
+        .progress()
+        .set_db_size(backend::Size { room: size.room.min(store.for_puts), ..size });
+    handle.room().store_free.store(store.in_all, Ordering::Relaxed);
+    handle.room().log_room.store(log.for_puts, Ordering::Relaxed);
+    handle.room().rejects_puts.store(space(handle).lacks_disk(0), Ordering::Relaxed);
+    for (of, free) in [("store", store), ("log", log)] {
+        let bytes = i64::try_from(free.for_puts).unwrap_or(i64::MAX);
+        handle.observers().metrics().store.free.with_label_values(&[of]).set(bytes);
+    }
+    Ok(())
+}
+
+/// Describes a disk that is too full for a request of the largest size.
+pub fn trouble(handle: &StoreHandle) -> Option<String> {
+    let is_short = space(handle).lacks_disk(handle.status().limits().request_bytes_max as u64);
+    (is_short || handle.room().is_disk_full()).then(|| FULL.to_owned())
+}
+
+fn warn(handle: &StoreHandle) {
+    let mut warned = handle.room().warned.lock();
+    if warned.is_none_or(|last| last.elapsed() > WARNING_PAUSE) {
+        *warned = Some(Instant::now());
+        let (allocated, in_use) = handle.status().progress().db_size();
+        tracing::error!(
+            "left-bytes" = handle.status().progress().db_room(),
+            "left-for-log-bytes" = handle.room().log_room(),
+            "current-db-size-bytes" = allocated,
+            "current-db-size-in-use-bytes" = in_use,
+            "{FULL}"
+        );
+    }
+}
+
+/// Returns whether a read transaction pins so much freed space that it must be aborted.
+pub fn pins_too_much(handle: &StoreHandle, view: &dyn ReadTx) -> bool {
+    space(handle).pins_too_much(view.pinned_bytes())
+}
+
+/// Proposes the NOSPACE alarm of this member.
+pub(crate) async fn raise_no_space(handle: &StoreHandle) {
+    let alarm = Some(AlarmRequest {
+        action: AlarmAction::Activate as i32,
+        member_id: handle.status().member().0,
+        alarm: AlarmType::Nospace as i32,
+    });
+    let request = InternalRaftRequest { alarm, ..Default::default() };
+    if let Err(failure) = handle.proposer().propose(request).await {
+        tracing::warn!(error = %failure.message(), "failed to raise the NOSPACE alarm");
+    }
+}

@@ -1,0 +1,77 @@
+//! The thread that watches for disks that hang, by the rules of `member_core::stall`. It touches no disk
+//! itself, and outlives the threads that do.
+
+use std::{
+    sync::{
+        atomic::Ordering,
+        mpsc::{Receiver, RecvTimeoutError},
+    },
+    time::Duration,
+};
+
+use member_core::stall::{Finding, HANGS_AFTER, Stall};
+
+use crate::{common::fatal, disk::store_handle::StoreHandle, handle::Handle};
+
+/// Values of the label `of`.
+const LOG: &str = "log";
+const STORE: &str = "store";
+
+/// Runs until the sender of `ended` is dropped. `limit` is `--disk-stall-timeout`.
+pub(crate) fn run(handle: &Handle, limit: Duration, ended: &Receiver<()>) {
+    let limit = limit.as_secs_f64().ceil() as u64;
+    let pulses =
+        [(LOG, handle.store().room().log_pulse()), (STORE, handle.store().room().store_pulse())];
+    let mut watches = pulses.map(|(of, pulse)| {
+        (
+            of,
+            pulse,
+            Stall::new(limit),
+            handle.observers().metrics().store.stalled.with_label_values(&[of]),
+        )
+    });
+    while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
+        for (of, pulse, stall, gauge) in &mut watches {
+            let finding = stall.look(pulse.waits_at(), handle.progress().stopping());
+            gauge.set(stall.seconds() as i64);
+            if let Some(finding) = finding {
+                act(handle, of, stall.seconds(), finding);
+            }
+        }
+        let longest = watches.iter().map(|(_, _, stall, _)| stall.seconds()).max().unwrap_or(0);
+        handle.store().room().stalled_seconds.store(longest, Ordering::Relaxed);
+    }
+}
+
+fn act(handle: &Handle, of: &str, seconds: u64, finding: Finding) {
+    match finding {
+        Finding::Hangs => tracing::error!(
+            of,
+            seconds,
+            "unsynced-bytes" = handle.progress().unsynced(),
+            "uncommitted-bytes" = handle.store().window().pending_bytes(),
+            "disk write is stalled; the member resumes when it completes; check the device \
+             (`dmesg`, `iostat -x`) or replace the member"
+        ),
+        Finding::Recovered(seconds) => tracing::warn!(of, seconds, "disk recovered from a stall"),
+        Finding::End => fatal("disk stall exceeded its timeout", &text(of, seconds)),
+    }
+}
+
+fn text(of: &str, seconds: u64) -> String {
+    format!("the disk of the {of} has not answered for {seconds}s")
+}
+
+/// Describes the disks that hang now.
+pub fn troubles(handle: &StoreHandle) -> impl Iterator<Item = String> {
+    [LOG, STORE].into_iter().filter_map(|of| {
+        let seconds =
+            handle.observers().metrics().store.stalled.with_label_values(&[of]).get() as u64;
+        (seconds >= HANGS_AFTER).then(|| text(of, seconds))
+    })
+}
+
+/// Returns how long the oldest disk write has been pending, in whole seconds.
+pub fn longest(handle: &StoreHandle) -> Duration {
+    Duration::from_secs(handle.room().stalled_seconds.load(Ordering::Relaxed))
+}

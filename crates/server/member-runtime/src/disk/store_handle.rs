@@ -1,0 +1,108 @@
+//! The port for the backend: its free space, commits, compactions, corruption state and snapshots.
+
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+use super::{reversible::Reversible, space::Room};
+use crate::{
+    admission::Proposer,
+    common::Inbox,
+    status::MemberStatus,
+    telemetry::Observers,
+    threads::{CompactionProgress, NodeEvent},
+};
+
+/// Gives access to the backend of a running member. It is cheap to clone. The quota check,
+/// `check_quota`, is in `room/keeper.rs`.
+#[derive(Clone)]
+pub struct StoreHandle {
+    inner: Arc<StoreParts>,
+}
+
+/// The parts that a [`StoreHandle`] shares.
+pub(crate) struct StoreParts {
+    pub(crate) status: Arc<MemberStatus>,
+    pub(crate) observers: Arc<Observers>,
+    pub(crate) proposer: Arc<Proposer>,
+    pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
+    pub(crate) compactions: CompactionProgress,
+    pub(crate) damaged: crate::disk::corrupt_rows::Damaged,
+    pub(crate) room: Room,
+    pub(crate) reversible: Reversible,
+    pub(crate) window: Arc<backend::Window>,
+    pub(crate) backend: Arc<dyn backend::Backend>,
+    pub(crate) snapshots: Arc<Semaphore>,
+    pub(crate) tasks: tokio::runtime::Handle,
+}
+
+impl StoreHandle {
+    pub(crate) fn new(parts: StoreParts) -> StoreHandle {
+        StoreHandle { inner: Arc::new(parts) }
+    }
+
+    /// Returns the status of the member.
+    pub fn status(&self) -> &MemberStatus {
+        &self.inner.status
+    }
+
+    /// Returns the inbox of the node thread, which is notified of every backend commit.
+    pub(crate) fn node_inbox(&self) -> &Inbox<NodeEvent> {
+        &self.inner.node_inbox
+    }
+
+    /// Returns the proposer, which is used to raise the NOSPACE alarm.
+    pub(crate) fn proposer(&self) -> &Proposer {
+        &self.inner.proposer
+    }
+
+    /// Returns the port for metrics and trace spans.
+    pub fn observers(&self) -> &Arc<Observers> {
+        &self.inner.observers
+    }
+
+    /// Returns the progress of physical compaction.
+    pub(crate) fn compactions(&self) -> &CompactionProgress {
+        &self.inner.compactions
+    }
+
+    /// Returns the state of the disks, including their free space.
+    pub(crate) fn room(&self) -> &Room {
+        &self.inner.room
+    }
+
+    /// Returns the state of a reversible migration.
+    pub fn reversible(&self) -> &Reversible {
+        &self.inner.reversible
+    }
+
+    /// Returns the on-disk database.
+    pub fn backend(&self) -> &Arc<dyn backend::Backend> {
+        &self.inner.backend
+    }
+
+    /// Returns the corrupt rows that have been found.
+    pub fn damaged(&self) -> &crate::disk::corrupt_rows::Damaged {
+        &self.inner.damaged
+    }
+
+    /// Returns the semaphore that limits concurrent snapshot downloads.
+    pub fn snapshots(&self) -> &Arc<Semaphore> {
+        &self.inner.snapshots
+    }
+
+    /// Returns the runtime for tasks that outlive a connection.
+    pub fn tasks(&self) -> &tokio::runtime::Handle {
+        &self.inner.tasks
+    }
+
+    /// Returns the operations that are applied but not yet committed to the backend.
+    pub fn window(&self) -> &backend::Window {
+        &self.inner.window
+    }
+
+    /// Waits until the history up to `revision` has been removed.
+    pub async fn wait_compacted(&self, revision: i64) {
+        self.inner.compactions.wait(revision).await;
+    }
+}

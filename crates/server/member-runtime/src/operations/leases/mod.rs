@@ -1,0 +1,163 @@
+//! Keep-alives ([`renew`]) and times to live (`docs/internals/spec/raft-server.md`, section 11): answered by
+//! the leader from memory, asked of the leader by everybody else, over and over until the request's
+//! time is up.
+//!
+//! The leader may be elected and not the primary yet, or be the primary and not lead any more: then
+//! the answer is sought again, wherever the leader is by then.
+
+mod forward;
+mod queue;
+mod renew;
+pub mod waiting;
+
+use std::{sync::Arc, time::Duration};
+
+use api::{
+    error::{Code, Error},
+    etcdserverpb::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse},
+    ids::LeaseId,
+};
+use member_core::renewals::{NotPrimary, Renewals};
+use tokio::time::{Instant, sleep};
+
+pub use member_core::renewals::Renewed;
+pub use queue::Queue;
+pub use renew::{renew, renew_at_once, renew_here, renew_one_here};
+
+use crate::{
+    admission::{Proposer, Reader},
+    common::Failure,
+    handle::Handle,
+    peers::client::{PeerClient, lease::LeaseError},
+    status::{MemberStatus, leadership::time_left},
+    telemetry::Observers,
+};
+
+/// The port that renews leases and tells their times.
+#[derive(Clone)]
+pub struct Leases {
+    pub(crate) status: Arc<MemberStatus>,
+    pub(crate) forwards: Arc<waiting::Waiting>,
+    pub(crate) observers: Arc<Observers>,
+    pub(crate) peers: Arc<PeerClient>,
+    pub(crate) proposer: Arc<Proposer>,
+    pub(crate) reader: Arc<Reader>,
+    pub(crate) renewals: Arc<Renewals>,
+    pub(crate) tasks: tokio::runtime::Handle,
+}
+
+impl From<&Handle> for Leases {
+    fn from(handle: &Handle) -> Leases {
+        Leases {
+            status: handle.status().clone(),
+            forwards: handle.forwards().clone(),
+            observers: handle.observers().clone(),
+            peers: handle.peers().clone(),
+            proposer: handle.proposer().clone(),
+            reader: handle.reader().clone(),
+            renewals: handle.renewals().clone(),
+            tasks: handle.tasks().clone(),
+        }
+    }
+}
+
+/// Pause between two tries to reach the leader.
+const RETRY: Duration = Duration::from_millis(50);
+
+/// Why this member did not renew leases, or does not know what one has left.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unanswered {
+    /// There is no such lease.
+    NotFound,
+    /// Another member must be asked.
+    NotPrimary,
+    /// It cannot be done now.
+    Failed(Failure),
+}
+
+impl From<NotPrimary> for Unanswered {
+    fn from(_: NotPrimary) -> Unanswered {
+        Unanswered::NotPrimary
+    }
+}
+
+impl From<Failure> for Unanswered {
+    fn from(failure: Failure) -> Unanswered {
+        Unanswered::Failed(failure)
+    }
+}
+
+/// This member does not lead, or does not know that it does: the client has to ask again.
+pub fn not_primary() -> Failure {
+    Failure::new(Code::Unknown, "not a primary lessor".into())
+}
+
+/// Returns a lease's remaining time, without a header; -1 for an unknown lease.
+pub async fn time_to_live(
+    ports: &Leases,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse, Failure> {
+    let unknown = LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
+    if ports.status.leads() {
+        ports.status.catch_up().await?;
+        return match time_to_live_here(ports, request).await {
+            Ok(found) => Ok(found),
+            Err(Unanswered::NotFound) => Ok(unknown),
+            // Another member leads by now. That the client can act upon.
+            Err(Unanswered::NotPrimary) => Err(Error::LeaderChanged.into()),
+            Err(Unanswered::Failed(failure)) => Err(failure),
+        };
+    }
+    let deadline = Instant::now() + ports.status.limits().request_timeout;
+    while Instant::now() < deadline {
+        let leader = ports.status.wait_leader(deadline).await?;
+        if leader.id == ports.status.member() {
+            match time_to_live_here(ports, request).await {
+                Ok(found) => return Ok(found),
+                Err(Unanswered::NotFound) => return Ok(unknown),
+                Err(Unanswered::NotPrimary | Unanswered::Failed(_)) => {}
+            }
+        } else {
+            for url in &leader.peer_urls {
+                match ports.peers.time_to_live(url, request, time_left(deadline)).await {
+                    Ok(found) => return Ok(found),
+                    Err(LeaseError::NotFound) => return Ok(unknown),
+                    Err(LeaseError::Retry(error)) => {
+                        tracing::debug!(%url, %error, "failed to get a lease's TTL from the leader");
+                    }
+                }
+            }
+        }
+        sleep(RETRY).await;
+    }
+    Err(Error::Timeout.into())
+}
+
+/// Returns a lease's remaining time by this member's clock, if it is the primary. Reports a lease as
+/// unknown only after a quorum has confirmed that this member leads.
+pub async fn time_to_live_here(
+    ports: &Leases,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse, Unanswered> {
+    match time_left_of(ports, request) {
+        Err(Unanswered::NotFound) if ports.reader.is_confirmed_leader().await => {
+            time_left_of(ports, request)
+        }
+        Err(Unanswered::NotFound) => Err(Unanswered::NotPrimary),
+        known => known,
+    }
+}
+
+fn time_left_of(
+    ports: &Leases,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse, Unanswered> {
+    let id = LeaseId(request.id);
+    let now = ports.status.clock().now_ms();
+    let lessor = ports.status.shared().lessor().lock();
+    let found = lessor.time_to_live(id, now).ok_or(Unanswered::NotFound)?;
+    let ttl = found.remaining_ttl.ok_or(Unanswered::NotPrimary)?;
+    let keys = if request.keys { lessor.keys(id).unwrap_or_default() } else { Vec::new() };
+    let granted_ttl = found.granted_ttl;
+    Ok(LeaseTimeToLiveResponse { header: None, id: request.id, ttl, granted_ttl, keys })
+}

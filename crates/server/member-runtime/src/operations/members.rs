@@ -1,0 +1,278 @@
+//! The membership changes that clients request (`docs/internals/spec/grpc.md`, section 7). Each is
+//! proposed together with its check from [`member_core::reconfig`].
+//!
+//! Only the leader knows whether a learner has caught up, so a promotion at another member involves the
+//! leader, and is retried until the request times out.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use api::{
+    error::{Code, Error},
+    ids::MemberId,
+    raftpb::{ConfChange, ConfChangeType},
+};
+use http::HeaderValue;
+use member_core::{
+    autopilot::Step,
+    reconfig::{self, Links},
+};
+use membership::{Member, Membership};
+use tokio::time::{Instant as Deadline, sleep};
+
+use crate::{
+    admission::Proposer,
+    common::Failure,
+    handle::Handle,
+    peers::client::{PeerClient, promote::Promotion},
+    status::{MemberStatus, Oversight, leadership::time_left},
+    telemetry::Observers,
+};
+
+/// The port that changes the members.
+#[derive(Clone)]
+pub struct Members {
+    pub(crate) status: Arc<MemberStatus>,
+    pub(crate) observers: Arc<Observers>,
+    pub(crate) oversight: Arc<Oversight>,
+    pub(crate) peers: Arc<PeerClient>,
+    pub(crate) proposer: Arc<Proposer>,
+}
+
+impl From<&Handle> for Members {
+    fn from(handle: &Handle) -> Members {
+        Members {
+            status: handle.status().clone(),
+            observers: handle.observers().clone(),
+            oversight: handle.oversight().clone(),
+            peers: handle.peers().clone(),
+            proposer: handle.proposer().clone(),
+        }
+    }
+}
+
+/// Pause between two tries to have the leader promote.
+const RETRY: Duration = Duration::from_millis(50);
+
+/// Returns the member that a client wants to add, with a new ID.
+pub fn new_member(peer_urls: &[String], is_learner: bool) -> Result<Member, Failure> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    new_member_at(now, peer_urls, is_learner)
+}
+
+/// Derives the ID from the Unix time in nanoseconds. With whole seconds, as in etcd, a member that is added,
+/// removed and added again within one second would get the removed ID, and be refused.
+pub(crate) fn new_member_at(
+    now: Duration,
+    peer_urls: &[String],
+    is_learner: bool,
+) -> Result<Member, Failure> {
+    let peer_urls = membership::urls::parse(peer_urls.iter().map(String::as_str))
+        .map_err(|_| Failure::from(Error::MemberBadUrls))?;
+
+    let id = membership::member_id(&peer_urls, "", i64::try_from(now.as_nanos()).ok());
+    Ok(Member { id, peer_urls, is_learner, ..Member::default() })
+}
+
+/// Adds a member, and returns all members.
+pub async fn add(ports: &Members, new: &Member) -> Result<Vec<Member>, Failure> {
+    let check = || {
+        // Members that ignore the limit in the entry would accept what their own flag permits.
+        if new.is_learner && ports.status.shared().membership().is_at_version_limit() {
+            return Err(Error::TooManyLearners.into());
+        }
+        check_strictly(ports, "add", new.id, |members, links| {
+            match new.is_learner && ports.oversight.policy(members).enabled {
+                true => reconfig::may_add_successor(members, links),
+                false => reconfig::may_add(members, new, links),
+            }
+        })
+    };
+    let addition = ports.status.shared().membership().addition(new);
+    propose(ports, addition, check).await
+}
+
+/// Removes a member, and returns the remaining ones.
+pub async fn remove(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failure> {
+    let check = || {
+        check_strictly(ports, "remove", id, |members, links| {
+            reconfig::may_remove(members, id, links)
+        })?;
+        // Applying this entry would have no effect here, but etcd members would panic.
+        match ports.status.shared().membership().is_last_voter(id) {
+            true => Err(Error::NotEnoughStartedMembers.into()),
+            false => Ok(()),
+        }
+    };
+    let kind = ConfChangeType::ConfChangeRemoveNode;
+    propose(ports, change(kind, id, Vec::new()), check).await
+}
+
+/// Moves a member to other peer URLs; returns all members.
+pub async fn update(
+    ports: &Members,
+    id: MemberId,
+    peer_urls: Vec<String>,
+) -> Result<Vec<Member>, Failure> {
+    // etcd takes any text, and all its members then stop at a peer without a URL.
+    if membership::urls::parse(peer_urls.iter().map(String::as_str)).is_err() {
+        return Err(Error::MemberBadUrls.into());
+    }
+    let context = membership::member_to_json(&Member { id, peer_urls, ..Member::default() });
+    let kind = ConfChangeType::ConfChangeUpdateNode;
+    propose(ports, change(kind, id, context), || Ok(())).await
+}
+
+/// Promotes a learner for a caller whose permission was checked, and returns all members. If the caller
+/// sent a `token`, the leader checks it too.
+pub async fn promote(
+    ports: &Members,
+    id: MemberId,
+    token: Option<&HeaderValue>,
+) -> Result<Vec<Member>, Failure> {
+    let promoted = match check_in_sync(ports, id).await {
+        Ok(()) => propose_promotion(ports, id).await,
+        Err(failure) if failure.is(Error::NotLeader) => {
+            return promote_with_leader(ports, id, token).await;
+        }
+        Err(failure) => Err(failure),
+    };
+    ports.observers.metrics().promoted(promoted.as_ref().err().map(Failure::message));
+    promoted
+}
+
+/// Fails unless this member is the leader and the learner has caught up with it.
+pub async fn check_in_sync(ports: &Members, id: MemberId) -> Result<(), Failure> {
+    ports.status.catch_up().await?;
+    let inspection = ports.proposer.inspect().await.ok_or(Error::Stopped)?;
+    Ok(reconfig::learner_in_sync(&inspection.peers, ports.status.member(), id)?)
+}
+
+async fn propose_promotion(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failure> {
+    let check =
+        || check_strictly(ports, "promote", id, |members, _| reconfig::may_promote(members));
+    propose(ports, Step::Promote(id).change(), check).await
+}
+
+async fn promote_with_leader(
+    ports: &Members,
+    id: MemberId,
+    token: Option<&HeaderValue>,
+) -> Result<Vec<Member>, Failure> {
+    let deadline = Deadline::now() + ports.status.limits().request_timeout;
+    // A client's certificate cannot be forwarded, so this member then proposes the promotion itself.
+    let has_certificate = token.is_none() && ports.status.shared().auth().is_enabled();
+    while Deadline::now() < deadline {
+        let leader = ports.status.wait_leader(deadline).await?;
+        for url in &leader.peer_urls {
+            let promotion = if leader.id == ports.status.member() {
+                match check_in_sync(ports, id).await {
+                    Ok(()) => Promotion::InSync,
+                    Err(failure) if failure.is(Error::NotLeader) => break,
+                    Err(failure) => Promotion::Refused(failure),
+                }
+            } else if has_certificate {
+                match ports.peers.check_learner(url, id, time_left(deadline)).await {
+                    // Older etcd releases do not authenticate a forwarded promotion.
+                    Promotion::Unsupported => {
+                        match ports.peers.promote(url, id, None, time_left(deadline)).await {
+                            Promotion::Retry(_)
+                                if ports.status.progress().leader() == leader.id =>
+                            {
+                                Promotion::Unsupported
+                            }
+                            promotion => promotion,
+                        }
+                    }
+                    promotion => promotion,
+                }
+            } else {
+                ports.peers.promote(url, id, token, time_left(deadline)).await
+            };
+            match promotion {
+                Promotion::Done(members) => return Ok(members),
+                Promotion::InSync => {
+                    let promoted = propose_promotion(ports, id).await;
+                    ports
+                        .observers
+                        .metrics()
+                        .promoted(promoted.as_ref().err().map(Failure::message));
+                    return promoted;
+                }
+                Promotion::Refused(failure) => return Err(failure),
+                Promotion::Unsupported => {
+                    let message = format!(
+                        "etcdserver: the leader did not complete the promotion, probably because a \
+                         client certificate cannot be forwarded; send the request to the leader, \
+                         {} ({})",
+                        leader.name,
+                        leader.client_urls.join(",")
+                    );
+                    return Err(Failure::new(Code::FailedPrecondition, message.into()));
+                }
+                Promotion::Retry(error) | Promotion::Unreachable(error) => {
+                    tracing::debug!(%url, %error, "failed to forward a member promotion to the leader");
+                }
+            }
+        }
+        sleep(RETRY).await;
+    }
+    Err(Error::Timeout.into())
+}
+
+async fn propose(
+    ports: &Members,
+    change: ConfChange,
+    check: impl Fn() -> Result<(), Failure>,
+) -> Result<Vec<Member>, Failure> {
+    ports.proposer.propose_conf_change(change, check, || leader_discards(ports)).await
+}
+
+/// Returns whether the leader is known to discard a change that another has overtaken. The releases that do
+/// so are those that can report on a learner.
+async fn leader_discards(ports: &Members) -> bool {
+    let deadline = Deadline::now() + ports.status.limits().request_timeout;
+    let Ok(leader) = ports.status.wait_leader(deadline).await else { return false };
+    if leader.id == ports.status.member() {
+        return true;
+    }
+    for url in &leader.peer_urls {
+        match ports.peers.check_learner(url, MemberId(0), time_left(deadline)).await {
+            Promotion::Unreachable(_) => {}
+            response => return !matches!(response, Promotion::Unsupported),
+        }
+    }
+    false
+}
+
+fn change(kind: ConfChangeType, id: MemberId, context: Vec<u8>) -> ConfChange {
+    let (r#type, context) = (kind as i32, context.into());
+    ConfChange { r#type, node_id: id.0, context, ..ConfChange::default() }
+}
+
+/// Runs a check on the current members and connections, unless `--strict-reconfig-check` is off.
+fn check_strictly(
+    ports: &Members,
+    what: &str,
+    id: MemberId,
+    check: impl Fn(&Membership, &Links) -> Result<(), Error>,
+) -> Result<(), Failure> {
+    if !ports.status.limits().strict_reconfig {
+        return Ok(());
+    }
+    let connected_for = |id| ports.status.connected_for(id);
+    let links = Links { own: ports.status.member(), connected_for: &connected_for };
+    let checked = check(&ports.status.shared().membership(), &links);
+    checked.map_err(|error| {
+        let reason = error.message();
+        tracing::warn!(
+            "local-member-id" = %ports.status.member(),
+            "requested-member" = %id,
+            error = reason,
+            "rejecting member {what} request"
+        );
+        error.into()
+    })
+}

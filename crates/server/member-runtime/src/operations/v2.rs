@@ -1,0 +1,141 @@
+//! Requests of the v2 API as a member carries them out: reads from its own store, everything else
+//! through raft; and the entries by which the leader has keys expire.
+
+use std::{sync::Arc, time::Duration};
+
+use apply::{Response, V2Request};
+use backend::Op;
+use bytes::Bytes;
+use v2store::{Code, Event};
+
+use crate::{
+    admission::{Proposer, checks},
+    common::{Failure, clock},
+    disk::StoreHandle,
+    handle::Handle,
+    status::MemberStatus,
+    telemetry::Observers,
+};
+
+/// The port that reads and changes the keys of the v2 API.
+#[derive(Clone)]
+pub struct V2Keys {
+    pub(crate) status: Arc<MemberStatus>,
+    pub(crate) observers: Arc<Observers>,
+    pub(crate) proposer: Arc<Proposer>,
+    pub(crate) store: StoreHandle,
+}
+
+impl From<&Handle> for V2Keys {
+    fn from(handle: &Handle) -> V2Keys {
+        V2Keys {
+            status: handle.status().clone(),
+            observers: handle.observers().clone(),
+            proposer: handle.proposer().clone(),
+            store: handle.store().clone(),
+        }
+    }
+}
+
+/// How often the leader looks for keys that expire.
+const SYNC: Duration = Duration::from_millis(500);
+
+/// Why a request failed.
+#[derive(Clone, Debug, PartialEq)]
+pub enum V2Failure {
+    /// By the rules of the store.
+    Store(v2store::Error),
+    /// It did not get so far.
+    Member(Failure),
+}
+
+impl V2Failure {
+    /// The number of the store's error.
+    pub fn code(&self) -> Option<Code> {
+        match self {
+            V2Failure::Store(error) => Some(error.code),
+            V2Failure::Member(_) => None,
+        }
+    }
+}
+
+impl From<Failure> for V2Failure {
+    fn from(failure: Failure) -> V2Failure {
+        V2Failure::Member(failure)
+    }
+}
+
+impl V2Keys {
+    /// Reads from this member's store.
+    pub fn get(&self, path: &str, recursive: bool) -> Result<Arc<Event>, V2Failure> {
+        let found = self.status.shared().v2().get(path, recursive, clock::unix_ns());
+        found.map_err(V2Failure::Store)
+    }
+
+    /// Takes a request through raft.
+    pub async fn propose(&self, request: V2Request) -> Result<Arc<Event>, V2Failure> {
+        let grows = matches!(&request.method[..], b"PUT" | b"POST");
+        let cost = if grows { request.path.len() + request.val.len() } else { 0 };
+        match checks::propose_v2(&self.store, cost, self.through_raft(request)).await? {
+            Response::V2(answer) => answer.map_err(V2Failure::Store),
+            other => panic!("a request of the v2 API is answered with an event: {other:?}"),
+        }
+    }
+
+    async fn through_raft(&self, mut request: V2Request) -> Result<Response, Failure> {
+        let id = self.proposer.next_id();
+        request.id = id;
+        if request.time == 0 {
+            request.time = clock::unix_ns();
+        }
+        let data = Bytes::from(request.to_entry());
+        let sent = self.proposer.send_entry(id, data, None)?;
+        // Until the store has responded, the audit log must assume that a write may take effect.
+        let is_write = &request.method[..] != b"QGET";
+        self.observers.audit().note(|details| details.is_proposed = is_write);
+        let response = self.proposer.outcome(sent).await?;
+        self.observers.audit().note(|details| details.is_proposed = false);
+        Ok(response)
+    }
+}
+
+/// Proposes a put below `/0`, where etcd 3.4 keeps what it knows about the cluster.
+pub async fn put_cluster_key(
+    proposer: &Proposer,
+    path: String,
+    value: String,
+) -> Result<Response, Failure> {
+    let (id, method) = (proposer.next_id(), Bytes::from_static(b"PUT"));
+    let request =
+        V2Request { id, method, path: path.into(), val: value.into(), ..V2Request::default() };
+    proposer.outcome(proposer.send_entry(id, request.to_entry().into(), None)?).await
+}
+
+/// Returns the rows of the v2 store that came with a snapshot. Data without one means an empty store.
+pub fn rows_of(data: &[u8]) -> Vec<Op> {
+    member_core::transfer::v2_rows(data).unwrap_or_else(|error| {
+        tracing::warn!(%error, "a snapshot came without a v2 store");
+        Vec::new()
+    })
+}
+
+/// As the leader, tells the cluster the time while there are keys that expire. Until the member stops.
+pub async fn sync(ports: V2Keys) {
+    loop {
+        let is_used =
+            ports.observers.v2_stats().is_enabled() || ports.status.shared().v2().has_ttl();
+        tokio::select! {
+            () = executor::next_tick(if is_used { SYNC } else { 2 * SYNC }) => {}
+            () = ports.status.progress().wait_stopping() => return,
+        }
+        ports.observers.v2_stats().saw_leader(ports.status.progress().leader());
+        let leads = ports.status.progress().leader() == ports.status.member();
+        if leads && ports.status.shared().v2().has_ttl() {
+            let method = Bytes::from_static(b"SYNC");
+            let request = V2Request { method, ..V2Request::default() };
+            if let Err(failure) = ports.through_raft(request).await {
+                tracing::debug!(error = %failure.message(), "failed to expire v2 keys");
+            }
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Asks other members about the cluster: its members, their versions, whether a downgrade is under
+//! way. Asked before a member starts, and by the leader that watches the versions.
+
+use std::time::Duration;
+
+use api::ids::{ClusterId, MemberId};
+use http::{HeaderMap, Method};
+use membership::{Member, Version};
+use serde::Deserialize;
+
+use super::{Answer, Ask, CLUSTER_ID, PeerClient, PeerError};
+use crate::peers::versions;
+
+/// The longest list of members that is read.
+const ANSWER_MAX: usize = 4 << 20;
+
+/// The versions that a member tells.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Versions {
+    /// Of the server.
+    #[serde(rename = "etcdserver")]
+    pub server: String,
+    /// Of the cluster, or `not_decided`.
+    #[serde(rename = "etcdcluster")]
+    pub cluster: String,
+    /// Whether the member runs oxetcd, and `server` is the release that it can be swapped for.
+    #[serde(rename = "oxetcdReversible")]
+    pub is_reversible: bool,
+}
+
+impl PeerClient {
+    async fn get(&self, url: &str, path: &str, limit: Duration) -> Result<Answer, PeerError> {
+        let (headers, body) = (HeaderMap::new(), Default::default());
+        let answer_max = ANSWER_MAX;
+        self.ask(Ask { method: Method::GET, url, path, headers, body, limit, answer_max }).await
+    }
+
+    /// The cluster as the first of these URLs tells it that answers at all; `limit` for each. `None`
+    /// when none does.
+    pub async fn cluster_of(
+        &self,
+        urls: &[String],
+        limit: Duration,
+    ) -> Option<(ClusterId, Vec<Member>)> {
+        for url in urls {
+            match self.get(url, "/members", limit).await {
+                Ok(answer) => match read_members(&answer) {
+                    Some(cluster) => return Some(cluster),
+                    None => {
+                        tracing::debug!(%url, "invalid response from /members; check that \
+                            the URL is the peer URL of a member")
+                    }
+                },
+                Err(error) => tracing::debug!(%url, %error, "failed to get cluster response"),
+            }
+        }
+        None
+    }
+
+    /// The versions of a member, by the first of its URLs that answers.
+    pub async fn versions(&self, member: &Member, limit: Duration) -> Option<Versions> {
+        for url in &member.peer_urls {
+            let versions = match self.get(url, "/version", limit).await {
+                Ok(answer) => serde_json::from_slice(&answer.body).map_err(|e| e.to_string()),
+                Err(error) => Err(error.to_string()),
+            };
+            match versions {
+                Ok(versions) => return Some(versions),
+                Err(error) => tracing::warn!(
+                    address = %format_args!("{url}/version"),
+                    "remote-member-id" = %member.id,
+                    %error,
+                    "failed to reach the peer URL"
+                ),
+            }
+        }
+        tracing::warn!("remote-member-id" = %member.id, "failed to get version");
+        None
+    }
+
+    /// Returns the cluster version if the member at `url` runs etcd, or can be swapped for it.
+    /// `own_path` is a path that only oxetcd serves.
+    pub async fn etcd_release(
+        &self,
+        url: &str,
+        own_path: &str,
+        limit: Duration,
+    ) -> Option<Version> {
+        let response = self.get(url, "/version", limit).await.ok()?;
+        let versions: Versions = serde_json::from_slice(&response.body).ok()?;
+        let is_etcd = async || {
+            let response = self.get(url, own_path, limit).await;
+            response.is_ok_and(|response| response.status == http::StatusCode::NOT_FOUND)
+        };
+        let release = Version::parse(&versions.cluster).filter(|it| *it != versions::minimum());
+        let release = release.or_else(|| Version::parse(&versions.server))?;
+        (versions.is_reversible || is_etcd().await).then_some(release.minor_only())
+    }
+
+    /// Whether a downgrade is under way, as the first of these members tells that answers.
+    async fn is_downgrading(&self, members: &[Member], limit: Duration) -> bool {
+        for url in members.iter().flat_map(|member| &member.peer_urls) {
+            let answer = self.get(url, "/downgrade/enabled", limit).await;
+            match answer.as_ref().map(|answer| &answer.body[..]) {
+                Ok(b"true") => return true,
+                Ok(b"false") => return false,
+                _ => tracing::warn!(address = %url, "failed to get downgrade enabled status"),
+            }
+        }
+        false
+    }
+
+    /// Whether a member of this release, `own`, may join the cluster of these members.
+    pub async fn is_compatible(&self, members: &[Member], own: MemberId, limit: Duration) -> bool {
+        let others: Vec<Member> =
+            members.iter().filter(|member| member.id != own).cloned().collect();
+        let mut clusters = Vec::new();
+        for member in &others {
+            let versions = self.versions(member, limit).await;
+            clusters.push(versions.and_then(|versions| Version::parse(&versions.cluster)));
+        }
+        let downgrading = self.is_downgrading(&others, limit).await;
+        versions::may_join(clusters, downgrading)
+    }
+}
+
+/// Reads an answer of `/members`. One without members is none.
+fn read_members(answer: &Answer) -> Option<(ClusterId, Vec<Member>)> {
+    let id = answer.headers.get(CLUSTER_ID)?.to_str().ok()?;
+    let id = ClusterId(u64::from_str_radix(id, 16).ok()?);
+    let members = membership::members_from_json(&answer.body).ok()?;
+    (!members.is_empty()).then_some((id, members))
+}

@@ -1,0 +1,133 @@
+//! The requests that a follower sends to the leader in order to promote a learner.
+
+use std::time::Duration;
+
+use api::{error::Error, ids::MemberId};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use membership::Member;
+
+use super::{Answer, Ask, PeerClient};
+use crate::common::Failure;
+
+const ANSWER_MAX: usize = 4 << 20;
+
+/// The peer route at which an oxetcd leader reports whether the learner whose ID follows has caught up.
+pub const IN_SYNC: &str = "/members/in-sync/";
+
+/// The outcome of a promotion that was forwarded to the leader.
+#[derive(Debug)]
+pub enum Promotion {
+    /// Done: the members now.
+    Done(Vec<Member>),
+    /// The learner has caught up, and the follower may propose its promotion.
+    InSync,
+    /// The leader runs etcd or an earlier release, which cannot report on a learner.
+    Unsupported,
+    /// No response arrived from this URL.
+    Unreachable(String),
+    /// It refused for good.
+    Refused(Failure),
+    /// The member does not lead, or has failed for a reason that it does not name.
+    Retry(String),
+}
+
+impl PeerClient {
+    /// Asks for the promotion of `id` at `url`, in the name of who sent `token`.
+    pub async fn promote(
+        &self,
+        url: &str,
+        id: MemberId,
+        token: Option<&HeaderValue>,
+        limit: Duration,
+    ) -> Promotion {
+        let mut headers = HeaderMap::new();
+        if let Some(token) = token {
+            headers.insert(header::AUTHORIZATION, token.clone());
+        }
+        let path = format!("/members/promote/{}", id.0);
+        match self.ask(request(Method::POST, url, &path, headers, limit)).await {
+            Ok(answer) => read(&answer),
+            Err(error) => Promotion::Unreachable(error.to_string()),
+        }
+    }
+
+    /// Asks the leader at `url` whether the learner `id` has caught up.
+    pub async fn check_learner(&self, url: &str, id: MemberId, limit: Duration) -> Promotion {
+        let path = format!("{IN_SYNC}{}", id.0);
+        match self.ask(request(Method::GET, url, &path, HeaderMap::new(), limit)).await {
+            Ok(answer) if answer.status == StatusCode::NO_CONTENT => Promotion::InSync,
+            Ok(answer) if answer.text().starts_with("404 page not found") => Promotion::Unsupported,
+            Ok(answer) => read(&answer),
+            Err(error) => Promotion::Unreachable(error.to_string()),
+        }
+    }
+}
+
+fn request<'a>(
+    method: Method,
+    url: &'a str,
+    path: &'a str,
+    headers: HeaderMap,
+    limit: Duration,
+) -> Ask<'a> {
+    Ask { method, url, path, headers, body: Default::default(), limit, answer_max: ANSWER_MAX }
+}
+
+/// Decodes the leader's response. Several refusals have the same status.
+fn read(answer: &Answer) -> Promotion {
+    let refused = |error: Error| Promotion::Refused(error.into());
+    let text = answer.text();
+    match answer.status {
+        StatusCode::OK => match membership::members_from_json(&answer.body) {
+            Ok(members) => Promotion::Done(members),
+            Err(error) => Promotion::Retry(error.to_string()),
+        },
+        StatusCode::NOT_FOUND => refused(Error::MemberNotFound),
+        StatusCode::PRECONDITION_FAILED if text.contains(Error::LearnerNotReady.message()) => {
+            refused(Error::LearnerNotReady)
+        }
+        StatusCode::PRECONDITION_FAILED if text.contains(NOT_LEARNER) => {
+            refused(Error::MemberNotLearner)
+        }
+        StatusCode::PRECONDITION_FAILED
+            if text.contains(Error::NotEnoughStartedMembers.message()) =>
+        {
+            refused(Error::NotEnoughStartedMembers)
+        }
+        _ => Promotion::Retry(format!("member promote: unknown error({text})")),
+    }
+}
+
+/// The peer route's error for a member that is no learner.
+pub const NOT_LEARNER: &str = "membership: can only promote a learner member";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read_text(status: u16, body: &str) -> Promotion {
+        let status = StatusCode::from_u16(status).unwrap();
+        let body = bytes::Bytes::copy_from_slice(body.as_bytes());
+        read(&Answer { status, headers: HeaderMap::new(), body })
+    }
+
+    #[test]
+    fn answers_are_told_apart() {
+        let Promotion::Done(members) = read_text(200, r#"[{"id":7,"peerURLs":["http://a:1"]}]"#)
+        else {
+            panic!("a list of members is success")
+        };
+        assert_eq!(members[0].id, MemberId(7));
+        let refusal = |status, body: &str| match read_text(status, body) {
+            Promotion::Refused(failure) => failure.message().to_owned(),
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(refusal(404, ""), Error::MemberNotFound.message());
+        assert_eq!(refusal(412, &format!("{NOT_LEARNER}\n")), Error::MemberNotLearner.message());
+        let not_ready = Error::LearnerNotReady.message();
+        assert_eq!(refusal(412, &format!("{not_ready}\n")), not_ready);
+        for (status, body) in [(412, "other"), (500, "Internal"), (200, "{}"), (200, "[1]")] {
+            assert!(matches!(read_text(status, body), Promotion::Retry(_)), "{status} {body}");
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Against sockets that answer what they are told to.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use api::ids::{ClusterId, MemberId};
+use membership::Member;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpListener,
+};
+
+use super::*;
+use crate::operations::leases::Renewed;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn client() -> PeerClient {
+    let dial = tls::Connector::plain(&tls::ClientOptions::default());
+    PeerClient::new(Arc::new(dial), Handle::current())
+}
+
+/// A member that answers each request with the same bytes, `per_connection` times on one connection.
+/// Returns its URL and the count of connections.
+async fn member(answer: Vec<u8>, per_connection: usize) -> (String, Arc<AtomicUsize>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let connections = Arc::new(AtomicUsize::new(0));
+    let count = connections.clone();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            count.fetch_add(1, Ordering::Relaxed);
+            let answer = answer.clone();
+            tokio::spawn(async move {
+                for _ in 0..per_connection {
+                    let mut request = Vec::new();
+                    while !request.ends_with(b"\r\n\r\n") {
+                        match stream.read_u8().await {
+                            Ok(byte) => request.push(byte),
+                            Err(_) => return,
+                        }
+                    }
+                    stream.write_all(&answer).await.unwrap();
+                }
+            });
+        }
+    });
+    (url, connections)
+}
+
+/// An answer with this body.
+fn ok(body: &str) -> Vec<u8> {
+    let cluster = "X-Etcd-Cluster-ID: cafe";
+    format!("HTTP/1.1 200 OK\r\n{cluster}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+        .into_bytes()
+}
+
+fn ask<'a>(url: &'a str, limit: Duration) -> Ask<'a> {
+    let (headers, body) = (HeaderMap::new(), Bytes::new());
+    Ask { method: Method::GET, url, path: "/x", headers, body, limit, answer_max: 10 }
+}
+
+#[tokio::test]
+async fn a_connection_is_used_again() {
+    let (url, connections) = member(ok("hello"), usize::MAX).await;
+    let client = client();
+    for _ in 0..5 {
+        let answer = client.ask(ask(&url, PATIENCE)).await.unwrap();
+        assert_eq!((answer.status, answer.text().as_str()), (StatusCode::OK, "hello"));
+    }
+    assert_eq!(connections.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_connection_outlives_the_runtime_of_its_first_caller() {
+    let (url, connections) = member(ok("hello"), usize::MAX).await;
+    let client = Arc::new(client());
+    for _ in 0..2 {
+        let (client, url) = (client.clone(), url.clone());
+        let caller = std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.unwrap().block_on(client.ask(ask(&url, PATIENCE))).unwrap();
+        });
+        caller.join().unwrap();
+    }
+    assert_eq!(connections.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test]
+async fn a_connection_that_was_closed_is_replaced() {
+    let (url, connections) = member(ok("hello"), 1).await;
+    let client = client();
+    for _ in 0..3 {
+        client.ask(ask(&url, PATIENCE)).await.unwrap();
+        // Until this side has noticed.
+        while !client.pool.servers().is_empty() {
+            tokio::task::yield_now().await;
+        }
+    }
+    assert_eq!(connections.load(Ordering::Relaxed), 3);
+}
+
+#[tokio::test]
+async fn long_late_or_malformed_answers_are_errors() {
+    let client = client();
+    let (url, _) = member(ok("more than ten bytes"), 1).await;
+    let error = client.ask(ask(&url, PATIENCE)).await.err().unwrap();
+    assert!(matches!(error, PeerError::TooLong(10)), "{error}");
+    let (url, _) = member(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n".to_vec(), 2).await;
+    let error = client.ask(ask(&url, Duration::from_millis(50))).await.err().unwrap();
+    assert!(matches!(error, PeerError::Deadline), "{error}");
+    let (url, _) = member(b"no HTTP at all\r\n\r\n".to_vec(), 1).await;
+    let error = client.ask(ask(&url, PATIENCE)).await.err().unwrap();
+    assert!(matches!(error, PeerError::Http(_)), "{error}");
+    let error = client.ask(ask("ftp://a:1", PATIENCE)).await.err().unwrap();
+    assert!(matches!(error, PeerError::Url(_)), "{error}");
+    let free = test_ports::reserve().unwrap();
+    let error = client.ask(ask(&format!("http://{free}"), PATIENCE)).await.err().unwrap();
+    assert!(matches!(error, PeerError::Dial(_)), "{error}");
+}
+
+#[tokio::test]
+async fn the_first_url_that_answers_tells_the_cluster() {
+    let client = client();
+    let (broken, _) = member(ok("{}"), 9).await;
+    let (empty, _) = member(ok("null\n"), 9).await;
+    let (good, _) =
+        member(ok("[{\"id\":7,\"peerURLs\":[\"http://a:1\"],\"name\":\"a\"}]\n"), 9).await;
+    let urls = [broken.clone(), empty, good.clone()];
+    let (cluster, members) = client.cluster_of(&urls, PATIENCE).await.expect("the third answers");
+    assert_eq!(cluster, ClusterId(0xcafe));
+    assert_eq!((members[0].id, members[0].name.as_str()), (MemberId(7), "a"));
+    assert_eq!(client.cluster_of(&[broken], PATIENCE).await, None);
+    assert_eq!(client.cluster_of(&[], PATIENCE).await, None);
+}
+
+#[tokio::test]
+async fn versions_decide_who_may_join() {
+    let client = client();
+    let member_at = |url: &str| Member {
+        id: MemberId(7),
+        peer_urls: vec![url.to_owned()],
+        ..Member::default()
+    };
+    let versions = r#"{"etcdserver":"3.5.30","etcdcluster":"3.5.0"}"#;
+    let (url, _) = member(ok(versions), 9).await;
+    let told = client.versions(&member_at(&url), PATIENCE).await.expect("it answers");
+    assert_eq!((told.server.as_str(), told.cluster.as_str()), ("3.5.30", "3.5.0"));
+    assert!(client.is_compatible(&[member_at(&url)], MemberId(8), PATIENCE).await);
+    assert!(!client.is_compatible(&[member_at(&url)], MemberId(7), PATIENCE).await, "only itself");
+    let (url, _) = member(ok(r#"{"etcdcluster":"3.9.0"}"#), 9).await;
+    assert!(!client.is_compatible(&[member_at(&url)], MemberId(8), PATIENCE).await);
+}
+
+/// The ends of connections are noticed by the tasks that drive them.
+#[tokio::test]
+async fn connections_that_were_closed_are_forgotten() {
+    let client = client();
+    let (gone, _) = member(ok("once"), 1).await;
+    let (stays, _) = member(ok("often"), 9).await;
+    client.ask(ask(&gone, PATIENCE)).await.unwrap();
+    for _ in 0..1000 {
+        client.ask(ask(&stays, PATIENCE)).await.unwrap();
+        if client.pool.servers() == [stays.parse().unwrap()] {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    panic!("the closed connection is still kept");
+}
+
+#[tokio::test]
+async fn a_member_of_etcd_renews_no_leases_together() {
+    let client = client();
+    let ids = [api::ids::LeaseId(7), api::ids::LeaseId(8)];
+    let missing = b"HTTP/1.1 404 Not Found\r\nContent-Length: 19\r\n\r\n404 page not found\n";
+    for (answer, told) in [
+        (missing.to_vec(), Some(None)),
+        (ok("\n\x02\x05\0"), Some(Some(vec![Renewed::Alive(5), Renewed::Gone]))),
+        // Fewer than were asked for.
+        (ok("\n\x01\x05"), None),
+    ] {
+        let (url, _) = member(answer, 9).await;
+        assert_eq!(client.renew_all(&url, &ids, PATIENCE).await.ok(), told);
+    }
+}

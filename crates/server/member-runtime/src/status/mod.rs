@@ -1,0 +1,11 @@
+//! The state that a member publishes: its IDs, the leader, log positions and the results of periodic checks.
+
+mod events;
+mod findings;
+pub mod leadership;
+mod member;
+mod progress;
+mod setup;
+
+pub(crate) use self::{findings::Findings, progress::Progress};
+pub use self::{findings::Oversight, member::MemberStatus};

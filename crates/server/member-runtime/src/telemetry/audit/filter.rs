@@ -1,0 +1,242 @@
+//! Decides which calls are audited.
+
+use api::{
+    prefix,
+    range::{KeyRange, prefix_end},
+};
+use config::{AuditConfig, AuditFilters};
+use go_text::quote::quote;
+
+use crate::admission::calls::KeyUse;
+
+/// The methods that change nothing and copy no snapshot. Every other method is a write, so that a new
+/// one is audited unless it is added here.
+const READS: &[&str] = &[
+    "Range",
+    "RangeStream",
+    "Watch",
+    "LeaseKeepAlive",
+    "LeaseTimeToLive",
+    "LeaseLeases",
+    "MemberList",
+    "Status",
+    "Hash",
+    "HashKV",
+    "AuthStatus",
+    "UserGet",
+    "UserList",
+    "RoleGet",
+    "RoleList",
+    "Leader",
+    "Observe",
+    "Check",
+    "Inspect",
+    "Top",
+    "Watchers",
+    "Writers",
+    "Quotas",
+    "GET",
+    "unknown",
+];
+/// The writes that are not methods of etcd's services.
+const OTHER_WRITES: &[&str] =
+    &["FinalizeMigration", "MakeBase", "SetAutopilot", "SetQuota", "PUT", "POST", "DELETE"];
+const SERVICES: &[&str] = &[
+    "etcdserverpb.KV",
+    "etcdserverpb.Lease",
+    "etcdserverpb.Cluster",
+    "etcdserverpb.Maintenance",
+    "etcdserverpb.Auth",
+    "v3electionpb.Election",
+    "v3lockpb.Lock",
+];
+
+/// Returns the last segment of a method's path, such as `Put`.
+pub(super) fn name_of(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
+}
+
+/// The filters of the flags.
+#[derive(Debug, Default)]
+pub(super) struct Filter {
+    writes: bool,
+    reads: bool,
+    methods: Vec<String>,
+    lists: AuditFilters,
+}
+
+impl Filter {
+    /// Reads the flags. The error names a method that does not exist.
+    pub(super) fn new(config: &AuditConfig) -> Result<Filter, String> {
+        let mut methods = config.methods.clone();
+        methods.retain(|word| !word.is_empty());
+        let has = |class| methods.iter().any(|word| word == class || word == "all");
+        let (writes, reads) = (has("writes"), has("reads"));
+        if methods.is_empty() {
+            return Err("--audit-log-methods is empty, so nothing would be audited".to_owned());
+        }
+        methods.retain(|word| !["writes", "reads", "all"].contains(&word.as_str()));
+        let exists = |name: &str| {
+            let is_in =
+                |service| go_text::protojson::method(&format!("/{service}/{name}")).is_some();
+            READS.contains(&name) || OTHER_WRITES.contains(&name) || SERVICES.iter().any(is_in)
+        };
+        if let Some(name) = methods.iter().find(|name| !exists(name)) {
+            return Err(format!(
+                "invalid --audit-log-methods {}: expected writes, reads, all, or the name of a \
+                 method, such as Put",
+                quote(name)
+            ));
+        }
+        Ok(Filter { writes, reads, methods, lists: config.filters()? })
+    }
+
+    /// Returns whether a method is audited. `is_read` marks a call that is known to change nothing.
+    pub(super) fn has_method(&self, path: &str, is_read: bool) -> bool {
+        let name = name_of(path);
+        let by_class = if is_read || READS.contains(&name) { self.reads } else { self.writes };
+        by_class || self.methods.iter().any(|method| method == name)
+    }
+
+    /// Returns whether a client is audited. `origin` is the certificate or address of its connection.
+    ///
+    /// An origin selects every user of its connections, but excludes only the user that it names,
+    /// so that nobody escapes the log by logging in through an excluded proxy.
+    pub(super) fn has_client(&self, client: &str, origin: &str) -> bool {
+        let common_name = origin.strip_prefix("cert:");
+        let is_own_user = common_name.is_some() && common_name == client.strip_prefix("user:");
+        let is_in = |names: &[String], by_origin: bool| {
+            names.iter().any(|name| name == client || by_origin && name == origin)
+        };
+        let AuditFilters { clients, exclude_clients, .. } = &self.lists;
+        (clients.is_empty() || is_in(clients, true)) && !is_in(exclude_clients, is_own_user)
+    }
+
+    /// Returns whether a call that uses these keys is audited. One that uses no keys always is.
+    pub(super) fn has_keys(&self, keys: &[KeyUse]) -> bool {
+        let AuditFilters { prefixes, exclude_prefixes, .. } = &self.lists;
+        let is_audited = |used: &KeyUse| {
+            let range = KeyRange::new(used.key.clone(), used.range_end.clone());
+            let matched = |pattern: &String| prefix::matched(pattern.as_bytes(), &used.key);
+            let overlaps = |pattern: &String| match &range {
+                KeyRange::Single(_) => matched(pattern).is_some(),
+                // Any range that reaches below the part before a wildcard may contain a match.
+                _ => {
+                    let fixed = pattern.split('*').next().unwrap_or_default().as_bytes();
+                    used.key.starts_with(fixed) || range.contains(fixed)
+                }
+            };
+            let is_within = |pattern: &String| {
+                matched(pattern).is_some_and(|prefix| match &range {
+                    KeyRange::Single(_) => true,
+                    KeyRange::Span(_, end) => *end <= prefix_end(prefix),
+                    KeyRange::From(_) => false,
+                })
+            };
+            used.op == "permission"
+                || (prefixes.is_empty() || prefixes.iter().any(overlaps))
+                    && !exclude_prefixes.iter().any(is_within)
+        };
+        let is_unfiltered = prefixes.is_empty() && exclude_prefixes.is_empty();
+        is_unfiltered || keys.is_empty() || keys.iter().any(is_audited)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::telemetry::audit::subjects::key_use;
+
+    fn words(text: &str) -> Vec<String> {
+        text.split(',').map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn methods_are_selected_by_class_and_name() {
+        let of = |text| Filter::new(&AuditConfig { methods: words(text), ..Default::default() });
+        let filter = of("writes,Range").unwrap();
+        for (path, is_read, audited) in [
+            ("/etcdserverpb.KV/Put", false, true),
+            ("/etcdserverpb.KV/Txn", true, false),
+            ("/etcdserverpb.KV/Range", true, true),
+            ("/etcdserverpb.Maintenance/Snapshot", false, true),
+            ("/etcdserverpb.Lease/LeaseKeepAlive", false, false),
+            ("/v2/DELETE", false, true),
+        ] {
+            assert_eq!(filter.has_method(path, is_read), audited, "{path}");
+        }
+        assert!(of("UserAdd,Campaign,SetQuota").is_ok());
+        assert!(of("put").unwrap_err().contains("\"put\""));
+        assert!(of("").is_err());
+    }
+
+    #[test]
+    fn a_range_is_audited_if_any_part_of_it_is() {
+        let config = AuditConfig {
+            prefixes: words("/r/"),
+            exclude_prefixes: words("/r/leases/"),
+            exclude_clients: words("user:bot"),
+            ..Default::default()
+        };
+        let filter = Filter::new(&config).unwrap();
+        for (key, end, audited) in [
+            ("/r/pods/a", "", true),
+            ("/s", "", false),
+            ("/", "0", true),
+            ("/a", "\0", true),
+            ("/a", "/r/", false),
+            ("/r/leases/a", "", false),
+            ("/r/leases/", "/r/leases0", false),
+            ("/r/leases/", "/r/z", true),
+        ] {
+            let keys = [key_use("delete", &key.into(), &end.into())];
+            assert_eq!(filter.has_keys(&keys), audited, "{key} {end}");
+        }
+        assert!(filter.has_keys(&[]));
+        assert!(filter.has_client("user:alice", "addr:local"));
+        assert!(!filter.has_client("user:bot", "addr:local"));
+    }
+
+    #[test]
+    fn prefixes_have_wildcards_and_an_address_selects_its_users() {
+        let config = AuditConfig {
+            prefixes: words("/s/*,/t/*/secrets/"),
+            exclude_prefixes: words("/s/*/tmp/"),
+            clients: words("addr:0::1"),
+            ..Default::default()
+        };
+        let filter = Filter::new(&config).unwrap();
+        for (key, end, audited) in [
+            ("/s/a", "", true),
+            ("/s/a/tmp/x", "", false),
+            ("/s/a/tmp/", "/s/a/tmp0", false),
+            ("/s/a/tmp/", "/s/b", true),
+            ("/t/a/secrets/x", "", true),
+            ("/t/a/pods/x", "", false),
+            ("/t/a/", "/t/a0", true),
+            ("/u/", "/u0", false),
+        ] {
+            let keys = [key_use("delete", &key.into(), &end.into())];
+            assert_eq!(filter.has_keys(&keys), audited, "{key} {end}");
+        }
+        assert!(filter.has_client("user:alice", "addr:::1"));
+        assert!(!filter.has_client("user:alice", "addr:local"));
+    }
+
+    #[test]
+    fn a_certificate_selects_all_of_its_users_and_excludes_only_its_own() {
+        let of = |config| Filter::new(&config).unwrap();
+        let only = of(AuditConfig { clients: words("cert:a"), ..Default::default() });
+        let except = of(AuditConfig { exclude_clients: words("cert:a"), ..Default::default() });
+        for (client, origin, selected, excluded) in [
+            ("cert:a", "cert:a", true, true),
+            ("user:a", "cert:a", true, true),
+            ("user:b", "cert:a", true, false),
+            ("user:a", "cert:b", false, false),
+            ("user:a", "addr:local", false, false),
+        ] {
+            assert_eq!(only.has_client(client, origin), selected, "{client} {origin}");
+            assert_eq!(except.has_client(client, origin), !excluded, "{client} {origin}");
+        }
+    }
+}

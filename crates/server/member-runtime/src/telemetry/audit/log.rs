@@ -1,0 +1,167 @@
+//! An open audit log: its file, its thread, and the decision whether a record is queued.
+
+use std::{
+    cell::RefCell,
+    path::{Path, PathBuf},
+    sync::{Arc, Weak, atomic::AtomicU64},
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use config::AuditConfig;
+use parking_lot::Mutex;
+use tonic::Code;
+
+use super::{
+    filter::{self, Filter},
+    line::{self, Line},
+    restart::{self, Note},
+    strangers::Strangers,
+    writer::{self, Gap, Queue},
+};
+use crate::{common::clock::Clock, status::MemberStatus};
+
+/// The methods that are never rejected, because an operator needs them to find out what is wrong.
+pub(super) const DIAGNOSTIC: &[&str] = &["Inspect", "Status", "Check", "Top", "Authenticate"];
+/// The methods that are rejected only at their proposal, when all filters can be applied.
+pub(super) const PROPOSING: &[&str] =
+    &["Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke", "Alarm"];
+/// How long a member that starts or stops waits for records to be written.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// See the module.
+pub(super) struct Log {
+    pub(super) filter: Filter,
+    pub(super) queue: Arc<Queue>,
+    pub(super) rejects: bool,
+    pub(super) rejected: AtomicU64,
+    member: String,
+    path: PathBuf,
+    note: Note,
+    status: Weak<MemberStatus>,
+    clock: Clock,
+    strangers: Arc<Mutex<Strangers>>,
+}
+
+impl Log {
+    /// Opens the file and starts its thread. `lost` is the number in the note of the previous run.
+    pub(super) fn open(
+        member: &str,
+        config: &AuditConfig,
+        status: &Arc<MemberStatus>,
+        note: Note,
+        lost: Option<u64>,
+        has_served: bool,
+    ) -> anyhow::Result<Log> {
+        let filter = Filter::new(config).map_err(anyhow::Error::msg)?;
+        let path = Path::new(&config.path);
+        // In an append-only file the partial record stays, and the next one begins a new line.
+        let was_torn = restart::remove_partial_record(path).unwrap_or(false);
+        let has_records = path.symlink_metadata().is_ok_and(|it| it.is_file() && it.len() > 0);
+        let is_lower_bound = was_torn || lost.is_none() && (has_served || has_records);
+        let mut file = logging::Rotating::with_settings(path, &config.rotation_json)
+            .with_context(|| format!("failed to open the audit log {}", config.path))?;
+        let log = Log {
+            filter,
+            queue: Arc::new(Queue::after(Gap { records: lost.unwrap_or(0), is_lower_bound })),
+            rejects: config.on_failure == "reject",
+            rejected: AtomicU64::new(0),
+            member: member.to_owned(),
+            path: path.to_owned(),
+            note,
+            status: Arc::downgrade(status),
+            clock: Clock::start(),
+            strangers: Arc::default(),
+        };
+        let (queue, strangers) = (log.queue.clone(), log.strangers.clone());
+        let (member, clock) = (member.to_owned(), log.clock);
+        executor::spawn_thread("audit", move || {
+            queue.run(
+                |lines| writer::write_file(&mut file, lines),
+                |gap| line::of_gap(&member, gap),
+                || push_counts(&queue, &member, &strangers, clock.now_ms()),
+            );
+        })
+        .context("failed to start the thread of the audit log")?;
+        // If the disk is still full, the log must be failing before the first request arrives.
+        log.queue.settle(PATIENCE);
+        Ok(log)
+    }
+
+    /// Writes the queued records, and leaves a note of those that could not be written.
+    pub(super) fn close(&self) {
+        push_counts(&self.queue, &self.member, &self.strangers, u64::MAX);
+        let lost = self.queue.close(PATIENCE);
+        if lost.records > 0 {
+            let records = lost.records;
+            tracing::error!(
+                records,
+                "lost audit records that could not be written before shutdown"
+            );
+        }
+        if let Err(error) = self.note.leave(&self.path, lost) {
+            tracing::warn!(
+                %error,
+                "failed to save the state of the audit log, so the next start will mark a gap in it"
+            );
+        }
+    }
+
+    /// Queues a record, or counts it if its client has no credentials and has used up its allowance.
+    pub(super) fn push(&self, line: &Line<'_>) {
+        thread_local! {
+            static TEXT: RefCell<String> = const { RefCell::new(String::new()) };
+        }
+        // Under the policy to reject, the records of admitted calls are never dropped. Calls that are not
+        // held back could grow the queue without bound.
+        let name = filter::name_of(line.method);
+        let may_drop = !self.rejects
+            || name == "Watch"
+            || DIAGNOSTIC.contains(&name)
+            || PROPOSING.contains(&name) && !line.details.is_proposed;
+        let is_limited = self.is_of_stranger(line);
+        let kind = [line.client, line.method, client::error::code_name(line.code)];
+        TEXT.with_borrow_mut(|text| {
+            line.write(text, &self.member, |text| {
+                if !is_limited || self.strangers.lock().admit(kind, text.len(), self.clock.now_ms())
+                {
+                    self.queue.push(text, may_drop);
+                }
+            });
+            text.shrink_to(4096);
+        });
+    }
+
+    /// Returns whether authentication is enabled, the client is not a known user, and the call has neither
+    /// changed a key nor logged in. The v2 API has its own users, so its successful writes always count.
+    fn is_of_stranger(&self, line: &Line<'_>) -> bool {
+        let name = filter::name_of(line.method);
+        let has_changed = line.details.deleted > 0
+            || line.details.revision != 0 && line.keys.iter().any(|used| used.op == "put");
+        if has_changed
+            || line.details.is_proposed && line.method.starts_with("/v2/")
+            || line.code == Code::Ok && ["Authenticate", "PUT", "POST", "DELETE"].contains(&name)
+        {
+            return false;
+        }
+        self.status.upgrade().is_some_and(|status| {
+            let auth = status.shared().auth();
+            let user = line.client.strip_prefix("user:");
+            auth.is_enabled() && user.is_none_or(|name| auth.user(name).is_none())
+        })
+    }
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        self.queue.close(Duration::ZERO);
+    }
+}
+
+/// Queues the counts of the calls without a record of their own, if they are due at `now_ms`.
+fn push_counts(queue: &Queue, member: &str, strangers: &Mutex<Strangers>, now_ms: u64) {
+    let counts = strangers.lock().take_counts(now_ms);
+    for (kind, count) in counts {
+        queue.push(&line::of_count(member, &kind, count), true);
+    }
+}

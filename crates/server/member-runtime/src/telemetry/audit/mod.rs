@@ -1,0 +1,286 @@
+//! The audit log: a line of JSON for each selected call, with who made it, its keys and its outcome
+//! (docs/operate/isolation.md).
+//!
+//! No request is ever formatted as a whole. A line is built from [`Details`], which cannot hold a value,
+//! a password or a token, and from error texts that are constants.
+
+mod filter;
+mod line;
+mod log;
+mod restart;
+mod results;
+mod strangers;
+pub(crate) mod subjects;
+mod writer;
+mod writes;
+
+use std::{
+    borrow::Cow,
+    path::Path,
+    sync::{Arc, OnceLock, atomic::Ordering},
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use api::{error::Error, range::KeyRange};
+use bytes::Bytes;
+use config::Config;
+use tonic::Code;
+
+use self::{
+    line::Line,
+    log::{DIAGNOSTIC, Log, PROPOSING},
+    restart::Note,
+    subjects::key_use,
+    writes::Writes,
+};
+use crate::{
+    admission::calls::{self, Asked, Connection, Details, Record, short_method},
+    common::Failure,
+    status::MemberStatus,
+};
+
+const WATCH: &str = "/etcdserverpb.Watch/Watch";
+/// The error of an audited call that cannot be recorded.
+const UNAVAILABLE_TEXT: &str =
+    "oxetcd: the request was rejected because the audit log cannot be written";
+const UNAVAILABLE: Failure =
+    Failure::new(api::error::Code::Unavailable, Cow::Borrowed(UNAVAILABLE_TEXT));
+/// The same error for a snapshot, which clients would retry without end if it were `Unavailable`.
+const NO_SNAPSHOT: Failure =
+    Failure::new(api::error::Code::FailedPrecondition, Cow::Borrowed(UNAVAILABLE_TEXT));
+
+/// Something that a client did outside of the API, such as revealing a secret in the console.
+#[derive(Clone, Copy, Debug)]
+pub struct Event<'a> {
+    /// The client's identity.
+    pub client: &'a str,
+    /// What it did.
+    pub method: &'a str,
+    /// The key that it read.
+    pub key: &'a [u8],
+    /// The revision that it read.
+    pub revision: i64,
+}
+
+/// The counters of the audit log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Stats {
+    pub(crate) written: u64,
+    pub(crate) dropped: u64,
+    pub(crate) rejected: u64,
+    pub(crate) is_failing: bool,
+}
+
+/// The audit log of a member. It writes nothing unless it has been opened.
+pub struct Audit {
+    member: String,
+    writes: Writes,
+    log: OnceLock<Log>,
+}
+
+impl Audit {
+    pub(crate) fn new(member: &str) -> Audit {
+        Audit { member: member.to_owned(), writes: Writes::default(), log: OnceLock::new() }
+    }
+
+    /// Opens the file and starts its thread, if the flags ask for an audit log. `has_served` says whether
+    /// the member may have served requests before this start.
+    pub(crate) fn open(
+        &self,
+        config: &Config,
+        status: &Arc<MemberStatus>,
+        snap_dir: &Path,
+        has_served: bool,
+    ) -> anyhow::Result<()> {
+        let (config, note) = (config.audit(), Note::of(snap_dir));
+        // A run without an audit log removes the note too, so that the next log begins with a gap.
+        let lost = note.take().context("failed to read the state of the audit log")?;
+        if config.path.is_empty() {
+            if config.on_failure == "reject" {
+                tracing::warn!(
+                    "--audit-log-on-failure=reject has no effect without --audit-log-path, and \
+                     nothing is audited"
+                );
+            }
+            return Ok(());
+        }
+        let log = Log::open(&self.member, config, status, note, lost, has_served)?;
+        assert!(self.log.set(log).is_ok(), "a member opens its audit log once");
+        Ok(())
+    }
+
+    /// Writes the queued records. It blocks until they are written or a write fails, for ten seconds at most.
+    pub fn close(&self) {
+        if let Some(log) = self.log.get() {
+            log.close();
+        }
+    }
+
+    /// Adds to the details of the current call, if there is an audit log.
+    pub fn note(&self, add: impl FnOnce(&mut Details)) {
+        if self.log.get().is_some() {
+            calls::note(|call| add(call.details_mut()));
+        }
+    }
+
+    /// Rejects a call to an audited method while the log cannot be written, if that is the policy.
+    pub fn admit(&self, path: &str) -> Result<(), Failure> {
+        match self.log.get() {
+            Some(log) if log.must_reject(path) => log.reject().map_err(|failure| {
+                if filter::name_of(path) == "Snapshot" { NO_SNAPSHOT } else { failure }
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`Audit::admit`], for the current call once its client and keys are known.
+    pub(crate) fn admit_proposal(&self) -> Result<(), Failure> {
+        let Some(log) = self.log.get().filter(|log| log.rejects && log.queue.is_failing()) else {
+            return Ok(());
+        };
+        let is_audited = calls::note(|call| {
+            let Some(details) = call.details() else { return false };
+            PROPOSING.contains(&filter::name_of(call.method()))
+                && log.filter.has_method(call.method(), details.is_read)
+                && log.filter.has_client(call.client().name(), call.connection().anonymous().name())
+                && log.filter.has_keys(&details.keys)
+        });
+        if is_audited == Some(true) { log.reject() } else { Ok(()) }
+    }
+
+    /// Records an event regardless of the filters. After an error, the event must not take place.
+    pub fn record(&self, event: Event<'_>) -> Result<(), Failure> {
+        let Some(log) = self.log.get() else { return Ok(()) };
+        if log.rejects && log.queue.is_failing() {
+            return log.reject();
+        }
+        log.push(&Line {
+            client: event.client,
+            remote: None,
+            method: event.method,
+            keys: &[key_use("get", &Bytes::copy_from_slice(event.key), &Bytes::new())],
+            details: &Details::default(),
+            revision: event.revision,
+            code: Code::Ok,
+            error: None,
+            took: Duration::ZERO,
+        });
+        Ok(())
+    }
+
+    /// Returns why the log cannot be written, if it cannot.
+    pub fn error(&self) -> Option<String> {
+        self.log.get()?.queue.error()
+    }
+
+    /// Returns the counters, if there is an audit log.
+    pub(crate) fn stats(&self) -> Option<Stats> {
+        self.log.get().map(|log| Stats {
+            written: log.queue.written.load(Ordering::Relaxed),
+            dropped: log.queue.dropped.load(Ordering::Relaxed),
+            rejected: log.rejected.load(Ordering::Relaxed),
+            is_failing: log.queue.is_failing(),
+        })
+    }
+
+    /// Records the creation of a watcher, or the reason why it was denied.
+    pub(crate) fn watcher(
+        &self,
+        (connection, client): (&Connection, &str),
+        range: &KeyRange,
+        denied: Option<Error>,
+    ) {
+        let Some(log) = self.log.get() else { return };
+        let keys = [key_use("watch", range.start(), &range.end())];
+        let filter = &log.filter;
+        if filter.has_method(WATCH, true)
+            && filter.has_client(client, connection.anonymous().name())
+            && filter.has_keys(&keys)
+        {
+            log.push(&Line {
+                client,
+                remote: connection.ends().remote,
+                method: short_method(WATCH),
+                keys: &keys,
+                details: &Details::default(),
+                revision: 0,
+                code: denied.map_or(Code::Ok, |error| Code::from(error.code() as i32)),
+                error: denied.map(Error::message),
+                took: Duration::ZERO,
+            });
+        }
+    }
+
+    /// Records a finished call, if the filters select it.
+    pub(crate) fn finished(&self, call: &Record) {
+        let Some(log) = self.log.get() else { return };
+        let empty = Details::default();
+        let details = call.details().unwrap_or(&empty);
+        Self::record_call(log, call, details);
+        for (write, changes) in details.unanswered.iter().filter_map(|id| self.writes.release(*id))
+        {
+            self.record_changes(&write, &changes);
+        }
+    }
+
+    fn record_call(log: &Log, call: &Record, details: &Details) {
+        let is_read = details.is_read
+            || details.keys.is_empty() && matches!(call.asked(), Some(Asked::Reads(_)));
+        // Calls that were rejected for want of a log are only counted, so that they cannot fill the queue.
+        if call.method() == WATCH
+            || !log.filter.has_method(call.method(), is_read)
+            || !log.filter.has_client(call.client().name(), call.connection().anonymous().name())
+            || call.error() == Some(UNAVAILABLE_TEXT)
+        {
+            return;
+        }
+        let mut keys = Cow::Borrowed(&details.keys[..]);
+        if keys.is_empty() && details.succeeded.is_none() {
+            keys = subjects::of_read(call).into();
+        }
+        // A request of the v2 API, or one that was rejected before it was examined.
+        let mut details = Cow::Borrowed(details);
+        let has_result = call.answered().is_some() || details.succeeded.is_some();
+        if let Some(key) = call.key().filter(|_| keys.is_empty() && !has_result) {
+            match call.method().starts_with("/v2/") {
+                true => keys = subjects::of_v2(key, details.to_mut()).into(),
+                false => {
+                    keys =
+                        vec![key_use("request", &Bytes::copy_from_slice(key), &Bytes::new())].into()
+                }
+            }
+        }
+        if !log.filter.has_keys(&keys) {
+            return;
+        }
+        let known = |text| Error::ALL.iter().map(|it| it.message()).find(|known| *known == text);
+        let read_at = call.answered().map_or(0, |answered| answered.revision);
+        log.push(&Line {
+            client: call.client().name(),
+            remote: call.connection().ends().remote,
+            method: short_method(call.method()),
+            keys: &keys,
+            details: &details,
+            revision: if details.revision == 0 { read_at } else { details.revision },
+            code: call.code(),
+            error: call.error().and_then(known),
+            took: call.elapsed(),
+        });
+    }
+}
+
+impl Log {
+    fn must_reject(&self, path: &str) -> bool {
+        self.rejects
+            && self.queue.is_failing()
+            && self.filter.has_method(path, false)
+            && !DIAGNOSTIC.contains(&filter::name_of(path))
+            && !PROPOSING.contains(&filter::name_of(path))
+    }
+
+    fn reject(&self) -> Result<(), Failure> {
+        self.rejected.fetch_add(1, Ordering::Relaxed);
+        Err(UNAVAILABLE)
+    }
+}

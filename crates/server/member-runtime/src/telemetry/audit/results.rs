@@ -1,0 +1,134 @@
+//! Attributes what a write has changed to its sender, for the history of keys and for the audit log.
+
+use std::{sync::Arc, time::Duration};
+
+use api::{
+    etcdserverpb::{ResponseHeader, TxnResponse, response_op::Response as OpResponse},
+    event::Changes,
+};
+use apply::{Applied, Response};
+use tonic::Code;
+
+use super::{Audit, line::Line, subjects, writes::Write};
+use crate::{
+    admission::{
+        Proposal,
+        calls::{self, Details},
+    },
+    telemetry::usage::Usage,
+};
+
+const REVOKE: &str = "Lease/LeaseRevoke";
+/// The method of a revocation that the leader has proposed because the lease expired.
+const EXPIRE: &str = "Lease/Expire";
+
+impl Audit {
+    /// Registers the sender of the request `id`, which is about to be proposed. Outside of a call, the
+    /// sender is this member.
+    pub(crate) fn proposed(&self, id: u64, proposal: &Proposal) {
+        let (method, lease) = match proposal {
+            Proposal::Put(_) => ("KV/Put", None),
+            Proposal::DeleteRange(_) => ("KV/DeleteRange", None),
+            Proposal::Txn(_) => ("KV/Txn", None),
+            Proposal::Other(request) => match &request.lease_revoke {
+                Some(revoke) => (REVOKE, Some(revoke.id)),
+                None => return,
+            },
+        };
+        let is_awaited = self.log.get().is_some();
+        let of_call = calls::note(|call| {
+            if is_awaited {
+                call.details_mut().unanswered.push(id);
+            }
+            let (client, connection) = (call.client().name().clone(), call.connection());
+            let (origin, remote) =
+                (connection.anonymous().name().clone(), connection.ends().remote);
+            Write { client, origin, remote, method, lease, is_awaited }
+        });
+        let write = of_call.unwrap_or_else(|| {
+            let client: Arc<str> = format!("member:{}", self.member).into();
+            let method = if lease.is_some() { EXPIRE } else { method };
+            Write { origin: client.clone(), client, remote: None, method, lease, is_awaited: false }
+        });
+        self.writes.proposed(id, write);
+    }
+
+    /// Names the writer of the revision that an entry has created. The apply thread calls this.
+    pub(crate) fn applied(&self, applied: &Applied, usage: &Usage) {
+        let changes = applied.changes.as_ref();
+        let unreported = self.writes.applied(applied.request_id, changes, |write, changes| {
+            usage.wrote(&write.client, write.method, changes.revision);
+        });
+        if let Some((write, changes)) = unreported.zip(changes) {
+            self.record_changes(&write, changes);
+        }
+    }
+
+    /// Adds the result of a proposal to the record of the current call.
+    pub(crate) fn answered(&self, response: &Response) {
+        let revision = |header: Option<ResponseHeader>| header.map_or(0, |header| header.revision);
+        self.note(|details| {
+            let (header, deleted) = match response {
+                Response::Put(it) => (it.header, 0),
+                Response::DeleteRange(it) => (it.header, it.deleted),
+                Response::Txn(it) => {
+                    subjects::keep_taken(&mut details.keys, it);
+                    details.succeeded = Some(it.succeeded);
+                    (it.header, deleted_by(it))
+                }
+                Response::LeaseRevoke(it) => (it.header, 0),
+                _ => return,
+            };
+            details.revision = revision(header);
+            details.deleted += deleted;
+            let released = details.unanswered.pop().and_then(|id| self.writes.release(id));
+            // The response to a revocation does not list its keys.
+            if let Some((_, changes)) = released.filter(|(write, _)| write.lease.is_some()) {
+                subjects::of_changes(&changes, details);
+            }
+        });
+    }
+
+    /// Records what a write has changed when no call reports it, if the filters select it.
+    pub(super) fn record_changes(&self, write: &Write, changes: &Changes) {
+        let (filtered_as, method) =
+            if write.method == EXPIRE { (REVOKE, EXPIRE) } else { (write.method, "Audit/Applied") };
+        let Some(log) = self.log.get().filter(|log| {
+            log.filter.has_method(filtered_as, false)
+                && log.filter.has_client(&write.client, &write.origin)
+        }) else {
+            return;
+        };
+        let mut details = Details { is_proposed: true, ..Details::default() };
+        if method != EXPIRE {
+            details.name("request", write.method);
+        }
+        if let Some(lease) = write.lease {
+            details.name("lease", format!("{lease:x}"));
+        }
+        subjects::of_changes(changes, &mut details);
+        if log.filter.has_keys(&details.keys) {
+            log.push(&Line {
+                client: &write.client,
+                remote: write.remote,
+                method,
+                keys: &details.keys,
+                details: &details,
+                revision: changes.revision,
+                code: Code::Ok,
+                error: None,
+                took: Duration::ZERO,
+            });
+        }
+    }
+}
+
+/// Returns how many keys a transaction has deleted.
+fn deleted_by(txn: &TxnResponse) -> i64 {
+    let each = txn.responses.iter().map(|op| match &op.response {
+        Some(OpResponse::ResponseDeleteRange(it)) => it.deleted,
+        Some(OpResponse::ResponseTxn(it)) => deleted_by(it),
+        _ => 0,
+    });
+    each.sum()
+}

@@ -1,0 +1,165 @@
+//! Process metrics, and the Go runtime metrics that etcd dashboards use, filled with their closest
+//! equivalents. Values are read from `/proc` and the allocators at each scrape; a metric whose source
+//! is unavailable has no sample.
+
+use std::{
+    fmt::{Display, Write as _},
+    fs,
+};
+
+/// The page of process metrics that etcd's own exporter has, all read at one time.
+#[derive(Default)]
+struct Page(String);
+
+impl Page {
+    fn add(&mut self, name: &str, kind: &str, help: &str, value: Option<impl Display>) {
+        self.0 += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
+        if let Some(value) = value {
+            self.0 += &format!("{name} {value}\n");
+        }
+    }
+}
+
+/// The series as text.
+pub(super) fn text(tasks: &tokio::runtime::Handle) -> String {
+    let mut page = Page::default();
+    descriptors(&mut page);
+    times_and_memory(&mut page);
+    network(&mut page);
+    runtime(&mut page, tasks);
+    let (name, help) = (
+        "oxetcd_log_lines_lost_total",
+        "Log lines dropped because a log output was blocked or failed.",
+    );
+    page.add(name, "counter", help, Some(logging::lines_lost()));
+    page.0
+}
+
+/// The limit of open files, in force and at most.
+pub fn open_files_max() -> Option<u64> {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: the pointer is to a live structure of the right type.
+    let done = unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } == 0;
+    done.then_some(limit.rlim_cur)
+}
+
+fn descriptors(page: &mut Page) {
+    let open = fs::read_dir("/proc/self/fd").ok().map(Iterator::count);
+    page.add("os_fd_used", "gauge", "Open file descriptors.", open);
+    page.add("process_open_fds", "gauge", "Open file descriptors.", open);
+    let most = open_files_max();
+    page.add("os_fd_limit", "gauge", "Limit on open file descriptors.", most);
+    page.add("process_max_fds", "gauge", "Limit on open file descriptors.", most);
+}
+
+fn times_and_memory(page: &mut Page) {
+    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    // The name of the process, in parentheses, may have spaces.
+    let fields: Vec<&str> =
+        stat.rsplit_once(')').map_or(vec![], |(_, rest)| rest.split_whitespace().collect());
+    // Counted from the third field of proc(5), which comes first after the name.
+    let field = |number: usize| fields.get(number - 3).and_then(|value| value.parse::<f64>().ok());
+    // SAFETY: the call takes a plain number.
+    let ticks = unsafe { libc::sysconf(libc::_SC_CLK_TCK) } as f64;
+    let cpu = field(14).zip(field(15)).map(|(user, system)| (user + system) / ticks);
+    page.add("process_cpu_seconds_total", "counter", "User and system CPU time used.", cpu);
+    let booted = fs::read_to_string("/proc/stat").unwrap_or_default();
+    let booted = booted.lines().find_map(|line| line.strip_prefix("btime ")?.parse::<f64>().ok());
+    let start = booted.zip(field(22)).map(|(booted, start)| booted + start / ticks);
+    page.add(
+        "process_start_time_seconds",
+        "gauge",
+        "Unix time at which the process started.",
+        start,
+    );
+    page.add("process_virtual_memory_bytes", "gauge", "Virtual memory size.", field(23));
+    let most = match memory_max() {
+        Some(libc::RLIM_INFINITY) => Some("1.8446744073709552e+19".to_owned()),
+        most => most.map(|most| most.to_string()),
+    };
+    page.add(
+        "process_virtual_memory_max_bytes",
+        "gauge",
+        "Limit on the virtual memory size.",
+        most,
+    );
+    // SAFETY: the call takes a plain number.
+    let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as f64;
+    let resident = field(24).map(|pages| pages * page_bytes);
+    page.add(
+        "process_resident_memory_bytes",
+        "gauge",
+        "Resident memory size, including mapped pages of the backend file.",
+        resident,
+    );
+    page.add("go_threads", "gauge", "Operating system threads of the process.", field(20));
+}
+
+fn memory_max() -> Option<u64> {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: the pointer is to a live structure of the right type.
+    let done = unsafe { libc::getrlimit(libc::RLIMIT_AS, &raw mut limit) } == 0;
+    done.then_some(limit.rlim_cur)
+}
+
+/// Bytes of IP in and out of this network namespace, as Go's exporter counts them.
+fn network(page: &mut Page) {
+    let netstat = fs::read_to_string("/proc/self/net/netstat").unwrap_or_default();
+    let mut lines = netstat.lines().filter_map(|line| line.strip_prefix("IpExt:"));
+    let (names, values) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
+    let value = |name: &str| {
+        let mut pairs = names.split_whitespace().zip(values.split_whitespace());
+        pairs.find(|(found, _)| *found == name)?.1.parse::<u64>().ok()
+    };
+    let received = value("InOctets");
+    page.add(
+        "process_network_receive_bytes_total",
+        "counter",
+        "Bytes received over IP in the network namespace of the process.",
+        received,
+    );
+    let sent = value("OutOctets");
+    page.add(
+        "process_network_transmit_bytes_total",
+        "counter",
+        "Bytes sent over IP in the network namespace of the process.",
+        sent,
+    );
+}
+
+fn runtime(page: &mut Page, tasks: &tokio::runtime::Handle) {
+    let alive = tasks.metrics().num_alive_tasks();
+    page.add(
+        "go_goroutines",
+        "gauge",
+        "Tasks in the main async runtime, in place of goroutines.",
+        Some(alive),
+    );
+    let workers = tasks.metrics().num_workers();
+    page.add(
+        "go_sched_gomaxprocs_threads",
+        "gauge",
+        "Worker threads of the main async runtime.",
+        Some(workers),
+    );
+    let help = "Always 1; the label names the minimum Rust version in place of a Go version.";
+    writeln!(
+        page.0,
+        "# HELP go_info {help}\n# TYPE go_info gauge\ngo_info{{version=\"{TOOLCHAIN}\"}} 1"
+    )
+    .expect("a string takes everything");
+    let memory = crate::telemetry::profile::Memory::now();
+    let help = "Requested size of all live heap allocations.";
+    for name in ["alloc", "heap_alloc", "heap_inuse"] {
+        page.add(&format!("go_memstats_{name}_bytes"), "gauge", help, Some(memory.in_use));
+    }
+    let help = "Resident anonymous memory that is not in use by heap allocations.";
+    page.add("go_memstats_heap_idle_bytes", "gauge", help, Some(memory.idle()));
+    let help = "Resident anonymous memory, including thread stacks.";
+    for name in ["heap_sys", "sys"] {
+        page.add(&format!("go_memstats_{name}_bytes"), "gauge", help, Some(memory.private));
+    }
+}
+
+/// The toolchain that `etcd_server_go_version` and `go_info` name in place of a Go release.
+pub(super) const TOOLCHAIN: &str = concat!("rust", env!("CARGO_PKG_RUST_VERSION"));

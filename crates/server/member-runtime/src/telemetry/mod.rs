@@ -1,0 +1,14 @@
+//! Metrics, traces, profiles, usage accounting and the audit log.
+
+mod accounting;
+pub mod audit;
+pub mod describe;
+pub mod metrics;
+mod observers;
+pub mod profile;
+#[allow(clippy::disallowed_methods, reason = "traces are exported on the runtime of the member")]
+pub mod trace;
+pub mod usage;
+mod v2_stats;
+
+pub use self::observers::Observers;

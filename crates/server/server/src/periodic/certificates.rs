@@ -1,0 +1,90 @@
+//! The loop over the certificates in use: notes their ends, warns of those that are near, and renews
+//! the ones of `--auto-tls`.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use api::oxetcdpb::{Certificate, certificate};
+use member_runtime::{common::clock::unix_ms, handle::Handle};
+use tls::expiry::{Expiry, Kind, Urgency};
+
+use crate::tls_setup::Security;
+
+/// Time between two looks: an operator who has replaced a file sees the result at once.
+const LOOK: Duration = Duration::from_secs(5);
+/// Time between two attempts to renew, each of which may log a failure.
+const RENEW: Duration = Duration::from_secs(60 * 60);
+/// Time after which a warning is repeated, so that it outlasts the rotation of logs.
+const REMIND: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Runs for ever.
+pub(crate) async fn watch(handle: Handle, security: Security) {
+    let mut warned: BTreeMap<(Expiry, Urgency), Instant> = BTreeMap::new();
+    let mut failed: Option<Instant> = None;
+    loop {
+        let (all, now) = (security.expiries().await, (unix_ms() / 1000).cast_signed());
+        let told = all.iter().map(|expiry| to_proto(expiry, now)).collect();
+        handle.oversight().note(|findings| findings.certificates = told);
+        warned.retain(|_, at| at.elapsed() < REMIND);
+        for expiry in all.into_iter().filter(|expiry| expiry.urgency(now) != Urgency::Fine) {
+            let renewal = security.renewal(&expiry.file);
+            match renewal.filter(|_| failed.is_none_or(|at| at.elapsed() >= RENEW)) {
+                Some(renew) => {
+                    let done = executor::blocking(renew).await.unwrap_or(false);
+                    failed = (!done).then(Instant::now);
+                }
+                None => {
+                    warned.entry((expiry.clone(), expiry.urgency(now))).or_insert_with(|| {
+                        warn(&to_proto(&expiry, now));
+                        Instant::now()
+                    });
+                }
+            }
+        }
+        executor::next_tick(LOOK).await;
+    }
+}
+
+fn to_proto(expiry: &Expiry, now: i64) -> Certificate {
+    let kind = match expiry.kind {
+        Kind::Own => certificate::Kind::Own,
+        Kind::Authority => certificate::Kind::Authority,
+        Kind::Client => certificate::Kind::Client,
+    };
+    let urgency = match expiry.urgency(now) {
+        Urgency::Fine => certificate::Urgency::Fine,
+        Urgency::Soon => certificate::Urgency::Soon,
+        Urgency::Urgent => certificate::Urgency::Urgent,
+        Urgency::Expired => certificate::Urgency::Expired,
+    };
+    Certificate {
+        kind: kind.into(),
+        file: expiry.file.clone(),
+        common_name: expiry.common_name.clone(),
+        not_after: expiry.not_after,
+        days_left: expiry.days_left(now),
+        urgency: urgency.into(),
+    }
+}
+
+fn warn(certificate: &Certificate) {
+    let state = match certificate.urgency() {
+        certificate::Urgency::Expired => "has expired",
+        certificate::Urgency::Urgent => "expires within 7 days",
+        _ => "expires within 30 days",
+    };
+    let remedy = match certificate.kind() {
+        certificate::Kind::Client => "issue a new certificate to the client",
+        _ => "replace the file; it is reloaded without a restart",
+    };
+    tracing::warn!(
+        kind = certificate.kind().as_str_name().to_lowercase(),
+        file = certificate.file,
+        "common-name" = certificate.common_name,
+        "not-after" = go_text::time::rfc3339(certificate.not_after, None),
+        "days-left" = certificate.days_left,
+        "certificate {state}; {remedy}"
+    );
+}

@@ -1,0 +1,56 @@
+//! Leaves a data dir for etcd when a member stops during a downgrade: the next program on it is the
+//! older release (docs/start/rollback.md).
+
+use membership::Version;
+use repair::export::{Files, Target};
+
+use member_runtime::{handle::Handle, peers::versions as decide};
+
+/// Follows the cluster version until the member stops; returns the last one that a downgrade led to.
+///
+/// The downgrade itself may be over by then: a leader that runs etcd 3.5 ends it without waiting for the
+/// other members to be replaced.
+pub(crate) async fn follow(handle: Handle) -> Option<Version> {
+    let mut changes = handle.status().events().watch_cluster_version();
+    let mut seen = None;
+    loop {
+        seen = destination(&handle, seen);
+        tokio::select! {
+            changed = changes.changed() => changed.expect("the sender is in the handle"),
+            () = handle.progress().wait_stopping() => return seen,
+        }
+    }
+}
+
+/// Returns the cluster version if it is below this release because of a downgrade: the one under way, or
+/// one that was `seen`.
+fn destination(handle: &Handle, seen: Option<Version>) -> Option<Version> {
+    let membership = handle.shared().membership();
+    let cluster = membership.cluster_version()?;
+    let is_lowered = membership.downgrade().enabled || seen == Some(cluster);
+    let is_older = cluster < decide::server().minor_only();
+    (is_lowered && is_older && !membership.is_removed(handle.member())).then_some(cluster)
+}
+
+/// Exports the data dir of a member whose threads have ended, if a downgrade asks for that.
+pub(crate) fn export_if_due(handle: &Handle, files: &Files, seen: Option<Version>) {
+    let Some(release) = destination(handle, seen) else { return };
+    tracing::info!(
+        "target-version" = %release,
+        "exporting the data dir for etcd; if this is interrupted, run etcdutl export"
+    );
+    let target = Target { release: Some(release), all_stopped: false };
+    match repair::export::export(files, handle.store().backend(), target, &mut |_, _| {}) {
+        Ok(done) => tracing::info!(
+            "target-version" = %release,
+            bytes = done.bytes,
+            "consistent-index" = done.tail.applied,
+            "former-store" = repair::export::EXPORTED_NAME,
+            "exported the data dir for etcd"
+        ),
+        Err(error) => tracing::error!(
+            %error,
+            "failed to export the data dir; run etcdutl export before starting etcd on it"
+        ),
+    }
+}

@@ -1,0 +1,196 @@
+//! `Maintenance.Downgrade`: whether the cluster can go to an older version, beginning that, ending it.
+
+use std::sync::Arc;
+
+use api::{
+    error::{Code, Error},
+    etcdserverpb::{
+        DowngradeRequest, DowngradeResponse, InternalRaftRequest,
+        downgrade_request::DowngradeAction,
+    },
+    membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest},
+};
+use membership::{Downgrade, Version};
+
+use member_runtime::{
+    admission::{Proposer, Reader},
+    peers::client::PeerClient,
+};
+use member_runtime::{common::Failure, handle::Handle, status::MemberStatus};
+use member_runtime::{disk::StoreHandle, peers::versions as decide};
+
+/// The port that validates, begins and ends downgrades.
+#[derive(Clone)]
+pub(crate) struct Downgrades {
+    status: Arc<MemberStatus>,
+    proposer: Arc<Proposer>,
+    reader: Arc<Reader>,
+    store: StoreHandle,
+    peers: Arc<PeerClient>,
+}
+
+impl From<&Handle> for Downgrades {
+    fn from(handle: &Handle) -> Downgrades {
+        Downgrades {
+            status: handle.status().clone(),
+            proposer: handle.proposer().clone(),
+            reader: handle.reader().clone(),
+            store: handle.store().clone(),
+            peers: handle.peers().clone(),
+        }
+    }
+}
+
+/// Answers a request; the header is filled in.
+pub(crate) async fn downgrade(
+    ports: &Downgrades,
+    request: DowngradeRequest,
+) -> Result<DowngradeResponse, Failure> {
+    let answered = match DowngradeAction::try_from(request.action) {
+        Ok(DowngradeAction::Validate) => validate(ports, &request.version).await,
+        Ok(DowngradeAction::Enable) => enable(ports, &request.version).await,
+        Ok(DowngradeAction::Cancel) => cancel(ports).await,
+        Err(_) => {
+            let message = "etcdserver: unknown method".into();
+            return Err(Failure::new(Code::Unknown, message));
+        }
+    };
+    let version = decide::shown(answered?);
+    Ok(DowngradeResponse { header: Some(ports.status.header(0)), version })
+}
+
+/// Whether the cluster can go to this version; returns the one it has.
+async fn validate(ports: &Downgrades, target: &str) -> Result<Version, Failure> {
+    let target = parse(target)?;
+    let current = cluster_version(ports)?;
+    if !is_above_held_version(ports, target).await? {
+        check(ports, target).await?;
+    }
+    Ok(current)
+}
+
+async fn enable(ports: &Downgrades, target: &str) -> Result<Version, Failure> {
+    let enabled = async {
+        let target = parse(target)?;
+        if is_above_held_version(ports, target).await? {
+            return raise(ports, target).await;
+        }
+        check(ports, target).await?;
+        set(ports, Some(target)).await
+    };
+    if let Err(failure) = enabled.await {
+        tracing::warn!(error = %failure.message(), "reject downgrade request");
+        return Err(failure);
+    }
+    cluster_version(ports)
+}
+
+/// Returns whether a reversible migration has kept the cluster from ever exceeding `target`, and every
+/// member supports it. The steps of a rollback begin at 3.7, and must also work in such a cluster.
+async fn is_above_held_version(ports: &Downgrades, target: Version) -> Result<bool, Failure> {
+    ports.reader.linearizable().await?;
+    let members = ports.status.shared().membership().clone();
+    let held = ports.store.reversible().release(&members).filter(|_| !members.downgrade().enabled);
+    if !held.is_some_and(|held| (held..decide::server().minor_only()).contains(&target)) {
+        return Ok(false);
+    }
+    let others = members.members().filter(|member| member.id != ports.status.member());
+    for member in others.filter(|_| held != Some(target)) {
+        let versions = ports.peers.versions(member, ports.status.limits().request_timeout).await;
+        if !versions
+            .is_some_and(|it| it.is_reversible || Version::parse(&it.server) >= Some(target))
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Raises the cluster version to `target`, unless it is there already.
+async fn raise(ports: &Downgrades, target: Version) -> Result<(), Failure> {
+    if cluster_version(ports)? < target {
+        let cluster_version_set = Some(ClusterVersionSetRequest { ver: target.to_string() });
+        let request = InternalRaftRequest { cluster_version_set, ..Default::default() };
+        ports.proposer.propose(request).await?;
+    }
+    Ok(())
+}
+
+/// Ends a downgrade. That there is none is no failure to the client.
+async fn cancel(ports: &Downgrades) -> Result<Version, Failure> {
+    let cancelled = async {
+        ports.reader.linearizable().await?;
+        if !ports.status.shared().membership().downgrade().enabled {
+            return Err(Error::NoInflightDowngrade.into());
+        }
+        set(ports, None).await
+    };
+    if let Err(failure) = cancelled.await {
+        tracing::warn!(error = %failure.message(), "failed to cancel downgrade");
+    }
+    cluster_version(ports)
+}
+
+/// Proposes that a downgrade to this version begins, or that the one under way is over.
+pub(crate) async fn set(ports: &Downgrades, target: Option<Version>) -> Result<(), Failure> {
+    let ver = target.map(|target| target.to_string()).unwrap_or_default();
+    let downgrade_info_set = Some(DowngradeInfoSetRequest { enabled: target.is_some(), ver });
+    ports
+        .proposer
+        .propose(InternalRaftRequest { downgrade_info_set, ..Default::default() })
+        .await?;
+    Ok(())
+}
+
+fn parse(target: &str) -> Result<Version, Failure> {
+    decide::parse_target(target).ok_or_else(|| Error::WrongDowngradeVersionFormat.into())
+}
+
+fn cluster_version(ports: &Downgrades) -> Result<Version, Failure> {
+    let version = ports.status.shared().membership().cluster_version();
+    version.ok_or_else(|| Error::ClusterVersionUnavailable.into())
+}
+
+/// Judges a target by what the cluster has committed.
+async fn check(ports: &Downgrades, target: Version) -> Result<(), Failure> {
+    ports.reader.linearizable().await?;
+    let current = cluster_version(ports)?;
+    let under_way = ports.status.shared().membership().downgrade().clone();
+    Ok(judge(target, current, &under_way)?)
+}
+
+fn judge(target: Version, current: Version, under_way: &Downgrade) -> Result<(), Error> {
+    if Some(target) != decide::below(current) {
+        return Err(Error::InvalidDowngradeTargetVersion);
+    }
+    // Members of oxetcd go on from 3.6 to 3.5 without being replaced in between.
+    let goes_on = target == decide::OLDEST_TARGET
+        && Version::parse(&under_way.target_version) == Some(current);
+    if under_way.enabled && !goes_on {
+        return Err(Error::DowngradeInProcess);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_target_is_reported_before_a_running_downgrade() {
+        let v = |text| Version::parse(text).expect("a version");
+        let none = Downgrade::default();
+        let under_way = Downgrade { enabled: true, target_version: "3.6.0".into() };
+        let current = v("3.7.0");
+        assert_eq!(judge(v("3.6.0"), current, &none), Ok(()));
+        for target in ["3.7.0", "3.5.0", "3.8.0", "2.6.0"] {
+            let refused = Err(Error::InvalidDowngradeTargetVersion);
+            assert_eq!(judge(v(target), current, &none), refused);
+            assert_eq!(judge(v(target), current, &under_way), refused);
+        }
+        assert_eq!(judge(v("3.6.0"), current, &under_way), Err(Error::DowngradeInProcess));
+        assert_eq!(judge(v("3.5.0"), v("3.6.0"), &under_way), Ok(()));
+        let last = Downgrade { enabled: true, target_version: "3.5.0".into() };
+        assert_eq!(judge(v("3.4.0"), v("3.5.0"), &last), Err(Error::DowngradeInProcess));
+    }
+}

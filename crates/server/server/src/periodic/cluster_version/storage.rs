@@ -1,0 +1,89 @@
+//! The version of the storage schema: it follows the cluster version, and stands in the store from
+//! 3.6 on. Members of the cluster that read a snapshot of ours go by it.
+//!
+//! etcd refuses to lower it while its log holds what the older release cannot read. Ours can be
+//! lowered at once: an export has etcd begin behind those entries, and images carry no log.
+
+use backend::{Op, schema::meta};
+use membership::Version;
+
+use member_runtime::{common::Failure, threads::storage_loop};
+use member_runtime::{disk::StoreHandle, peers::versions as decide};
+
+/// The version of a store that has none recorded.
+const UNRECORDED: Version = Version { major: 3, minor: 5, patch: 0 };
+/// The first version that is recorded.
+const RECORDED_FROM: Version = Version { major: 3, minor: 6, patch: 0 };
+
+/// The version of the store; `None` as long as nothing is in it. Fails where its row is damaged.
+pub(crate) fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> {
+    let view = handle.backend().read()?;
+    if let Some(recorded) = meta::read_storage_version(&*view)? {
+        return Ok(Version::parse(&recorded));
+    }
+    let consistent = meta::read_consistent(&*view)?;
+    Ok(consistent.filter(|(_, term)| term.0 != 0).map(|_| UNRECORDED))
+}
+
+/// Brings the storage version in line with the cluster version, logs a change from `reported`, and
+/// returns the version to compare with next time. May block for a commit.
+///
+/// The entry that sets the cluster version writes the storage version too. This covers a backend that
+/// came from etcd or from a restore without one.
+pub(crate) fn follow_cluster(
+    handle: &StoreHandle,
+    reported: Option<Version>,
+) -> Result<Option<Version>, Failure> {
+    let cluster = handle.status().shared().membership().cluster_version();
+    let Some(cluster) = cluster.filter(|cluster| *cluster != decide::minimum()) else {
+        return Ok(reported);
+    };
+    let target = cluster.minor_only();
+    let is_target = |version: Option<Version>| version.map(Version::minor_only) == Some(target);
+    if !is_target(version(handle)?) {
+        storage_loop::flush(handle);
+    }
+    let current = version(handle)?;
+    if is_target(current) && is_target(reported) {
+        return Ok(current);
+    }
+    if let Some(before) = reported.filter(|_| !is_target(reported)) {
+        tracing::info!(
+            "cluster-version" = %cluster,
+            "storage-version" = %before,
+            "cluster version differs from storage version."
+        );
+    }
+    if !is_target(current) {
+        let Some(op) = step(current, target) else { return Ok(current) };
+        handle.window().append_background(vec![op]);
+        storage_loop::flush(handle);
+    }
+    tracing::info!("new-storage-version" = %target, "updated storage version");
+    let downgrade = handle.status().shared().membership().downgrade().clone();
+    if downgrade.enabled && version(handle)? == Some(target) {
+        tracing::info!(
+            "target-version" = %target,
+            "server-version" = api::version::SERVER,
+            "The server is ready to downgrade"
+        );
+        if let Err(error) = repair::export::check_v2_keys(&handle.status().shared().v2(), target) {
+            tracing::warn!(%error, "the data dir cannot be exported for the target version yet");
+        }
+    }
+    Ok(Some(target))
+}
+
+/// Returns the write that moves a store towards `target`; `None` when none is due now.
+fn step(current: Option<Version>, target: Version) -> Option<Op> {
+    // A store without a first entry waits for that.
+    let current = current?;
+    if target >= RECORDED_FROM {
+        return Some(meta::put_storage_version(&target.to_string()));
+    }
+    if target == UNRECORDED && current > target {
+        return Some(meta::delete_storage_version());
+    }
+    tracing::error!("cluster-version" = %target, "failed to update storage version");
+    None
+}

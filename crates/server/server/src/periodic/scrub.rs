@@ -1,0 +1,183 @@
+//! Reports corrupt backend rows, which are found by ordinary reads and by a slow scrub of all rows.
+//!
+//! A corrupt row is never served; its readers get etcd's "corrupt cluster" error. The member logs the row,
+//! fails `/readyz` and `/health`, and transfers leadership. It does not raise the CORRUPT alarm, which makes
+//! *every* member refuse requests, because the checksum proves that the fault is local. If applying an entry
+//! depends on a corrupt row, the member exits rather than diverge. Self-healing or `etcdutl rebuild` repairs it.
+
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use backend::{
+    Bucket, Damage,
+    schema::{key::RevisionKey, revision},
+    scrub::{self, Position},
+};
+
+use member_runtime::{common::fatal, handle::Handle};
+
+/// The interval at which the corruption that reads have found is collected.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The size of one step of the scrub.
+const STEP_BYTES: u64 = 1 << 20;
+/// The pause after each step, with which the scrub reads about 16 MiB a second.
+const STEP_PAUSE: Duration = Duration::from_millis(60);
+/// Steps between two writes of the position.
+const STEPS_PER_SAVE: u64 = 64;
+/// The file that holds the position, in `member/snap`.
+const POSITION_NAME: &str = "oxetcd.scrub";
+
+/// Logs the corruption that reads have found, with `remedy`, until the member stops.
+pub(crate) async fn watch(handle: Handle, remedy: String) {
+    let mut known = BTreeSet::new();
+    loop {
+        tokio::select! {
+            () = executor::next_tick(INTERVAL) => {}
+            () = handle.progress().wait_stopping() => return,
+        }
+        forget_compacted(&handle, &mut known).await;
+        let mut found = handle.store().backend().take_damage();
+        found.retain(|damage| known.insert(damage.clone()));
+        if found.is_empty() {
+            continue;
+        }
+        let first = handle.store().damaged().add(found.len());
+        for damage in &found {
+            log_row(&handle, damage, &remedy);
+        }
+        if first && handle.status().leads() {
+            tracing::warn!("transferring leadership because the backend is corrupt");
+            handle.proposer().hand_over_leadership().await;
+        }
+    }
+}
+
+/// Stops counting the corrupt rows that a compaction or a snapshot from the leader has removed.
+async fn forget_compacted(handle: &Handle, known: &mut BTreeSet<Damage>) {
+    if handle.store().damaged().reason().is_none() {
+        return known.clear();
+    }
+    let compacted = handle.shared().store().compact_revision();
+    let is_old = |row: &&Damage| row.revision().is_some_and(|it| it.main <= compacted);
+    let mut rows: Vec<Damage> = known.iter().filter(is_old).cloned().collect();
+    let backend = handle.store().backend().clone();
+    let gone = executor::blocking(move || {
+        let view = backend.read().ok()?;
+        rows.retain(|row| matches!(view.get(row.bucket, &row.key), Ok(None)));
+        Some(rows)
+    });
+    for row in gone.await.ok().flatten().unwrap_or_default() {
+        tracing::info!(%row, "a compaction has removed a corrupt row");
+        known.remove(&row);
+        handle.store().damaged().remove(1);
+    }
+}
+
+fn log_row(handle: &Handle, damage: &Damage, remedy: &str) {
+    let key = user_key(handle, damage);
+    tracing::error!(
+        "local-member-id" = %handle.member(),
+        row = %damage,
+        key = key.as_deref().unwrap_or("unknown"),
+        "a row in the backend is corrupt and will not be served; {remedy}"
+    );
+}
+
+/// Returns the user key of a row in the `key` bucket, which the `revision` bucket also records.
+fn user_key(handle: &Handle, damage: &Damage) -> Option<String> {
+    if damage.bucket != Bucket::Key {
+        return None;
+    }
+    let of = damage.revision()?;
+    let view = handle.store().backend().read().ok()?;
+    let put = RevisionKey::new(of, damage.key.len() == backend::schema::key::TOMBSTONE_BYTES);
+    let row = view.get(Bucket::Revision, &put).ok()??;
+    Some(revision::decode(&row)?.key.escape_ascii().to_string())
+}
+
+/// Scrubs the backend once each `period`, continuing where an earlier process stopped.
+pub(crate) async fn scrub(handle: Handle, period: Duration) {
+    let path = handle.snap_dir().join(POSITION_NAME);
+    let (mut at, ended) = read(&path);
+    let mut wait = match at {
+        Some(_) => INTERVAL,
+        None => period.saturating_sub(since(ended)).max(INTERVAL),
+    };
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(wait) => {}
+            () = handle.progress().wait_stopping() => return,
+        }
+        if !walk(&handle, &path, at.take().unwrap_or_default()).await {
+            return;
+        }
+        wait = period.max(INTERVAL);
+    }
+}
+
+/// Runs one scrub. Returns false if the member stops.
+async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
+    let (mut at, mut steps) = (from, 0_u64);
+    let (mut rows, mut bytes, mut damaged) = (0, 0, 0);
+    loop {
+        let backend = handle.store().backend().clone();
+        let step = executor::blocking(move || scrub::step(&*backend, &at, STEP_BYTES));
+        let step = match step.await.expect("a step does not panic") {
+            Ok(step) => step,
+            Err(error) if error.is_damage() => {
+                tracing::error!(%error, "aborted the scrub because the backend is corrupt");
+                return true;
+            }
+            Err(error) => fatal("failed to read the backend", &error),
+        };
+        (rows, bytes, damaged) = (rows + step.rows, bytes + step.bytes, damaged + step.damaged);
+        steps += 1;
+        let Some(next) = step.next else { break };
+        if steps.is_multiple_of(STEPS_PER_SAVE) {
+            save(path, Some(&next));
+        }
+        at = next;
+        tokio::select! {
+            () = tokio::time::sleep(STEP_PAUSE) => {}
+            () = handle.progress().wait_stopping() => {
+                save(path, Some(&at));
+                return false;
+            }
+        }
+    }
+    save(path, None);
+    tracing::info!(rows, bytes, damaged, "finished the scrub of the backend");
+    true
+}
+
+/// Returns the position of an unfinished scrub, and when the last one finished.
+fn read(path: &PathBuf) -> (Option<Position>, u64) {
+    let Ok(bytes) = fs::read(path) else { return (None, 0) };
+    let Some((ended, position)) = bytes.split_first_chunk::<8>() else { return (None, 0) };
+    let at = (!position.is_empty()).then(|| Position::from_bytes(position));
+    (at, u64::from_be_bytes(*ended))
+}
+
+/// Saves the position. After a failure, the next scrub merely starts from the beginning.
+fn save(path: &Path, at: Option<&Position>) {
+    let mut bytes = now().to_be_bytes().to_vec();
+    bytes.extend(at.map(Position::to_bytes).unwrap_or_default());
+    let temporary = path.with_extension("scrub.tmp");
+    let kept: io::Result<()> =
+        fs::write(&temporary, bytes).and_then(|()| fs::rename(&temporary, path));
+    if let Err(error) = kept {
+        tracing::warn!(path = %path.display(), %error, "failed to save the progress of the scrub");
+    }
+}
+
+fn now() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+}
+
+fn since(unix: u64) -> Duration {
+    Duration::from_secs(now().saturating_sub(unix))
+}
