@@ -30,6 +30,15 @@ pub fn escape(bytes: &[u8]) -> Cow<'_, str> {
     }
 }
 
+/// Quotes a word for a POSIX shell, unless it needs no quotes.
+pub fn shell_word(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,=@%+".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
 /// A list of texts as `%q` writes a slice: `["a" "b"]`.
 pub fn quote_list<T: AsRef<[u8]>>(texts: &[T]) -> String {
     let quoted: Vec<_> = texts.iter().map(quote).collect();

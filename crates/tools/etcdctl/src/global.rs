@@ -202,44 +202,37 @@ impl Secure {
             skip_verify: flags.bool("insecure-skip-tls-verify"),
         })
     }
-}
 
-impl Secure {
-    /// What gRPC connections with TLS are opened with; none when nothing asks for TLS.
+    /// Returns the TLS connector for gRPC, or `None` if no flag asks for TLS.
     fn connector(&self) -> Result<Option<tls::Connector>, Failure> {
-        let options = self.options()?;
-        options.map(connector).transpose().map_err(Failure::bad_args)
+        let options = self.client_options().map_err(Failure::bad_args)?;
+        let has_settings =
+            [&self.cert, &self.cacert, &self.server_name].iter().any(|it| !it.is_empty());
+        let wants_tls = has_settings || !self.insecure_transport || self.skip_verify;
+        wants_tls.then(|| connector(options)).transpose().map_err(Failure::bad_args)
     }
 
-    /// What connections for HTTP with TLS are opened with.
+    /// Returns the TLS connector for HTTP/1.
     pub(crate) fn http_connector(&self) -> Result<tls::Connector, Failure> {
-        let options = self.options()?.unwrap_or_default();
+        let options = self.client_options().map_err(Failure::bad_args)?;
         tls::Connector::new(options).map_err(Failure::bad_args)
     }
 
-    fn options(&self) -> Result<Option<tls::ClientOptions>, Failure> {
-        let file = |path: &str| (!path.is_empty()).then(|| path.into());
-        let key_pair = match (file(&self.cert), file(&self.key)) {
-            (Some(cert), Some(key)) => Some((cert, key)),
-            (None, None) => None,
-            _ => {
-                let (key, cert) = (&self.key, &self.cert);
-                return Err(Failure::bad_args(format!(
-                    "KeyFile and CertFile must both be present[key: {key}, cert: {cert}]"
-                )));
-            }
-        };
-        let named = !(self.cacert.is_empty() && self.server_name.is_empty());
-        if key_pair.is_none() && !named && self.insecure_transport && !self.skip_verify {
-            return Ok(None);
+    pub(crate) fn client_options(&self) -> Result<tls::ClientOptions, String> {
+        let Secure { cert, key, .. } = self;
+        if cert.is_empty() != key.is_empty() {
+            return Err(format!(
+                "KeyFile and CertFile must both be present[key: {key}, cert: {cert}]"
+            ));
         }
-        Ok(Some(tls::ClientOptions {
+        let file = |path: &str| (!path.is_empty()).then(|| path.into());
+        Ok(tls::ClientOptions {
             trusted_ca_file: file(&self.cacert),
-            key_pair,
+            key_pair: file(cert).zip(file(key)),
             server_name: Some(self.server_name.clone()).filter(|name| !name.is_empty()),
             insecure_skip_verify: self.skip_verify,
             ..tls::ClientOptions::default()
-        }))
+        })
     }
 }
 

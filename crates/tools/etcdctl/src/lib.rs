@@ -6,48 +6,51 @@
 //! **Architecture invariant:** what scripts read (standard output, exit codes, `Error:` lines) is
 //! etcdctl's to the byte; help texts are our own.
 
-pub mod browser;
+#![forbid(unsafe_code)]
+
+mod browser;
 mod commands;
-mod console;
 mod global;
 mod log;
 mod printer;
 mod process;
 mod progress;
 mod session;
-pub mod v2;
+mod v2;
 
 use std::{ffi::OsString, io::Write, os::unix::ffi::OsStringExt, process::ExitCode};
 
-use commands::ROOT;
-use go_flags::{Asked, Command, Misused, exit::Failure, usage};
+use go_flags::{
+    Asked, Misused,
+    exit::{Failure, Outcome},
+    flag::Flags,
+    usage,
+};
 
-pub use console::console;
+use commands::ROOT;
+
+pub use browser::shell::console::console;
 
 /// The entry point of a tool.
 pub type Main = fn(Vec<OsString>) -> ExitCode;
+/// The implementation of the v2 `backup` command, which takes its flags.
+pub type Backup = fn(&Flags) -> Outcome;
 
 /// Runs the command line; the first of `args` is the program's name. The few commands that work on files are
 /// passed to `etcdutl` and `v2_backup`.
 ///
 /// `ETCDCTL_API=2` in the environment asks for the command line of the v2 store.
-pub fn main(args: Vec<OsString>, etcdutl: Main, v2_backup: crate::v2::Backup) -> ExitCode {
+pub fn main(args: Vec<OsString>, etcdutl: Main, v2_backup: Backup) -> ExitCode {
     commands::snapshot::ETCDUTL.get_or_init(|| etcdutl);
-    if std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2") {
-        for name in ["ETCDCTL_CA_FILE", "ETCDCTL_CERT_FILE", "ETCDCTL_KEY_FILE"] {
-            let value = std::env::var(name).unwrap_or_default();
-            if let Err(why) = go_flags::secret::check(name, &value) {
-                return Failure::error(why).exit();
-            }
-        }
-        return crate::v2::main(args, v2_backup);
-    }
     let words: Vec<_> = args.into_iter().skip(1).map(OsString::into_vec).collect();
-    run(&ROOT, &words).unwrap_or_else(|failure| failure.exit())
+    if std::env::var_os("ETCDCTL_API").is_some_and(|version| version == "2") {
+        return v2::main(&words, v2_backup);
+    }
+    run(&words).unwrap_or_else(|failure| failure.exit())
 }
 
-fn run(root: &'static Command, words: &[Vec<u8>]) -> Result<ExitCode, Failure> {
-    match go_flags::read(root, words) {
+fn run(words: &[Vec<u8>]) -> Result<ExitCode, Failure> {
+    match go_flags::read(&ROOT, words) {
         Ok(Asked::Run(run, invocation)) => {
             if let Some(hint) = go_flags::flag_without_dashes(&invocation) {
                 eprintln!("Warning: {hint}");

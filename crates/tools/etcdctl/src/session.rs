@@ -14,6 +14,7 @@ use go_flags::{
     format::Format,
 };
 use tokio::runtime::{Builder, Runtime};
+use tracing::subscriber::{DefaultGuard, NoSubscriber, set_default};
 
 use crate::{
     global::{self, Spec},
@@ -23,10 +24,11 @@ use crate::{
 
 /// One command at work.
 pub(crate) struct Session {
-    flags: Flags,
-    spec: Spec,
-    format: Format,
-    runtime: Runtime,
+    /// Includes the values that come from the environment.
+    pub(crate) flags: Flags,
+    pub(crate) spec: Spec,
+    pub(crate) format: Format,
+    pub(crate) runtime: Runtime,
 }
 
 impl Session {
@@ -82,14 +84,14 @@ impl Session {
         Ok(self.client()?.with_timeout(self.timeout()))
     }
 
+    /// Suppresses the client's log messages until the guard is dropped, unless `--debug` is set.
+    pub(crate) fn mute_client_log(&self) -> Option<DefaultGuard> {
+        (!self.flags.bool("debug")).then(|| set_default(NoSubscriber::new()))
+    }
+
     /// `--command-timeout`.
     pub(crate) fn timeout(&self) -> Duration {
         self.flags.duration("command-timeout")
-    }
-
-    /// What runs the work of the command.
-    pub(crate) fn runtime(&self) -> &Runtime {
-        &self.runtime
     }
 
     /// Runs `work` to its end.
@@ -110,21 +112,6 @@ impl Session {
     /// Prints that something was done: `text` for people, the header of the answer for programs.
     pub(crate) fn done(&self, header: Option<ResponseHeader>, text: impl Into<Vec<u8>>) -> Outcome {
         self.print(&Answer::Done { text: text.into(), header })
-    }
-
-    /// The flags, with those that the environment sets.
-    pub(crate) fn flags(&self) -> &Flags {
-        &self.flags
-    }
-
-    /// The cluster, as the flags describe it.
-    pub(crate) fn spec(&self) -> &Spec {
-        &self.spec
-    }
-
-    /// The output format.
-    pub(crate) fn format(&self) -> Format {
-        self.format
     }
 }
 

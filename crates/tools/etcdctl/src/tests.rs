@@ -1,6 +1,6 @@
 //! Command lines that are understood or refused before anything is asked of a cluster.
 
-use go_flags::Invocation;
+use go_flags::{Command, Invocation};
 
 use super::*;
 
@@ -88,7 +88,7 @@ fn what_is_refused_is_refused_in_cobras_words() {
 
 #[test]
 fn failures_have_etcdctls_codes() {
-    let code = |line: &str| run(&ROOT, &words(line)).err().map(|failure| failure.code());
+    let code = |line: &str| run(&words(line)).err().map(|failure| failure.code());
     for (line, expected) in [
         ("nope", 1),
         ("get --nope", 1),

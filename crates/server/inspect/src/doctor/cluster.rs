@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::{error::Error as Etcd, etcdserverpb::Member};
+use go_text::quote::shell_word;
 
 use super::{
     finding::{
@@ -10,7 +11,7 @@ use super::{
         Level::{Critical, Note, Unknown, Warning},
         list, seconds,
     },
-    remedy::{LONG_TIMEOUT, shell_word},
+    remedy::LONG_TIMEOUT,
     visits::{Visit, Visits, cause},
 };
 

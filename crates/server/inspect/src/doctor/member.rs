@@ -6,6 +6,7 @@ use api::{
     etcdserverpb::Member,
     oxetcdpb::{AutopilotSettings, Replication, replication::State},
 };
+use go_text::quote::shell_word;
 
 use super::{
     finding::{
@@ -13,7 +14,6 @@ use super::{
         Level::{Note, Warning},
         seconds,
     },
-    remedy::shell_word,
     visits::{Visit, Visits, cause},
 };
 

@@ -25,8 +25,9 @@ use go_flags::exit::Failure;
 use query::Querier;
 
 pub use finding::{Finding, Level};
+pub use go_text::quote::shell_word;
 pub use query::{Access, unix_ms};
-pub use remedy::{Commands, shell_word};
+pub use remedy::Commands;
 pub use visits::{Comparison, Miss, Skipped, Visit, Visits, cause};
 
 /// Visits every member, and compares their revisions and, if `hashes` is set, their data. It blocks,

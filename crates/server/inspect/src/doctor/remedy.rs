@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use go_text::quote::shell_word;
+
 /// The connection flags of etcdctl that `etcdutl rebuild` has too.
 const REBUILD_FLAGS: [&str; 4] = ["cacert", "cert", "key", "insecure-skip-tls-verify"];
 /// The timeout for commands whose duration depends on the size of the backend.
@@ -51,13 +53,4 @@ impl Commands {
         let flags: String = flags.map(|(name, value)| format!(" --{name}={value}")).collect();
         format!(" --endpoints={}{flags}", shell_word(&endpoints.join(",")))
     }
-}
-
-/// Quotes a word for a POSIX shell, unless it needs no quotes. Members supply some of these words.
-pub fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,=@%+".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }

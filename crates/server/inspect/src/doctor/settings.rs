@@ -3,11 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use go_text::quote::quote;
+use go_text::quote::{quote, shell_word};
 
 use super::{
     finding::{Finding, Level::Warning, list},
-    remedy::shell_word,
     visits::Visits,
 };
 

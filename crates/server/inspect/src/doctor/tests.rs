@@ -5,9 +5,9 @@ use api::{
     etcdserverpb::{DowngradeInfo, Member},
     oxetcdpb::{AutopilotSettings, MemberSetup, Replication, SharedSetting, replication::State},
 };
+use go_text::quote::shell_word;
 
 use super::{
-    remedy::shell_word,
     visits::{Skipped, Visit},
     *,
 };

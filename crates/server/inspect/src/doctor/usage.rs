@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use api::oxetcdpb::{QuotaUse, Refusals};
-use go_text::{quote::escape, size::bytes};
+use go_text::{
+    quote::{escape, shell_word},
+    size::bytes,
+};
 
 use super::{
     finding::{
@@ -11,7 +14,6 @@ use super::{
         Level::{Note, Warning},
         seconds,
     },
-    remedy::shell_word,
     storage,
     visits::{Visit, Visits},
 };

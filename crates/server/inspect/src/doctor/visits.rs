@@ -6,10 +6,11 @@ use api::{
     oxetcdpb::{InspectResponse, MemberSetup, Replication},
 };
 use client::error::Error;
+use go_text::quote::shell_word;
 
 use super::{
     finding::list,
-    remedy::{Commands, LONG_TIMEOUT, shell_word},
+    remedy::{Commands, LONG_TIMEOUT},
 };
 
 /// The responses of one member.

@@ -1,39 +1,94 @@
-//! Exploring the keys of a cluster: `ls`, `tree`, `du`, `history`, `diff`, values decoded, and a shell to
-//! walk around in (docs/operate/shell.md). etcdctl of etcd has none of it.
-//!
-//! The commands are tables without a function: etcdctl adds its own, which opens a [`View`] as its flags
-//! say and calls [`read`] or [`shell`]. What the shell needs of etcdctl in turn is [`Etcdctl`].
+//! The key browser: `ls`, `tree`, `du`, `history`, `diff` and the interactive `shell`
+//! (docs/operate/shell.md). etcd's etcdctl has none of these commands.
 
-mod history;
-mod reading;
-mod shell;
-mod tree;
+pub(crate) mod history;
+pub(crate) mod shell;
+pub(crate) mod tree;
 
-use go_flags::Command;
+use std::io::{BufWriter, Write, stdout};
 
-pub use history::{diff::difference, revision};
-pub use inspect::key_view::decode;
-pub use reading::{arguments, read};
-pub use shell::{
-    Etcdctl,
-    console::{Connect, run as console},
-    read::glob,
-    run as shell,
+use go_flags::{
+    Invocation,
+    exit::{Failure, Outcome},
+    flag::Flags,
+    format::Format,
 };
-pub use tree::{
-    Look, View,
-    keyspace::{Keyspace, decoded},
-};
+use inspect::key_view::{children::top, decode::paint::Screen, keyspace::Keyspace};
 
-/// `ls`.
-pub const LS: Command = tree::ls::COMMAND;
-/// `tree`.
-pub const TREE: Command = tree::walk::COMMAND;
-/// `du`.
-pub const DU: Command = tree::du::COMMAND;
-/// `history`.
-pub const HISTORY: Command = history::log::COMMAND;
-/// `diff`.
-pub const DIFF: Command = history::diff::COMMAND;
-/// `shell`.
-pub const SHELL: Command = shell::COMMAND;
+use crate::session::Session;
+use history::{diff, log};
+use tree::{Look, View, du, ls, walk};
+
+/// Runs any of the browser's commands from the command line.
+fn run(invocation: &Invocation) -> Outcome {
+    let name = invocation.command().name();
+    let path = arguments(invocation)?;
+    let session = Session::open(invocation)?;
+    let json = match session.format {
+        Format::Simple => false,
+        Format::Json if name != "tree" => true,
+        _ => return Err(Format::unsupported(session.flags.text("write-out"))),
+    };
+    let keys = Keyspace { client: session.client()?, timeout: session.timeout(), revision: 0 };
+    let view = View { keys, look: Look { screen: Screen::stdout(), json } };
+    if name == "shell" {
+        return shell::run(invocation, &session, view, path);
+    }
+    let mut out = BufWriter::new(stdout().lock());
+    let outcome = session.run(read(name, &view, &session.flags, path, &mut out));
+    out.flush()?;
+    outcome
+}
+
+/// Validates the arguments before connecting, and returns the key or prefix that they name.
+fn arguments(invocation: &Invocation) -> Result<Option<&[u8]>, Failure> {
+    let name = invocation.command().name();
+    let path = match (invocation.args(), name) {
+        ([path], _) => Some(&path[..]),
+        (_, "history") => return Err(Failure::bad_args("history expects exactly one key")),
+        ([], "diff") => Some(&[][..]),
+        ([], _) => None,
+        _ => return Err(Failure::bad_args(format!("{name} expects at most one prefix"))),
+    };
+    if name == "diff" {
+        diff::span(invocation.flags(), 0)?;
+    }
+    Ok(path)
+}
+
+/// Runs a read-only command on `path`, or on all keys. The shell calls this too.
+async fn read(
+    name: &str,
+    view: &View,
+    flags: &Flags,
+    path: Option<&[u8]>,
+    out: &mut dyn Write,
+) -> Outcome {
+    let View { mut keys, look } = view.clone();
+    if name == "diff" {
+        let span = diff::span(flags, keys.revision)?;
+        let now = Keyspace { revision: 0, ..keys };
+        let options = diff::Options::from_flags(flags);
+        return diff::diff(&now, look, path.unwrap_or_default(), span, options, out).await;
+    }
+    if flags.changed("rev") {
+        keys.revision = flags.int("rev").max(0);
+    }
+    let path = match path {
+        Some(path) => path.to_vec(),
+        None => top(&keys, 0).await?,
+    };
+    match name {
+        "ls" => ls::ls(&keys, look, &path, flags.bool("long"), out).await,
+        "tree" => {
+            let depth = walk::depth(flags.uint("depth"));
+            walk::tree(&keys, &path, depth, look.screen, out).await
+        }
+        "du" => du::du(&keys, look, &path, du::Options::from_flags(flags), out).await,
+        "history" => {
+            let options = log::Options::from_flags(flags);
+            log::history(&View { keys, look }, &path, options, out).await
+        }
+        name => unreachable!("{name} is not a read-only command"),
+    }
+}

@@ -128,5 +128,5 @@ fn print(session: &Session, settings: &AutopilotSettings) -> Outcome {
     let text = format!(
         "Autopilot is {state}: dead after {dead}, start within {start}, permanent learners: {permanent}\n"
     );
-    Records::One(&Record { columns, details: Vec::new() }, &text).print(session.format())
+    Records::One(&Record { columns, details: Vec::new() }, &text).print(session.format)
 }

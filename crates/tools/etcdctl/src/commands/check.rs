@@ -88,7 +88,7 @@ async fn compact(client: &Client, revision: i64) -> Outcome {
 
 /// `--auto-defrag`: every endpoint, one after the other.
 fn defragment(session: &Session) -> Outcome {
-    for endpoint in &session.spec().endpoints {
+    for endpoint in &session.spec.endpoints {
         say(format_args!("Defragmenting {}", quote(endpoint)))?;
         let client = session.client_at(endpoint)?.with_timeout(CLEANUP);
         session.run(client.defragment(DefragmentRequest {}))?;

@@ -28,7 +28,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let revision = only(invocation, "compaction command needs 1 argument")?;
     let revision = number::parse_int(&revision, 10).map_err(Failure::error)?;
     let session = Session::open(invocation)?;
-    let physical = session.flags().bool("physical");
+    let physical = session.flags.bool("physical");
     let request = CompactionRequest { revision, physical };
     session.run(session.timed_client()?.compact(request))?;
     say(format_args!("compacted revision {revision}"))

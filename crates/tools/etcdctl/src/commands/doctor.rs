@@ -6,8 +6,8 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Flags, Kind},
 };
-use inspect::doctor::{Access, Commands, Finding, shell_word};
-use tracing::subscriber::{NoSubscriber, set_default};
+use go_text::quote::shell_word;
+use inspect::doctor::{Access, Commands, Finding};
 
 use crate::{
     global::{self, Spec},
@@ -42,17 +42,17 @@ fn run(invocation: &Invocation) -> Outcome {
     }
     let session = Session::open(invocation)?;
     // Failed calls become findings, which the client's log messages would bury.
-    let _quiet = (!session.flags().bool("debug")).then(|| set_default(NoSubscriber::new()));
+    let _quiet = session.mute_client_log();
     let config = |endpoint: &str| {
-        Spec { endpoints: vec![endpoint.to_owned()], ..session.spec().clone() }.config()
+        Spec { endpoints: vec![endpoint.to_owned()], ..session.spec.clone() }.config()
     };
-    let access = Access { runtime: session.runtime(), timeout: session.timeout(), config: &config };
-    let hashes = !session.flags().bool("skip-hashes");
+    let access = Access { runtime: &session.runtime, timeout: session.timeout(), config: &config };
+    let hashes = !session.flags.bool("skip-hashes");
     let visits = inspect::doctor::examine(access, commands(invocation.flags(), &session), hashes)?;
     let findings = inspect::doctor::diagnose(&visits);
     let records: Vec<_> = findings.iter().map(record).collect();
     let text: String = findings.iter().map(Finding::line).collect();
-    Records::Told(&records, &text).print(session.format())?;
+    Records::Told(&records, &text).print(session.format)?;
     match findings.first().map_or(0, |worst| worst.level.exit_code()) {
         0 => Ok(()),
         code => Err(Failure::silent(code)),
@@ -62,7 +62,7 @@ fn run(invocation: &Invocation) -> Outcome {
 /// Describes how the commands in remedies reach the cluster. `given` are the flags on the command line,
 /// without those from the environment.
 pub(super) fn commands(given: &Flags, session: &Session) -> Commands {
-    let (all, spec) = (session.flags(), session.spec());
+    let (all, spec) = (&session.flags, &session.spec);
     let set = CONNECTION_FLAGS.into_iter().filter(|name| all.changed(name));
     let mut flags: Vec<_> = set.map(|name| (name, shell_word(&all.shown(name)))).collect();
     match &spec.credentials {

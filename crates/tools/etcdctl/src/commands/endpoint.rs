@@ -60,7 +60,7 @@ fn health(invocation: &Invocation) -> Outcome {
     let endpoints = endpoints(&session)?;
     let mut configs = Vec::new();
     for endpoint in &endpoints {
-        let mut spec = session.spec().clone();
+        let mut spec = session.spec.clone();
         spec.endpoints = vec![endpoint.clone()];
         configs.push(spec.config()?);
     }
@@ -141,7 +141,7 @@ fn status(invocation: &Invocation) -> Outcome {
             }
         }
     }
-    match session.flags().bool("replication") {
+    match session.flags.bool("replication") {
         true => replication::of_endpoints(&session, &list)?,
         false => session.print(&Answer::EndpointStatus(&list))?,
     }
@@ -150,7 +150,7 @@ fn status(invocation: &Invocation) -> Outcome {
 
 fn hash_kv(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let revision = session.flags().int("rev");
+    let revision = session.flags.int("rev");
     let mut list = Vec::new();
     let mut failure = None;
     for endpoint in endpoints(&session)? {
@@ -170,10 +170,10 @@ fn hash_kv(invocation: &Invocation) -> Outcome {
 /// The endpoints to go to one by one: the configured ones, or those that the cluster's members
 /// advertise.
 pub(super) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
-    if !session.flags().bool("cluster") {
-        return Ok(global::given_endpoints(session.flags()));
+    if !session.flags.bool("cluster") {
+        return Ok(global::given_endpoints(&session.flags));
     }
-    let mut spec = session.spec().clone();
+    let mut spec = session.spec.clone();
     (spec.max_request_bytes, spec.max_recv_bytes) = (0, 0);
     let failed = |error: String| Failure::error(error);
     let client = session.client_of(&spec).map_err(|failure| failure.with_code(1))?;

@@ -36,7 +36,7 @@ fn run(invocation: &Invocation) -> Outcome {
             return Err(unchanged(&format_args!("member {:x} has not started", member.id)));
         }
         let who = format!("{} at {}", member.name, member.client_urls.join(","));
-        let spec = Spec { endpoints: member.client_urls, ..session.spec().clone() };
+        let spec = Spec { endpoints: member.client_urls, ..session.spec.clone() };
         let client = session.client_of(&spec)?.with_timeout(session.timeout());
         let state =
             session.run(client.inspect()).map_err(|error| unchanged(&failure(&who, &error)))?;

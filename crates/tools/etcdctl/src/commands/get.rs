@@ -2,7 +2,6 @@
 
 mod revisions;
 
-use crate::browser::decode::print::{DECODE, MANAGED_FIELDS, REVEAL};
 use api::{
     etcdserverpb::{
         RangeRequest,
@@ -18,6 +17,7 @@ use go_flags::{
     format::Format,
 };
 use go_text::quote::quote;
+use inspect::key_view::decode::print::{DECODE, MANAGED_FIELDS, REVEAL};
 
 use crate::{
     printer::{Answer, Display},
@@ -100,19 +100,19 @@ pub(crate) const CONSISTENCY: Flag = Flag::new(
 fn run(invocation: &Invocation) -> Outcome {
     let request = request(invocation.flags(), invocation.args())?;
     let session = Session::open(invocation)?;
-    if revisions::is_asked(session.flags()) {
+    if revisions::is_asked(&session.flags) {
         return revisions::run(&session, request);
     }
     let client = session.timed_client()?;
-    let answer = match session.flags().bool("stream") {
+    let answer = match session.flags.bool("stream") {
         true => session.run(client.range_collected(request))?,
         false => session.run(client.range(request))?,
     };
-    if session.flags().bool("count-only") && session.format() != Format::Fields {
+    if session.flags.bool("count-only") && session.format != Format::Fields {
         return Err(Failure::bad_args("--count-only is only for `--write-out=fields`"));
     }
-    let value_only = session.flags().bool("print-value-only");
-    if value_only && session.format() != Format::Simple {
+    let value_only = session.flags.bool("print-value-only");
+    if value_only && session.format != Format::Simple {
         return Err(Failure::bad_args("print-value-only is only for `--write-out=simple`"));
     }
     let display = Display { value_only, ..session.display() };

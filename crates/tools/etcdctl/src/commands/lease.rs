@@ -73,7 +73,7 @@ fn time_to_live(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let client = session.client()?;
     let id = id(invocation, "")?;
-    let keys = session.flags().bool("keys");
+    let keys = session.flags.bool("keys");
     let response = session
         .run(client.lease_time_to_live(LeaseTimeToLiveRequest { id, keys }))
         .map_err(unreachable_lease)?;
@@ -90,7 +90,7 @@ fn keep_alive(invocation: &Invocation) -> Outcome {
     let id = id(invocation, "lease keep-alive command needs lease ID as argument")?;
     let session = Session::open(invocation)?;
     let client = session.client()?;
-    if session.flags().bool("once") {
+    if session.flags.bool("once") {
         let answer = session.run(client.keep_alive_once(id)).map_err(unreachable_lease)?;
         return session.print(&Answer::KeepAlive(&answer));
     }
@@ -101,7 +101,7 @@ fn keep_alive(invocation: &Invocation) -> Outcome {
         }
         Ok::<(), Failure>(())
     })?;
-    if session.format() == Format::Simple {
+    if session.format == Format::Simple {
         say(format_args!("lease {id:016x} expired or revoked."))?;
     }
     Ok(())

@@ -37,7 +37,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let name = String::from_utf8_lossy(name);
     let session = Session::open(invocation)?;
     let client = session.client()?;
-    let ttl = session.flags().int("ttl");
+    let ttl = session.flags.int("ttl");
     session.run(hold(&session, &client, &name, ttl, command))
 }
 

@@ -13,7 +13,6 @@ use api::{
         DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
     },
     mvccpb::{Event, event::EventType},
-    range::prefix_end,
 };
 use bytes::Bytes;
 use client::{client::Client, error::Error, kv};
@@ -22,6 +21,7 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Flags, Kind},
 };
+use inspect::key_view::keyspace::range_of;
 
 use crate::{
     global::{self, Secure, Spec},
@@ -109,7 +109,7 @@ fn run(invocation: &Invocation) -> Outcome {
             ..Secure::default()
         },
         credentials,
-        ..session.spec().clone()
+        ..session.spec.clone()
     };
     let to = session.client_of(&spec)?;
     let from = session.client()?;
@@ -177,7 +177,7 @@ impl Mirror {
         let probe = if self.prefix.is_empty() { b"foo".to_vec() } else { self.prefix.clone() };
         let answer = self.from.range(kv::get(probe)).await?;
         let revision = answer.header.unwrap_or_default().revision;
-        let (mut key, range_end) = self.range();
+        let (mut key, range_end) = range_of(&self.prefix);
         let mut progress = Progress::new("copying", Unit::Things("keys"));
         let mut total = None;
         loop {
@@ -217,7 +217,7 @@ impl Mirror {
 
     /// Copies changes: one transaction a revision, unless a revision has too many of them.
     async fn follow(&self, from: i64) -> Result<(), Error> {
-        let (key, range_end) = self.range();
+        let (key, range_end) = range_of(&self.prefix);
         let request =
             WatchCreateRequest { key, range_end, start_revision: from, ..Default::default() };
         let mut watcher = self.from.watch(request).await;
@@ -273,13 +273,5 @@ impl Mirror {
     fn moved(&self, key: &[u8]) -> Bytes {
         let rest = key.strip_prefix(&self.prefix[..]).unwrap_or(key);
         [&self.dest_prefix[..], rest].concat().into()
-    }
-
-    /// The keys to copy.
-    fn range(&self) -> (Bytes, Bytes) {
-        match self.prefix.is_empty() {
-            true => (Bytes::from_static(&[0]), Bytes::from_static(&[0])),
-            false => (self.prefix.clone().into(), prefix_end(&self.prefix)),
-        }
     }
 }

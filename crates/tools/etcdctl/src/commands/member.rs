@@ -74,11 +74,11 @@ fn add(invocation: &Invocation) -> Outcome {
     }
     let session = Session::open(invocation)?;
     let client = session.timed_client()?;
-    let is_learner = session.flags().bool("learner");
+    let is_learner = session.flags.bool("learner");
     let request = MemberAddRequest { peer_urls: peer_urls::parse(urls)?, is_learner };
     let answer = session.run(client.member_add(request))?;
     session.print(&Answer::MemberAdd(&answer))?;
-    if session.format() != Format::Simple {
+    if session.format != Format::Simple {
         return Ok(());
     }
     let added = answer.member.unwrap_or_default().id;
@@ -116,7 +116,7 @@ fn update(invocation: &Invocation) -> Outcome {
 fn list(invocation: &Invocation) -> Outcome {
     let linearizable = !serializable(invocation.flags())?;
     let session = Session::open(invocation)?;
-    if session.flags().bool("replication") {
+    if session.flags.bool("replication") {
         return replication::of_members(&session);
     }
     let request = MemberListRequest { linearizable };

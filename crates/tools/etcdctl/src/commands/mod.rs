@@ -1,46 +1,43 @@
 //! The commands, one family a file. A command is a [`Command`] table; [`ROOT`] lists them.
 
-pub(crate) mod alarm;
+mod alarm;
 mod arguments;
-pub(crate) mod auth;
-pub(crate) mod autopilot;
-pub(crate) mod backup;
-pub(crate) mod check;
-pub(crate) mod compaction;
-pub(crate) mod completion;
-pub(crate) mod defrag;
-pub(crate) mod del;
-pub(crate) mod doctor;
-pub(crate) mod downgrade;
-pub(crate) mod elect;
-pub(crate) mod endpoint;
-pub(crate) mod explorer;
+mod auth;
+mod autopilot;
+mod backup;
+mod check;
+mod compaction;
+mod completion;
+mod defrag;
+mod del;
+mod doctor;
+mod downgrade;
+mod elect;
+mod endpoint;
 mod finalize_migration;
 pub(crate) mod get;
-pub(crate) mod help;
-pub(crate) mod lease;
-pub(crate) mod lock;
-pub(crate) mod make_mirror;
-pub(crate) mod member;
-pub(crate) mod move_leader;
-pub(crate) mod options;
+mod help;
+mod lease;
+mod lock;
+mod make_mirror;
+mod member;
+mod move_leader;
+mod options;
 mod peer_urls;
 pub(crate) mod put;
-pub(crate) mod quota;
+mod quota;
 mod replication;
-pub(crate) mod role;
+mod role;
 pub(crate) mod snapshot;
-pub(crate) mod top;
-pub(crate) mod txn;
-pub(crate) mod user;
-pub(crate) mod version;
-pub(crate) mod watch;
+mod top;
+mod txn;
+mod user;
+mod version;
+mod watch;
 
 use go_flags::Command;
 
-use explorer::runs;
-
-use crate::global;
+use crate::{browser, global};
 
 /// The tool itself.
 pub(crate) static ROOT: Command = Command::parent(
@@ -72,12 +69,12 @@ pub(crate) static ROOT: Command = Command::parent(
         &downgrade::COMMAND,
         &options::COMMAND,
         &help::COMMAND,
-        &runs(crate::browser::LS),
-        &runs(crate::browser::TREE),
-        &runs(crate::browser::DU),
-        &runs(crate::browser::HISTORY),
-        &runs(crate::browser::DIFF),
-        &runs(crate::browser::SHELL),
+        &browser::tree::ls::COMMAND,
+        &browser::tree::walk::COMMAND,
+        &browser::tree::du::COMMAND,
+        &browser::history::log::COMMAND,
+        &browser::history::diff::COMMAND,
+        &browser::shell::COMMAND,
         &backup::COMMAND,
         &doctor::COMMAND,
         &autopilot::COMMAND,

@@ -22,7 +22,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let target_id = arguments::member(&target).map_err(Failure::bad_args)?;
     let session = Session::open(invocation)?;
     let deadline = tokio::time::Instant::now() + session.timeout();
-    for endpoint in &session.spec().endpoints {
+    for endpoint in &session.spec.endpoints {
         let client = session.client_at(endpoint)?.with_deadline(deadline);
         let status = session.run(client.status(StatusRequest {}))?;
         let leader = status.leader;
@@ -32,6 +32,6 @@ fn run(invocation: &Invocation) -> Outcome {
             return session.print(&answer);
         }
     }
-    let endpoints = session.spec().endpoints.join(" ");
+    let endpoints = session.spec.endpoints.join(" ");
     Err(Failure::bad_args(format!("no leader endpoint given at [{endpoints}]")))
 }

@@ -7,7 +7,6 @@ use go_flags::{
 };
 use go_text::size::{self, bytes};
 use inspect::top::{Gatherer, Order, QuotaRow};
-use tracing::subscriber::{NoSubscriber, set_default};
 
 use super::replication::failure;
 use crate::{
@@ -87,8 +86,8 @@ fn change(invocation: &Invocation, quota: Quota, remove: bool) -> Outcome {
 /// Names the members that do not enforce quotas, or that could not be asked.
 fn warn_of_other_members(session: &Session) -> Outcome {
     // The client's log messages would only repeat the warnings.
-    let _quiet = (!session.flags().bool("debug")).then(|| set_default(NoSubscriber::new()));
-    let spec = session.spec();
+    let _quiet = session.mute_client_log();
+    let spec = &session.spec;
     let mut gatherer = Gatherer::new(spec.config()?, spec.endpoints.clone(), session.timeout());
     let samples = session.run(gatherer.gather());
     for member in inspect::top::merge(&samples, Order::Cost, 1).members {
@@ -123,5 +122,5 @@ fn print(session: &Session, uses: &[QuotaUse], if_none: &str) -> Outcome {
         ];
         records.push(Record { columns, details: Vec::new() });
     }
-    Records::Told(&records, if text.is_empty() { if_none } else { &text }).print(session.format())
+    Records::Told(&records, if text.is_empty() { if_none } else { &text }).print(session.format)
 }

@@ -30,7 +30,7 @@ const ASK: Duration = Duration::from_millis(100);
 pub(super) fn of_members(session: &Session) -> Outcome {
     let told = ask_leader(session)?;
     let list: Vec<_> = told.members.iter().filter_map(|member| record(&told, member.id)).collect();
-    Records::List(&list).print(session.format())
+    Records::List(&list).print(session.format)
 }
 
 /// Prints the members behind these endpoints.
@@ -46,7 +46,7 @@ pub(super) fn of_endpoints(session: &Session, statuses: &[Status]) -> Outcome {
         record.columns.insert(0, ("endpoint", Value::Text(endpoint.clone())));
         list.push(record);
     }
-    Records::List(&list).print(session.format())
+    Records::List(&list).print(session.format)
 }
 
 /// Finds the leader by way of the endpoints, and returns what it tells.
@@ -59,7 +59,7 @@ pub(super) fn ask_leader(session: &Session) -> Result<InspectResponse, Failure> 
         let leader = told.members.iter().find(|it| it.id == leader && !it.client_urls.is_empty());
         if let Some(leader) = leader.filter(|_| told.replication.is_empty()) {
             let who = format!("the leader at {}", leader.client_urls.join(","));
-            let spec = Spec { endpoints: leader.client_urls.clone(), ..session.spec().clone() };
+            let spec = Spec { endpoints: leader.client_urls.clone(), ..session.spec.clone() };
             let leader = session.client_of(&spec)?.with_timeout(session.timeout());
             told = session.run(leader.inspect()).map_err(|error| failure(&who, &error))?;
         }

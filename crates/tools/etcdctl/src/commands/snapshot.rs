@@ -108,7 +108,7 @@ fn save(invocation: &Invocation) -> Outcome {
     let path = PathBuf::from(OsStr::from_bytes(path));
     let session = Session::open(invocation)?;
     let failed = |text: String| Failure::new(Code::Interrupted, text);
-    let endpoint = match &session.spec().endpoints[..] {
+    let endpoint = match &session.spec.endpoints[..] {
         [endpoint] => endpoint.clone(),
         all => {
             let text = "snapshot must be requested to one selected node, not multiple";
@@ -117,7 +117,7 @@ fn save(invocation: &Invocation) -> Outcome {
     };
     let client = session.client().map_err(|failure| failure.with_code(5))?;
     // Without the flag a snapshot takes as long as it takes.
-    let client = match session.flags().changed("command-timeout") {
+    let client = match session.flags.changed("command-timeout") {
         true => client.with_timeout(session.timeout()),
         false => client,
     };

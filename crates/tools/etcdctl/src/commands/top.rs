@@ -12,7 +12,6 @@ use go_flags::{
     format::Format,
 };
 use inspect::top::{Gatherer, Order, Report};
-use tracing::subscriber::{NoSubscriber, set_default};
 
 use crate::session::Session;
 
@@ -56,19 +55,19 @@ fn run(invocation: &Invocation) -> Outcome {
         return Err(Failure::bad_args("--interval must be positive"));
     }
     let session = Session::open(invocation)?;
-    let is_json = match session.format() {
+    let is_json = match session.format {
         Format::Json => true,
         Format::Simple | Format::Table => false,
         Format::Fields => return Err(Format::unsupported("fields")),
         Format::Protobuf => return Err(Format::unsupported("protobuf")),
     };
     // Members that fail are listed in the report, which the client's log messages would garble.
-    let _quiet = (!session.flags().bool("debug")).then(|| set_default(NoSubscriber::new()));
+    let _quiet = session.mute_client_log();
     let is_terminal = !is_json && stdout().is_terminal();
     let count = if is_terminal || flags.changed("count") { flags.uint("count") } else { 1 };
     let is_live = is_terminal && count != 1;
     let limit = usize::try_from(flags.uint("limit")).ok().filter(|limit| *limit > 0);
-    let spec = session.spec();
+    let spec = &session.spec;
     let mut gatherer = Gatherer::new(spec.config()?, spec.endpoints.clone(), session.timeout());
     for number in 1.. {
         let samples = session.run(gatherer.gather());
@@ -126,9 +125,6 @@ fn require_a_member(report: &Report) -> Outcome {
 
 /// Returns the columns and rows of the terminal.
 fn terminal_size() -> Option<(usize, usize)> {
-    let mut size = libc::winsize { ws_row: 0, ws_col: 0, ws_xpixel: 0, ws_ypixel: 0 };
-    // SAFETY: this request writes one `winsize`, and the pointer is valid for the call.
-    let result = unsafe { libc::ioctl(libc::STDOUT_FILENO, libc::TIOCGWINSZ, &raw mut size) };
-    (result == 0 && size.ws_col > 0 && size.ws_row > 0)
-        .then(|| (size.ws_col.into(), size.ws_row.into()))
+    let size = rustix::termios::tcgetwinsize(stdout()).ok()?;
+    (size.ws_col > 0 && size.ws_row > 0).then(|| (size.ws_col.into(), size.ws_row.into()))
 }

@@ -40,7 +40,7 @@ fn run(invocation: &Invocation) -> Outcome {
     }
     let session = Session::open(invocation)?;
     let client = session.client()?;
-    let interactive = session.flags().bool("interactive");
+    let interactive = session.flags.bool("interactive");
     let prompt = |text: &str| -> Outcome {
         if interactive {
             writeln!(std::io::stdout(), "{text}")?;

@@ -97,7 +97,7 @@ fn get(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let client = session.client()?;
     let response = session.run(client.user_get(AuthUserGetRequest { name: user.clone() }))?;
-    if !session.flags().bool("detail") {
+    if !session.flags.bool("detail") {
         return session.print(&Answer::UserGet { user: &user, response: &response });
     }
     say(format_args!("User: {user}"))?;

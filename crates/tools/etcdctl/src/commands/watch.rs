@@ -5,7 +5,6 @@ use std::{io::BufRead, sync::Arc};
 use api::{
     etcdserverpb::WatchCreateRequest,
     mvccpb::{Event, event::EventType},
-    range::prefix_end,
 };
 use bytes::Bytes;
 use client::{
@@ -22,6 +21,7 @@ use go_text::{
     quote::{quote, quote_list},
     words,
 };
+use inspect::key_view::keyspace::range_of;
 use tokio::sync::mpsc;
 
 use crate::{
@@ -98,7 +98,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let arguments = arguments(invocation, &environment).map_err(Failure::bad_args)?;
     let session = Session::open(invocation)?;
     let client = session.client()?.require_leader();
-    let plan = plan(session.flags(), arguments).map_err(Failure::bad_args)?;
+    let plan = plan(&session.flags, arguments).map_err(Failure::bad_args)?;
     session.run(async {
         let watcher = client.watch(plan.request).await;
         follow(session.display(), watcher, &plan.command).await
@@ -136,13 +136,11 @@ fn arguments(
 fn plan(flags: &Flags, arguments: Arguments) -> Result<Plan, &'static str> {
     let Arguments { keys, command } = arguments;
     let prefix = flags.bool("prefix");
-    let everything = Bytes::from_static(&[0]);
     let (key, range_end) = match &keys[..] {
         [] => return Err(BAD_COUNT),
         [_, _] if prefix => return Err("`range_end` and `--prefix` are mutually exclusive"),
         [key, end] => (key.clone().into(), end.clone().into()),
-        [key, ..] if prefix && key.is_empty() => (everything.clone(), everything),
-        [key, ..] if prefix => (key.clone().into(), prefix_end(key)),
+        [key, ..] if prefix => range_of(key),
         [key, ..] => (key.clone().into(), Bytes::new()),
     };
     let request = WatchCreateRequest {

@@ -55,16 +55,6 @@ impl Fields {
                 let roles = response.roles.iter().map(|role| format!(" {}", quote(role)));
                 writeln!(out, "\"Roles\" :{}", roles.collect::<String>())?;
             }
-            answer => return self.other(answer, out),
-        }
-        Ok(())
-    }
-}
-
-impl Fields {
-    /// Answers of leases, and those of which only the header is shown.
-    fn other(&self, answer: &Answer<'_>, out: &mut dyn Write) -> Outcome {
-        match answer {
             Answer::Grant(r) => {
                 self.header(&r.header, out)?;
                 self.lease("ID", r.id, out)?;

@@ -53,23 +53,106 @@ impl Json {
                     });
                 });
             }),
-            answer => json::object(&mut text, |o| self.members(o, answer)),
+            answer => json::object(&mut text, |o| self.object(o, answer)),
         }
         text.push('\n');
         out.write_all(text.as_bytes())?;
         Ok(())
     }
-}
 
-impl Json {
-    /// Answers about members, whose ids may be texts; then everything else.
-    fn members(&self, o: &mut Object<'_>, answer: &Answer<'_>) {
-        let (all, added, members) = match answer {
-            Answer::MemberAdd(r) => (r.header, r.member.as_ref(), &r.members),
-            Answer::MemberChanged { list, .. } => (list.header, None, &list.members),
-            Answer::MemberList(r) => (r.header, None, &r.members),
-            answer => return keys(o, answer),
-        };
+    fn object(&self, o: &mut Object<'_>, answer: &Answer<'_>) {
+        match answer {
+            Answer::Get(r) => range(o, r),
+            Answer::Put(r) => put(o, r),
+            Answer::Del(r) => del(o, r),
+            Answer::Txn(r) => txn(o, r),
+            Answer::Watch(r) => watch(o, r),
+            Answer::Grant(r) => {
+                header_members(o, r.header);
+                o.number_always("ID", r.id);
+                o.number_always("TTL", r.ttl);
+                o.text_always("Error", &r.error);
+            }
+            Answer::Revoke { response, .. } => header(o, response.header),
+            Answer::KeepAlive(r) => {
+                header_members(o, r.header);
+                o.number_always("ID", r.id);
+                o.number_always("TTL", r.ttl);
+            }
+            Answer::TimeToLive { response: r, .. } => {
+                header_members(o, r.header);
+                o.number_always("id", r.id);
+                o.number_always("ttl", r.ttl);
+                o.number_always("granted-ttl", r.granted_ttl);
+                match r.keys.is_empty() {
+                    true => o.null("keys"),
+                    false => o.list("keys", &r.keys, |out, key| json::bytes(out, key)),
+                }
+            }
+            Answer::Leases(r) => {
+                header_members(o, r.header);
+                o.list_always("leases", &r.leases, |out, lease| {
+                    json::object(out, |o| o.number_always("id", lease.id));
+                });
+            }
+            Answer::Alarm(r) => {
+                header(o, r.header);
+                o.list("alarms", &r.alarms, |out, alarm| {
+                    json::object(out, |o| {
+                        o.number("memberID", alarm.member_id);
+                        o.number("alarm", alarm.alarm);
+                    });
+                });
+            }
+            Answer::MemberAdd(r) => self.members(o, r.header, r.member.as_ref(), &r.members),
+            Answer::MemberChanged { list, .. } => self.members(o, list.header, None, &list.members),
+            Answer::MemberList(r) => self.members(o, r.header, None, &r.members),
+            Answer::MoveLeader { response, .. } => header(o, response.header),
+            Answer::Downgrade { response, .. } => {
+                header(o, response.header);
+                o.text("version", &response.version);
+            }
+            Answer::AuthStatus(r) => {
+                header(o, r.header);
+                o.flag("enabled", r.enabled);
+                o.number("authRevision", r.auth_revision);
+            }
+            Answer::RoleGet { response, .. } => {
+                header(o, response.header);
+                o.list("perm", &response.perm, |out, perm| {
+                    json::object(out, |o| {
+                        o.number("permType", perm.perm_type);
+                        o.bytes("key", &perm.key);
+                        o.bytes("range_end", &perm.range_end);
+                    });
+                });
+            }
+            Answer::RoleList(r) => {
+                header(o, r.header);
+                o.list("roles", &r.roles, |out, name| json::text(out, name));
+            }
+            Answer::UserGet { response, .. } => {
+                header(o, response.header);
+                o.list("roles", &response.roles, |out, name| json::text(out, name));
+            }
+            Answer::UserList(r) => {
+                header(o, r.header);
+                o.list("users", &r.users, |out, name| json::text(out, name));
+            }
+            Answer::Done { header: all, .. } => header(o, *all),
+            Answer::EndpointHealth(_) | Answer::EndpointStatus(_) | Answer::EndpointHashKv(_) => {
+                unreachable!("endpoints are printed as an array")
+            }
+        }
+    }
+
+    fn members(
+        &self,
+        o: &mut Object<'_>,
+        all: Header,
+        added: Option<&pb::Member>,
+        members: &[pb::Member],
+    ) {
         if !self.hex {
             header(o, all);
             if let Some(added) = added {
@@ -92,96 +175,6 @@ impl Json {
             o.object("member", |o| hex_member(o, added));
         }
         o.list_always("members", members, |out, one| json::object(out, |o| hex_member(o, one)));
-    }
-}
-
-/// Answers about keys and leases; then everything else.
-fn keys(o: &mut Object<'_>, answer: &Answer<'_>) {
-    match answer {
-        Answer::Get(r) => range(o, r),
-        Answer::Put(r) => put(o, r),
-        Answer::Del(r) => del(o, r),
-        Answer::Txn(r) => txn(o, r),
-        Answer::Watch(r) => watch(o, r),
-        Answer::Grant(r) => {
-            header_members(o, r.header);
-            o.number_always("ID", r.id);
-            o.number_always("TTL", r.ttl);
-            o.text_always("Error", &r.error);
-        }
-        Answer::Revoke { response, .. } => header(o, response.header),
-        Answer::KeepAlive(r) => {
-            header_members(o, r.header);
-            o.number_always("ID", r.id);
-            o.number_always("TTL", r.ttl);
-        }
-        Answer::TimeToLive { response: r, .. } => {
-            header_members(o, r.header);
-            o.number_always("id", r.id);
-            o.number_always("ttl", r.ttl);
-            o.number_always("granted-ttl", r.granted_ttl);
-            match r.keys.is_empty() {
-                true => o.null("keys"),
-                false => o.list("keys", &r.keys, |out, key| json::bytes(out, key)),
-            }
-        }
-        Answer::Leases(r) => {
-            header_members(o, r.header);
-            o.list_always("leases", &r.leases, |out, lease| {
-                json::object(out, |o| o.number_always("id", lease.id));
-            });
-        }
-        Answer::Alarm(r) => {
-            header(o, r.header);
-            o.list("alarms", &r.alarms, |out, alarm| {
-                json::object(out, |o| {
-                    o.number("memberID", alarm.member_id);
-                    o.number("alarm", alarm.alarm);
-                });
-            });
-        }
-        answer => auth(o, answer),
-    }
-}
-
-/// Answers about users and roles, and those that have little more than a header.
-fn auth(o: &mut Object<'_>, answer: &Answer<'_>) {
-    let texts = |out: &mut String, text: &String| json::text(out, text);
-    match answer {
-        Answer::MoveLeader { response, .. } => header(o, response.header),
-        Answer::Downgrade { response, .. } => {
-            header(o, response.header);
-            o.text("version", &response.version);
-        }
-        Answer::AuthStatus(r) => {
-            header(o, r.header);
-            o.flag("enabled", r.enabled);
-            o.number("authRevision", r.auth_revision);
-        }
-        Answer::RoleGet { response, .. } => {
-            header(o, response.header);
-            o.list("perm", &response.perm, |out, perm| {
-                json::object(out, |o| {
-                    o.number("permType", perm.perm_type);
-                    o.bytes("key", &perm.key);
-                    o.bytes("range_end", &perm.range_end);
-                });
-            });
-        }
-        Answer::RoleList(r) => {
-            header(o, r.header);
-            o.list("roles", &r.roles, texts);
-        }
-        Answer::UserGet { response, .. } => {
-            header(o, response.header);
-            o.list("roles", &response.roles, texts);
-        }
-        Answer::UserList(r) => {
-            header(o, r.header);
-            o.list("users", &r.users, texts);
-        }
-        Answer::Done { header: all, .. } => header(o, *all),
-        _ => unreachable!("every answer is written by one of the functions"),
     }
 }
 

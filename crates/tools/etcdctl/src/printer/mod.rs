@@ -10,7 +10,6 @@ mod protobuf;
 mod records;
 mod rows;
 mod simple;
-mod table;
 
 use std::io::{BufWriter, IsTerminal, Write, stdout};
 
@@ -45,12 +44,12 @@ impl Display {
         match format {
             Format::Simple => {
                 let terminal = stdout().is_terminal();
-                simple::Simple { hex, value_only, terminal }.print(answer, out)
+                Ok(simple::Simple { hex, value_only, terminal }.print(answer, out)?)
             }
             Format::Fields => fields::Fields { hex }.print(answer, out),
             Format::Json => json::Json { hex }.print(answer, out),
             Format::Protobuf => protobuf::print(answer, out),
-            Format::Table => table::print(answer, out),
+            Format::Table => rows::print_table(answer, out),
         }
     }
 }

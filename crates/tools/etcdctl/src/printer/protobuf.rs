@@ -40,18 +40,6 @@ pub(super) fn print(answer: &Answer<'_>, out: &mut dyn Write) -> Outcome {
         Answer::EndpointHealth(_) | Answer::EndpointStatus(_) | Answer::EndpointHashKv(_) => {
             return Err(Format::unsupported("protobuf"));
         }
-        answer => members_and_auth(answer),
-    };
-    out.write_all(&bytes)?;
-    Ok(())
-}
-
-fn header(header: Option<pb::ResponseHeader>) -> Vec<u8> {
-    header.unwrap_or_default().encode_to_vec()
-}
-
-fn members_and_auth(answer: &Answer<'_>) -> Vec<u8> {
-    match answer {
         Answer::MemberAdd(r) => r.encode_to_vec(),
         Answer::MemberChanged { list, .. } => list.encode_to_vec(),
         Answer::MemberList(r) => r.encode_to_vec(),
@@ -65,6 +53,11 @@ fn members_and_auth(answer: &Answer<'_>) -> Vec<u8> {
         Answer::UserList(r) => r.encode_to_vec(),
         // All of them have their header in the same place.
         Answer::Done { header, .. } => pb::AuthRoleAddResponse { header: *header }.encode_to_vec(),
-        _ => unreachable!("every answer is encoded by one of the two functions"),
-    }
+    };
+    out.write_all(&bytes)?;
+    Ok(())
+}
+
+fn header(header: Option<pb::ResponseHeader>) -> Vec<u8> {
+    header.unwrap_or_default().encode_to_vec()
 }

@@ -1,9 +1,15 @@
 //! The rows that the simple and the table format share.
 
+use std::io::Write;
+
 use api::etcdserverpb as pb;
+use go_flags::{
+    exit::Outcome,
+    format::{Format, table},
+};
 use go_text::size;
 
-use super::answer::{Hash, Health, Status};
+use super::answer::{Answer, Hash, Health, Status};
 
 /// Headings and rows.
 pub(super) struct Rows {
@@ -108,4 +114,16 @@ pub(super) fn hashes(list: &[Hash]) -> Rows {
         ]
     };
     Rows { headings: &["ENDPOINT", "HASH", "HASH REVISION"], rows: list.iter().map(row).collect() }
+}
+
+/// Prints the table format, which only outputs with rows support.
+pub(super) fn print_table(answer: &Answer<'_>, out: &mut dyn Write) -> Outcome {
+    let rows = match answer {
+        Answer::MemberList(response) => members(response),
+        Answer::EndpointHealth(list) => health(list),
+        Answer::EndpointStatus(list) => status(list),
+        Answer::EndpointHashKv(list) => hashes(list),
+        _ => return Err(Format::unsupported("table")),
+    };
+    Ok(out.write_all(table(rows.headings, &rows.rows).as_bytes())?)
 }

@@ -2,7 +2,6 @@
 
 use std::io::{self, Write};
 
-use crate::browser::decode::text;
 use api::{
     authpb::{Permission, permission},
     etcdserverpb::{self as pb, AlarmType, response_op::Response},
@@ -11,7 +10,7 @@ use api::{
     range::prefix_end,
 };
 use client::watch::WatchResponse;
-use go_flags::exit::Outcome;
+use inspect::key_view::decode::text;
 
 use super::{
     answer::{Answer, Health, decoded},
@@ -30,35 +29,61 @@ pub(super) struct Simple {
 
 impl Simple {
     /// Writes an answer.
-    pub(super) fn print(&self, answer: &Answer<'_>, out: &mut dyn Write) -> Outcome {
+    pub(super) fn print(&self, answer: &Answer<'_>, out: &mut dyn Write) -> io::Result<()> {
+        let cluster = |header: &Option<pb::ResponseHeader>| header.map_or(0, |h| h.cluster_id);
         match answer {
-            Answer::Get(response) => self.kvs(&response.kvs, out)?,
-            Answer::Put(response) => self.put(response, out)?,
-            Answer::Del(response) => self.del(response, out)?,
-            Answer::Txn(response) => self.txn(response, out)?,
-            Answer::Watch(response) => self.watch(response, out)?,
+            Answer::Get(response) => self.kvs(&response.kvs, out),
+            Answer::Put(response) => self.put(response, out),
+            Answer::Del(response) => self.del(response, out),
+            Answer::Txn(response) => self.txn(response, out),
+            Answer::Watch(response) => self.watch(response, out),
             Answer::MoveLeader { leader, target, .. } => {
-                writeln!(out, "Leadership transferred from {leader:x} to {target:x}")?;
+                writeln!(out, "Leadership transferred from {leader:x} to {target:x}")
             }
             Answer::Downgrade { action, response } => {
                 let version = &response.version;
-                writeln!(out, "Downgrade {action} success, cluster version {version}")?;
+                writeln!(out, "Downgrade {action} success, cluster version {version}")
             }
-            Answer::Alarm(response) => alarm(response, out)?,
+            Answer::Alarm(response) => alarm(response, out),
             Answer::AuthStatus(response) => {
                 writeln!(out, "Authentication Status: {}", response.enabled)?;
-                writeln!(out, "AuthRevision: {}", response.auth_revision)?;
+                writeln!(out, "AuthRevision: {}", response.auth_revision)
             }
-            Answer::EndpointHealth(list) => health(list, out)?,
-            Answer::EndpointStatus(list) => lines(&rows::status(list), out)?,
-            Answer::EndpointHashKv(list) => lines(&rows::hashes(list), out)?,
-            answer => other(answer, out)?,
+            Answer::EndpointHealth(list) => health(list, out),
+            Answer::EndpointStatus(list) => lines(&rows::status(list), out),
+            Answer::EndpointHashKv(list) => lines(&rows::hashes(list), out),
+            Answer::Grant(r) => writeln!(out, "lease {:016x} granted with TTL({}s)", r.id, r.ttl),
+            Answer::Revoke { id, .. } => writeln!(out, "lease {id:016x} revoked"),
+            Answer::KeepAlive(r) => {
+                writeln!(out, "lease {:016x} keepalived with TTL({})", r.id, r.ttl)
+            }
+            Answer::TimeToLive { response, keys } => time_to_live(response, *keys, out),
+            Answer::Leases(response) => {
+                writeln!(out, "found {} leases", response.leases.len())?;
+                response.leases.iter().try_for_each(|lease| writeln!(out, "{:016x}", lease.id))
+            }
+            Answer::MemberAdd(response) => {
+                let member = response.member.clone().unwrap_or_default();
+                let learner = if member.is_learner { " as learner " } else { " " };
+                let cluster = cluster(&response.header);
+                writeln!(out, "Member {:16x} added{learner}to cluster {cluster:16x}", member.id)
+            }
+            Answer::MemberChanged { id, what, list } => {
+                let cluster = cluster(&list.header);
+                writeln!(out, "Member {id:16x} {what} cluster {cluster:16x}")
+            }
+            Answer::MemberList(response) => lines(&rows::members(response), out),
+            Answer::RoleGet { role, response } => role_get(role, response, out),
+            Answer::RoleList(r) => r.roles.iter().try_for_each(|role| writeln!(out, "{role}")),
+            Answer::UserGet { user, response } => {
+                let roles: String = response.roles.iter().map(|role| format!(" {role}")).collect();
+                writeln!(out, "User: {user}\nRoles:{roles}")
+            }
+            Answer::UserList(r) => r.users.iter().try_for_each(|user| writeln!(out, "{user}")),
+            Answer::Done { text, .. } => out.write_all(&[text, &b"\n"[..]].concat()),
         }
-        Ok(())
     }
-}
 
-impl Simple {
     fn kv(&self, kv: &RawKeyValue, out: &mut dyn Write) -> io::Result<()> {
         let kv = decoded(kv);
         if !self.value_only {
@@ -125,43 +150,6 @@ impl Simple {
             self.kv(event.kv.as_ref().unwrap_or(&RawKeyValue::default()), out)?;
         }
         Ok(())
-    }
-}
-
-/// Answers about leases, members, users and roles.
-fn other(answer: &Answer<'_>, out: &mut dyn Write) -> io::Result<()> {
-    let cluster = |header: &Option<pb::ResponseHeader>| header.map_or(0, |h| h.cluster_id);
-    match answer {
-        Answer::Grant(r) => writeln!(out, "lease {:016x} granted with TTL({}s)", r.id, r.ttl),
-        Answer::Revoke { id, .. } => writeln!(out, "lease {id:016x} revoked"),
-        Answer::KeepAlive(r) => {
-            writeln!(out, "lease {:016x} keepalived with TTL({})", r.id, r.ttl)
-        }
-        Answer::TimeToLive { response, keys } => time_to_live(response, *keys, out),
-        Answer::Leases(response) => {
-            writeln!(out, "found {} leases", response.leases.len())?;
-            response.leases.iter().try_for_each(|lease| writeln!(out, "{:016x}", lease.id))
-        }
-        Answer::MemberAdd(response) => {
-            let member = response.member.clone().unwrap_or_default();
-            let learner = if member.is_learner { " as learner " } else { " " };
-            let cluster = cluster(&response.header);
-            writeln!(out, "Member {:16x} added{learner}to cluster {cluster:16x}", member.id)
-        }
-        Answer::MemberChanged { id, what, list } => {
-            let cluster = cluster(&list.header);
-            writeln!(out, "Member {id:16x} {what} cluster {cluster:16x}")
-        }
-        Answer::MemberList(response) => lines(&rows::members(response), out),
-        Answer::RoleGet { role, response } => role_get(role, response, out),
-        Answer::RoleList(r) => r.roles.iter().try_for_each(|role| writeln!(out, "{role}")),
-        Answer::UserGet { user, response } => {
-            let roles: String = response.roles.iter().map(|role| format!(" {role}")).collect();
-            writeln!(out, "User: {user}\nRoles:{roles}")
-        }
-        Answer::UserList(r) => r.users.iter().try_for_each(|user| writeln!(out, "{user}")),
-        Answer::Done { text, .. } => out.write_all(&[text, &b"\n"[..]].concat()),
-        _ => unreachable!("every answer is printed by one of the two functions"),
     }
 }
 

@@ -7,10 +7,10 @@ use go_flags::{
 };
 
 use crate::v2::{
-    command::Command,
+    Command,
     error::{Ended, Outcome},
     help::{self, HELP_FLAG, VERSION, VERSION_FLAG},
-    output::{print, say},
+    print, print_line,
     tables::ROOT,
 };
 
@@ -43,8 +43,8 @@ pub(crate) fn run(words: &[Vec<u8>]) -> Outcome {
         return print(page().as_bytes());
     }
     if flags.bool("version") {
-        say(format!("etcdctl version: {VERSION}"))?;
-        return say("API version: 2");
+        print_line(format!("etcdctl version: {VERSION}"))?;
+        return print_line("API version: 2");
     }
     let Some((name, rest)) = args.split_first() else { return print(page().as_bytes()) };
     match find(&ROOT, name)? {

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::v2::{
     cluster::{Cluster, Place, Request},
-    error::{Error, json_error},
+    error::Error,
     members::{expect, refusal},
     transport::Answer,
 };
@@ -88,11 +88,6 @@ fn asked(cluster: &Cluster, request: &Request, wanted: &[u16]) -> Result<Answer,
     }
 }
 
-fn json_of(answer: &Answer) -> Result<Value, Error> {
-    let read = serde_json::from_slice(&answer.body);
-    read.map_err(|error| Error::Other(json_error(&answer.body, &error)))
-}
-
 /// Switches authentication on or off.
 pub(crate) fn switch(cluster: &Cluster, on: bool) -> Result<(), Error> {
     let method = if on { "PUT" } else { "DELETE" };
@@ -117,7 +112,7 @@ pub(crate) fn list(cluster: &Cluster, kind: Kind) -> Result<Vec<String>, Error> 
         Kind::Users => ("users", "user"),
         Kind::Roles => ("roles", "role"),
     };
-    let found = json_of(&answer)?;
+    let found: Value = answer.json()?;
     let items = found.get(list).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     Ok(items.iter().map(|item| text(item.get(name))).collect())
 }
@@ -190,7 +185,7 @@ fn user_body(name: &str, fill: impl FnOnce(&mut json::Object<'_>)) -> String {
 
 /// A user's roles are names, or whole roles; of those the old client first read an empty name each.
 fn read_user(answer: &Answer) -> Result<User, Error> {
-    let found = json_of(answer)?;
+    let found: Value = answer.json()?;
     let roles = found.get("roles").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let whole: Vec<&Value> = roles.iter().filter(|role| role.is_object()).collect();
     let mut names: Vec<String> = roles.iter().map(|role| text(Some(role))).collect();
@@ -200,7 +195,7 @@ fn read_user(answer: &Answer) -> Result<User, Error> {
 
 /// A role.
 pub(crate) fn role(cluster: &Cluster, name: &str) -> Result<Role, Error> {
-    read_role(&asked(cluster, &request("GET", Kind::Roles, name), &[200])?)
+    asked(cluster, &request("GET", Kind::Roles, name), &[200])?.json()
 }
 
 /// Allows a role something, or forbids it: a path to read, to write, or both.
@@ -223,7 +218,7 @@ pub(crate) fn change_role(
             });
         });
     });
-    read_role(&asked(cluster, &put(Kind::Roles, name, body), &[200])?)
+    asked(cluster, &put(Kind::Roles, name, body), &[200])?.json()
 }
 
 fn role_body(name: &str, fill: impl FnOnce(&mut json::Object<'_>)) -> String {
@@ -239,11 +234,6 @@ fn role_body(name: &str, fill: impl FnOnce(&mut json::Object<'_>)) -> String {
         fill(object);
     });
     body
-}
-
-fn read_role(answer: &Answer) -> Result<Role, Error> {
-    let read = serde_json::from_slice(&answer.body);
-    read.map_err(|error| Error::Other(json_error(&answer.body, &error)))
 }
 
 #[cfg(test)]
@@ -267,7 +257,9 @@ mod tests {
     #[test]
     fn lists_that_are_not_told_are_not_empty() {
         let role = |kv: &str| {
-            read_role(&answer(&format!(r#"{{"role":"r","permissions":{{"kv":{kv}}}}}"#))).unwrap()
+            answer(&format!(r#"{{"role":"r","permissions":{{"kv":{kv}}}}}"#))
+                .json::<Role>()
+                .unwrap()
         };
         assert_ne!(role(r#"{"read":[]}"#), role("{}"));
         assert_eq!(role(r#"{"read":["/a"],"write":null}"#).reads(), ["/a"]);

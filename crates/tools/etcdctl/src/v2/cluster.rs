@@ -87,7 +87,7 @@ impl Request {
 
 /// The client.
 pub(crate) struct Cluster {
-    transport: Transport,
+    pub(crate) transport: Transport,
     options: Options,
     endpoints: RefCell<Vec<Url>>,
     /// The endpoint that answered last.
@@ -101,9 +101,11 @@ impl Cluster {
         Cluster { transport, options, endpoints, pinned: Cell::new(0) }
     }
 
-    /// The transport.
-    pub(crate) fn transport(&self) -> &Transport {
-        &self.transport
+    /// With `--debug`, prints the endpoints to standard error.
+    pub(crate) fn log_endpoints(&self) {
+        if self.options.debug {
+            eprintln!("Cluster-Endpoints: {}", self.endpoints().join(", "));
+        }
     }
 
     /// The endpoints as text.

@@ -2,7 +2,7 @@
 
 use go_flags::flag::{Flag, Kind};
 
-use crate::v2::{command::Command, tables::ROOT};
+use crate::v2::{Command, tables::ROOT};
 
 /// The version that is told.
 pub(crate) const VERSION: &str = api::version::SERVER;

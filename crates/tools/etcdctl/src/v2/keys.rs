@@ -1,10 +1,9 @@
 //! Requests about keys, and their answers.
 
-use std::{fmt::Write, time::Duration};
+use std::time::Duration;
 
 use go_text::json::{self, Object};
 use serde::Deserialize;
-use tokio::time::Instant;
 
 use crate::v2::{
     cluster::{Cluster, Place, Request},
@@ -273,8 +272,7 @@ impl<'c> Watcher<'c> {
                 ("recursive", bool_text(self.recursive)),
             ];
             request.waits = true;
-            let no_deadline: Option<Instant> = None;
-            match read(&self.cluster.ask(&request, no_deadline)?) {
+            match read(&self.cluster.ask(&request, None)?) {
                 Err(Error::EmptyBody) => {}
                 Err(error) => return Err(error),
                 Ok(response) => {
@@ -295,8 +293,9 @@ fn read(answer: &Answer) -> Result<Response, Error> {
         )
     };
     if answer.status != 200 && answer.status != 201 {
-        let refusal: Refusal = serde_json::from_slice(&answer.body).map_err(|_| invalid())?;
-        return Err(Error::Other(refusal.text()));
+        let Refusal { code, message, cause, index } =
+            serde_json::from_slice(&answer.body).map_err(|_| invalid())?;
+        return Err(Error::Other(format!("{code}: {message} ({cause}) [{index}]")));
     }
     if answer.body.is_empty() {
         return Err(Error::EmptyBody);
@@ -320,15 +319,6 @@ struct Refusal {
     message: String,
     cause: String,
     index: u64,
-}
-
-impl Refusal {
-    fn text(&self) -> String {
-        let mut out = String::new();
-        let Refusal { code, message, cause, index } = self;
-        write!(out, "{code}: {message} ({cause}) [{index}]").expect("a String takes everything");
-        out
-    }
 }
 
 #[cfg(test)]

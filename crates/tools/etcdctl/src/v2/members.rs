@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use crate::v2::{
     cluster::{Cluster, Place, Request},
-    error::{Error, json_error},
+    error::Error,
     transport::Answer,
 };
 
@@ -34,11 +34,6 @@ fn request(method: &'static str, below: &str) -> Request {
     Request::new(method, Place::Path(path.into_bytes()))
 }
 
-fn decode<'a, T: Deserialize<'a>>(answer: &'a Answer) -> Result<T, Error> {
-    let decoded = serde_json::from_slice(&answer.body);
-    decoded.map_err(|error| Error::Other(json_error(&answer.body, &error)))
-}
-
 /// Fails unless the status is one of those.
 pub(crate) fn expect(answer: &Answer, wanted: &[u16]) -> Result<(), Error> {
     if wanted.contains(&answer.status) {
@@ -54,7 +49,7 @@ pub(crate) fn refusal(answer: &Answer) -> Error {
     struct Refusal {
         message: String,
     }
-    match decode::<Refusal>(answer) {
+    match answer.json::<Refusal>() {
         Ok(refusal) => Error::Other(refusal.message),
         Err(error) => error,
     }
@@ -64,14 +59,14 @@ pub(crate) fn refusal(answer: &Answer) -> Error {
 pub(crate) fn list(cluster: &Cluster, deadline: Option<Instant>) -> Result<Vec<Member>, Error> {
     let answer = cluster.ask(&request("GET", ""), deadline)?;
     expect(&answer, &[200])?;
-    Ok(decode::<Collection>(&answer)?.members.unwrap_or_default())
+    Ok(answer.json::<Collection>()?.members.unwrap_or_default())
 }
 
 /// The leader.
 pub(crate) fn leader(cluster: &Cluster, deadline: Option<Instant>) -> Result<Member, Error> {
     let answer = cluster.ask(&request("GET", "leader"), deadline)?;
     expect(&answer, &[200])?;
-    decode(&answer)
+    answer.json()
 }
 
 fn with_peer_urls(mut request: Request, urls: &[&str]) -> Result<Request, Error> {
@@ -94,7 +89,7 @@ pub(crate) fn add(
     let request = with_peer_urls(request("POST", ""), &[peer_url])?;
     let answer = cluster.ask(&request, deadline)?;
     expect(&answer, &[201, 409])?;
-    if answer.status == 409 { Err(refusal(&answer)) } else { decode(&answer) }
+    if answer.status == 409 { Err(refusal(&answer)) } else { answer.json() }
 }
 
 /// Changes the peer URLs of a member.

@@ -9,30 +9,50 @@
 mod app;
 mod auth;
 mod cluster;
-mod command;
 mod commands;
 mod error;
 mod help;
 mod keys;
 mod members;
-mod output;
 mod settings;
 mod tables;
 mod transport;
 mod url;
 
-use std::{ffi::OsString, os::unix::ffi::OsStringExt, process::ExitCode, sync::OnceLock};
+use std::{io::Write, process::ExitCode, sync::OnceLock};
 
-use error::Ended;
+use crate::Backup;
+use error::{Ended, Outcome};
 
-/// Runs `backup` with its flags. That command works on files, so the binary supplies it.
-pub type Backup = fn(&go_flags::flag::Flags) -> go_flags::exit::Outcome;
+type Command = go_flags::Command<Outcome>;
+/// A command with its arguments and flags, including the global flags before its name.
+type Context = go_flags::Invocation<Outcome>;
 
+/// `backup` works on files, so etcdutl implements it and the binary passes it in.
 static BACKUP: OnceLock<Backup> = OnceLock::new();
 
-/// Runs the command line; the first of `args` is the program's name.
-pub fn main(args: Vec<OsString>, backup: Backup) -> ExitCode {
+/// Runs the command line, which does not include the program's name.
+pub(crate) fn main(words: &[Vec<u8>], backup: Backup) -> ExitCode {
     BACKUP.get_or_init(|| backup);
-    let words: Vec<_> = args.into_iter().skip(1).map(OsString::into_vec).collect();
-    app::run(&words).map_or_else(Ended::exit, |()| ExitCode::SUCCESS)
+    for name in ["ETCDCTL_CA_FILE", "ETCDCTL_CERT_FILE", "ETCDCTL_KEY_FILE"] {
+        if let Err(why) = go_flags::secret::check(name, &settings::variable(name)) {
+            return go_flags::exit::Failure::error(why).exit();
+        }
+    }
+    app::run(words).map_or_else(Ended::exit, |()| ExitCode::SUCCESS)
+}
+
+fn backup(context: &Context) -> Outcome {
+    BACKUP.get().expect("`main` has set it")(context.flags()).map_err(Ended::line)
+}
+
+fn print_line(line: impl AsRef<[u8]>) -> Outcome {
+    print(&[line.as_ref(), b"\n"].concat())
+}
+
+/// Writes to standard output and flushes it.
+fn print(text: &[u8]) -> Outcome {
+    let mut out = std::io::stdout();
+    out.write_all(text)?;
+    Ok(out.flush()?)
 }

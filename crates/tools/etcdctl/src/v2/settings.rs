@@ -1,16 +1,19 @@
 //! What global flags and the environment say of a cluster.
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use client::discovery;
 use go_flags::prompt::name_and_password;
 
-use crate::v2::{
-    cluster::{Cluster, Options},
-    command::Context,
-    error::{Code, Ended, Error},
-    transport::Transport,
-    url::{self, Url},
+use crate::{
+    global::Secure,
+    v2::{
+        Context,
+        cluster::{Cluster, Options},
+        error::{Code, Ended, Error},
+        transport::Transport,
+        url::{self, Url},
+    },
 };
 
 /// Endpoints when there are none.
@@ -19,7 +22,7 @@ const DEFAULT_ENDPOINTS: &str = "http://127.0.0.1:2379,http://127.0.0.1:4001";
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A variable of the environment; one that is not set is empty.
-fn variable(name: &str) -> String {
+pub(super) fn variable(name: &str) -> String {
     std::env::var(name).unwrap_or_default()
 }
 
@@ -59,9 +62,7 @@ pub(crate) fn cluster(context: &Context) -> Result<Cluster, Ended> {
             eprintln!("got endpoints({}) after sync", cluster.endpoints().join(","));
         }
     }
-    if debug {
-        eprintln!("Cluster-Endpoints: {}", cluster.endpoints().join(", "));
-    }
+    cluster.log_endpoints();
     Ok(cluster)
 }
 
@@ -129,33 +130,13 @@ fn discovered(context: &Context) -> Result<Vec<String>, String> {
 
 /// What connections are opened with.
 pub(crate) fn transport(context: &Context) -> Result<Transport, String> {
-    let path = |flag: &str, name: &str| {
-        let text = flag_or(context, flag, name);
-        (!text.is_empty()).then(|| PathBuf::from(text))
-    };
-    let ca_file = path("ca-file", "ETCDCTL_CA_FILE");
-    let cert = path("cert-file", "ETCDCTL_CERT_FILE");
-    let key = path("key-file", "ETCDCTL_KEY_FILE");
-    let key_pair = match (cert, key) {
-        (None, None) => None,
-        (Some(cert), Some(key)) => Some((cert, key)),
-        (cert, key) => {
-            let show = |path: Option<PathBuf>| path.unwrap_or_default().display().to_string();
-            return Err(format!(
-                "KeyFile and CertFile must both be present[key: {}, cert: {}]",
-                show(key),
-                show(cert)
-            ));
-        }
-    };
+    let cacert = flag_or(context, "ca-file", "ETCDCTL_CA_FILE");
+    let cert = flag_or(context, "cert-file", "ETCDCTL_CERT_FILE");
+    let key = flag_or(context, "key-file", "ETCDCTL_KEY_FILE");
     let (domain, insecure) = discovery_domain(context);
     let total = context.flags().duration("total-timeout");
     let dial_timeout = if total.is_zero() { DIAL_TIMEOUT } else { DIAL_TIMEOUT.min(total) };
-    Transport::new(tls::ClientOptions {
-        trusted_ca_file: ca_file,
-        key_pair,
-        server_name: Some(domain).filter(|name| !name.is_empty() && !insecure),
-        dial_timeout,
-        ..tls::ClientOptions::default()
-    })
+    let server_name = if insecure { String::new() } else { domain };
+    let secure = Secure { cert, key, cacert, server_name, ..Secure::default() };
+    Transport::new(tls::ClientOptions { dial_timeout, ..secure.client_options()? })
 }

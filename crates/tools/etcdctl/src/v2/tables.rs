@@ -3,8 +3,8 @@
 use go_flags::flag::{Flag, Kind};
 
 use crate::v2::{
-    command::{Command, Context},
-    commands::{auth, backup, health, keys, member, role, user, watch},
+    Command, Context, backup,
+    commands::{auth, health, keys, member, role, user, watch},
     error::Outcome,
 };
 
@@ -95,7 +95,7 @@ static COMMANDS: &[&Command] = &[
             ),
             switch("with-v3", "also copy the v3 data"),
         ],
-        backup::backup,
+        backup,
     ),
     &command(
         "cluster-health",

@@ -8,10 +8,14 @@ use hyper::{
     body::{Bytes, Incoming},
     header::{HOST, USER_AGENT},
 };
-use tokio::time::{Instant, timeout_at};
+use serde::de::DeserializeOwned;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::{Instant, timeout_at},
+};
 
 use crate::v2::{
-    error::Error,
+    error::{Error, json_error},
     url::{Url, request_target},
 };
 
@@ -46,6 +50,12 @@ impl Answer {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
+
+    /// Decodes the body.
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        serde_json::from_slice(&self.body)
+            .map_err(|error| Error::Other(json_error(&self.body, &error)))
+    }
 }
 
 /// Bounds on one request.
@@ -79,9 +89,15 @@ impl Transport {
         Ok(transport)
     }
 
-    /// Runs `task` beside everything else.
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.runtime.spawn(task);
+    /// Makes the process exit with code 0 on SIGINT.
+    pub(crate) fn exit_on_interrupt(&self) {
+        self.runtime.spawn(async {
+            // If the handler cannot be installed, SIGINT terminates the process anyway.
+            if let Ok(mut interrupt) = signal(SignalKind::interrupt()) {
+                interrupt.recv().await;
+                std::process::exit(0);
+            }
+        });
     }
 
     fn secure(&self) -> Result<&tls::Connector, Error> {

@@ -19,8 +19,14 @@ pub(super) fn write(node: &Node, paint: Paint) -> String {
     out
 }
 
+/// Formats an object with these members on one line.
+pub fn object_line<'a>(members: impl IntoIterator<Item = (&'a str, Node)>) -> String {
+    let members = members.into_iter().map(|(name, node)| (name.to_owned(), node));
+    write_line(&Node::Map(members.collect()))
+}
+
 /// Writes a value on one line.
-pub fn write_line(node: &Node) -> String {
+pub(super) fn write_line(node: &Node) -> String {
     let mut out = String::new();
     value(&mut out, node, Paint::OFF, None);
     out
@@ -28,16 +34,13 @@ pub fn write_line(node: &Node) -> String {
 
 /// Writes a value; `indent` is that of its line, without one everything goes on one line.
 fn value(out: &mut String, node: &Node, paint: Paint, indent: Option<usize>) {
-    let push = |out: &mut String, text: fmt::Arguments<'_>| {
-        out.write_fmt(text).expect("a String takes everything");
-    };
     match node {
         Node::Null => out.push_str("null"),
-        Node::Bool(value) => push(out, format_args!("{value}")),
-        Node::Int(value) => push(out, format_args!("{value}")),
-        Node::Uint(value) => push(out, format_args!("{value}")),
+        Node::Bool(value) => out.push_str(&value.to_string()),
+        Node::Int(value) => out.push_str(&value.to_string()),
+        Node::Uint(value) => out.push_str(&value.to_string()),
         Node::Float(value) if !value.is_finite() => out.push_str("null"),
-        Node::Float(value) => push(out, format_args!("{value:?}")),
+        Node::Float(value) => out.push_str(&format!("{value:?}")),
         Node::Text(value) => out.push_str(&literal(value)),
         Node::List(list) => {
             let items = list.iter().map(|item| (None, item));

@@ -248,23 +248,19 @@ pub fn value_node(value: &[u8], show: Show) -> Node {
     decode(value, show).node()
 }
 
-/// A key with its decoded value on one line of JSON.
-pub fn json_line(kv: &KeyValue, show: Show) -> String {
-    let mut members = vec![match std::str::from_utf8(&kv.key) {
-        Ok(key) => ("key".to_owned(), Node::text(key)),
-        Err(_) => ("key_base64".to_owned(), Node::text(text::base64(&kv.key))),
-    }];
-    members.extend(
-        [
-            ("create_revision", kv.create_revision),
-            ("mod_revision", kv.mod_revision),
-            ("version", kv.version),
-            ("lease", kv.lease),
-        ]
-        .map(|(name, number)| (name.to_owned(), Node::Int(number))),
-    );
-    members.push(("value".to_owned(), decode(&kv.value, show).node()));
-    json::write_line(&Node::Map(members))
+/// Formats a key and its decoded value as one line of JSON.
+fn json_line(kv: &KeyValue, show: Show) -> String {
+    json::object_line([
+        match std::str::from_utf8(&kv.key) {
+            Ok(key) => ("key", Node::text(key)),
+            Err(_) => ("key_base64", Node::text(text::base64(&kv.key))),
+        },
+        ("create_revision", Node::Int(kv.create_revision)),
+        ("mod_revision", Node::Int(kv.mod_revision)),
+        ("version", Node::Int(kv.version)),
+        ("lease", Node::Int(kv.lease)),
+        ("value", value_node(&kv.value, show)),
+    ])
 }
 
 #[cfg(test)]

@@ -10,52 +10,53 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Flags, Kind},
 };
-use inspect::key_view::decode::{
-    Show, json,
-    node::Node,
-    print::{MANAGED_FIELDS, REVEAL},
-    value_node,
+use inspect::key_view::{
+    decode::{
+        Show, json,
+        node::Node,
+        print::{MANAGED_FIELDS, REVEAL},
+        value_node,
+    },
+    keyspace::{Pages, Read, What, get},
 };
 
 use super::{lines, revision};
-use crate::browser::tree::{
-    Look,
-    keyspace::{Pages, Read, What, get},
-    ls::name_node,
+use crate::browser::{
+    self,
+    tree::{Look, ls::name_node},
 };
 
 /// Keys that are read at once.
 const PAGE: i64 = 1000;
 
 /// `diff`.
-pub(crate) const COMMAND: Command =
-    Command::named("diff [options] [prefix]", "Shows what changed between two revisions")
-        .long(
-            "Shows which keys with the prefix were added (+), removed (-) or changed (~) \
+pub(crate) static COMMAND: Command = Command::new(
+    "diff [options] [prefix]",
+    "Shows what changed between two revisions",
+    browser::run,
+)
+.long(
+    "Shows which keys with the prefix were added (+), removed (-) or changed (~) \
              between two\nrevisions, and how their values changed.",
-        )
-        .example(
-            "  etcdctl diff --rev 100 --rev 120 /registry/pods/\n  etcdctl diff --rev 100 \
+)
+.example(
+    "  etcdctl diff --rev 100 --rev 120 /registry/pods/\n  etcdctl diff --rev 100 \
              /registry/   # up to the current revision",
-        )
-        .group(Group::Own)
-        .flags(&[
-            Flag::new(
-                "rev",
-                Kind::List,
-                "revision to compare; give it twice, or once to compare with the current \
+)
+.group(Group::Own)
+.flags(&[
+    Flag::new(
+        "rev",
+        Kind::List,
+        "revision to compare; give it twice, or once to compare with the current \
                  revision",
-            )
-            .short('r'),
-            Flag::new(
-                "brief",
-                Kind::Bool,
-                "show only the keys, without the changes to their values",
-            )
-            .short('b'),
-            REVEAL,
-            MANAGED_FIELDS,
-        ]);
+    )
+    .short('r'),
+    Flag::new("brief", Kind::Bool, "show only the keys, without the changes to their values")
+        .short('b'),
+    REVEAL,
+    MANAGED_FIELDS,
+]);
 
 /// The revisions that `--rev` names, the second 0 for now. Without any, what changed since `past`.
 pub(crate) fn span(flags: &Flags, past: i64) -> Result<(i64, i64), Failure> {
@@ -180,7 +181,7 @@ async fn show(
 }
 
 /// Shows how a key differs from what it was: its value before and after, `None` where it is not there.
-pub fn difference(
+pub(crate) fn difference(
     look: Look,
     key: &[u8],
     (before, after): (Option<&[u8]>, Option<&[u8]>),
@@ -209,8 +210,7 @@ fn write(
         for (name, value) in [("before", before), ("after", after)] {
             members.extend(value.map(|value| (name, value_node(value, show))));
         }
-        let members = members.into_iter().map(|(name, node)| (name.to_owned(), node)).collect();
-        return Ok(writeln!(out, "{}", json::write_line(&Node::Map(members)))?);
+        return Ok(writeln!(out, "{}", json::object_line(members))?);
     }
     let paint = look.screen.paint;
     let mark = match change {

@@ -2,8 +2,10 @@
 
 use std::io::{self, Write};
 
-use inspect::key_view::decode::{Show, Style, decode, paint::Paint};
-use inspect::key_view::diff::{ChangeTag, hunks};
+use inspect::key_view::{
+    decode::{Show, Style, decode, paint::Paint},
+    diff::{ChangeTag, hunks},
+};
 
 /// Shows how one value became another, as lines of what they decode to.
 pub(crate) fn changed(

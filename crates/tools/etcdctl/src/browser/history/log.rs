@@ -9,24 +9,30 @@ use go_flags::{
     flag::{Flag, Kind},
 };
 use go_text::size;
-use inspect::key_view::decode::{
-    Show, json,
-    node::Node,
-    print::{MANAGED_FIELDS, REVEAL},
-    text, value_node,
+use inspect::key_view::{
+    decode::{
+        Show, json,
+        node::Node,
+        print::{MANAGED_FIELDS, REVEAL},
+        text, value_node,
+    },
+    diff::ChangeTag,
 };
-use inspect::key_view::diff::ChangeTag;
 
 use super::{
     lines,
     replay::{Version, replay},
 };
-use crate::browser::tree::{View, ls::REV};
+use crate::browser::{
+    self,
+    tree::{View, ls::REV},
+};
 
 /// `history`.
-pub(crate) const COMMAND: Command = Command::named(
+pub(crate) static COMMAND: Command = Command::new(
     "history [options] <key>",
     "Shows every version of a key that has not been compacted",
+    browser::run,
 )
 .long(
     "Shows every version of a key that has not been compacted, oldest first, with the \
@@ -155,8 +161,7 @@ impl Shown<'_> {
                 members.push(("value", value_node(&kv.value, self.options.show)));
             }
         }
-        let members = members.into_iter().map(|(name, node)| (name.to_owned(), node)).collect();
-        json::write_line(&Node::Map(members))
+        json::object_line(members)
     }
 
     fn lines(

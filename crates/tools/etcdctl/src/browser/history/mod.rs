@@ -9,7 +9,7 @@ use go_flags::exit::Failure;
 use go_text::{number, quote::quote};
 
 /// A revision as it is typed.
-pub fn revision(text: &str) -> Result<i64, Failure> {
+pub(crate) fn revision(text: &str) -> Result<i64, Failure> {
     match number::parse_int(text.trim(), 10) {
         Ok(revision) if revision > 0 => Ok(revision),
         _ => Err(Failure::bad_args(format!(

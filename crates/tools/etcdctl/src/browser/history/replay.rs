@@ -8,8 +8,7 @@ use std::time::Duration;
 use api::{etcdserverpb::WatchCreateRequest, kv::KeyValue, mvccpb::event::EventType};
 use client::{error::Error, watch::Watcher};
 use go_flags::exit::Failure;
-
-use crate::browser::tree::keyspace::{Keyspace, Read, get};
+use inspect::key_view::keyspace::{Keyspace, Read, decoded, get};
 
 /// How often the watch is asked how far it is.
 const ASK: Duration = Duration::from_millis(100);
@@ -39,7 +38,7 @@ pub(super) async fn replay(
     let answer = keys.range(client::kv::get(key.to_vec())).await?;
     let now = answer.header.unwrap_or_default().revision;
     let end = if keys.revision == 0 { now } else { keys.revision.min(now) };
-    let last = crate::browser::tree::keyspace::decoded(&answer)?.pop().map(|kv| kv.mod_revision);
+    let last = decoded(&answer)?.pop().map(|kv| kv.mod_revision);
     let mut start = 1;
     loop {
         let request = WatchCreateRequest {

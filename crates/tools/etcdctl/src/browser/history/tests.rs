@@ -7,16 +7,19 @@ use api::{
 };
 use client::error::Error;
 use go_flags::flag::Flags;
-use inspect::key_view::decode::{
-    Show,
-    paint::{Paint, Screen},
+use inspect::key_view::{
+    decode::{
+        Show,
+        paint::{Paint, Screen},
+    },
+    keyspace::Read,
 };
 
 use super::{
     diff::{COMMAND, Options, diff, span},
     lines,
 };
-use crate::browser::tree::{Look, keyspace::Read};
+use crate::browser::tree::Look;
 
 /// Puts and deletions; the first is revision 2.
 struct Log(Vec<(&'static str, Option<&'static str>)>);

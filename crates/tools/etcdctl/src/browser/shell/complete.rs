@@ -5,20 +5,20 @@
 use std::time::Duration;
 
 use go_flags::Command;
-use inspect::key_view::decode::text;
+use inspect::key_view::{
+    children::{Child, Children},
+    decode::text,
+    keyspace::Keyspace,
+};
 use tokio::runtime::Runtime;
 
 use super::{
-    etcdctl::child,
     path::split,
     place::Place,
-    verbs::{ALIASES, verbs},
+    verbs::{ALIASES, VERBS, child, find_verb},
     words::{Token, escaped, tokens},
 };
-use crate::browser::tree::{
-    children::{Child, Children},
-    keyspace::Keyspace,
-};
+use crate::commands::ROOT;
 
 /// Keys that are offered.
 const MOST: usize = 200;
@@ -31,7 +31,7 @@ pub(super) type Candidate = (String, String);
 /// What may follow the line: where the word begins that is replaced, and by what.
 pub(super) fn candidates(runtime: &Runtime, place: &Place, line: &str) -> (usize, Vec<Candidate>) {
     let Some(unfinished) = Unfinished::of(line) else { return (line.len(), Vec::new()) };
-    let mut candidates: Vec<Candidate> = match unfinished.names(place.etcdctl.root()) {
+    let mut candidates: Vec<Candidate> = match unfinished.names() {
         Some(names) => {
             let fits = |name: &String| name.as_bytes().starts_with(&unfinished.word);
             names.into_iter().filter(fits).map(|name| (name.clone(), name)).collect()
@@ -86,16 +86,15 @@ impl Unfinished {
     }
 
     /// Names that may stand here; `None` where keys may.
-    fn names(&self, root: &'static Command) -> Option<Vec<String>> {
+    fn names(&self) -> Option<Vec<String>> {
         let children = |command: &'static Command| {
             command.children().iter().map(|child| child.name().to_owned()).collect::<Vec<_>>()
         };
-        let verbs = verbs(root);
-        let names = || verbs.iter().map(|verb| verb.name().to_owned());
+        let names = || VERBS.iter().map(|verb| verb.name().to_owned());
         let Some((name, rest)) = self.before.split_first() else {
             let mut names: Vec<_> = names()
                 .chain(ALIASES.iter().map(|(name, _)| (*name).to_owned()))
-                .chain(children(root))
+                .chain(children(&ROOT))
                 .collect();
             names.sort_unstable();
             names.dedup();
@@ -104,8 +103,8 @@ impl Unfinished {
         if name == b"help" {
             return Some(names().collect());
         }
-        let verb = verbs.iter().copied().find(|verb| verb.name().as_bytes() == name);
-        let command = verb.unwrap_or_else(|| self.command(root, rest));
+        let verb = find_verb(name);
+        let command = verb.unwrap_or_else(|| self.command(rest));
         if self.word.first() == Some(&b'-') {
             let flags = command.own_flags().iter().chain(command.persistent_flags());
             return Some(flags.map(|flag| format!("--{}", flag.name())).collect());
@@ -114,9 +113,9 @@ impl Unfinished {
     }
 
     /// The command of etcdctl that the words name.
-    fn command(&self, root: &'static Command, rest: &[Vec<u8>]) -> &'static Command {
+    fn command(&self, rest: &[Vec<u8>]) -> &'static Command {
         let mut words = if self.before[0] == b"etcdctl" { rest } else { &self.before[..] };
-        let mut command = root;
+        let mut command = &ROOT;
         while let Some((word, rest)) = words.split_first()
             && let Some(child) = child(command, word)
         {
@@ -146,8 +145,6 @@ impl Unfinished {
 
 #[cfg(test)]
 mod tests {
-    use go_flags::flag::{Flag, Kind};
-
     use super::*;
 
     fn unfinished(line: &str) -> Option<(Vec<String>, String, usize)> {
@@ -172,33 +169,17 @@ mod tests {
         }
     }
 
-    /// A small etcdctl.
-    static ROOT: Command = Command::parent(
-        "",
-        "",
-        &[
-            &Command::named("get <key>", ""),
-            &Command::named("put <key> <value>", ""),
-            &Command::named("del <key>", ""),
-            &Command::parent(
-                "member <subcommand>",
-                "",
-                &[&Command::named("add <name>", "").flags(&[Flag::new("learner", Kind::Bool, "")])],
-            ),
-        ],
-    );
-
     #[test]
     fn names_by_place() {
         let has = |line: &str, name: &str| {
-            let names = Unfinished::of(line).unwrap().names(&ROOT);
+            let names = Unfinished::of(line).unwrap().names();
             names.is_some_and(|names| names.iter().any(|other| other == name))
         };
         assert!(has("l", "ls") && has("", "member") && has("", "status"));
         assert!(has("member ", "add") && has("etcdctl member ", "add"));
         assert!(has("rm -", "--force") && has("member add --", "--learner"));
         assert!(has("help ", "cat"));
-        assert!(Unfinished::of("cat ").unwrap().names(&ROOT).is_none());
-        assert!(Unfinished::of("del /a").unwrap().names(&ROOT).is_none());
+        assert!(Unfinished::of("cat ").unwrap().names().is_none());
+        assert!(Unfinished::of("del /a").unwrap().names().is_none());
     }
 }

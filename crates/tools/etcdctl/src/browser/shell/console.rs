@@ -3,33 +3,66 @@
 //! The first word of a line decides which of the two reads it. The prompt comes whether or not a member
 //! answers: the first lines are often those that say how to reach one.
 
-use std::{rc::Rc, time::Duration};
+use std::{process::ExitCode, rc::Rc, time::Duration};
 
-use go_flags::{Command, exit::Failure};
+use client::client::Client;
+use go_flags::{exit::Failure, format::Format};
+use inspect::key_view::{decode::paint::Screen, keyspace::Keyspace};
 use tokio::runtime::Runtime;
 
 use super::{
     Shell, beginning,
     editor::Editor,
-    etcdctl::{Etcdctl, child},
+    etcdctl::Etcdctl,
     outlive_interrupts,
     place::Place,
-    verbs::{ALIASES, verbs},
+    verbs::{ALIASES, child, find_verb},
 };
-use crate::browser::tree::View;
+use crate::{
+    browser::tree::{Look, View},
+    commands::ROOT,
+    global::{FLAGS, Spec, variable},
+    printer::Display,
+    session::kubeadm,
+};
 
 /// How long the first prompt waits for a member.
 const FIRST_LOOK: Duration = Duration::from_secs(1);
 
-/// Opens the keys by the variables of an `sh`.
-pub type Connect = fn(&Runtime, &mini_sh::Shell) -> Result<(View, Rc<dyn Etcdctl>), Failure>;
+/// Runs the key browser for an `sh` whose input is a terminal.
+pub fn console(mut sh: mini_sh::Shell) -> ExitCode {
+    let export = format!("export {}={}", kubeadm::VARIABLE, kubeadm::DIRECTORY);
+    if let Err(mini_sh::Exit(code)) = sh.run(&export) {
+        return code.into();
+    }
+    run(sh).map_or_else(|failure| failure.exit(), ExitCode::from)
+}
 
-/// Reads lines from the terminal until it ends; returns the exit code. `root` is etcdctl's table.
-pub fn run(
-    mut sh: mini_sh::Shell,
-    root: &'static Command,
-    connect: Connect,
-) -> Result<u8, Failure> {
+/// Creates a client from the variables that `sh` has exported.
+fn connect<'a>(runtime: &'a Runtime, sh: &mini_sh::Shell) -> Result<Shell<'a>, Failure> {
+    let mut variables = sh.exported("");
+    variables.retain(|(_, value)| !value.is_empty());
+    let words = variables.iter().filter_map(|(name, value)| {
+        let flag = FLAGS.iter().find(|flag| variable(flag.name()) == *name)?;
+        Some(format!("--{}={value}", flag.name()).into_bytes())
+    });
+    let words: Vec<_> = words.collect();
+    let mut flags =
+        go_flags::parse(vec![&ROOT], &words).map_err(Failure::bad_args)?.flags().clone();
+    kubeadm::use_certificates(&mut flags, |name| {
+        variables.iter().find(|(it, _)| it == name).map(|(_, value)| value.clone())
+    });
+    let client = runtime.block_on(Client::new(Spec::from_flags(&flags)?.config()?))?;
+    let keys = Keyspace { client, timeout: flags.duration("command-timeout"), revision: 0 };
+    let view = View { keys, look: Look { screen: Screen::stdout(), json: false } };
+    let display = Display { format: Format::Simple, hex: false, value_only: false };
+    let etcdctl = Rc::new(Etcdctl::InSh(sh.clone()));
+    let place = Place { view, at: Vec::new(), before: Vec::new(), display, etcdctl };
+    Ok(Shell { runtime, place, echo: false })
+}
+
+/// Runs lines from the terminal until the user exits, and returns the exit code.
+fn run(mut sh: mini_sh::Shell) -> Result<u8, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = &runtime.map_err(Failure::error)?;
     outlive_interrupts(runtime)?;
@@ -39,12 +72,7 @@ pub fn run(
          `help`).\nCommands such as etcdctl, etcdutl and export run as in sh (see `sh \
          --help`). Press Ctrl-D to exit."
     );
-    let open = |sh: &mini_sh::Shell| {
-        let (view, etcdctl) = connect(runtime, sh)?;
-        let place = Place { view, at: Vec::new(), before: Vec::new(), etcdctl };
-        Ok::<_, Failure>(Shell { runtime, place, echo: false })
-    };
-    let mut keys = open(&sh);
+    let mut keys = connect(runtime, &sh);
     if let Err(failure) = keys.as_mut().map_err(|failure| failure.clone()).and_then(first_look) {
         println!(
             "Not connected ({failure}). To connect, export ETCDCTL_ENDPOINTS, \
@@ -54,8 +82,8 @@ pub fn run(
     loop {
         let place = keys.as_ref().ok().map(|keys| &keys.place);
         let Some(line) = editor.line(place)? else { return Ok(0) };
-        if is_about_keys(&line, root) {
-            keys = keys.or_else(|_| open(&sh));
+        if is_about_keys(&line) {
+            keys = keys.or_else(|_| connect(runtime, &sh));
             match keys.as_mut().map(|keys| keys.typed(&line, &mut editor)) {
                 Ok(true) => return Ok(0),
                 Ok(false) => {}
@@ -68,7 +96,7 @@ pub fn run(
             }
             super::pass_signal(runtime);
             if sh.exported("ETCDCTL_") != before {
-                keys = open(&sh);
+                keys = connect(runtime, &sh);
             }
         }
         editor.save();
@@ -83,15 +111,15 @@ fn first_look(keys: &mut Shell<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-fn is_about_keys(line: &str, root: &'static Command) -> bool {
+fn is_about_keys(line: &str) -> bool {
     let mut words = line.trim_start().split(|c: char| c.is_whitespace() || ";|".contains(c));
     match words.next().unwrap_or_default() {
         "exit" => false,
         "quit" => true,
         word => {
-            verbs(root).iter().any(|verb| verb.name() == word)
+            find_verb(word.as_bytes()).is_some()
                 || ALIASES.iter().any(|(name, _)| *name == word)
-                || child(root, word.as_bytes()).is_some()
+                || child(&ROOT, word.as_bytes()).is_some()
         }
     }
 }

@@ -3,19 +3,18 @@
 use std::io::Write;
 
 use go_flags::{
-    Command,
     exit::{Failure, Outcome},
     flag::HELP,
     usage::flag_usages,
 };
 use go_text::quote::quote;
 
-use super::verbs::ALIASES;
+use super::verbs::{ALIASES, VERBS, find_verb};
 
 /// Helps with one verb, or lists all.
-pub(super) fn help(verbs: &[&'static Command], about: &[Vec<u8>], out: &mut dyn Write) -> Outcome {
-    let [name, ..] = about else { return all(verbs, out) };
-    let Some(verb) = verbs.iter().find(|verb| verb.name().as_bytes() == name) else {
+pub(super) fn help(about: &[Vec<u8>], out: &mut dyn Write) -> Outcome {
+    let [name, ..] = about else { return all(out) };
+    let Some(verb) = find_verb(name) else {
         return Err(Failure::bad_args(format!(
             "{} is not a shell command; run `help` for a list",
             quote(name)
@@ -28,8 +27,8 @@ pub(super) fn help(verbs: &[&'static Command], about: &[Vec<u8>], out: &mut dyn 
     Ok(())
 }
 
-fn all(verbs: &[&'static Command], out: &mut dyn Write) -> Outcome {
-    for verb in verbs {
+fn all(out: &mut dyn Write) -> Outcome {
+    for verb in VERBS {
         writeln!(out, "  {:10} {}", verb.name(), verb.short())?;
     }
     for (name, command) in ALIASES {

@@ -26,34 +26,38 @@ use std::{
 };
 
 use go_flags::{
-    Command, Group,
+    Command, Group, Invocation,
     exit::{Code, Failure, Outcome},
-    flag::{Flag, Flags, Kind},
+    flag::{Flag, Kind},
     unicode,
 };
 use go_text::quote::quote;
+use inspect::key_view::children::{prefix_of, top};
 use tokio::runtime::Runtime;
 
-use crate::browser::tree::{
-    View,
-    children::{prefix_of, top},
-    ls::REV,
+use crate::{
+    browser::{
+        self,
+        tree::{View, ls::REV},
+    },
+    commands::ROOT,
+    session::Session,
 };
 use editor::Editor;
+use etcdctl::Etcdctl;
 use output::Output;
 use place::Place;
-use verbs::{ALIASES, Step, verbs};
+use verbs::{ALIASES, Step, child, find_verb};
 use words::CommandLine;
-
-pub use etcdctl::Etcdctl;
 
 /// Within this time a signal that has come is noticed.
 const SIGNAL_PASSES: Duration = Duration::from_millis(1);
 
 /// `shell`.
-pub(crate) const COMMAND: Command = Command::named(
+pub(crate) static COMMAND: Command = Command::new(
     "shell [options] [prefix]",
     "Opens an interactive shell for browsing keys with ls, cd, cat, rm, watch and more",
+    browser::run,
 )
 .long(
     "Opens a shell for browsing and editing keys. Commands are read from the terminal, from \
@@ -73,20 +77,21 @@ pub(crate) const COMMAND: Command = Command::named(
 ]);
 
 /// Runs the shell from the prefix `start` on; without one, from where all keys begin.
-pub fn run(
-    runtime: &Runtime,
+pub(super) fn run(
+    invocation: &Invocation,
+    session: &Session,
     mut view: View,
-    etcdctl: Rc<dyn Etcdctl>,
-    flags: &Flags,
     start: Option<&[u8]>,
 ) -> Outcome {
+    let (runtime, flags) = (&session.runtime, &session.flags);
+    let etcdctl = Rc::new(Etcdctl::with_flags(invocation.flags(), session));
     view.keys.revision = flags.int("rev").max(0);
     outlive_interrupts(runtime)?;
     let at = match start {
         Some(path) => prefix_of(path),
         None => runtime.block_on(beginning(&view))?,
     };
-    let place = Place { view, before: at.clone(), at, etcdctl };
+    let place = Place { view, before: at.clone(), at, display: session.display(), etcdctl };
     let mut shell = Shell { runtime, place, echo: flags.bool("echo") };
     if flags.changed("command") {
         return shell.script(flags.text("command")).map(drop);
@@ -208,10 +213,8 @@ impl Shell<'_> {
             return Err(Failure::bad_args("no command before '|'"));
         };
         let name = String::from_utf8_lossy(name).into_owned();
-        let root = self.place.etcdctl.root();
-        let verbs = verbs(root);
-        let Some(verb) = verbs.iter().copied().find(|verb| verb.name() == name) else {
-            let known = etcdctl::child(root, name.as_bytes()).is_some();
+        let Some(verb) = find_verb(name.as_bytes()) else {
+            let known = child(&ROOT, name.as_bytes()).is_some();
             let words = match name.as_str() {
                 "etcdctl" => rest,
                 _ if known => &words,
@@ -227,7 +230,7 @@ impl Shell<'_> {
         let invocation = go_flags::parse(vec![verb], rest).map_err(Failure::bad_args)?;
         if invocation.flags().bool("help") || name == "help" {
             let about = if name == "help" { invocation.args() } else { &[name.into_bytes()] };
-            help::help(&verbs, about, output)?;
+            help::help(about, output)?;
             return Ok(false);
         }
         let screen = output.screen(self.place.view.look.screen);

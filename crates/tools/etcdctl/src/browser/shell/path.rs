@@ -4,7 +4,7 @@
 //! read as in a file system, nothing else is: `a//b` is not `a/b`. Above `/` is the empty prefix,
 //! which every key has.
 
-use crate::browser::tree::children::SEPARATOR;
+use inspect::key_view::children::SEPARATOR;
 
 /// The key or prefix that `word` names from `at`, a prefix that is empty or ends with `/`.
 pub(super) fn resolve(at: &[u8], word: &[u8]) -> Vec<u8> {

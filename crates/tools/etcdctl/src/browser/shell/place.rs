@@ -6,7 +6,7 @@ use go_flags::exit::{Failure, Outcome};
 use inspect::key_view::decode::text;
 
 use super::{etcdctl::Etcdctl, path::resolve};
-use crate::browser::tree::View;
+use crate::{browser::tree::View, printer::Display};
 
 /// What the verbs work with.
 #[derive(Clone)]
@@ -17,8 +17,9 @@ pub(super) struct Place {
     pub(super) at: Vec<u8>,
     /// The prefix before the last `cd`.
     pub(super) before: Vec<u8>,
-    /// What prints answers as etcdctl does, and runs its other commands.
-    pub(super) etcdctl: Rc<dyn Etcdctl>,
+    /// The output format of `get` and `put`.
+    pub(super) display: Display,
+    pub(super) etcdctl: Rc<Etcdctl>,
 }
 
 impl Place {

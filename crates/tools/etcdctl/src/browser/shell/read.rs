@@ -7,18 +7,22 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::Flags,
 };
-use inspect::key_view::decode::{
-    Show, Style, decode,
-    paint::Paint,
-    print::{Printer, style},
-    text,
+use inspect::key_view::{
+    children::prefix_of,
+    decode::{
+        Show, Style, decode,
+        paint::Paint,
+        print::{Printer, style},
+        text,
+    },
+    keyspace::{Pages, Read, What, count, decoded, get as get_key},
 };
 
 use super::place::Place;
-use crate::browser::tree::{
-    children::prefix_of,
-    keyspace::{Pages, Read, What, count, decoded, get as get_key},
-    nothing_at,
+use crate::{
+    browser::tree::{ls::keys_text, nothing_at},
+    commands::get,
+    printer::{Answer, Display},
 };
 
 /// Keys that are read at once without their values.
@@ -63,7 +67,7 @@ async fn value(place: &Place, key: &[u8]) -> Result<KeyValue, Failure> {
     match count(&place.view.keys, &prefix_of(key), 0).await? {
         0 => Err(nothing_at(key)),
         keys => {
-            let keys = crate::browser::tree::ls::keys_text(keys);
+            let keys = keys_text(keys);
             Err(Failure::bad_args(format!(
                 "{} is not a key but a prefix of {keys}; use ls to list them",
                 text::key(key)
@@ -80,11 +84,11 @@ pub(super) async fn get(
     out: &mut dyn Write,
 ) -> Outcome {
     let args: Vec<_> = args.iter().map(|word| place.resolve(word)).collect();
-    let request = place.etcdctl.get(flags, &args)?;
+    let request = get::request(flags, &args)?;
     let answer = place.view.keys.range(request).await?;
     let value_only = flags.bool("print-value-only");
     let Some(style) = style(flags)? else {
-        return place.etcdctl.print_get(&answer, value_only, out);
+        return Display { value_only, ..place.display }.write(&Answer::Get(&answer), out);
     };
     let screen = place.view.look.screen;
     let mut printer =
@@ -192,7 +196,7 @@ impl<'a> Pattern<'a> {
 
 /// Whether the whole text fits: `*` is any bytes, `?` one, both without `/`. Goes back to the last
 /// `*` only, which is enough when it can be followed by anything.
-pub fn glob(pattern: &[u8], text: &[u8]) -> bool {
+pub(crate) fn glob(pattern: &[u8], text: &[u8]) -> bool {
     let (mut p, mut t) = (0, 0);
     let mut star = None;
     while t < text.len() {

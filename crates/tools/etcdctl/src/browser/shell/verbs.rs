@@ -8,18 +8,20 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
-use inspect::key_view::decode::print::{MANAGED_FIELDS, REVEAL};
+use inspect::key_view::{
+    children::{prefix_of, top},
+    decode::print::{MANAGED_FIELDS, REVEAL},
+    keyspace::{Read, range_of},
+};
 
-use super::{etcdctl::child, place::Place, read, watching, write};
-use crate::browser::{
-    history::{diff, log, revision},
-    reading,
-    tree::{
-        children::{prefix_of, top},
-        du,
-        keyspace::{Read, range_of},
-        ls, nothing_at, walk,
+use super::{place::Place, read, watching, write};
+use crate::{
+    browser::{
+        self,
+        history::{diff, log, revision},
+        tree::{du, ls, nothing_at, walk},
     },
+    commands::{get, put},
 };
 
 const FORCE: Flag =
@@ -97,30 +99,37 @@ verb!(
 verb!(HELP, "help [verb]", "Lists the commands, or shows help for one command");
 verb!(EXIT, "exit", "Exits the shell (as do quit and Ctrl-D)");
 
-/// Every verb, in the order of the help; `get` and `put` are those of etcdctl.
-pub(super) fn verbs(root: &'static Command) -> [&'static Command; 19] {
-    let own = |name: &str| child(root, name.as_bytes()).expect("etcdctl has get and put");
-    [
-        &ls::COMMAND,
-        &CD,
-        &PWD,
-        &walk::COMMAND,
-        &du::COMMAND,
-        &CAT,
-        own("get"),
-        &FIND,
-        &GREP,
-        own("put"),
-        &CP,
-        &MV,
-        &RM,
-        &WATCH,
-        &log::COMMAND,
-        &diff::COMMAND,
-        &REV,
-        &HELP,
-        &EXIT,
-    ]
+/// The shell's built-in commands, in the order in which `help` lists them.
+pub(super) static VERBS: [&Command; 19] = [
+    &ls::COMMAND,
+    &CD,
+    &PWD,
+    &walk::COMMAND,
+    &du::COMMAND,
+    &CAT,
+    &get::COMMAND,
+    &FIND,
+    &GREP,
+    &put::COMMAND,
+    &CP,
+    &MV,
+    &RM,
+    &WATCH,
+    &log::COMMAND,
+    &diff::COMMAND,
+    &REV,
+    &HELP,
+    &EXIT,
+];
+
+/// Finds a built-in command by its full name.
+pub(super) fn find_verb(name: &[u8]) -> Option<&'static Command> {
+    VERBS.into_iter().find(|verb| verb.name().as_bytes() == name)
+}
+
+/// Finds a subcommand by its full name.
+pub(super) fn child(command: &'static Command, name: &[u8]) -> Option<&'static Command> {
+    command.children().iter().copied().find(|child| child.name().as_bytes() == name)
 }
 
 /// Short words for commands of etcdctl.
@@ -152,13 +161,13 @@ pub(super) async fn run(
     match invocation.command().name() {
         name @ ("ls" | "tree" | "du" | "diff") => {
             let path = place.argument(args)?;
-            reading::read(name, &place.view, flags, Some(&path), out).await?;
+            browser::read(name, &place.view, flags, Some(&path), out).await?;
         }
         "history" => {
             let [key] = args else {
                 return Err(Failure::bad_args("history expects exactly one key"));
             };
-            reading::read("history", &place.view, flags, Some(&place.resolve(key)), out).await?;
+            browser::read("history", &place.view, flags, Some(&place.resolve(key)), out).await?;
         }
         "cd" => cd(place, args).await?,
         "pwd" => writeln!(out, "{}", place.shown())?,

@@ -13,16 +13,14 @@ use go_flags::{
     flag::Flags,
 };
 use go_text::size;
-use inspect::key_view::decode::Show;
+use inspect::key_view::{
+    children::SEPARATOR,
+    decode::Show,
+    keyspace::{count, range_of},
+};
 
 use super::place::Place;
-use crate::browser::{
-    history::lines,
-    tree::{
-        children::SEPARATOR,
-        keyspace::{count, range_of},
-    },
-};
+use crate::browser::history::lines;
 
 /// Shows changes of a key, or of all keys below a prefix, until the wanted number has come.
 pub(super) async fn watch(

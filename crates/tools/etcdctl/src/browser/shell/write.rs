@@ -16,14 +16,17 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::Flags,
 };
-use inspect::key_view::decode::text;
+use inspect::key_view::{
+    children::{SEPARATOR, prefix_of},
+    decode::text,
+    keyspace::{Keyspace, Pages, Read, What, count, get as get_key, range_of},
+};
 
 use super::{path::last_part, place::Place, verbs::Step};
-use crate::browser::tree::{
-    children::{SEPARATOR, prefix_of},
-    keyspace::{Keyspace, Pages, Read, What, count, get as get_key, range_of},
-    ls::keys_text,
-    nothing_at,
+use crate::{
+    browser::tree::{ls::keys_text, nothing_at},
+    commands::put,
+    printer::Answer,
 };
 
 /// Keys of one transaction: two comparisons and two operations each are what etcd accepts.
@@ -45,9 +48,9 @@ pub(super) async fn put(
     }
     let mut args = args.to_vec();
     args[0] = place.resolve(&args[0]);
-    let request = place.etcdctl.put(flags, &args)?;
+    let request = put::request(flags, &args, || None)?;
     let answer = place.view.keys.call().put(request).await?;
-    place.etcdctl.print_put(&answer, out)
+    place.display.write(&Answer::Put(&answer), out)
 }
 
 /// Ranges to delete.

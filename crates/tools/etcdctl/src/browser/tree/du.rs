@@ -12,15 +12,18 @@ use go_flags::{
     flag::{Flag, Flags, Kind},
 };
 use go_text::size;
-use inspect::key_view::decode::{json, node::Node};
+use inspect::key_view::{
+    children::{SEPARATOR, prefix_of},
+    decode::{json, node::Node},
+    keyspace::{Pages, Read, What, get},
+};
 
 use super::{
     Look,
-    children::{SEPARATOR, prefix_of},
-    keyspace::{Pages, Read, What, get},
     ls::{REV, keys_text, name_node},
     nothing_at,
 };
+use crate::browser;
 
 /// Keys of the first page.
 const FIRST_PAGE: i64 = 16;
@@ -30,21 +33,22 @@ const LAST_PAGE: i64 = 256;
 const PAGE_BYTES: u64 = 4 << 20;
 
 /// `du`.
-pub(crate) const COMMAND: Command =
-    Command::named("du [options] [prefix]", "Shows the size of keys and values, grouped by prefix")
-        .long(
-            "Shows the size of keys and values, grouped by prefix, largest first. Sizes are \
+pub(crate) static COMMAND: Command = Command::new(
+    "du [options] [prefix]",
+    "Shows the size of keys and values, grouped by prefix",
+    browser::run,
+)
+.long(
+    "Shows the size of keys and values, grouped by prefix, largest first. Sizes are \
              those at the current\nrevision, or at --rev. They do not include older \
              revisions or the overhead of the backend.",
-        )
-        .group(Group::Own)
-        .flags(&[
-            Flag::new("depth", Kind::Uint, "number of prefix levels to report")
-                .short('L')
-                .default("1"),
-            Flag::new("bytes", Kind::Bool, "show exact sizes in bytes").short('b'),
-            REV,
-        ]);
+)
+.group(Group::Own)
+.flags(&[
+    Flag::new("depth", Kind::Uint, "number of prefix levels to report").short('L').default("1"),
+    Flag::new("bytes", Kind::Bool, "show exact sizes in bytes").short('b'),
+    REV,
+]);
 
 /// What is shown.
 #[derive(Clone, Copy)]
@@ -101,8 +105,7 @@ pub(crate) async fn du<R: Read>(
                 ("bytes", Node::Int(i64::try_from(usage.bytes).unwrap_or(i64::MAX))),
                 ("keys", Node::Int(usage.keys)),
             ];
-            let members = members.map(|(name, node)| (name.to_owned(), node)).to_vec();
-            writeln!(out, "{}", json::write_line(&Node::Map(members)))?;
+            writeln!(out, "{}", json::object_line(members))?;
             continue;
         }
         let bytes = match options.bytes {

@@ -9,29 +9,32 @@ use go_flags::{
     flag::{Flag, Kind},
 };
 use go_text::size;
-use inspect::key_view::decode::{json, node::Node, text};
-
-use super::{
-    Look,
+use inspect::key_view::{
     children::{Child, Children, prefix_of},
+    decode::{json, node::Node, text},
     keyspace::{Read, count, decoded, get},
-    nothing_at,
 };
+
+use super::{Look, nothing_at};
+use crate::browser;
 
 /// Keys whose values are measured with one read.
 const MEASURED: usize = 16;
 
 /// `ls`.
-pub(crate) const COMMAND: Command =
-    Command::named("ls [options] [prefix]", "Lists the keys and prefixes directly under a prefix")
-        .long(
-            "Lists the keys and prefixes directly under a prefix, treating keys as paths \
+pub(crate) static COMMAND: Command = Command::new(
+    "ls [options] [prefix]",
+    "Lists the keys and prefixes directly under a prefix",
+    browser::run,
+)
+.long(
+    "Lists the keys and prefixes directly under a prefix, treating keys as paths \
              separated by '/'.\n\nA name that ends with '/' is a prefix with more keys under \
              it; those keys are not listed.\nWith -l, the size of a key is the size of its \
              value.",
-        )
-        .group(Group::Own)
-        .flags(&[LONG, REV]);
+)
+.group(Group::Own)
+.flags(&[LONG, REV]);
 
 /// Revisions, leases and sizes.
 const LONG: Flag = Flag::new(
@@ -131,7 +134,7 @@ impl<R: Read> Rows<'_, R> {
                     ("size", Node::Int(i64::try_from(size).unwrap_or(i64::MAX))),
                 ]);
             }
-            return self.line(members);
+            return Ok(writeln!(self.out, "{}", json::object_line(members))?);
         }
         if self.long {
             let lease = match kv.lease {
@@ -157,7 +160,7 @@ impl<R: Read> Rows<'_, R> {
             if self.long {
                 members.push(("keys", Node::Int(keys)));
             }
-            return self.line(members);
+            return Ok(writeln!(self.out, "{}", json::object_line(members))?);
         }
         if self.long {
             let keys = keys_text(keys);
@@ -175,11 +178,6 @@ impl<R: Read> Rows<'_, R> {
             writeln!(self.out, "{}", self.look.screen.paint.faint(&head))?;
         }
         Ok(())
-    }
-
-    fn line(&mut self, members: Vec<(&str, Node)>) -> Outcome {
-        let members = members.into_iter().map(|(name, node)| (name.to_owned(), node)).collect();
-        Ok(writeln!(self.out, "{}", json::write_line(&Node::Map(members)))?)
     }
 }
 

@@ -9,27 +9,27 @@ pub(crate) mod ls;
 pub(crate) mod walk;
 
 use go_flags::exit::Failure;
-use inspect::key_view::decode::{paint::Screen, text};
-pub(crate) use inspect::key_view::{children, keyspace};
-
-use keyspace::Keyspace;
+use inspect::key_view::{
+    decode::{paint::Screen, text},
+    keyspace::Keyspace,
+};
 
 /// What reading verbs work with, as commands and in the shell.
 #[derive(Clone)]
-pub struct View {
+pub(crate) struct View {
     /// What they read.
-    pub keys: Keyspace,
+    pub(crate) keys: Keyspace,
     /// How they write.
-    pub look: Look,
+    pub(crate) look: Look,
 }
 
 /// How answers look.
 #[derive(Clone, Copy)]
-pub struct Look {
+pub(crate) struct Look {
     /// Where they go.
-    pub screen: Screen,
+    pub(crate) screen: Screen,
     /// Lines of JSON instead of lines for people.
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// No key has this path, or has it before a separator.

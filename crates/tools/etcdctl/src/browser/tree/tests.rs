@@ -11,13 +11,15 @@ use api::{
     range::KeyRange,
 };
 use client::error::Error;
-use inspect::key_view::decode::paint::Screen;
+use inspect::key_view::{
+    children::{Child, Children, prefix_of, top},
+    decode::paint::Screen,
+    keyspace::Read,
+};
 
 use super::{
     Look,
-    children::{Child, Children, prefix_of, top},
     du::{Usage, measure},
-    keyspace::Read,
     ls::ls,
     walk::tree,
 };

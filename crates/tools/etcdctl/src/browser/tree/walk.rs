@@ -7,31 +7,34 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
-use inspect::key_view::decode::paint::Screen;
+use inspect::key_view::{
+    children::{Below, Child, Children, prefix_of},
+    decode::paint::Screen,
+    keyspace::{Read, count},
+};
 
 use super::{
-    children::{Below, Child, Children, prefix_of},
-    keyspace::{Read, count},
     ls::{REV, keys_text},
     nothing_at,
 };
+use crate::browser;
 
 /// Levels that are shown at the most.
 const MAX_DEPTH: usize = 64;
 
 /// `tree`.
-pub(crate) const COMMAND: Command =
-    Command::named("tree [options] [prefix]", "Shows the keys under a prefix as a tree")
-        .long(
-            "Shows the keys under a prefix as a tree, treating keys as paths separated by \
+pub(crate) static COMMAND: Command = Command::new(
+    "tree [options] [prefix]",
+    "Shows the keys under a prefix as a tree",
+    browser::run,
+)
+.long(
+    "Shows the keys under a prefix as a tree, treating keys as paths separated by \
              '/'. Values are not\nread.\n\nWith --depth, each prefix at the last level is \
              shown with the number of keys under it.",
-        )
-        .group(Group::Own)
-        .flags(&[
-            Flag::new("depth", Kind::Uint, "number of levels to show (0 means all)").short('L'),
-            REV,
-        ]);
+)
+.group(Group::Own)
+.flags(&[Flag::new("depth", Kind::Uint, "number of levels to show (0 means all)").short('L'), REV]);
 
 /// The meaning of `--depth`.
 pub(crate) fn depth(flag: u64) -> usize {

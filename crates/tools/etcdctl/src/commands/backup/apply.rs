@@ -3,7 +3,6 @@
 
 use std::io::{IsTerminal, stdin};
 
-use crate::browser::decode::text;
 use api::{error::Error, etcdserverpb::TxnRequest};
 use go_flags::{
     Invocation,
@@ -12,6 +11,7 @@ use go_flags::{
     format::Format,
     progress,
 };
+use inspect::key_view::decode::text;
 
 use super::{
     super::doctor::commands,
@@ -48,10 +48,10 @@ pub(super) fn will_ask(flags: &Flags) -> Result<bool, Failure> {
 
 /// Returns whether the output is JSON. The only other supported format is the simple one.
 pub(super) fn is_json(session: &Session) -> Result<bool, Failure> {
-    match session.format() {
+    match session.format {
         Format::Simple => Ok(false),
         Format::Json => Ok(true),
-        _ => Err(Format::unsupported(session.flags().text("write-out"))),
+        _ => Err(Format::unsupported(session.flags.text("write-out"))),
     }
 }
 
@@ -90,7 +90,7 @@ fn check_quotas(
 /// unless all of them were written.
 pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Change]) -> Outcome {
     check_quotas(invocation, session, changes)?;
-    let ops_max = usize::try_from(session.flags().uint(MAX_TXN_OPS.name())).unwrap_or(usize::MAX);
+    let ops_max = usize::try_from(session.flags.uint(MAX_TXN_OPS.name())).unwrap_or(usize::MAX);
     let client = session.client()?;
     let send = |request| -> Result<bool, Failure> {
         match session.run(client.with_timeout(session.timeout()).txn(request)) {

@@ -29,7 +29,7 @@ const OLD: Duration = Duration::from_secs(24 * 3600);
 /// `backup ls`.
 pub(super) fn ls(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let fetch = restore::flags::open(session.flags())?;
+    let fetch = restore::flags::open(&session.flags)?;
     let catalog = fetch.catalog()?;
     let rows = spans::rows(&catalog);
     if rows.is_empty() {
@@ -44,7 +44,7 @@ pub(super) fn ls(invocation: &Invocation) -> Outcome {
         text +=
             "Several of these timelines could be the latest one, so a restore needs --timeline.\n";
     }
-    Records::Told(&list, &text).print(session.format())
+    Records::Told(&list, &text).print(session.format)
 }
 
 fn record(row: &Row) -> Record {
@@ -110,7 +110,7 @@ fn describe(row: &Row) -> String {
 /// `backup verify`.
 pub(super) fn verify(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let flags = session.flags();
+    let flags = &session.flags;
     if flags.signed_duration("max-age").nanos() < 0 {
         return Err(Failure::bad_args("--max-age must not be negative"));
     }
@@ -161,7 +161,7 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
         state.entries,
         time(took_ms),
     );
-    Records::One(&record, &text).print(session.format())?;
+    Records::One(&record, &text).print(session.format)?;
     if catalog.key(plan.history) == Some(0) && !flags.text("encryption-key").is_empty() {
         eprintln!(
             "Warning: this state of the backup is not encrypted, so --encryption-key was not needed; \

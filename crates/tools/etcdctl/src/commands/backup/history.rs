@@ -6,15 +6,6 @@ use std::{
     io::{BufWriter, Write, stdout},
 };
 
-use crate::browser::{
-    Look,
-    decode::{
-        Show, Style,
-        paint::Screen,
-        print::{MANAGED_FIELDS, Printer, REVEAL},
-        text,
-    },
-};
 use api::{event::EventKind, ids::RaftIndex, kv::KeyValue};
 use backup::{
     catalog::Catalog,
@@ -28,6 +19,12 @@ use go_flags::{
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
+use inspect::key_view::decode::{
+    Show, Style,
+    paint::Screen,
+    print::{MANAGED_FIELDS, Printer, REVEAL},
+    text,
+};
 use restore::{
     Fetch, State,
     flags::{FROM, KEY_FILE, TIMELINE},
@@ -39,7 +36,10 @@ use super::{
     object::{Object, decode},
     source::Source,
 };
-use crate::session::Session;
+use crate::{
+    browser::{history::diff::difference, tree::Look},
+    session::Session,
+};
 
 /// `backup history`.
 pub(super) static COMMAND: Command = Command::new(
@@ -162,7 +162,7 @@ fn run(invocation: &Invocation) -> Outcome {
         _ => return Err(Failure::bad_args("backup history expects exactly one key")),
     };
     let session = Session::open(invocation)?;
-    let (flags, json) = (session.flags(), apply::is_json(&session)?);
+    let (flags, json) = (&session.flags, apply::is_json(&session)?);
     let since_ms = match flags.text("since") {
         "" => 0,
         since => restore::parse_time(since, restore::now_ms()).ok_or_else(|| {
@@ -204,7 +204,7 @@ fn run(invocation: &Invocation) -> Outcome {
 /// Replays the backup from the last full backup before `since_ms`.
 fn read(session: &Session, fetch: &Fetch, key: &[u8], since_ms: u64) -> Result<Versions, Failure> {
     let catalog = fetch.catalog()?;
-    let selection = restore::flags::selection(session.flags())?;
+    let selection = restore::flags::selection(&session.flags)?;
     let spans = catalog.spans_of(&catalog.timelines(&selection).map_err(Failure::error)?);
     let skipped = spans.iter().rposition(|span| span.first().time_ms <= since_ms).unwrap_or(0);
     let (mut versions, mut end) = (Versions::default(), None::<(i64, u64)>);
@@ -326,13 +326,7 @@ fn print(
     let screen = Screen::stdout();
     if let Some(previous) = previous {
         let values = (Some(&previous.value[..]), Some(&kv.value[..]));
-        return crate::browser::difference(
-            Look { screen, json: false },
-            &kv.key,
-            values,
-            show,
-            out,
-        );
+        return difference(Look { screen, json: false }, &kv.key, values, show, out);
     }
     let mut value = Vec::new();
     Printer { style: Style::Yaml, show, value_only: true, screen, some: false }

@@ -44,7 +44,7 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
         let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
         match session.run(client.backup_status(BackupStatusRequest {})) {
             Ok(response) => {
-                failed |= session.flags().bool("check") && response.healthy != Some(true);
+                failed |= session.flags.bool("check") && response.healthy != Some(true);
                 list.push(record(&endpoint, &response));
                 text += &describe(&endpoint, &response);
             }
@@ -56,12 +56,12 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
         }
     }
     if stdout().is_terminal() {
-        Records::Told(&list, &text).print(session.format())?;
+        Records::Told(&list, &text).print(session.format)?;
     } else {
-        if matches!(session.format(), Format::Simple) && !list.is_empty() {
+        if matches!(session.format, Format::Simple) && !list.is_empty() {
             eprintln!("{LABELS}");
         }
-        Records::List(&list).print(session.format())?;
+        Records::List(&list).print(session.format)?;
     }
     if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
 }
@@ -163,11 +163,11 @@ fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
 /// `backup now`.
 pub(super) fn now(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let (mut began, timeout) = (Instant::now(), session.flags().duration("timeout"));
+    let (mut began, timeout) = (Instant::now(), session.flags.duration("timeout"));
     let leader = leader(&session)?;
     let call = || leader.with_timeout(session.timeout());
-    let accept = session.flags().bool("accept-timeline");
-    let allow_unencrypted = session.flags().bool("allow-unencrypted");
+    let accept = session.flags.bool("accept-timeline");
+    let allow_unencrypted = session.flags.bool("allow-unencrypted");
     let ask = |accept_timeline| {
         let request = MakeBaseRequest { accept_timeline, allow_unencrypted };
         let response = session.run(call().backup_make_base(request));
@@ -198,7 +198,7 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
     }
     if accept && !seen.other_timelines.is_empty() {
         eprint!("{}", expiring(&seen));
-        if stdin().is_terminal() && !session.flags().bool("yes") {
+        if stdin().is_terminal() && !session.flags.bool("yes") {
             if !is_confirmed()? {
                 return Err(Failure::silent(Code::Error as u8));
             }
@@ -254,7 +254,7 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
         "Full backup completed: state at {} (member {member:x})\n",
         Moment(status.base_time_ms)
     );
-    Records::One(&record, &text).print(session.format())
+    Records::One(&record, &text).print(session.format)
 }
 
 /// The error if the leader uploads nothing because it has no key for an encrypted backup.
@@ -291,7 +291,7 @@ fn expiring(status: &BackupStatusResponse) -> String {
 fn leader(session: &Session) -> Result<Client, Failure> {
     let mut leader = 0;
     let mut failed = None;
-    for endpoint in &session.spec().endpoints {
+    for endpoint in &session.spec.endpoints {
         let client = session.client_at(endpoint)?;
         match session.run(client.with_timeout(session.timeout()).status(StatusRequest {})) {
             Ok(status) if status.header.is_some_and(|of| of.member_id == status.leader) => {

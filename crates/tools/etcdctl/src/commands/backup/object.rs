@@ -1,7 +1,7 @@
 //! The fields of a stored Kubernetes object that the backup commands use.
 
-use crate::browser::decode::{self, Decoded, Form, Show, Style, paint::Paint};
 use api::kv::KeyValue;
+use inspect::key_view::decode::{self, Decoded, Form, Show, Style, paint::Paint};
 use serde_json::Value;
 
 /// Decodes a value as `etcdctl get --decode=json` does.

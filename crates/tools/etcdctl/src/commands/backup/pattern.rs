@@ -1,7 +1,6 @@
 //! Selects keys by name, prefix or wildcard pattern. In a pattern, `*` matches any bytes and `?` matches one,
 //! but neither matches `/`.
 
-use crate::browser::glob;
 use api::etcdserverpb::RangeRequest;
 use bytes::Bytes;
 use client::kv::get;
@@ -11,6 +10,7 @@ use go_flags::{
 };
 
 use super::source::prefixed;
+use crate::browser::shell::read::glob;
 
 /// `--exclude`.
 pub(super) const EXCLUDE: Flag = Flag::new(

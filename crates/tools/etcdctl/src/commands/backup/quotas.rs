@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::browser::decode::text;
 use api::{
     etcdserverpb::{StatusRequest, StatusResponse},
     kv::KeyValue,
@@ -10,8 +9,8 @@ use api::{
     prefix,
 };
 use go_flags::exit::Failure;
-use go_text::size::bytes;
-use inspect::doctor::{Commands, shell_word};
+use go_text::{quote::shell_word, size::bytes};
+use inspect::{doctor::Commands, key_view::decode::text};
 
 use crate::session::Session;
 

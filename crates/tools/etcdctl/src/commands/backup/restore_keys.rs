@@ -7,15 +7,6 @@ use std::{
     io::{BufWriter, Write, stdout},
 };
 
-use crate::browser::{
-    Look,
-    decode::{
-        Show,
-        paint::Screen,
-        print::{MANAGED_FIELDS, REVEAL},
-        text,
-    },
-};
 use api::kv::KeyValue;
 use backup::plan::{Moment, Target};
 use bytes::Bytes;
@@ -23,6 +14,12 @@ use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
+};
+use inspect::key_view::decode::{
+    Show,
+    paint::Screen,
+    print::{MANAGED_FIELDS, REVEAL},
+    text,
 };
 use restore::flags::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE};
 
@@ -34,7 +31,10 @@ use super::{
     pattern::{EXCLUDE, Exclusions, Pattern},
     source::{Source, restored},
 };
-use crate::session::Session;
+use crate::{
+    browser::{history::diff::difference, tree::Look},
+    session::Session,
+};
 
 /// `backup restore-keys`.
 pub(super) static COMMAND: Command = Command::new(
@@ -145,7 +145,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let json = apply::is_json(&session)?;
 
-    let fetch = restore::flags::open(session.flags())?;
+    let fetch = restore::flags::open(&session.flags)?;
     let state = restored(&session, &fetch, selection, &first)?;
     let (now, revision) = Source::cluster(&session, &first)?;
     let comparison = compare(&now, &Source::backup(&state)?, &patterns, &rules)?;
@@ -304,12 +304,12 @@ fn keys(count: usize) -> String {
 
 fn show(session: &Session, changes: &[Change], json: bool) -> Outcome {
     let look = Look { screen: Screen::stdout(), json };
-    let show = Show::from_flags(session.flags());
+    let show = Show::from_flags(&session.flags);
     let mut out = BufWriter::new(stdout().lock());
     for change in changes {
         let key = change.key();
-        if !session.flags().bool("brief") {
-            crate::browser::difference(look, &key, change.values(), show, &mut out)?;
+        if !session.flags.bool("brief") {
+            difference(look, &key, change.values(), show, &mut out)?;
             continue;
         }
         let (mark, name) = match change.values() {

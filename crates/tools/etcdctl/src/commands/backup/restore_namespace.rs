@@ -10,13 +10,13 @@ mod plan;
 
 use std::collections::{BTreeMap, HashSet};
 
-use crate::browser::decode::text;
 use backup::plan::{Moment, Target};
 use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
+use inspect::key_view::decode::text;
 use restore::{
     State,
     flags::{AT, FROM, INDEX, KEY_FILE, REVISION, TIMELINE},
@@ -85,7 +85,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let asks = apply::will_ask(flags)?;
     let session = Session::open(invocation)?;
     let json = apply::is_json(&session)?;
-    let fetch = restore::flags::open(session.flags())?;
+    let fetch = restore::flags::open(&session.flags)?;
 
     let key = layout.namespace_key();
     let cluster = || Source::cluster(&session, key.as_bytes()).map(|(source, _)| source);
@@ -98,7 +98,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let mut search = Search::new(&fetch, &selection, vec![key.clone().into()], &is_reported)?;
     let (found, state) = match selected {
         Some(state) => (None, state),
-        None => deletion::find(&mut search, &selection, session.flags(), &layout, !exists)
+        None => deletion::find(&mut search, &selection, &session.flags, &layout, !exists)
             .map(|(found, state)| (Some(found), state))?,
     };
     let deleted_ms = found.as_ref().map(|of| of.at.time_ms);

@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
-use crate::browser::decoded;
-use api::{etcdserverpb::RangeRequest, kv::KeyValue, range::prefix_end};
+use api::{etcdserverpb::RangeRequest, kv::KeyValue};
 use backup::plan::Selection;
 use bytes::Bytes;
 use client::kv::get;
 use go_flags::exit::Failure;
+use inspect::key_view::keyspace::{decoded, range_of};
 use restore::{Fetch, State};
 
 use crate::session::Session;
@@ -83,9 +83,8 @@ pub(super) fn restored(
 
 /// Returns the request for all keys with a prefix.
 pub(super) fn prefixed(prefix: impl AsRef<[u8]>) -> RangeRequest {
-    let prefix = prefix.as_ref();
-    let key = Bytes::copy_from_slice(if prefix.is_empty() { &[0] } else { prefix });
-    RangeRequest { range_end: prefix_end(prefix), ..get(key) }
+    let (key, range_end) = range_of(prefix.as_ref());
+    RangeRequest { range_end, ..get(key) }
 }
 
 /// A cursor over the keys of a range.

@@ -48,10 +48,10 @@ const HALF: usize = 512;
 fn run(invocation: &Invocation) -> Outcome {
     let (puts, count) = LOADS[load_index(invocation.flags().text("load"))?];
     let session = Session::open_parallel(invocation)?;
-    let prefix = session.flags().text("prefix").to_owned();
+    let prefix = session.flags.text("prefix").to_owned();
     let clients = clients(&session, count)?;
     let client = clients[0].clone();
-    let endpoint = Endpoint::new(session.spec())?;
+    let endpoint = Endpoint::new(&session.spec)?;
     let (report, used) = session.run(async {
         refuse_keys(&client, &prefix, &format!("etcdctl del --prefix {prefix}")).await?;
         let before = memory(&endpoint, "before").await?;
@@ -72,12 +72,12 @@ fn run(invocation: &Invocation) -> Outcome {
         let report = load::run(clients, load, interrupt.wait()).await;
         let after = memory(&endpoint, "after").await?;
         let revision = delete_keys(&client, &prefix).await?;
-        if session.flags().bool("auto-compact") {
+        if session.flags.bool("auto-compact") {
             compact(&client, revision).await?;
         }
         Ok::<_, Failure>((report, after - before))
     })?;
-    if session.flags().bool("auto-defrag") {
+    if session.flags.bool("auto-defrag") {
         defragment(&session)?;
     }
     report_errors(&report)?;

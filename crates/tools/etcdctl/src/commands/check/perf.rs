@@ -47,7 +47,7 @@ const DURATION: Duration = Duration::from_secs(60);
 fn run(invocation: &Invocation) -> Outcome {
     let (rate, count) = LOADS[load_index(invocation.flags().text("load"))?];
     let session = Session::open_parallel(invocation)?;
-    let prefix = session.flags().text("prefix").to_owned();
+    let prefix = session.flags.text("prefix").to_owned();
     let clients = clients(&session, count)?;
     let client = clients[0].clone();
     let report = session.run(async {
@@ -64,7 +64,7 @@ fn run(invocation: &Invocation) -> Outcome {
         };
         let report = load::run(clients, load, interrupt.wait()).await;
         match delete_keys(&client.with_timeout(super::CLEANUP), &prefix).await {
-            Ok(revision) if session.flags().bool("auto-compact") => {
+            Ok(revision) if session.flags.bool("auto-compact") => {
                 compact(&client, revision).await?;
             }
             Ok(_) => {}
@@ -74,7 +74,7 @@ fn run(invocation: &Invocation) -> Outcome {
         }
         Ok::<_, Failure>(report)
     })?;
-    if session.flags().bool("auto-defrag") {
+    if session.flags.bool("auto-defrag") {
         defragment(&session)?;
     }
     judge(&report, rate)

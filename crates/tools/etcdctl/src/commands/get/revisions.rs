@@ -2,22 +2,23 @@
 
 use std::io::Write;
 
-use crate::browser::{
-    decode::{
-        Show,
-        paint::Screen,
-        print::{DECODE, MANAGED_FIELDS, Printer, REVEAL, style},
-    },
-    decoded,
-};
 use api::etcdserverpb::{RangeRequest, RangeResponse};
 use go_flags::{
     exit::{Code, Failure, Outcome},
     flag::{Flag, Flags, Kind},
     format::Format,
 };
+use inspect::key_view::{
+    decode::{
+        Show,
+        paint::Screen,
+        print::{DECODE, MANAGED_FIELDS, Printer, REVEAL, style},
+    },
+    keyspace::decoded,
+};
 
 use crate::{
+    browser::history::revision,
     printer::{Answer, Display},
     session::Session,
 };
@@ -36,10 +37,10 @@ pub(crate) fn is_asked(flags: &Flags) -> bool {
 
 /// Reads and prints.
 pub(crate) fn run(session: &Session, request: RangeRequest) -> Outcome {
-    let flags = session.flags();
+    let flags = &session.flags;
     let value_only = flags.bool("print-value-only");
     let style = style(flags)?;
-    if style.is_some() && session.format() != Format::Simple {
+    if style.is_some() && session.format != Format::Simple {
         return Err(Failure::bad_args(
             "--decode requires `--write-out=simple`; for JSON output, use --decode=json",
         ));
@@ -100,5 +101,5 @@ fn revisions(flags: &Flags, rev: i64) -> Result<Vec<i64>, Failure> {
         let text = "`--rev` and `--at-rev` cannot be set at the same time, choose one";
         return Err(Failure::bad_args(text));
     }
-    flags.list(AT_REV.name()).iter().map(|text| crate::browser::revision(text)).collect()
+    flags.list(AT_REV.name()).iter().map(|text| revision(text)).collect()
 }

@@ -1,13 +1,11 @@
 //! `auth`, and the client of commands about users and roles.
 
-use super::{no_arguments, plain};
+use super::no_arguments;
 use crate::v2::{
-    auth,
+    Context, auth,
     cluster::Cluster,
-    command::Context,
     error::{Ended, Outcome},
-    output::say,
-    settings,
+    print_line, settings,
 };
 
 /// `auth enable`.
@@ -23,16 +21,14 @@ pub(crate) fn disable(context: &Context) -> Outcome {
 fn switch(context: &Context, on: bool) -> Outcome {
     no_arguments(context)?;
     let cluster = cluster(context)?;
-    auth::switch(&cluster, on).map_err(plain)?;
-    say(if on { "Authentication Enabled" } else { "Authentication Disabled" })
+    auth::switch(&cluster, on).map_err(Ended::line)?;
+    print_line(if on { "Authentication Enabled" } else { "Authentication Disabled" })
 }
 
 /// The client.
 pub(super) fn cluster(context: &Context) -> Result<Cluster, Ended> {
     let cluster = settings::cluster(context)?;
-    if context.flags().bool("debug") {
-        eprintln!("Cluster-Endpoints: {}", cluster.endpoints().join(", "));
-    }
+    cluster.log_endpoints();
     Ok(cluster)
 }
 

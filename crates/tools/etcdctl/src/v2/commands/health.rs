@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::v2::{
-    command::Context,
-    error::{Code, Ended, Error, Outcome, json_error},
+    Context,
+    error::{Code, Ended, Error, Outcome},
     members::{self, Member},
-    output::say,
+    print_line,
     settings::{cluster_as_given, transport},
     transport::{Ask, Bounds, Transport},
     url,
@@ -25,30 +24,23 @@ pub(crate) fn cluster_health(context: &Context) -> Outcome {
     let cluster = cluster_as_given(context, transport)?;
     let forever = context.flags().bool("forever");
     if forever {
-        cluster.transport().spawn(async {
-            if let Ok(mut interrupt) = signal(SignalKind::interrupt()) {
-                interrupt.recv().await;
-                std::process::exit(0);
-            }
-        });
+        cluster.transport.exit_on_interrupt();
     }
-    if context.flags().bool("debug") {
-        eprintln!("Cluster-Endpoints: {}", cluster.endpoints().join(", "));
-    }
+    cluster.log_endpoints();
     let members = match members::list(&cluster, None) {
         Ok(members) => members,
         Err(error) => {
-            say("cluster may be unhealthy: failed to list members")?;
+            print_line("cluster may be unhealthy: failed to list members")?;
             return Err(Ended::error(Code::Server, &error));
         }
     };
     loop {
         let mut healthy = 0;
         for member in &members {
-            healthy += usize::from(is_healthy(cluster.transport(), member)?);
+            healthy += usize::from(is_healthy(&cluster.transport, member)?);
         }
         let all = healthy == members.len();
-        say(match healthy {
+        print_line(match healthy {
             _ if all => "cluster is healthy",
             0 => "cluster is unavailable",
             _ => "cluster is degraded",
@@ -57,7 +49,7 @@ pub(crate) fn cluster_health(context: &Context) -> Outcome {
             let failed = Ended::new(Code::NotHealthy as u8, String::new());
             return if all { Ok(()) } else { Err(failed) };
         }
-        say("\nnext check after 10 second...\n")?;
+        print_line("\nnext check after 10 second...\n")?;
         std::thread::sleep(PAUSE);
     }
 }
@@ -66,26 +58,26 @@ pub(crate) fn cluster_health(context: &Context) -> Outcome {
 fn is_healthy(transport: &Transport, member: &Member) -> Result<bool, Ended> {
     let id = &member.id;
     if member.client_urls.is_empty() {
-        say(format!("member {id} is unreachable: no available published client urls"))?;
+        print_line(format!("member {id} is unreachable: no available published client urls"))?;
         return Ok(false);
     }
     for url in &member.client_urls {
         match health(transport, url) {
             Ok(true) => {
-                say(format!("member {id} is healthy: got healthy result from {url}"))?;
+                print_line(format!("member {id} is healthy: got healthy result from {url}"))?;
                 return Ok(true);
             }
             Ok(false) => {
-                say(format!("member {id} is unhealthy: got unhealthy result from {url}"))?;
+                print_line(format!("member {id} is unhealthy: got unhealthy result from {url}"))?;
                 return Ok(false);
             }
             Err(why) => {
-                say(format!("failed to check the health of member {id} on {url}: {why}"))?;
+                print_line(format!("failed to check the health of member {id} on {url}: {why}"))?;
             }
         }
     }
     let urls = member.client_urls.join(" ");
-    say(format!("member {id} is unreachable: [{urls}] are all unreachable"))?;
+    print_line(format!("member {id} is unreachable: [{urls}] are all unreachable"))?;
     Ok(false)
 }
 
@@ -104,8 +96,7 @@ fn health(transport: &Transport, client_url: &str) -> Result<bool, String> {
     let answer = transport.exchange(&ask, Bounds::default(), &mut false);
     let answer =
         answer.map_err(|error| format!("Get {}: {error}", go_text::quote::quote(&place)))?;
-    let told: Value =
-        serde_json::from_slice(&answer.body).map_err(|error| json_error(&answer.body, &error))?;
+    let told: Value = answer.json().map_err(|error| error.to_string())?;
     let field = told
         .as_object()
         .and_then(|object| object.iter().find(|(name, _)| name.eq_ignore_ascii_case("health")));

@@ -4,11 +4,11 @@ use std::io::Read;
 
 use super::show;
 use crate::v2::{
+    Context,
     cluster::Cluster,
-    command::Context,
     error::{Code, Ended, Error, Outcome},
     keys::{self, Condition, Node, Response, Set},
-    output::say,
+    print_line,
     settings::cluster,
 };
 
@@ -154,7 +154,7 @@ pub(crate) fn ls(context: &Context) -> Outcome {
     }
     node.nodes().iter().for_each(|node| list(&mut out, node, flags.bool("p")));
     match out.strip_suffix('\n') {
-        Some(out) => say(out),
+        Some(out) => print_line(out),
         None => Ok(()),
     }
 }

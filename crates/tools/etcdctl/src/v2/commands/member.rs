@@ -2,12 +2,11 @@
 
 use go_text::quote::quote;
 
-use super::{no_arguments, plain};
+use super::no_arguments;
 use crate::v2::{
-    command::Context,
+    Context,
     error::{Ended, Outcome},
-    members,
-    output::say,
+    members, print_line,
     settings::cluster,
 };
 
@@ -16,19 +15,21 @@ pub(crate) fn list(context: &Context) -> Outcome {
     no_arguments(context)?;
     let cluster = cluster(context)?;
     let deadline = cluster.deadline();
-    let members = members::list(&cluster, deadline).map_err(plain)?;
+    let members = members::list(&cluster, deadline).map_err(Ended::line)?;
     let leader = members::leader(&cluster, deadline);
     let leader =
         leader.map_err(|error| Ended::line(format_args!("Failed to get leader:  {error}")))?;
     for member in members {
         let (id, peers) = (&member.id, member.peer_urls.join(","));
         if member.name.is_empty() {
-            say(format!("{id}[unstarted]: peerURLs={peers}"))?;
+            print_line(format!("{id}[unstarted]: peerURLs={peers}"))?;
             continue;
         }
         let (name, clients) = (&member.name, member.client_urls.join(","));
         let leads = *id == leader.id;
-        say(format!("{id}: name={name} peerURLs={peers} clientURLs={clients} isLeader={leads}"))?;
+        print_line(format!(
+            "{id}: name={name} peerURLs={peers} clientURLs={clients} isLeader={leads}"
+        ))?;
     }
     Ok(())
 }
@@ -41,17 +42,17 @@ pub(crate) fn add(context: &Context) -> Outcome {
     let cluster = cluster(context)?;
     let deadline = cluster.deadline();
     let (name, url) = (context.arg(0), context.arg(1));
-    let added = members::add(&cluster, &url, deadline).map_err(plain)?;
-    say(format!("Added member named {name} with ID {} to cluster", added.id))?;
-    let members = members::list(&cluster, deadline).map_err(plain)?;
+    let added = members::add(&cluster, &url, deadline).map_err(Ended::line)?;
+    print_line(format!("Added member named {name} with ID {} to cluster", added.id))?;
+    let members = members::list(&cluster, deadline).map_err(Ended::line)?;
     let initial = members.iter().flat_map(|member| {
         let name = if member.id == added.id { &name } else { &member.name };
         member.peer_urls.iter().map(move |url| format!("{name}={url}"))
     });
     let initial = initial.collect::<Vec<_>>().join(",");
-    say(format!("\nETCD_NAME={}", quote(&name)))?;
-    say(format!("ETCD_INITIAL_CLUSTER={}", quote(initial)))?;
-    say("ETCD_INITIAL_CLUSTER_STATE=\"existing\"")
+    print_line(format!("\nETCD_NAME={}", quote(&name)))?;
+    print_line(format!("ETCD_INITIAL_CLUSTER={}", quote(initial)))?;
+    print_line("ETCD_INITIAL_CLUSTER_STATE=\"existing\"")
 }
 
 /// `member remove`.
@@ -83,7 +84,7 @@ pub(crate) fn remove(context: &Context) -> Outcome {
     members::remove(&cluster, &id, deadline).map_err(|error| {
         Ended::new(1, format!("Received an error trying to remove member {id}: {error}"))
     })?;
-    say(format!("Removed member {id} from cluster"))
+    print_line(format!("Removed member {id} from cluster"))
 }
 
 /// `member update`.
@@ -97,6 +98,6 @@ pub(crate) fn update(context: &Context) -> Outcome {
     let cluster = cluster(context)?;
     let (id, urls) = (context.arg(0), context.arg(1));
     let urls: Vec<&str> = urls.split(',').collect();
-    members::update(&cluster, &id, &urls, cluster.deadline()).map_err(plain)?;
-    say(format!("Updated member with ID {id} in cluster"))
+    members::update(&cluster, &id, &urls, cluster.deadline()).map_err(Ended::line)?;
+    print_line(format!("Updated member with ID {id} in cluster"))
 }

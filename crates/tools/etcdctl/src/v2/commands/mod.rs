@@ -1,7 +1,6 @@
 //! What the commands do.
 
 pub(crate) mod auth;
-pub(crate) mod backup;
 pub(crate) mod health;
 pub(crate) mod keys;
 pub(crate) mod member;
@@ -10,16 +9,11 @@ pub(crate) mod user;
 pub(crate) mod watch;
 
 use crate::v2::{
-    command::Context,
-    error::{Ended, Error, Outcome},
+    Context,
+    error::{Ended, Outcome},
     keys::Response,
-    output::say,
+    print_line,
 };
-
-/// An error that is told as it is, with exit code 1.
-fn plain(error: Error) -> Ended {
-    Ended::line(error)
-}
 
 /// Fails when there are arguments.
 fn no_arguments(context: &Context) -> Outcome {
@@ -35,20 +29,22 @@ fn show(context: &Context, response: &Response) -> Outcome {
     let previous = response.prev_node.as_ref().map(|node| node.value());
     let deleted = response.action() == "delete";
     match context.flags().text("output") {
-        "simple" if deleted => say(format!("PrevNode.Value: {}", previous.unwrap_or_default())),
-        "simple" => say(node.value()),
-        "extended" => {
-            say(format!("Key: {}", node.key()))?;
-            say(format!("Created-Index: {}", node.created_index()))?;
-            say(format!("Modified-Index: {}", node.modified_index()))?;
-            if let Some(value) = previous {
-                say(format!("PrevNode.Value: {value}"))?;
-            }
-            say(format!("TTL: {}", node.ttl()))?;
-            say(format!("Index: {}", response.index))?;
-            if deleted { Ok(()) } else { say(format!("\n{}", node.value())) }
+        "simple" if deleted => {
+            print_line(format!("PrevNode.Value: {}", previous.unwrap_or_default()))
         }
-        "json" => say(response.to_json()),
+        "simple" => print_line(node.value()),
+        "extended" => {
+            print_line(format!("Key: {}", node.key()))?;
+            print_line(format!("Created-Index: {}", node.created_index()))?;
+            print_line(format!("Modified-Index: {}", node.modified_index()))?;
+            if let Some(value) = previous {
+                print_line(format!("PrevNode.Value: {value}"))?;
+            }
+            print_line(format!("TTL: {}", node.ttl()))?;
+            print_line(format!("Index: {}", response.index))?;
+            if deleted { Ok(()) } else { print_line(format!("\n{}", node.value())) }
+        }
+        "json" => print_line(response.to_json()),
         other => {
             eprintln!("Unsupported output format: {other}");
             Ok(())

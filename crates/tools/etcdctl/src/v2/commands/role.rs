@@ -2,14 +2,14 @@
 
 use super::{
     auth::{cluster, cluster_and_name},
-    no_arguments, plain,
+    no_arguments,
 };
 use crate::v2::{
+    Context,
     auth::{self, Kind},
     cluster::Cluster,
-    command::Context,
     error::{Ended, Outcome},
-    output::{print, say},
+    print, print_line,
 };
 
 fn role(context: &Context) -> Result<(Cluster, String), Ended> {
@@ -19,8 +19,8 @@ fn role(context: &Context) -> Result<(Cluster, String), Ended> {
 /// `role list`.
 pub(crate) fn list(context: &Context) -> Outcome {
     no_arguments(context)?;
-    let roles = auth::list(&cluster(context)?, Kind::Roles).map_err(plain)?;
-    roles.iter().try_for_each(say)
+    let roles = auth::list(&cluster(context)?, Kind::Roles).map_err(Ended::line)?;
+    roles.iter().try_for_each(print_line)
 }
 
 /// `role add`.
@@ -29,25 +29,25 @@ pub(crate) fn add(context: &Context) -> Outcome {
     if auth::role(&cluster, &name).is_ok() {
         return Err(Ended::line(format_args!("Role {name} already exists")));
     }
-    auth::add_role(&cluster, &name).map_err(plain)?;
-    say(format!("Role {name} created"))
+    auth::add_role(&cluster, &name).map_err(Ended::line)?;
+    print_line(format!("Role {name} created"))
 }
 
 /// `role get`.
 pub(crate) fn get(context: &Context) -> Outcome {
     let (cluster, name) = role(context)?;
-    let role = auth::role(&cluster, &name).map_err(plain)?;
-    say(format!("Role: {}\nKV Read:", role.role))?;
-    role.reads().iter().try_for_each(|path| say(format!("\t{path}")))?;
-    say("KV Write:")?;
-    role.writes().iter().try_for_each(|path| say(format!("\t{path}")))
+    let role = auth::role(&cluster, &name).map_err(Ended::line)?;
+    print_line(format!("Role: {}\nKV Read:", role.role))?;
+    role.reads().iter().try_for_each(|path| print_line(format!("\t{path}")))?;
+    print_line("KV Write:")?;
+    role.writes().iter().try_for_each(|path| print_line(format!("\t{path}")))
 }
 
 /// `role remove`.
 pub(crate) fn remove(context: &Context) -> Outcome {
     let (cluster, name) = role(context)?;
-    auth::remove(&cluster, Kind::Roles, &name).map_err(plain)?;
-    say(format!("Role {name} removed"))
+    auth::remove(&cluster, Kind::Roles, &name).map_err(Ended::line)?;
+    print_line(format!("Role {name} removed"))
 }
 
 /// `role grant`.
@@ -78,13 +78,13 @@ fn change(context: &Context, grant: bool) -> Outcome {
     }
     let [read, write, both] = wanted;
     let (cluster, name) = role(context)?;
-    let before = auth::role(&cluster, &name).map_err(plain)?;
+    let before = auth::role(&cluster, &name).map_err(Ended::line)?;
     let what = [read || both, write || both];
-    let after = auth::change_role(&cluster, &name, grant, path, what).map_err(plain)?;
+    let after = auth::change_role(&cluster, &name, grant, path, what).map_err(Ended::line)?;
     if before == after {
         let text = if grant { "granted" } else { "revoked" };
         // Without an end of the line: scripts have read it so for years.
         print(format!("Role unchanged; already {text}").as_bytes())?;
     }
-    say(format!("Role {name} updated"))
+    print_line(format!("Role {name} updated"))
 }

@@ -4,14 +4,14 @@ use go_flags::prompt::{self, name_and_password};
 
 use super::{
     auth::{cluster, cluster_and_name},
-    no_arguments, plain,
+    no_arguments,
 };
 use crate::v2::{
+    Context,
     auth::{self, Kind},
     cluster::Cluster,
-    command::Context,
     error::{Ended, Outcome},
-    output::say,
+    print_line,
 };
 
 const QUESTION: &str = "New password: ";
@@ -27,38 +27,38 @@ fn no_password(error: std::io::Error) -> Ended {
 /// `user list`.
 pub(crate) fn list(context: &Context) -> Outcome {
     no_arguments(context)?;
-    let users = auth::list(&cluster(context)?, Kind::Users).map_err(plain)?;
-    users.iter().try_for_each(say)
+    let users = auth::list(&cluster(context)?, Kind::Users).map_err(Ended::line)?;
+    users.iter().try_for_each(print_line)
 }
 
 /// `user add`.
 pub(crate) fn add(context: &Context) -> Outcome {
     let (cluster, user) = user(context)?;
     let (name, password) = name_and_password(QUESTION, &user).map_err(no_password)?;
-    auth::add_user(&cluster, &name, &password).map_err(plain)?;
-    say(format!("User {name} created"))
+    auth::add_user(&cluster, &name, &password).map_err(Ended::line)?;
+    print_line(format!("User {name} created"))
 }
 
 /// `user get`.
 pub(crate) fn get(context: &Context) -> Outcome {
     let (cluster, name) = user(context)?;
-    let user = auth::user(&cluster, &name).map_err(plain)?;
-    say(format!("User: {}\nRoles: {}", user.name, user.roles.join(" ")))
+    let user = auth::user(&cluster, &name).map_err(Ended::line)?;
+    print_line(format!("User: {}\nRoles: {}", user.name, user.roles.join(" ")))
 }
 
 /// `user remove`.
 pub(crate) fn remove(context: &Context) -> Outcome {
     let (cluster, name) = user(context)?;
-    auth::remove(&cluster, Kind::Users, &name).map_err(plain)?;
-    say(format!("User {name} removed"))
+    auth::remove(&cluster, Kind::Users, &name).map_err(Ended::line)?;
+    print_line(format!("User {name} removed"))
 }
 
 /// `user passwd`.
 pub(crate) fn passwd(context: &Context) -> Outcome {
     let (cluster, name) = user(context)?;
     let password = prompt::password(QUESTION).map_err(no_password)?;
-    auth::change_password(&cluster, &name, &password).map_err(plain)?;
-    say("Password updated")
+    auth::change_password(&cluster, &name, &password).map_err(Ended::line)?;
+    print_line("Password updated")
 }
 
 /// `user grant`.
@@ -77,6 +77,6 @@ fn change(context: &Context, grant: bool) -> Outcome {
         return Err(Ended::line("No roles specified; please use `--roles`"));
     }
     let (cluster, name) = user(context)?;
-    auth::change_user(&cluster, &name, grant, roles).map_err(plain)?;
-    say(format!("User {name} updated"))
+    auth::change_user(&cluster, &name, grant, roles).map_err(Ended::line)?;
+    print_line(format!("User {name} updated"))
 }

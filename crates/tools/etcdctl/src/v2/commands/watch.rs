@@ -6,28 +6,14 @@ use std::{
     process::{Command, Stdio},
 };
 
-use tokio::signal::unix::{SignalKind, signal};
-
 use super::show;
 use crate::v2::{
-    cluster::Cluster,
-    command::Context,
+    Context,
     error::{Code, Ended, Outcome},
     keys::{Response, Watcher},
-    output::say,
+    print_line,
     settings::cluster,
 };
-
-/// Ends the process with success when it is interrupted.
-fn end_when_interrupted(cluster: &Cluster) {
-    cluster.transport().spawn(async {
-        // Where signals cannot be caught, an interrupt ends the process anyway.
-        if let Ok(mut interrupt) = signal(SignalKind::interrupt()) {
-            interrupt.recv().await;
-            std::process::exit(0);
-        }
-    });
-}
 
 /// `watch`.
 pub(crate) fn watch(context: &Context) -> Outcome {
@@ -36,14 +22,14 @@ pub(crate) fn watch(context: &Context) -> Outcome {
     let recursive = context.flags().bool("recursive");
     let after = context.flags().int("after-index").cast_unsigned();
     let mut watcher = Watcher::new(&cluster, key, after, recursive);
-    end_when_interrupted(&cluster);
+    cluster.transport.exit_on_interrupt();
     loop {
         let response = watcher.next().map_err(|error| Ended::error(Code::Server, &error))?;
         if response.node().is_dir() {
             continue;
         }
         if recursive {
-            say(format!("[{}] {}", response.action(), response.node().key()))?;
+            print_line(format!("[{}] {}", response.action(), response.node().key()))?;
         }
         show(context, &response)?;
         if !context.flags().bool("forever") {
@@ -66,7 +52,7 @@ pub(crate) fn exec_watch(context: &Context) -> Outcome {
     };
     let after = context.flags().int("after-index").cast_unsigned();
     let mut watcher = Watcher::new(&cluster, key, after, context.flags().bool("recursive"));
-    end_when_interrupted(&cluster);
+    cluster.transport.exit_on_interrupt();
     loop {
         let response = watcher.next().map_err(|error| Ended::error(Code::Server, &error))?;
         if response.node().is_dir() {

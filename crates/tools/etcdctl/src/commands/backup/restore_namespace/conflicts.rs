@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::browser::decode::text;
 use go_flags::exit::Failure;
-use inspect::doctor::shell_word;
+use go_text::quote::shell_word;
+use inspect::key_view::decode::text;
 use serde_json::json;
 
 use super::{

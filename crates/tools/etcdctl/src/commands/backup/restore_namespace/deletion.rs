@@ -1,10 +1,10 @@
 //! Finds the last state of a backup before a namespace was deleted or marked for deletion, and reports the
 //! reasons why an earlier state may be the right one.
 
-use crate::browser::decode::text;
 use backup::plan::{Moment, Point, Selection};
 use go_flags::{exit::Failure, flag::Flags};
-use inspect::doctor::shell_word;
+use go_text::quote::shell_word;
+use inspect::key_view::decode::text;
 use restore::{
     State,
     flags::{FROM, KEY_FILE, TIMELINE},

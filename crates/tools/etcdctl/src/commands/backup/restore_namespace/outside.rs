@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::browser::decode::text;
 use go_flags::exit::Failure;
+use inspect::key_view::decode::text;
 
 use super::{
     super::{apply, object::Object, source::Source},
