@@ -1,8 +1,9 @@
 //! The `test` and `[` utilities: POSIX expressions of one condition, optionally negated with `!`.
 
-use std::{ffi::CString, os::unix::fs::FileTypeExt, path::Path};
+use std::{os::unix::fs::FileTypeExt, path::Path};
 
 use go_flags::{Invocation, exit::Failure};
+use rustix::fs::{Access, access};
 
 use crate::{
     tools::{Parsed, job},
@@ -68,9 +69,9 @@ fn file(operator: &[u8], path: &[u8]) -> Result<Condition, String> {
         b"-L" | b"-h" => Path::is_symlink,
         b"-s" => |path| path.metadata().is_ok_and(|file| file.len() > 0),
         b"-S" => |path| path.metadata().is_ok_and(|file| file.file_type().is_socket()),
-        b"-r" => |path| is_permitted(path, libc::R_OK),
-        b"-w" => |path| is_permitted(path, libc::W_OK),
-        b"-x" => |path| is_permitted(path, libc::X_OK),
+        b"-r" => |path| access(path, Access::READ_OK).is_ok(),
+        b"-w" => |path| access(path, Access::WRITE_OK).is_ok(),
+        b"-x" => |path| access(path, Access::EXEC_OK).is_ok(),
         _ => return Err(unsupported(operator)),
     };
     // The shell does not expand these characters, so the condition would be false for files that exist.
@@ -79,10 +80,4 @@ fn file(operator: &[u8], path: &[u8]) -> Result<Condition, String> {
     }
     let path = Path::new(os(path)).to_owned();
     Ok(Box::new(move || holds(&path)))
-}
-
-fn is_permitted(path: &Path, mode: libc::c_int) -> bool {
-    let path = CString::new(path.as_os_str().as_encoded_bytes());
-    // SAFETY: the path is a C string that outlives the call.
-    path.is_ok_and(|path| unsafe { libc::access(path.as_ptr(), mode) } == 0)
 }

@@ -164,12 +164,8 @@ fn hostname(invocation: &Invocation<Parsed>) -> Parsed {
     no_operands(invocation)?;
     let short = invocation.flags().bool("short");
     job(move || {
-        let mut name = [0_u8; 256];
-        // SAFETY: at most `name.len()` bytes are written.
-        if unsafe { libc::gethostname(name.as_mut_ptr().cast(), name.len()) } != 0 {
-            return Err(failed(b"gethostname", &io::Error::last_os_error()));
-        }
-        let name = name.split(|byte| *byte == 0 || short && *byte == b'.').next();
+        let system = rustix::system::uname();
+        let name = system.nodename().to_bytes().split(|byte| short && *byte == b'.').next();
         Ok(writeln!(stdout(), "{}", shown(name.unwrap_or_default()))?)
     })
 }
