@@ -43,17 +43,17 @@ const BATCH_BYTES: usize = 4 << 20;
 
 /// What to copy, and where to.
 #[derive(Clone, Debug)]
-pub struct Backup {
+struct Backup {
     /// The data dir.
-    pub data_dir: PathBuf,
+    data_dir: PathBuf,
     /// Its log, if not within.
-    pub wal_dir: Option<PathBuf>,
+    wal_dir: Option<PathBuf>,
     /// The data dir to make.
-    pub backup_dir: PathBuf,
+    backup_dir: PathBuf,
     /// The log to make, if not within.
-    pub backup_wal_dir: Option<PathBuf>,
+    backup_wal_dir: Option<PathBuf>,
     /// Copies the v3 store too.
-    pub with_v3: bool,
+    with_v3: bool,
 }
 
 /// Runs the command with its flags.
@@ -71,7 +71,7 @@ pub fn run(flags: &Flags) -> Result<(), Failure> {
 }
 
 /// Makes the copy; `tell` is given a line about each entry that is left out.
-pub fn backup(config: &Backup, tell: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+fn backup(config: &Backup, tell: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let within = |dir: &Path, name: &str| dir.join("member").join(name);
     let source_snap = within(&config.data_dir, "snap");
     let snap = within(&config.backup_dir, "snap");
@@ -94,7 +94,7 @@ pub fn backup(config: &Backup, tell: &mut dyn FnMut(&str)) -> Result<(), Failure
     });
 
     if let Some(snapshot) = &snapshot {
-        wal::snap::save(&OsFs, &snap, snapshot).map_err(Failure::error)?;
+        wal::snap::save(&OsFs, &snap, snapshot)?;
     }
     copy_database(config, &snap, &state)?;
     write_log(&wal, &at, &state, entries)?;
@@ -120,7 +120,7 @@ fn make_empty_dir(dir: &Path) -> Result<(), Failure> {
 
 /// The newest `.snap` file that can be read. The source is not changed.
 fn newest_snapshot(dir: &Path) -> Result<Option<Snapshot>, Failure> {
-    for name in wal::snap::list(&OsFs, dir).map_err(Failure::error)? {
+    for name in wal::snap::list(&OsFs, dir)? {
         let path = dir.join(name);
         let content = fs::read(&path).map_err(|error| io("open", &path, &error))?;
         if let Ok(snapshot) = wal::snap::decode(&content) {
@@ -217,9 +217,9 @@ fn copy_database(config: &Backup, snap: &Path, state: &HardState) -> Result<(), 
         }
         Database::Store(path) => {
             let whole = snap.join("db.tmp");
-            let store = LmdbBackend::open(&path, LmdbOptions::default()).map_err(Failure::error)?;
+            let store = LmdbBackend::open(&path, LmdbOptions::default())?;
             write_image(&store, &whole)?;
-            let db = open_db(&whole).map_err(Failure::error)?;
+            let db = open_db(&whole)?;
             without_members(&db, &target)?;
             drop(db);
             fs::remove_file(&whole).map_err(|error| io("remove", &whole, &error))
@@ -228,13 +228,13 @@ fn copy_database(config: &Backup, snap: &Path, state: &HardState) -> Result<(), 
 }
 
 /// Writes a backend as a new bbolt file, which is not synced.
-pub(crate) fn write_image(store: &dyn Backend, path: &Path) -> Result<(), Failure> {
-    let view = store.read().map_err(Failure::error)?;
+fn write_image(store: &dyn Backend, path: &Path) -> Result<(), Failure> {
+    let view = store.read()?;
     let file = fs::File::create_new(path).map_err(|error| io("open", path, &error))?;
     let mut file = std::io::BufWriter::new(file);
-    let image = Image::plan(&*view).map_err(Failure::error)?;
+    let image = Image::plan(&*view)?;
     let written = image.write(&mut |chunk| std::io::Write::write_all(&mut file, &chunk));
-    written.map_err(Failure::error)?;
+    written?;
     std::io::Write::flush(&mut file).map_err(|error| io("write", path, &error))
 }
 
@@ -268,9 +268,9 @@ fn write_log(
     let metadata = walpb::Metadata { node_id: random_id()?, cluster_id: random_id()? };
     let options = wal::Options { zero_fill: false, ..wal::Options::default() };
     let made = Wal::create(Arc::new(OsFs), dir, &metadata, options);
-    let mut log = made.map_err(Failure::error)?;
+    let mut log = made?;
     if at.index > 0 {
-        log.save_snapshot(at).map_err(Failure::error)?;
+        log.save_snapshot(at)?;
     }
     let (mut batch, mut bytes) = (Vec::new(), 0);
     for entry in entries {
@@ -282,7 +282,7 @@ fn write_log(
             bytes = 0;
         }
     }
-    log.save(Some(state), &batch).map_err(Failure::error)?;
+    log.save(Some(state), &batch)?;
     log.close().map_err(Failure::error)
 }
 

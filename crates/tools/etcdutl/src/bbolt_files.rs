@@ -146,7 +146,7 @@ fn buckets(file: &File, _: &Invocation, out: &mut dyn Write) -> Result<(), Failu
 
 fn check(file: &File, _: &Invocation, out: &mut dyn Write) -> Result<(), Failure> {
     let mut faults = Vec::new();
-    file.check(&mut |fault| faults.push(fault)).map_err(Failure::error)?;
+    file.check(&mut |fault| faults.push(fault))?;
     faults.iter().try_for_each(|fault| line(out, fault))?;
     if faults.is_empty() {
         return line(out, "OK");
@@ -176,7 +176,7 @@ fn get(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<(), 
         "hex" => from_hex(key).ok_or_else(|| Failure::error("the key is not valid hexadecimal"))?,
         other => return Err(Failure::error(format!("parseBytes: unsupported format: {other}"))),
     };
-    let value = bucket_at(file, buckets)?.get(&key).map_err(Failure::error)?;
+    let value = bucket_at(file, buckets)?.get(&key)?;
     let missing = || {
         let hex = hex::encode(&key);
         Failure::error(format!("Error key not found for key: {} hex: \"{hex}\"", quote(&key)))
@@ -225,7 +225,7 @@ type Visit<'a> = dyn FnMut(&[u8], bool) -> Result<(), Failure> + 'a;
 /// Goes through the keys of a bucket.
 fn each(bucket: &Bucket<'_, DbFile>, visit: &mut Visit<'_>) -> Result<(), Failure> {
     let mut cursor = bucket.cursor();
-    while let Some(entry) = cursor.next().map_err(Failure::error)? {
+    while let Some(entry) = cursor.next()? {
         visit(entry.key, entry.is_bucket)?;
     }
     Ok(())
@@ -235,7 +235,7 @@ fn bucket_at<'f>(file: &'f File, names: &[Vec<u8>]) -> Result<Bucket<'f, DbFile>
     let found: Result<Option<_>, Error> = names
         .iter()
         .try_fold(Some(file.root()), |bucket, name| bucket.map_or(Ok(None), |b| b.bucket(name)));
-    found.map_err(Failure::error)?.ok_or_else(|| Failure::error("bucket not found"))
+    found?.ok_or_else(|| Failure::error("bucket not found"))
 }
 
 /// Bytes in one of the output formats.

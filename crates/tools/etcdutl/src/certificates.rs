@@ -4,7 +4,8 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result};
-use datadir::{DataDir, TlsFiles, shell_word};
+use datadir::{DataDir, TlsFiles};
+use go_text::quote::shell_word;
 
 /// The files are read once, with the permissions that apply to them, and never again.
 const NO_RELOAD: Duration = Duration::from_secs(365 * 24 * 3600);

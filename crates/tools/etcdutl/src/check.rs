@@ -51,7 +51,7 @@ struct LogEnds {
 }
 
 /// Checks a data dir. The text says what was read; with faults it comes with an exit code.
-pub fn check(dir: &DataDir) -> Result<String, Failure> {
+pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
     let snap_dir = dir.snap();
     let mut findings = Findings::default();
     let ends = log(dir.wal(), &mut findings);
@@ -95,7 +95,7 @@ pub fn check(dir: &DataDir) -> Result<String, Failure> {
 
 /// Whether the store has no page that leads astray.
 fn are_pages_sound(store_dir: &Path, findings: &mut Findings) -> Result<bool, Failure> {
-    let _held = engine::hold(store_dir).map_err(Failure::error)?;
+    let _held = engine::hold(store_dir)?;
     let before = findings.faults;
     let checked = engine::check_pages(store_dir, &mut |what| {
         findings.fault(&format!("backend: {what}"));
@@ -171,7 +171,7 @@ fn store_of(
     ends: Option<&LogEnds>,
     findings: &mut Findings,
 ) -> Result<(), Failure> {
-    let view = store.read().map_err(Failure::error)?;
+    let view = store.read()?;
     let mut rows = 0_u64;
     for bucket in Bucket::ALL {
         rows += rows_of(&*view, bucket, findings)?;

@@ -26,8 +26,8 @@ use crate::{
 pub(crate) type Command = ::go_flags::Command<Result<String, Ended>>;
 pub(crate) type Invocation = ::go_flags::Invocation<Result<String, Ended>>;
 
-/// Runs a command line and says how it ended.
-pub(crate) fn run(args: Vec<OsString>) -> ExitCode {
+/// Runs a command line. The first argument is the program's name.
+pub fn main(args: Vec<OsString>) -> ExitCode {
     let words: Vec<_> = args.into_iter().skip(1).map(OsString::into_vec).collect();
     match output(&words) {
         Ok(output) => {

@@ -140,7 +140,7 @@ impl<'d> Copy<'d> {
     fn plan_any(db: Option<&'d dyn Rows>, edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
         let mut writer = Writer::measure();
         feed(db, &edits, &mut writer)?;
-        let plan = writer.finish().map_err(Failure::error)?;
+        let plan = writer.finish()?;
         Ok(Copy { db, edits, plan })
     }
 
@@ -162,9 +162,9 @@ impl<'d> Copy<'d> {
             buffer.extend_from_slice(piece);
             if buffer.len() >= BUFFER_BYTES { drain(&mut file, &mut buffer) } else { Ok(()) }
         };
-        let mut writer = Writer::stream(&self.plan, &mut sink).map_err(Failure::error)?;
+        let mut writer = Writer::stream(&self.plan, &mut sink)?;
         feed(self.db, &self.edits, &mut writer)?;
-        writer.finish().map_err(Failure::error)?;
+        writer.finish()?;
         drain(&mut file, &mut buffer).map_err(failed)?;
         file.sync_all().map_err(failed)
     }
@@ -186,7 +186,7 @@ fn feed(
     names.extend(edits.keys().cloned());
     let nothing = Edit::default();
     for name in names {
-        writer.begin(&name).map_err(Failure::error)?;
+        writer.begin(&name)?;
         let edit = edits.get(&name).unwrap_or(&nothing);
         let mut edited = edit.entries.iter().peekable();
         if let Some(db) = db.filter(|_| !edit.clear) {

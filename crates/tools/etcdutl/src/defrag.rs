@@ -49,7 +49,7 @@ fn defrag_store(path: &Path) -> Result<(), Failure> {
     let size = || fs::metadata(&data).map_err(|error| io("stat", &data, &error));
     let before = size()?.len();
     begun(path, before);
-    engine::compact(path).map_err(Failure::error)?;
+    engine::compact(path)?;
     finished(path, before, size()?.len(), began);
     Ok(())
 }

@@ -10,16 +10,11 @@ const META_BYTES_MAX: usize = 1 << 20;
 
 /// The file, and its meta bucket in memory.
 pub(crate) struct FileStore<S> {
-    db: Db<S>,
+    pub(crate) db: Db<S>,
     meta: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl<S: Source> FileStore<S> {
-    /// The file.
-    pub(crate) fn db(&self) -> &Db<S> {
-        &self.db
-    }
-
     /// Reads the meta bucket.
     pub(crate) fn new(db: Db<S>) -> Result<FileStore<S>, Error> {
         let mut meta = BTreeMap::new();

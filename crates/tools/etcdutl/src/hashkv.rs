@@ -67,26 +67,11 @@ fn hash_of(store: &Store, revision: i64) -> Result<HashKv, Failure> {
 /// What is shown of a hash.
 pub(crate) fn columns(hash: &HashKv) -> [Column; 3] {
     [
-        Column {
-            heading: "hash",
-            field: "Hash",
-            json: "hash",
-            text: hash.hash.to_string(),
-            value: hash.hash.into(),
-        },
-        Column {
-            heading: "hash revision",
-            field: "Hash revision",
-            json: "hashRevision",
-            text: hash.revision.to_string(),
-            value: hash.revision.into(),
-        },
-        Column {
-            heading: "compact revision",
-            field: "Compact revision",
-            json: "compactRevision",
-            text: hash.compact_revision.to_string(),
-            value: hash.compact_revision.into(),
-        },
+        Column::new(["hash", "Hash", "hash"], hash.hash),
+        Column::new(["hash revision", "Hash revision", "hashRevision"], hash.revision),
+        Column::new(
+            ["compact revision", "Compact revision", "compactRevision"],
+            hash.compact_revision,
+        ),
     ]
 }

@@ -6,10 +6,12 @@
 //!
 //! Source: etcdutl 3.7.1 (`docs/internals/spec/ctl.md`, section 4; `docs/internals/spec/storage.md`, section 9).
 
+#![forbid(unsafe_code)]
+
 pub mod backup;
 mod bbolt_files;
 mod certificates;
-pub mod check;
+mod check;
 mod cli;
 mod console;
 mod copy;
@@ -27,11 +29,6 @@ mod print;
 mod rebuild;
 mod recover;
 mod rollback;
-pub mod snapshot;
+mod snapshot;
 
-use std::{ffi::OsString, process::ExitCode};
-
-/// Runs a command line; the first argument is the program's name.
-pub fn main(args: Vec<OsString>) -> ExitCode {
-    cli::run(args)
-}
+pub use cli::main;

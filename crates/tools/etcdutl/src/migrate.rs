@@ -68,7 +68,7 @@ pub(crate) fn migrate(
     match open::find(data_dir)? {
         Database::File(path) => {
             let db = open::open_db(&path, Share::Nobody, timeout)?;
-            let store = FileStore::new(db).map_err(Failure::error)?;
+            let store = FileStore::new(db)?;
             let Some(change) = plan(&store, data_dir, target, force)? else { return Ok(()) };
             let mut edit = Edit::default();
             match &change.storage_version {
@@ -76,17 +76,17 @@ pub(crate) fn migrate(
                 None => edit.delete(STORAGE_VERSION),
             }
             let edits = BTreeMap::from([(Bucket::Meta.name().as_bytes().to_vec(), edit)]);
-            rewrite(&path, store.db(), edits)?;
+            rewrite(&path, &store.db, edits)?;
             change.tell();
         }
         Database::Store(path) => {
-            let store = LmdbBackend::open(&path, LmdbOptions::default()).map_err(Failure::error)?;
+            let store = LmdbBackend::open(&path, LmdbOptions::default())?;
             let Some(change) = plan(&store, data_dir, target, force)? else { return Ok(()) };
             let op = match &change.storage_version {
                 Some(version) => schema::meta::put_storage_version(&version.to_string()),
                 None => Op::Delete { bucket: Bucket::Meta, key: STORAGE_VERSION.into() },
             };
-            store.commit(&[op]).map_err(Failure::error)?;
+            store.commit(&[op])?;
             change.tell();
         }
     }
@@ -155,13 +155,13 @@ fn plan(
 
 /// The version of the schema: as recorded, or 3.5 when the term is there.
 fn detect(store: &dyn Backend) -> Result<Version, Failure> {
-    let view = store.read().map_err(Failure::error)?;
-    let recorded = schema::meta::read_storage_version(&*view).map_err(Failure::error)?;
+    let view = store.read()?;
+    let recorded = schema::meta::read_storage_version(&*view)?;
     if let Some(text) = recorded {
         let unreadable = || Failure::error(format!("unreadable storage version {text:?}"));
         return Version::parse(&text).ok_or_else(unreadable);
     }
-    let consistent = schema::read_consistent(&*view).map_err(Failure::error)?;
+    let consistent = schema::read_consistent(&*view)?;
     match consistent {
         Some((_, term)) if term.0 > 0 => Ok(KNOWN[0]),
         _ => Err(Failure::error("missing term information")),

@@ -20,6 +20,16 @@ pub(crate) struct Column {
     pub(crate) value: Value,
 }
 
+impl Column {
+    /// Creates a column whose text is the plain form of its value.
+    pub(crate) fn new(
+        [heading, field, json]: [&'static str; 3],
+        value: impl ToString + Into<Value>,
+    ) -> Column {
+        Column { heading, field, json, text: value.to_string(), value: value.into() }
+    }
+}
+
 /// The text of a result in a format, with its line ends.
 pub(crate) fn render(format: Format, columns: &[Column]) -> Result<String, Failure> {
     Ok(match format {
@@ -57,20 +67,8 @@ mod tests {
     #[test]
     fn formats() {
         let columns = [
-            Column {
-                heading: "hash",
-                field: "Hash",
-                json: "hash",
-                text: "625898088".into(),
-                value: 625898088.into(),
-            },
-            Column {
-                heading: "version",
-                field: "Version",
-                json: "version",
-                text: "".into(),
-                value: "".into(),
-            },
+            Column::new(["hash", "Hash", "hash"], 625898088),
+            Column::new(["version", "Version", "version"], ""),
         ];
         let show = |name| render(Format::named(name).unwrap(), &columns).unwrap();
         assert_eq!(show("simple"), "625898088, \n");

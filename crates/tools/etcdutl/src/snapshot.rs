@@ -11,7 +11,6 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub use create::Restore;
-pub(crate) use create::{Creation, act_as_owner, cluster};
-pub use restore::restore;
-pub use status::{Status, status};
+pub(crate) use create::{Creation, Restore, act_as_owner, cluster};
+pub(crate) use restore::restore;
+pub(crate) use status::status;

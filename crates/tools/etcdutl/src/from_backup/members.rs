@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use backup::info;
-use datadir::shell_word;
 use go_flags::{exit::Failure, progress::warn};
+use go_text::quote::shell_word;
 use membership::Member;
 
 use super::FromBackup;
-
 use crate::snapshot;
 
 const REMEDY: &str = "pass --initial-cluster and --initial-advertise-peer-urls";

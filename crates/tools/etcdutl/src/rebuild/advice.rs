@@ -3,7 +3,7 @@
 
 use api::{error::Error as Etcd, ids::MemberId};
 use client::{endpoint::Endpoint, error::Error};
-use datadir::shell_word;
+use go_text::quote::shell_word;
 
 use super::Rebuild;
 

@@ -13,8 +13,9 @@ use backup::{
     plan::Target,
     revisions::{self, Earlier},
 };
-use datadir::{BackupLocation, DataDir, shell_word};
+use datadir::{BackupLocation, DataDir};
 use go_flags::progress::Step;
+use go_text::quote::shell_word;
 use object_storage::envelope::Keys;
 use repair::plan::Plan;
 use restore::{Fetch, flags::REPORTER};

@@ -59,29 +59,29 @@ use crate::{
 
 /// What to restore, and as which member of which cluster.
 #[derive(Clone, Debug, Default)]
-pub struct Restore {
+pub(crate) struct Restore {
     /// The snapshot file, or a stopped member's backend.
-    pub snapshot: PathBuf,
+    pub(crate) snapshot: PathBuf,
     /// The member's name.
-    pub name: String,
+    pub(crate) name: String,
     /// Where the data dir is to be made.
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// Where the log is to be made, if not in the data dir.
-    pub wal_dir: Option<PathBuf>,
+    pub(crate) wal_dir: Option<PathBuf>,
     /// The member's peer URLs, separated by commas.
-    pub peer_urls: String,
+    pub(crate) peer_urls: String,
     /// `name=url,...` of all members.
-    pub initial_cluster: String,
+    pub(crate) initial_cluster: String,
     /// What tells clusters with the same URLs apart.
-    pub token: String,
+    pub(crate) token: String,
     /// Takes a file without a hash, or with a wrong one.
-    pub skip_hash_check: bool,
+    pub(crate) skip_hash_check: bool,
     /// Told in the log; memory is mapped when a member starts.
-    pub initial_mmap_bytes: u64,
+    pub(crate) initial_mmap_bytes: u64,
     /// How far the newest revision is moved up, together with `mark_compacted`.
-    pub bump_revision: u64,
+    pub(crate) bump_revision: u64,
     /// Marks all up to the newest revision as compacted.
-    pub mark_compacted: bool,
+    pub(crate) mark_compacted: bool,
 }
 
 /// Makes root create files as the owner of the data dir or, if that is new, of its nearest existing parent.
@@ -94,9 +94,9 @@ pub(crate) fn act_as_owner(config: &Restore) -> datadir::Acting {
 pub(crate) fn cluster(config: &Restore) -> Result<Membership, Failure> {
     let advertised = membership::urls::parse(config.peer_urls.split(','));
     let advertised = advertised.map_err(Failure::error)?;
-    let initial = InitialCluster::parse(&config.initial_cluster).map_err(Failure::error)?;
-    initial.verify_bootstrap(&config.name, &advertised).map_err(Failure::error)?;
-    let members = initial.members(&config.token).map_err(Failure::error)?;
+    let initial = InitialCluster::parse(&config.initial_cluster)?;
+    initial.verify_bootstrap(&config.name, &advertised)?;
+    let members = initial.members(&config.token)?;
     let id = membership::cluster_id(members.iter().map(|member| member.id));
     Ok(Membership::from_members(id, 0, members))
 }
@@ -319,9 +319,8 @@ fn write_log(
     }
     // One short segment; nothing is to be won by filling it ahead.
     let options = wal::Options { zero_fill: false, ..wal::Options::default() };
-    let mut log =
-        Wal::create(Arc::new(OsFs), &places.wal_dir, &metadata, options).map_err(Failure::error)?;
-    log.save(None, &entries).map_err(Failure::error)?;
+    let mut log = Wal::create(Arc::new(OsFs), &places.wal_dir, &metadata, options)?;
+    log.save(None, &entries)?;
     let snapshot = Snapshot {
         data: v2.map_or_else(
             || cluster.to_v2_store().into(),

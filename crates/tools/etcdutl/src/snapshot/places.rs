@@ -7,8 +7,9 @@ use std::{
 };
 
 use api::walpb;
-use datadir::{DataDir, RESTORE_DIR, shell_word};
+use datadir::{DataDir, RESTORE_DIR};
 use go_flags::exit::Failure;
+use go_text::quote::shell_word;
 use vfs::os::OsFs;
 use wal::{Keep, Wal};
 

@@ -16,7 +16,7 @@ use crate::{console, copy::Rows, open};
 const PLACE: &str = "snapshot/restore.rs";
 
 /// Creates the data dir.
-pub fn restore(config: &Restore) -> Result<(), Failure> {
+pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
     if (config.bump_revision > 0) != config.mark_compacted {
         let message = "--mark-compacted required if --revision-bump > 0";
         return Err(Failure::bad_args(message));

@@ -23,17 +23,17 @@ const FAULTS_MAX: usize = 100;
 
 /// What a snapshot holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Status {
+pub(crate) struct Status {
     /// CRC-32C over names, keys and values of all buckets.
-    pub hash: u32,
+    pub(crate) hash: u32,
     /// The newest main revision.
-    pub revision: i64,
+    pub(crate) revision: i64,
     /// How many user keys live.
-    pub total_keys: usize,
+    pub(crate) total_keys: usize,
     /// Bytes of all pages.
-    pub total_bytes: u64,
+    pub(crate) total_bytes: u64,
     /// The version of the schema; empty before 3.6.
-    pub version: String,
+    pub(crate) version: String,
 }
 
 impl Status {
@@ -41,65 +41,41 @@ impl Status {
     pub(crate) fn columns(&self) -> [Column; 5] {
         [
             Column {
-                heading: "hash",
-                field: "Hash",
-                json: "hash",
                 text: format!("{:x}", self.hash),
-                value: self.hash.into(),
+                ..Column::new(["hash", "Hash", "hash"], self.hash)
             },
+            Column::new(["revision", "Revision", "revision"], self.revision),
+            Column::new(["total keys", "Keys", "totalKey"], self.total_keys),
             Column {
-                heading: "revision",
-                field: "Revision",
-                json: "revision",
-                text: self.revision.to_string(),
-                value: self.revision.into(),
-            },
-            Column {
-                heading: "total keys",
-                field: "Keys",
-                json: "totalKey",
-                text: self.total_keys.to_string(),
-                value: self.total_keys.into(),
-            },
-            Column {
-                heading: "total size",
-                field: "Size",
-                json: "totalSize",
                 text: size::bytes(self.total_bytes),
-                value: self.total_bytes.into(),
+                ..Column::new(["total size", "Size", "totalSize"], self.total_bytes)
             },
-            Column {
-                heading: "version",
-                field: "Version",
-                json: "version",
-                text: self.version.clone(),
-                value: self.version.clone().into(),
-            },
+            Column::new(["version", "Version", "version"], self.version.clone()),
         ]
     }
 }
 
 /// Checks every page of a file and sums it up. Waits for a process that writes the file.
-pub fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
+pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
     open::exists(path)?;
     let db = open::open_db(path, Share::Readers, timeout)?;
     check(&db)?;
-    let meta = db.bucket(Bucket::Meta.name().as_bytes()).map_err(Failure::error)?;
+    let meta = db.bucket(Bucket::Meta.name().as_bytes())?;
     let version = match meta {
-        Some(meta) => meta.get(b"storageVersion").map_err(Failure::error)?,
+        Some(meta) => meta.get(b"storageVersion")?,
         None => None,
     };
     let mut sums = Sums { hash: 0, revision: 0, live: HashSet::new() };
     let mut names = db.root().cursor();
-    while let Some(name) = names.next().map_err(Failure::error)? {
+    while let Some(name) = names.next()? {
         let found = if name.is_bucket { db.bucket(name.key) } else { Ok(None) };
-        let Some(bucket) = found.map_err(Failure::error)? else {
+        let Some(bucket) = found? else {
             return Err(Failure::error(format!("nil bucket: {}", quote(name.key))));
         };
         sums.hash(name.key);
         let is_key = name.key == Bucket::Key.name().as_bytes();
         let mut cursor = bucket.cursor();
-        while let Some(entry) = cursor.next().map_err(Failure::error)? {
+        while let Some(entry) = cursor.next()? {
             sums.add(is_key, &entry).map_err(|why| {
                 let name = quote(name.key);
                 Failure::error(format!(
@@ -124,8 +100,7 @@ fn check(db: &Db<DbFile>) -> Result<(), Failure> {
         if faults.len() < FAULTS_MAX {
             faults.push(fault);
         }
-    })
-    .map_err(Failure::error)?;
+    })?;
     if count == 0 {
         return Ok(());
     }

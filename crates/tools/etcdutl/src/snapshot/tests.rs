@@ -9,7 +9,7 @@ use backend::{
 };
 use tempfile::TempDir;
 
-use super::*;
+use super::{status::Status, *};
 use crate::{defrag, hashkv, migrate};
 
 const ETCD_3_5: &[u8] =
