@@ -20,7 +20,7 @@ impl Observers {
     /// Starts the instrumentation of the member `name`.
     pub(crate) fn start(name: &str, config: &Config, slow_apply: Duration) -> Observers {
         Observers {
-            metrics: Metrics::new(config),
+            metrics: Metrics::from_config(config),
             tracer: Tracer::start(config.tracing()),
             v2_stats: V2Stats::new(name, config.enable_v2()),
             usage: Usage::new(config),
@@ -29,7 +29,6 @@ impl Observers {
         }
     }
 
-    /// Returns the Prometheus metrics.
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
     }
@@ -44,12 +43,10 @@ impl Observers {
         &self.usage
     }
 
-    /// Returns the audit log.
     pub fn audit(&self) -> &Arc<Audit> {
         &self.audit
     }
 
-    /// Returns the statistics of the v2 API.
     pub fn v2_stats(&self) -> &V2Stats {
         &self.v2_stats
     }

@@ -6,7 +6,7 @@ use api::ids::MemberId;
 use parking_lot::Mutex;
 use prometheus::{Encoder, TextEncoder, proto::MetricFamily};
 
-use super::{Metrics, named, network, oversight, process, usage};
+use super::{Metrics, named, network, process, scraped};
 use crate::{
     admission::checks::Admission,
     disk::StoreHandle,
@@ -51,11 +51,11 @@ pub fn text(ports: &Exposition) -> Vec<u8> {
     }
     let mut text = Vec::new();
     let mut families = metrics.registry.gather();
-    families.extend(of_oversight(ports));
+    families.extend(cluster_metrics(ports));
     let (quotas, audit) = (ports.admission.quotas(), ports.observers.audit().stats());
-    families.extend(usage::gather(&quotas.uses(), quotas.rejections(), audit));
+    families.extend(scraped::usage(&quotas.uses(), quotas.rejections(), audit));
     TextEncoder::new().encode(&families, &mut text).expect("a vector grows");
-    text.extend_from_slice(of_network(ports).as_bytes());
+    text.extend_from_slice(network_metrics(ports).as_bytes());
     text.extend_from_slice(process::text(ports.store.tasks()).as_bytes());
     metrics.scrapes.with_label_values(&["200"]).inc();
     metrics.scraping.dec();
@@ -63,7 +63,7 @@ pub fn text(ports: &Exposition) -> Vec<u8> {
 }
 
 fn refresh_gauges(ports: &Exposition) {
-    let (gauges, progress) = (&ports.observers.metrics().gauges, ports.status.progress());
+    let (gauges, progress) = (&ports.observers.metrics().state, ports.status.progress());
     let (allocated, in_use) = progress.db_size();
     let store = ports.status.shared().store();
     gauges.has_leader.set(i64::from(progress.leader().0 != 0));
@@ -115,15 +115,15 @@ fn refresh_state(ports: &Exposition, metrics: &Metrics) {
     }
 }
 
-fn of_oversight(ports: &Exposition) -> Vec<MetricFamily> {
+fn cluster_metrics(ports: &Exposition) -> Vec<MetricFamily> {
     let members = ports.status.shared().membership();
     let autopilot = ports.oversight.policy(&members).enabled;
     let is_learner = |id| members.member(id).is_some_and(|member| member.is_learner);
-    oversight::gather(&ports.oversight.findings(), autopilot, is_learner)
+    scraped::cluster(&ports.oversight.findings(), autopilot, is_learner)
 }
 
 /// The series of the peer network; none for a member without one.
-fn of_network(ports: &Exposition) -> String {
+fn network_metrics(ports: &Exposition) -> String {
     let Some(stats) = ports.status.network().stats() else { return String::new() };
     let known: Vec<MemberId> = {
         let membership = ports.status.shared().membership();

@@ -15,12 +15,10 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, Response};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::RwLock;
-use prometheus::{
-    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry,
-};
+use prometheus::{Histogram, IntCounter, IntCounterVec, Registry};
 use tonic::{Status, body::Body};
 
-use super::{counter, register};
+use super::series::{Grpc, GrpcExtensive};
 use crate::telemetry::trace::Span;
 
 const CANCELED: usize = 1;
@@ -52,26 +50,10 @@ pub struct GrpcMetrics {
 }
 
 impl GrpcMetrics {
-    /// Registers the series; with `extensive` also the histogram of times.
     pub(super) fn new(r: &Registry, extensive: bool) -> GrpcMetrics {
-        let labels = ["grpc_type", "grpc_service", "grpc_method"];
-        let vec = |name: &str, help: &str, labels: &[&str]| {
-            register(r, IntCounterVec::new(Opts::new(name, help), labels).expect("a valid metric"))
-        };
-        let started = vec("grpc_server_started_total", "RPCs started.", &labels);
-        let received =
-            vec("grpc_server_msg_received_total", "gRPC messages received from clients.", &labels);
-        let sent = vec("grpc_server_msg_sent_total", "gRPC messages sent to clients.", &labels);
-        let with_code = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
-        let handled =
-            vec("grpc_server_handled_total", "RPCs completed, by status code.", &with_code);
-        let seconds = extensive.then(|| {
-            let options = HistogramOpts::new(
-                "grpc_server_handling_seconds",
-                "Latency of RPCs. Requires --metrics=extensive.",
-            );
-            register(r, HistogramVec::new(options, &labels).expect("a valid metric"))
-        });
+        let Grpc { started, received, sent, handled, requests, received_bytes, sent_bytes } =
+            Grpc::new(r);
+        let seconds = extensive.then(|| GrpcExtensive::new(r).seconds);
         let mut methods = HashMap::new();
         for (path, kind) in all() {
             let (service, method) = path[1..].split_once('/').expect("a method is in a service");
@@ -87,25 +69,7 @@ impl GrpcMetrics {
             };
             methods.insert(path, Arc::new(counters));
         }
-        GrpcMetrics {
-            methods,
-            requests: vec(
-                "etcd_server_client_requests_total",
-                "Client requests, by type and by the API version that the client reports.",
-                &["type", "client_api_version"],
-            ),
-            versions: RwLock::default(),
-            received_bytes: counter(
-                r,
-                "etcd_network_client_grpc_received_bytes_total",
-                "Bytes received from gRPC clients.",
-            ),
-            sent_bytes: counter(
-                r,
-                "etcd_network_client_grpc_sent_bytes_total",
-                "Bytes sent to gRPC clients.",
-            ),
-        }
+        GrpcMetrics { methods, requests, versions: RwLock::default(), received_bytes, sent_bytes }
     }
 
     /// Begins to count a call; `None` for a method that is not there.

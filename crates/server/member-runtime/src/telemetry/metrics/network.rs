@@ -1,5 +1,5 @@
-//! The series of the peer network, `etcd_network_*`: the transport counts, this names. They come as
-//! text, for their labels follow the members.
+//! Renders the `etcd_network_*` metrics of the peer transport from its counters. They are written
+//! directly as text, because their labels change with the membership.
 
 use std::{fmt::Write as _, sync::Arc};
 
@@ -8,7 +8,6 @@ use rafthttp::stats::{HistogramReading, PeerStats, Stats};
 
 type Peers = Vec<(MemberId, Arc<PeerStats>)>;
 
-/// How a series is labelled.
 #[derive(Clone, Copy)]
 enum Label {
     To,
@@ -16,7 +15,6 @@ enum Label {
     Both,
 }
 
-/// Text under construction.
 struct Page {
     own: MemberId,
     text: String,
@@ -36,7 +34,8 @@ impl Page {
         }
     }
 
-    /// A counter or gauge with one value per member, and perhaps one more under labels of its own.
+    /// Writes a counter or gauge with one series per peer. `more` is an extra series with its own
+    /// labels, which is omitted while it is 0.
     fn numbers(
         &mut self,
         (name, kind, help): (&str, &str, &str),

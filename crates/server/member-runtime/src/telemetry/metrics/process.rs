@@ -7,6 +7,8 @@ use std::{
     fs,
 };
 
+use rustix::process::{Resource, getrlimit};
+
 /// The page of process metrics that etcd's own exporter has, all read at one time.
 #[derive(Default)]
 struct Page(String);
@@ -35,12 +37,9 @@ pub(super) fn text(tasks: &tokio::runtime::Handle) -> String {
     page.0
 }
 
-/// The limit of open files, in force and at most.
+/// Returns the soft limit on open files.
 pub fn open_files_max() -> Option<u64> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the pointer is to a live structure of the right type.
-    let done = unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } == 0;
-    done.then_some(limit.rlim_cur)
+    Some(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
 }
 
 fn descriptors(page: &mut Page) {
@@ -59,8 +58,7 @@ fn times_and_memory(page: &mut Page) {
         stat.rsplit_once(')').map_or(vec![], |(_, rest)| rest.split_whitespace().collect());
     // Counted from the third field of proc(5), which comes first after the name.
     let field = |number: usize| fields.get(number - 3).and_then(|value| value.parse::<f64>().ok());
-    // SAFETY: the call takes a plain number.
-    let ticks = unsafe { libc::sysconf(libc::_SC_CLK_TCK) } as f64;
+    let ticks = rustix::param::clock_ticks_per_second() as f64;
     let cpu = field(14).zip(field(15)).map(|(user, system)| (user + system) / ticks);
     page.add("process_cpu_seconds_total", "counter", "User and system CPU time used.", cpu);
     let booted = fs::read_to_string("/proc/stat").unwrap_or_default();
@@ -73,18 +71,15 @@ fn times_and_memory(page: &mut Page) {
         start,
     );
     page.add("process_virtual_memory_bytes", "gauge", "Virtual memory size.", field(23));
-    let most = match memory_max() {
-        Some(libc::RLIM_INFINITY) => Some("1.8446744073709552e+19".to_owned()),
-        most => most.map(|most| most.to_string()),
-    };
+    let most = getrlimit(Resource::As).current;
+    let most = Some(most.map_or("1.8446744073709552e+19".to_owned(), |most| most.to_string()));
     page.add(
         "process_virtual_memory_max_bytes",
         "gauge",
         "Limit on the virtual memory size.",
         most,
     );
-    // SAFETY: the call takes a plain number.
-    let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as f64;
+    let page_bytes = rustix::param::page_size() as f64;
     let resident = field(24).map(|pages| pages * page_bytes);
     page.add(
         "process_resident_memory_bytes",
@@ -93,13 +88,6 @@ fn times_and_memory(page: &mut Page) {
         resident,
     );
     page.add("go_threads", "gauge", "Operating system threads of the process.", field(20));
-}
-
-fn memory_max() -> Option<u64> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the pointer is to a live structure of the right type.
-    let done = unsafe { libc::getrlimit(libc::RLIMIT_AS, &raw mut limit) } == 0;
-    done.then_some(limit.rlim_cur)
 }
 
 /// Bytes of IP in and out of this network namespace, as Go's exporter counts them.

@@ -13,7 +13,7 @@ use prometheus::core::Collector;
 use rafthttp::stats::Stats;
 use serde_json::Value;
 
-use super::{Metrics, network, oversight, process, usage};
+use super::{Metrics, network, process, scraped};
 use crate::status::Findings;
 
 const INTRODUCTION: &str = "\
@@ -80,9 +80,9 @@ fn catalog() -> Catalog {
     let mut config = Config::default();
     config.set("metrics", "extensive").unwrap();
     config.set("backup-url", "file:///backup").unwrap();
-    Metrics::new(&config);
-    oversight::gather(&Findings::default(), false, |_| false);
-    usage::gather(&[], 0, Some(Default::default()));
+    Metrics::from_config(&config);
+    scraped::cluster(&Findings::default(), false, |_| false);
+    scraped::usage(&[], 0, Some(Default::default()));
     let mut catalog = REGISTERED.take();
 
     // These metrics are rendered directly as text.

@@ -1,5 +1,5 @@
-//! Counts the responses of a watch stream in batches: a clock and shared counters for each would take a
-//! tenth of its time.
+//! Counts the responses of a watch stream in batches. Reading the clock and updating shared
+//! counters for each response would add 10% to its cost.
 
 use std::time::Instant;
 

@@ -1,341 +1,439 @@
-//! Series by area, each present from the start where etcd shows it from the start. Those that have
-//! no counterpart here (phases of bbolt commits, the gRPC proxy) stay at zero, as
-//! `docs/reference/metrics.md` says of each.
+//! The table of a member's metrics. To add a metric, add a row and regenerate
+//! `docs/reference/metrics.md`.
+//!
+//! The metrics of the peer transport and of the process are rendered directly as text, in `network.rs` and
+//! `process.rs`.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Instant};
 
-use prometheus::{
-    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
-    Registry, exponential_buckets,
+use config::Config;
+use parking_lot::Mutex;
+use prometheus::{Histogram, IntCounter, IntGauge, Registry};
+
+use super::{
+    declare::{Buckets, series},
+    grpc::GrpcMetrics,
+    histogram_cache::HistogramCache,
 };
 
-use super::register;
-
-/// Buckets: the first bound, the factor, how many.
-type Buckets = (f64, f64, usize);
-/// One millisecond to 8.192 s.
+/// 1 ms to 8.192 s.
 const DISK: Buckets = (0.001, 2.0, 14);
-/// A hundred milliseconds to 51.2 s.
+/// 100 ms to 51.2 s.
 const TRANSFER: Buckets = (0.1, 2.0, 10);
-/// Ten milliseconds to 163.84 s.
+/// 10 ms to 163.84 s.
 const HASH: Buckets = (0.01, 2.0, 15);
-
-fn counter(r: &Registry, name: &str, help: &str) -> IntCounter {
-    register(r, IntCounter::new(name, help).expect("a valid metric"))
-}
-
-fn gauge(r: &Registry, name: &str, help: &str) -> IntGauge {
-    register(r, IntGauge::new(name, help).expect("a valid metric"))
-}
-
-fn options(name: &str, help: &str, (start, factor, count): Buckets) -> HistogramOpts {
-    let buckets = exponential_buckets(start, factor, count).expect("valid buckets");
-    HistogramOpts::new(name, help).buckets(buckets)
-}
-
-fn histogram(r: &Registry, name: &str, help: &str, buckets: Buckets) -> Histogram {
-    register(r, Histogram::with_opts(options(name, help, buckets)).expect("a valid metric"))
-}
-
-fn counters(r: &Registry, name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
-    register(r, IntCounterVec::new(Opts::new(name, help), labels).expect("a valid metric"))
-}
-
-fn gauges(r: &Registry, name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
-    register(r, IntGaugeVec::new(Opts::new(name, help), labels).expect("a valid metric"))
-}
-
-fn histograms(
-    r: &Registry,
-    name: &str,
-    help: &str,
-    labels: &[&str],
-    buckets: Buckets,
-) -> HistogramVec {
-    let options = options(name, help, buckets);
-    register(r, HistogramVec::new(options, labels).expect("a valid metric"))
-}
-
-macro_rules! kind {
-    (counter) => {
-        IntCounter
-    };
-    (gauge) => {
-        IntGauge
-    };
-    (histogram) => {
-        Histogram
-    };
-    (counters) => {
-        IntCounterVec
-    };
-    (gauges) => {
-        IntGaugeVec
-    };
-    (histograms) => {
-        HistogramVec
-    };
-}
-
-/// A group of series: its fields, and how each is registered.
-macro_rules! series {
-    ($(#[$doc:meta])* $group:ident {
-        $($field:ident: $kind:ident $name:literal $help:literal $(($($argument:expr),*))?;)*
-    }) => {
-        $(#[$doc])*
-        pub struct $group { $(#[doc = $help] pub $field: kind!($kind),)* }
-
-        impl $group {
-            pub(super) fn new(registry: &Registry) -> $group {
-                $group { $($field: $kind(registry, $name, $help $($(, $argument)*)?),)* }
-            }
-        }
-    };
-}
-
-series! {
-    /// Leases.
-    Leases {
-        granted: counter "etcd_debugging_lease_granted_total" "Leases granted.";
-        revoked: counter "etcd_debugging_lease_revoked_total" "Leases revoked.";
-        renewed: counter "etcd_debugging_lease_renewed_total" "Lease renewals handled while this member was the leader.";
-        ttl: histogram "etcd_debugging_lease_ttl_total" "TTLs of granted leases, in seconds."
-            ((1.0, 2.0, 24));
-    }
-}
-
-series! {
-    /// The autopilot.
-    Autopilot {
-        changes: counters "oxetcd_autopilot_changes_total" "Membership changes made by the autopilot on this member, by action: promote, \
-             remove_dead or remove_unstarted."
-            (&["action"]);
-    }
-}
-
-series! {
-    /// Compactions of the store.
-    Compactions {
-        keys: counter "etcd_debugging_mvcc_db_compaction_keys_total" "Key revisions deleted by compaction.";
-        last: gauge "etcd_debugging_mvcc_db_compaction_last" "Unix time of the most recent compaction, or 0 if there was none since startup.";
-        pause: histogram "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds"
-            "Duration of one compaction batch, in milliseconds." ((1.0, 2.0, 13));
-        total: histogram "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds"
-            "Duration of a whole compaction, in milliseconds." ((100.0, 2.0, 14));
-        index_pause: histogram "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds"
-            "Time for which applying a compaction request blocks writes, in milliseconds." ((0.5, 2.0, 14));
-    }
-}
-
-series! {
-    /// Timings of the responses that watch streams send.
-    Sends {
-        control: histogram
-            "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds"
-            "Time taken to prepare the response to a watch control request, such as create." (DISK);
-        progress: histogram "etcd_debugging_server_watch_send_loop_progress_duration_seconds"
-            "Time taken to prepare a watch progress notification." (DISK);
-        events: histogram "etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds"
-            "Time taken to pass a watch response with events to its connection." (DISK);
-        event: histogram
-            "etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds"
-            "Time taken to pass a watch response to its connection, per event." (DISK);
-        pending: gauge "etcd_debugging_mvcc_pending_events_total" "Events waiting to be sent to watchers.";
-    }
-}
-
-series! {
-    /// Snapshots: files of our own, and databases of the leader.
-    Snapshots {
-        marshal: histogram "etcd_debugging_snap_save_marshalling_duration_seconds"
-            "Time taken to encode a Raft snapshot file." (DISK);
-        save: histogram "etcd_debugging_snap_save_total_duration_seconds"
-            "Time taken to save a Raft snapshot file." (DISK);
-        fsync: histogram "etcd_snap_fsync_duration_seconds" "Latency of syncing a Raft snapshot file to disk." (DISK);
-        db_fsync: histogram "etcd_snap_db_fsync_duration_seconds"
-            "Latency of syncing a snapshot received from the leader to disk." (DISK);
-        db_save: histogram "etcd_snap_db_save_total_duration_seconds"
-            "Time taken to receive a snapshot from the leader and sync it to disk." (TRANSFER);
-    }
-}
-
-series! {
-    /// The store.
-    Store {
-        write: histogram "etcd_debugging_disk_backend_commit_write_duration_seconds"
-            "Latency of a backend commit; equal to etcd_disk_backend_commit_duration_seconds." (DISK);
-        defrag: histogram "etcd_disk_backend_defrag_duration_seconds"
-            "Duration of a backend defragmentation." ((0.1, 2.0, 13));
-        defrag_blocking: histogram "etcd_disk_backend_defrag_blocking_duration_seconds"
-            "Time for which a defragmentation blocked backend commits to swap files." ((0.001, 2.0, 13));
-        defragmenting: gauge "etcd_disk_defrag_inflight" "1 while a defragmentation is running, otherwise 0.";
-        free: gauges "oxetcd_disk_free_bytes"
-            "Free space on the file system of the WAL (of=log) or the backend (of=store), not \
-             counting the space that the member has reserved." (&["of"]);
-        stalled: gauges "oxetcd_disk_stalled_seconds"
-            "Time for which the current write to the WAL (of=log) or the backend (of=store) \
-             has been stalled." (&["of"]);
-        readers: gauge "etcd_mvcc_db_open_read_transactions" "Read transactions held open to stream snapshots to clients.";
-        hash: histogram "etcd_mvcc_hash_duration_seconds" "Time taken to hash the whole backend for a Hash request." (HASH);
-        hash_rev: histogram "etcd_mvcc_hash_rev_duration_seconds"
-            "Time taken to hash the key space up to a revision for a HashKV request." (HASH);
-        put_bytes: gauge "etcd_debugging_mvcc_total_put_size_in_bytes"
-            "Total size of the keys and values written by puts.";
-        wal_write: histogram "etcd_disk_wal_write_duration_seconds"
-            "Latency of writing a batch to the WAL, including the sync if it needs one." (DISK);
-    }
-}
-
-series! {
-    /// Requests and reads.
-    Requests {
-        duration: histograms "etcd_server_request_duration_seconds"
-            "Latency of client requests from arrival to response, by request type." (&["type", "success"], DISK);
-        range: histograms "etcd_server_range_duration_seconds" "Time taken to execute a range request."
-            (&["success"], (0.0001, 2.0, 20));
-        stream_failures: counters "etcd_network_server_stream_failures_total"
-            "Watch and lease keep-alive streams that closed with an error." (&["Type", "API"]);
-    }
-}
-
-series! {
-    /// Checks of `/livez` and `/readyz`.
-    Checks {
-        result: gauges "etcd_server_healthcheck" "Latest result of each /livez and /readyz check: 1 for success, 0 for failure." (&["type", "name"]);
-        total: counters "etcd_server_healthchecks_total" "Runs of each /livez and /readyz check, by result."
-            (&["type", "name", "status"]);
-    }
-}
-
-series! {
-    /// Gauges of this member's state, set when a scrape reads them.
-    State {
-        cluster_version: gauges "etcd_cluster_version" "Always 1; the label is the cluster version."
-            (&["cluster_version"]);
-        features: gauges "etcd_server_feature_enabled" "1 if the feature gate is enabled, otherwise 0."
-            (&["name", "stage"]);
-        go_version: gauges "etcd_server_go_version" "Always 1; the label names the minimum Rust version in place of a Go version."
-            (&["server_go_version"]);
-        is_learner: gauge "etcd_server_is_learner" "1 if this member is a learner, otherwise 0.";
-        alarms: gauges "etcd_debugging_server_alarms" "1 while the alarm is active for the member, and 0 after it is disarmed."
-            (&["server_id", "alarm_type"]);
-    }
-}
-
-series! {
-    /// The v2 store, with `--enable-v2`.
-    V2Store {
-        expires: counter "etcd_debugging_store_expires_total" "Expired keys in the v2 store (--enable-v2).";
-        reads: counters "etcd_debugging_store_reads_total" "Reads from the v2 store (--enable-v2), by action." (&["action"]);
-        reads_failed: counters "etcd_debugging_store_reads_failed_total"
-            "Failed reads from the v2 store (--enable-v2), by action." (&["action"]);
-        writes: counters "etcd_debugging_store_writes_total" "Writes to the v2 store (--enable-v2), by action." (&["action"]);
-        writes_failed: counters "etcd_debugging_store_writes_failed_total"
-            "Failed writes to the v2 store (--enable-v2), by action." (&["action"]);
-        watch_requests: counter "etcd_debugging_store_watch_requests_total"
-            "Watch requests to the v2 store (--enable-v2).";
-        watchers: gauge "etcd_debugging_store_watchers" "Active watchers on the v2 store (--enable-v2).";
-    }
-}
-
-series! {
-    /// Parts of etcd that this server does without: always zero.
-    Absent {
-        rebalance: histogram "etcd_debugging_disk_backend_commit_rebalance_duration_seconds"
-            "Always 0: this measures a phase of bbolt commits, and the backend is not bbolt." (DISK);
-        spill: histogram "etcd_debugging_disk_backend_commit_spill_duration_seconds"
-            "Always 0: this measures a phase of bbolt commits, and the backend is not bbolt." (DISK);
-        cache_hits: gauge "etcd_grpc_proxy_cache_hits_total" "Reads served from the gRPC proxy's cache. Always 0 on a member.";
-        cache_keys: gauge "etcd_grpc_proxy_cache_keys_total" "Responses in the gRPC proxy's cache. Always 0 on a member.";
-        cache_misses: gauge "etcd_grpc_proxy_cache_misses_total" "Reads not found in the gRPC proxy's cache. Always 0 on a member.";
-        events: counter "etcd_grpc_proxy_events_coalescing_total" "Watch responses that the gRPC proxy shared among watchers. Always 0 on a member.";
-        coalesced: gauge "etcd_grpc_proxy_watchers_coalescing_total"
-            "Watchers that share an upstream watch in the gRPC proxy. Always 0 on a member.";
-    }
-}
-
-impl Leases {
-    /// Counts a grant.
-    pub fn grant(&self, ttl: i64) {
-        self.granted.inc();
-        self.ttl.observe(ttl as f64);
-    }
-}
-
-impl Requests {
-    /// Counts a range that took so long.
-    pub fn observe_range(&self, success: bool, took: Duration) {
-        let success = if success { "true" } else { "false" };
-        self.range.with_label_values(&[success]).observe(took.as_secs_f64());
-    }
-}
-
-impl Checks {
-    /// Counts a check of `/livez` or `/readyz`.
-    pub fn record(&self, kind: &str, name: &str, passed: bool) {
-        self.result.with_label_values(&[kind, name]).set(i64::from(passed));
-        let status = if passed { "success" } else { "error" };
-        self.total.with_label_values(&[kind, name, status]).inc();
-    }
-}
-
 /// The names of the queues, in the order of [`Queue`](crate::admission::calls::Queue).
 const QUEUES: [&str; 3] = ["write", "long_write", "long_read"];
 
-/// The series of fair queuing and of the clients' memory budget. Only `refusals` names clients, and their
-/// number is bounded. Clones share them.
-#[derive(Clone)]
-pub(crate) struct Isolation {
-    pub(crate) waiting: [IntGauge; 3],
-    pub(crate) waits: [Histogram; 3],
-    pub(crate) memory_used: IntGauge,
-    pub(crate) memory_limit: IntGauge,
-    pub(crate) refused_exhausted: IntCounter,
-    pub(crate) refused_too_large: IntCounter,
-    pub(crate) closed: IntCounter,
-    pub(crate) refusals: IntGaugeVec,
-}
+series! {
+    /// All metrics of a member, except those that each scrape builds from scratch.
+    Metrics(r, config: &Config) {
+        scraping: IntGauge "promhttp_metric_handler_requests_in_flight"
+            "Scrapes currently being served.";
+        ranges: IntCounter "etcd_mvcc_range_total" "Range operations served by this member.";
+        puts: IntCounter "etcd_mvcc_put_total" "Put operations applied by this member.";
+        deletes: IntCounter "etcd_mvcc_delete_total" "Delete operations applied by this member.";
+        txns: IntCounter "etcd_mvcc_txn_total" "Transactions executed by this member.";
+        proposals_pending: IntGauge "etcd_server_proposals_pending"
+            "Proposals submitted by this member that have not been applied yet.";
+        proposals_failed: IntCounter "etcd_server_proposals_failed_total"
+            "Proposals that timed out before they were applied.";
+        leader_changes: IntCounter "etcd_server_leader_changes_seen_total"
+            "Leader changes seen by this member.";
+        heartbeats_late: IntCounter "etcd_server_heartbeat_send_failures_total"
+            "Heartbeats that this member sent late as the leader, usually due to overload.";
+        snapshots_applying: IntGauge "etcd_server_snapshot_apply_in_progress_total"
+            "1 while this member is applying a snapshot from the leader, otherwise 0.";
+        read_indexes_failed: IntCounter "etcd_server_read_indexes_failed_total"
+            "Read index requests for linearizable reads that failed.";
+        read_indexes_slow: IntCounter "etcd_server_slow_read_indexes_total"
+            "Read index requests for linearizable reads that timed out.";
+        slow_applies: IntCounter "etcd_server_slow_apply_total"
+            "Raft entries that took longer than --warning-apply-duration to apply.";
+        wal_fsync: Histogram "etcd_disk_wal_fsync_duration_seconds" (DISK)
+            "Latency of writing a batch to the WAL and syncing it to disk.";
+        wal_bytes: IntGauge "etcd_disk_wal_write_bytes_total" "Bytes written to the WAL.";
+        backend_commit: Histogram "etcd_disk_backend_commit_duration_seconds" (DISK)
+            "Latency of a backend commit, including the sync to disk.";
+        lease_expired: IntCounter "etcd_debugging_server_lease_expired_total"
+            "Leases revoked because they expired.";
+        health_success: IntCounter "etcd_server_health_success" "Successful /health checks.";
+        health_failures: IntCounter "etcd_server_health_failures" "Failed /health checks.";
+        watch_events: IntCounter "etcd_debugging_mvcc_events_total" "Events sent to watchers.";
+        promotions: IntCounter "etcd_server_learner_promote_successes"
+            "Learners promoted while this member was the leader.";
+        snapshot_duration: Histogram "etcd_disk_backend_snapshot_duration_seconds" (0.01, 2.0, 17)
+            "Time taken to send a backend snapshot to a client.";
+        apply: HistogramVec "etcd_server_apply_duration_seconds"
+            ["version", "op", "success"] (0.0001, 2.0, 20)
+            "Time taken to apply one Raft entry, by operation.";
+        promotions_failed: IntCounterVec "etcd_server_learner_promote_failures" ["Reason"]
+            "Failed learner promotions while this member was the leader, by reason.";
+        scrapes: IntCounterVec "promhttp_metric_handler_requests_total" ["code"]
+            "Scrapes of the metrics endpoint, by HTTP status code.";
+    } => with {
+        pub(super) registry: Registry = r.clone();
+        pub grpc: GrpcMetrics = GrpcMetrics::new(r, config.metrics() == "extensive");
+        pub(crate) isolation: Isolation = Isolation::new(r);
+        pub(crate) leases: Leases = Leases::new(r);
+        pub autopilot: Autopilot = Autopilot::new(r);
+        pub(crate) compactions: Compactions = Compactions::new(r);
+        pub sends: Sends = Sends::new(r);
+        pub(crate) snapshots: Snapshots = Snapshots::new(r);
+        pub store: Store = Store::new(r);
+        pub requests: Requests = Requests::new(r);
+        pub checks: Checks = Checks::new(r);
+        pub(super) state: State = State::new(r);
+        pub(super) v2: V2Store = V2Store::new(r);
+        pub(crate) backup: Option<Backup> = (!config.backup_url().is_empty()).then(|| Backup::new(r));
+        _absent: Absent = Absent::new(r);
+        pub(super) apply_cache: HistogramCache = HistogramCache::default();
+        pub(super) request_cache: HistogramCache = HistogramCache::default();
+        /// Events that watch streams have taken from their queues. It is not exposed.
+        pub events_taken: IntCounter = IntCounter::new("events_taken", "Not shown.").expect("valid");
+        /// When the running compaction started.
+        pub(crate) compaction_began: Mutex<Option<Instant>> = Mutex::default();
+        /// The labels of all alarms seen so far. A disarmed alarm keeps its series, with the value 0.
+        pub(super) alarms_shown: Mutex<BTreeSet<(String, &'static str)>> = Mutex::default();
+    }
 
-impl Isolation {
-    pub(crate) fn new(r: &Registry) -> Isolation {
-        let help = "Requests that wait in a fair queue: write, long_write or long_read.";
-        let waiting = gauges(r, "oxetcd_client_queue_length", help, &["queue"]);
-        let help = "Time spent in a fair queue by the requests that had to wait.";
-        let options = HistogramOpts::new("oxetcd_client_queue_wait_seconds", help)
-            .buckets(exponential_buckets(0.001, 4.0, 8).expect("valid buckets"));
-        let waits = register(r, HistogramVec::new(options, &["queue"]).expect("a valid metric"));
-        let help = "Requests refused for lack of memory, because the budget was exhausted or the \
-                    request or its response was too_large.";
-        let options = Opts::new("oxetcd_client_memory_refusals_total", help);
-        let refused =
-            register(r, IntCounterVec::new(options, &["reason"]).expect("a valid metric"));
-        Isolation {
-            waiting: QUEUES.map(|queue| waiting.with_label_values(&[queue])),
-            waits: QUEUES.map(|queue| waits.with_label_values(&[queue])),
-            memory_used: gauge(
-                r,
-                "oxetcd_client_memory_bytes",
-                "Memory reserved for the requests, responses and watch backlogs of all clients.",
-            ),
-            memory_limit: gauge(
-                r,
-                "oxetcd_client_memory_limit_bytes",
-                "The memory budget of all clients, from --client-memory-bytes or its default.",
-            ),
-            refusals: gauges(
-                r,
-                "oxetcd_client_recent_refusals",
-                "Requests of a client that a limit has refused. A series disappears five minutes after \
-                 its last refusal, and there are at most 64.",
-                &["client", "limit"],
-            ),
-            refused_exhausted: refused.with_label_values(&["exhausted"]),
-            refused_too_large: refused.with_label_values(&["too_large"]),
-            closed: counter(
-                r,
-                "oxetcd_client_stalled_connections_closed_total",
-                "Connections closed because they had stalled while holding memory that others needed.",
-            ),
-        }
+    /// The member's state, which is set at each scrape.
+    State(r) {
+        has_leader: IntGauge "etcd_server_has_leader"
+            "1 if this member knows a leader, otherwise 0.";
+        is_leader: IntGauge "etcd_server_is_leader" "1 if this member is the leader, otherwise 0.";
+        committed: IntGauge "etcd_server_proposals_committed_total"
+            "Index of the latest committed Raft entry.";
+        applied: IntGauge "etcd_server_proposals_applied_total"
+            "Index of the latest applied Raft entry.";
+        db_size: IntGauge "etcd_mvcc_db_total_size_in_bytes"
+            "Backend size that counts against the quota. Unlike in etcd, it excludes free pages; \
+             see oxetcd_store_file_size_bytes for the file size.";
+        db_file_in_use: IntGauge "oxetcd_store_file_in_use_bytes"
+            "Size of the pages in use in the backend file, after compression.";
+        db_file: IntGauge "oxetcd_store_file_size_bytes"
+            "Size of the backend file, including free pages.";
+        db_in_use: IntGauge "etcd_mvcc_db_total_size_in_use_in_bytes"
+            "Size of the backend data before compression; equal to \
+             etcd_mvcc_db_total_size_in_bytes.";
+        quota: IntGauge "etcd_server_quota_backend_bytes"
+            "Backend quota in bytes (--quota-backend-bytes).";
+        keys: IntGauge "etcd_debugging_mvcc_keys_total" "Number of keys in the key space.";
+        revision: IntGauge "etcd_debugging_mvcc_current_revision"
+            "Current revision of the key space.";
+        compact_revision: IntGauge "etcd_debugging_mvcc_compact_revision"
+            "Revision of the latest compaction.";
+        watchers: IntGauge "etcd_debugging_mvcc_watcher_total" "Active watchers.";
+        watch_streams: IntGauge "etcd_debugging_mvcc_watch_stream_total" "Open watch streams.";
+        auth_revision: IntGauge "etcd_debugging_auth_revision"
+            "Current revision of the users and roles.";
+        slow_watchers: IntGauge "etcd_debugging_mvcc_slow_watcher_total"
+            "Watchers that are behind and are catching up from the key history.";
+        version: IntGaugeVec "etcd_server_version" ["server_version"]
+            "Always 1; the label is the etcd version that this server implements.";
+        server_id: IntGaugeVec "etcd_server_id" ["server_id"]
+            "Always 1; the label is this member's ID in hexadecimal.";
+        cluster_version: IntGaugeVec "etcd_cluster_version" ["cluster_version"]
+            "Always 1; the label is the cluster version.";
+        features: IntGaugeVec "etcd_server_feature_enabled" ["name", "stage"]
+            "1 if the feature gate is enabled, otherwise 0.";
+        go_version: IntGaugeVec "etcd_server_go_version" ["server_go_version"]
+            "Always 1; the label names the minimum Rust version in place of a Go version.";
+        is_learner: IntGauge "etcd_server_is_learner" "1 if this member is a learner, otherwise 0.";
+        alarms: IntGaugeVec "etcd_debugging_server_alarms" ["server_id", "alarm_type"]
+            "1 while the alarm is active for the member, and 0 after it is disarmed.";
+    }
+
+    Leases(r) {
+        granted: IntCounter "etcd_debugging_lease_granted_total" "Leases granted.";
+        revoked: IntCounter "etcd_debugging_lease_revoked_total" "Leases revoked.";
+        renewed: IntCounter "etcd_debugging_lease_renewed_total"
+            "Lease renewals handled while this member was the leader.";
+        ttl: Histogram "etcd_debugging_lease_ttl_total" (1.0, 2.0, 24)
+            "TTLs of granted leases, in seconds.";
+    }
+
+    Autopilot(r) {
+        changes: IntCounterVec "oxetcd_autopilot_changes_total" ["action"]
+            "Membership changes made by the autopilot on this member, by action: promote, \
+             remove_dead or remove_unstarted.";
+    }
+
+    Compactions(r) {
+        keys: IntCounter "etcd_debugging_mvcc_db_compaction_keys_total"
+            "Key revisions deleted by compaction.";
+        last: IntGauge "etcd_debugging_mvcc_db_compaction_last"
+            "Unix time of the most recent compaction, or 0 if there was none since startup.";
+        pause: Histogram "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds"
+            (1.0, 2.0, 13)
+            "Duration of one compaction batch, in milliseconds.";
+        total: Histogram "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds"
+            (100.0, 2.0, 14)
+            "Duration of a whole compaction, in milliseconds.";
+        index_pause: Histogram "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds"
+            (0.5, 2.0, 14)
+            "Time for which applying a compaction request blocks writes, in milliseconds.";
+    }
+
+    /// The responses that watch streams send.
+    Sends(r) {
+        control: Histogram "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds"
+            (DISK)
+            "Time taken to prepare the response to a watch control request, such as create.";
+        progress: Histogram "etcd_debugging_server_watch_send_loop_progress_duration_seconds" (DISK)
+            "Time taken to prepare a watch progress notification.";
+        events: Histogram "etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds"
+            (DISK)
+            "Time taken to pass a watch response with events to its connection.";
+        event: Histogram "etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds"
+            (DISK)
+            "Time taken to pass a watch response to its connection, per event.";
+        pending: IntGauge "etcd_debugging_mvcc_pending_events_total"
+            "Events waiting to be sent to watchers.";
+    }
+
+    /// The member's own Raft snapshot files, and the snapshots that it receives from the leader.
+    Snapshots(r) {
+        marshal: Histogram "etcd_debugging_snap_save_marshalling_duration_seconds" (DISK)
+            "Time taken to encode a Raft snapshot file.";
+        save: Histogram "etcd_debugging_snap_save_total_duration_seconds" (DISK)
+            "Time taken to save a Raft snapshot file.";
+        fsync: Histogram "etcd_snap_fsync_duration_seconds" (DISK)
+            "Latency of syncing a Raft snapshot file to disk.";
+        db_fsync: Histogram "etcd_snap_db_fsync_duration_seconds" (DISK)
+            "Latency of syncing a snapshot received from the leader to disk.";
+        db_save: Histogram "etcd_snap_db_save_total_duration_seconds" (TRANSFER)
+            "Time taken to receive a snapshot from the leader and sync it to disk.";
+    }
+
+    /// The backend and the disks.
+    Store(r) {
+        write: Histogram "etcd_debugging_disk_backend_commit_write_duration_seconds" (DISK)
+            "Latency of a backend commit; equal to etcd_disk_backend_commit_duration_seconds.";
+        defrag: Histogram "etcd_disk_backend_defrag_duration_seconds" (0.1, 2.0, 13)
+            "Duration of a backend defragmentation.";
+        defrag_blocking: Histogram "etcd_disk_backend_defrag_blocking_duration_seconds"
+            (0.001, 2.0, 13)
+            "Time for which a defragmentation blocked backend commits to swap files.";
+        defragmenting: IntGauge "etcd_disk_defrag_inflight"
+            "1 while a defragmentation is running, otherwise 0.";
+        free: IntGaugeVec "oxetcd_disk_free_bytes" ["of"]
+            "Free space on the file system of the WAL (of=log) or the backend (of=store), not \
+             counting the space that the member has reserved.";
+        stalled: IntGaugeVec "oxetcd_disk_stalled_seconds" ["of"]
+            "Time for which the current write to the WAL (of=log) or the backend (of=store) has \
+             been stalled.";
+        readers: IntGauge "etcd_mvcc_db_open_read_transactions"
+            "Read transactions held open to stream snapshots to clients.";
+        hash: Histogram "etcd_mvcc_hash_duration_seconds" (HASH)
+            "Time taken to hash the whole backend for a Hash request.";
+        hash_rev: Histogram "etcd_mvcc_hash_rev_duration_seconds" (HASH)
+            "Time taken to hash the key space up to a revision for a HashKV request.";
+        put_bytes: IntGauge "etcd_debugging_mvcc_total_put_size_in_bytes"
+            "Total size of the keys and values written by puts.";
+        wal_write: Histogram "etcd_disk_wal_write_duration_seconds" (DISK)
+            "Latency of writing a batch to the WAL, including the sync if it needs one.";
+    }
+
+    Requests(r) {
+        duration: HistogramVec "etcd_server_request_duration_seconds" ["type", "success"] (DISK)
+            "Latency of client requests from arrival to response, by request type.";
+        range: HistogramVec "etcd_server_range_duration_seconds" ["success"] (0.0001, 2.0, 20)
+            "Time taken to execute a range request.";
+        stream_failures: IntCounterVec "etcd_network_server_stream_failures_total" ["Type", "API"]
+            "Watch and lease keep-alive streams that closed with an error.";
+    }
+
+    /// The checks of `/livez` and `/readyz`.
+    Checks(r) {
+        result: IntGaugeVec "etcd_server_healthcheck" ["type", "name"]
+            "Latest result of each /livez and /readyz check: 1 for success, 0 for failure.";
+        total: IntCounterVec "etcd_server_healthchecks_total" ["type", "name", "status"]
+            "Runs of each /livez and /readyz check, by result.";
+    }
+
+    V2Store(r) {
+        expires: IntCounter "etcd_debugging_store_expires_total"
+            "Expired keys in the v2 store (--enable-v2).";
+        reads: IntCounterVec "etcd_debugging_store_reads_total" ["action"]
+            "Reads from the v2 store (--enable-v2), by action.";
+        reads_failed: IntCounterVec "etcd_debugging_store_reads_failed_total" ["action"]
+            "Failed reads from the v2 store (--enable-v2), by action.";
+        writes: IntCounterVec "etcd_debugging_store_writes_total" ["action"]
+            "Writes to the v2 store (--enable-v2), by action.";
+        writes_failed: IntCounterVec "etcd_debugging_store_writes_failed_total" ["action"]
+            "Failed writes to the v2 store (--enable-v2), by action.";
+        watch_requests: IntCounter "etcd_debugging_store_watch_requests_total"
+            "Watch requests to the v2 store (--enable-v2).";
+        watchers: IntGauge "etcd_debugging_store_watchers"
+            "Active watchers on the v2 store (--enable-v2).";
+    }
+
+    Grpc(r) {
+        started: IntCounterVec "grpc_server_started_total"
+            ["grpc_type", "grpc_service", "grpc_method"]
+            "RPCs started.";
+        received: IntCounterVec "grpc_server_msg_received_total"
+            ["grpc_type", "grpc_service", "grpc_method"]
+            "gRPC messages received from clients.";
+        sent: IntCounterVec "grpc_server_msg_sent_total"
+            ["grpc_type", "grpc_service", "grpc_method"]
+            "gRPC messages sent to clients.";
+        handled: IntCounterVec "grpc_server_handled_total"
+            ["grpc_type", "grpc_service", "grpc_method", "grpc_code"]
+            "RPCs completed, by status code.";
+        requests: IntCounterVec "etcd_server_client_requests_total" ["type", "client_api_version"]
+            "Client requests, by type and by the API version that the client reports.";
+        received_bytes: IntCounter "etcd_network_client_grpc_received_bytes_total"
+            "Bytes received from gRPC clients.";
+        sent_bytes: IntCounter "etcd_network_client_grpc_sent_bytes_total"
+            "Bytes sent to gRPC clients.";
+    }
+
+    /// Registered only with `--metrics=extensive`.
+    GrpcExtensive(r) {
+        seconds: HistogramVec "grpc_server_handling_seconds"
+            ["grpc_type", "grpc_service", "grpc_method"]
+            "Latency of RPCs. Requires --metrics=extensive.";
+    }
+
+    /// Fair queuing and the clients' memory budget. Only `refusals` names clients, and their number
+    /// is bounded.
+    #[derive(Clone)]
+    Isolation(r) {
+        queue_lengths: IntGaugeVec "oxetcd_client_queue_length" ["queue"]
+            "Requests that wait in a fair queue: write, long_write or long_read.";
+        queue_waits: HistogramVec "oxetcd_client_queue_wait_seconds" ["queue"] (0.001, 4.0, 8)
+            "Time spent in a fair queue by the requests that had to wait.";
+        refused: IntCounterVec "oxetcd_client_memory_refusals_total" ["reason"]
+            "Requests refused for lack of memory, because the budget was exhausted or the request \
+             or its response was too_large.";
+        refusals: IntGaugeVec "oxetcd_client_recent_refusals" ["client", "limit"]
+            "Requests of a client that a limit has refused. A series disappears five minutes after \
+             its last refusal, and there are at most 64.";
+        memory_used: IntGauge "oxetcd_client_memory_bytes"
+            "Memory reserved for the requests, responses and watch backlogs of all clients.";
+        memory_limit: IntGauge "oxetcd_client_memory_limit_bytes"
+            "The memory budget of all clients, from --client-memory-bytes or its default.";
+        closed: IntCounter "oxetcd_client_stalled_connections_closed_total"
+            "Connections closed because they had stalled while holding memory that others \
+             needed.";
+    } => with {
+        pub waiting: [IntGauge; 3] = QUEUES.map(|queue| queue_lengths.with_label_values(&[queue]));
+        pub waits: [Histogram; 3] = QUEUES.map(|queue| queue_waits.with_label_values(&[queue]));
+        pub refused_exhausted: IntCounter = refused.with_label_values(&["exhausted"]);
+        pub refused_too_large: IntCounter = refused.with_label_values(&["too_large"]);
+    }
+
+    /// Registered only with `--backup-url`.
+    Backup(r) {
+        problems: IntGaugeVec "oxetcd_backup_problem" ["problem"]
+            "1 for each kind of problem that the backup has, otherwise 0.";
+        healthy: IntGauge "oxetcd_backup_healthy"
+            "1 if recent writes can be restored and the backup has no problem, otherwise 0.";
+        lag: IntGauge "oxetcd_backup_lag_seconds"
+            "Age of the oldest committed write that could not be restored at the last check.";
+        revision: IntGauge "oxetcd_backup_revision"
+            "Latest revision known to be restorable from the backup.";
+        entries: IntGauge "oxetcd_backup_pending_entries"
+            "Committed Raft entries that are not yet confirmed to be restorable.";
+        time: IntGauge "oxetcd_backup_last_time_seconds" "Unix time of the latest restore point.";
+        base_time: IntGauge "oxetcd_backup_base_time_seconds"
+            "Unix time of the latest full backup, or 0 if there is none.";
+        restored: IntGauge "oxetcd_backup_restored_age_seconds"
+            "Time since a test restore last verified the backup, or the age of the backup timeline \
+             if none has.";
+        checked: IntGauge "oxetcd_backup_checked_age_seconds"
+            "Time since the backup was last verified by a test restore or by checksums, or the age \
+             of the backup timeline if it never was.";
+        verify_failed: IntGauge "oxetcd_backup_verify_failed"
+            "1 if the latest verification of the backup failed, otherwise 0.";
+        ships: IntGauge "oxetcd_backup_is_shipping"
+            "1 if this member is the one that uploads the backup, otherwise 0.";
+        segments: IntCounter "oxetcd_backup_segments_total"
+            "Backup segments (batches of Raft entries) uploaded by this member.";
+        bytes: IntCounter "oxetcd_backup_bytes_total"
+            "Uncompressed size of the backup segments uploaded by this member.";
+        bases: IntCounter "oxetcd_backup_bases_total" "Full backups uploaded by this member.";
+        failures: IntCounter "oxetcd_backup_failures_total"
+            "Requests to the backup storage that failed or timed out.";
+        lost: IntCounter "oxetcd_backup_lost_total"
+            "Times that successfully uploaded objects were later missing or corrupt.";
+    }
+
+    /// Replication, the reversible migration and certificates. Each scrape builds them from
+    /// scratch, because their label values change. A vector without labels is absent until it is
+    /// set.
+    Cluster(r) {
+        autopilot: GaugeVec "oxetcd_autopilot_enabled"
+            "1 if the autopilot is enabled, otherwise 0.";
+        match_index: GaugeVec "oxetcd_member_match_index" ["member_id"]
+            "Index of the latest Raft entry known to be on the member's disk. Leader only.";
+        behind_entries: GaugeVec "oxetcd_member_behind_entries" ["member_id"]
+            "Committed Raft entries that the member does not have yet. Leader only.";
+        behind_seconds: GaugeVec "oxetcd_member_behind_seconds" ["member_id"]
+            "Age of the oldest committed entry that the member does not have yet. Leader only.";
+        silent_seconds: GaugeVec "oxetcd_member_silent_seconds" ["member_id"]
+            "Time since the member last responded to the leader. Leader only.";
+        promotable: GaugeVec "oxetcd_member_promotable" ["member_id"]
+            "1 if the learner is ready for promotion, otherwise 0. Leader only.";
+        state: GaugeVec "oxetcd_member_state" ["member_id", "state"]
+            "Always 1; the state label is the member's replication state: leader, in_sync, behind, \
+             snapshot, silent or unstarted. Leader only.";
+        failure_tolerance: GaugeVec "oxetcd_cluster_failure_tolerance"
+            "In-sync voting members that can fail without a loss of quorum. Leader only.";
+        reversible: GaugeVec "oxetcd_reversible" ["release"]
+            "1 if the release of etcd in the label can start on the data directory now, or 0 if \
+             that needs an export. Absent unless the migration is reversible.";
+        reversible_wal_bytes: GaugeVec "oxetcd_reversible_wal_bytes"
+            "Estimated size of the WAL entries that etcd would load and replay after a swap.";
+        reversible_renewals: IntCounterVec "oxetcd_reversible_renewals_total"
+            "Renewals of the database that is kept for etcd.";
+        certificate_days: GaugeVec "oxetcd_certificate_days_left" ["kind", "file", "common_name"]
+            "Whole days until the certificate expires. The kind label is own, authority (a trusted \
+             CA) or client.";
+        certificate_expiry: GaugeVec "oxetcd_certificate_expiry_time_seconds"
+            ["kind", "file", "common_name"]
+            "Unix time at which the certificate expires.";
+    }
+
+    /// Prefix quotas, built at each scrape. The labels come from the operator, never from clients.
+    Quotas(r) {
+        limits: IntGaugeVec "oxetcd_prefix_quota_bytes" ["prefix"]
+            "Limit of a prefix quota; 0 if there is none. The label is the prefix or pattern.";
+        sizes: IntGaugeVec "oxetcd_prefix_quota_used_bytes" ["prefix"]
+            "Size of the prefix, including history. For a pattern with a wildcard, the size of the \
+             largest prefix that it limits.";
+        rejections: IntCounter "oxetcd_prefix_quota_rejections_total"
+            "Writes that this member rejected because they would exceed a prefix quota.";
+    }
+
+    /// Built at each scrape if there is an audit log.
+    Audit(r) {
+        written: IntCounter "oxetcd_audit_records_total" "Records written to the audit log.";
+        dropped: IntCounter "oxetcd_audit_dropped_records_total"
+            "Audit records dropped because their queue was full.";
+        rejected: IntCounter "oxetcd_audit_rejections_total"
+            "Requests rejected because the audit log could not be written.";
+        failing: IntGauge "oxetcd_audit_failing"
+            "1 while the audit log cannot be written or cannot keep up, otherwise 0.";
+    }
+
+    /// Metrics of parts of etcd that this server does not have. They are always 0.
+    Absent(r) {
+        rebalance: Histogram "etcd_debugging_disk_backend_commit_rebalance_duration_seconds" (DISK)
+            "Always 0: this measures a phase of bbolt commits, and the backend is not bbolt.";
+        spill: Histogram "etcd_debugging_disk_backend_commit_spill_duration_seconds" (DISK)
+            "Always 0: this measures a phase of bbolt commits, and the backend is not bbolt.";
+        cache_hits: IntGauge "etcd_grpc_proxy_cache_hits_total"
+            "Reads served from the gRPC proxy's cache. Always 0 on a member.";
+        cache_keys: IntGauge "etcd_grpc_proxy_cache_keys_total"
+            "Responses in the gRPC proxy's cache. Always 0 on a member.";
+        cache_misses: IntGauge "etcd_grpc_proxy_cache_misses_total"
+            "Reads not found in the gRPC proxy's cache. Always 0 on a member.";
+        events: IntCounter "etcd_grpc_proxy_events_coalescing_total"
+            "Watch responses that the gRPC proxy shared among watchers. Always 0 on a member.";
+        coalesced: IntGauge "etcd_grpc_proxy_watchers_coalescing_total"
+            "Watchers that share an upstream watch in the gRPC proxy. Always 0 on a member.";
     }
 }

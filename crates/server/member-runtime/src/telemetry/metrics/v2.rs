@@ -1,4 +1,4 @@
-//! Series of the v2 store, copied from its own counters at each scrape.
+//! Copies the v2 store's own counters to its metrics at each scrape.
 
 use prometheus::{IntCounter, IntCounterVec};
 use v2store::Counts;
@@ -6,7 +6,6 @@ use v2store::Counts;
 use super::series::V2Store;
 
 impl V2Store {
-    /// Follows the store.
     pub(super) fn refresh(&self, counts: Counts) {
         let Counts { reads, writes, expired, watch_requests, watchers } = counts;
         let families = [
@@ -25,14 +24,15 @@ impl V2Store {
     }
 }
 
-/// An action has a series once it was asked for.
+/// The series of an action appears with its first request.
 fn follow_of(counters: &IntCounterVec, action: &str, total: u64) {
     if total > 0 {
         follow(&counters.with_label_values(&[action]), total);
     }
 }
 
-/// Counters only grow, also when a snapshot brought a store that was asked for less.
+/// A counter never decreases, even if a snapshot has replaced the store with one that has lower
+/// counts.
 fn follow(counter: &IntCounter, total: u64) {
     counter.inc_by(total.saturating_sub(counter.get()));
 }
