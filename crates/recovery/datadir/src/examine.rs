@@ -18,7 +18,7 @@ impl Held {
         let (store, db) = (self.dir.store(), self.dir.snap().join(engine::DB_NAME));
         let store = store.is_dir().then(|| engine::hold(&store)).transpose()?;
         // etcd cannot be running on a file that is missing or cannot be opened.
-        match flock(&db, libc::LOCK_NB) {
+        match flock(&db, false) {
             Ok(None) => Err(backend::Error::Locked(db)),
             lock => Ok(store.or(lock.ok().flatten())),
         }

@@ -13,7 +13,6 @@ mod place;
 mod preflight;
 mod record;
 mod recover;
-mod restoring;
 mod reversible;
 mod swap;
 
@@ -24,6 +23,5 @@ pub use preflight::Repair;
 pub use record::{BackupLocation, Record, TlsFiles};
 pub use recover::{DroppedRows, Recovered};
 pub use repair::record::load as load_recoveries;
-pub use restoring::{RESTORE_DIR, RESTORE_MARKER};
 pub use reversible::Reversible;
-pub use swap::Staged;
+pub use swap::{RESTORE_DIR, RESTORE_MARKER, Staged};

@@ -14,82 +14,63 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use rustix::{
+    fs::Access,
+    process::{self, Gid},
+    thread::{self, CapabilitySet, CapabilitySets},
+};
 
-use crate::place::{DataDir, files_below, is_accessible, shell_word, staged};
+use crate::place::{DataDir, files_below, is_accessible, quoted, staged};
 
-const CAP_DAC_OVERRIDE: u32 = 1 << 1;
-const CAP_DAC_READ_SEARCH: u32 = 1 << 2;
-/// The capabilities that bypass file permissions: `CAP_CHOWN` to `CAP_FSETID`.
-const FILE_CAPABILITIES: u32 = 0b1_1111;
-/// `CAP_SETGID` and `CAP_SETUID`.
-const SWITCH_CAPABILITIES: u32 = 0b11 << 6;
-const CAPABILITY_VERSION_3: u32 = 0x2008_0522;
-/// The most supplementary groups that are read.
+/// The capabilities that bypass file permissions.
+const FILE_CAPABILITIES: CapabilitySet = CapabilitySet::CHOWN
+    .union(CapabilitySet::DAC_OVERRIDE)
+    .union(CapabilitySet::DAC_READ_SEARCH)
+    .union(CapabilitySet::FOWNER)
+    .union(CapabilitySet::FSETID);
+/// The maximum number of supplementary groups that are read.
 const GROUPS_MAX: usize = 65_536;
-
-/// The kernel's `__user_cap_data_struct`.
-#[derive(Clone, Copy, Default)]
-#[repr(C)]
-struct Capabilities {
-    effective: u32,
-    permitted: u32,
-    inheritable: u32,
-}
+/// An invalid ID, with which [`set_fs_ids`] only reads the current one.
+const NO_ID: u32 = u32::MAX;
 
 /// The file system identity of a thread.
 #[derive(Clone)]
 struct Identity {
     uid: u32,
     gid: u32,
-    groups: Vec<u32>,
-    capabilities: [Capabilities; 2],
+    groups: Vec<Gid>,
+    capabilities: CapabilitySets,
 }
 
-fn checked(result: libc::c_long) -> io::Result<()> {
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+/// Sets this thread's file system user and group, and returns the previous ones. Linux reports no errors.
+fn set_fs_ids(uid: u32, gid: u32) -> (u32, u32) {
+    // SAFETY: both calls take an integer and access no memory.
+    let (gid, uid) = unsafe { (libc::setfsgid(gid), libc::setfsuid(uid)) };
+    (uid as u32, gid as u32)
 }
 
 impl Identity {
     fn current() -> io::Result<Identity> {
-        let (mut header, mut capabilities) =
-            ([CAPABILITY_VERSION_3, 0], [Capabilities::default(); 2]);
-        let mut groups = vec![0; GROUPS_MAX];
-        // SAFETY: the buffers have the sizes that the calls expect. An invalid ID makes `setfsuid` and
-        // `setfsgid` return the current one without changing it.
-        unsafe {
-            checked(libc::syscall(libc::SYS_capget, &raw mut header, &raw mut capabilities))?;
-            let count = libc::getgroups(GROUPS_MAX as i32, groups.as_mut_ptr());
-            checked(count.into())?;
-            groups.truncate(count as usize);
-            let (uid, gid) = (libc::setfsuid(u32::MAX) as u32, libc::setfsgid(u32::MAX) as u32);
-            Ok(Identity { uid, gid, groups, capabilities })
-        }
+        let (uid, gid) = set_fs_ids(NO_ID, NO_ID);
+        let capabilities = thread::capabilities(None)?;
+        Ok(Identity { uid, gid, groups: process::getgroups()?, capabilities })
     }
 
     fn assume(&self) -> io::Result<()> {
-        let mut header = [CAPABILITY_VERSION_3, 0];
-        // SAFETY: the buffers outlive the calls. The C library's `setgroups` would change every thread.
-        unsafe {
-            let dumpable = libc::prctl(libc::PR_GET_DUMPABLE);
-            checked(libc::syscall(libc::SYS_setgroups, self.groups.len(), self.groups.as_ptr()))?;
-            libc::setfsgid(self.gid);
-            libc::setfsuid(self.uid);
-            checked(libc::syscall(
-                libc::SYS_capset,
-                &raw mut header,
-                &raw const self.capabilities,
-            ))?;
-            // The change has disabled core dumps.
-            libc::prctl(libc::PR_SET_DUMPABLE, dumpable as libc::c_ulong);
-            if libc::setfsuid(u32::MAX) as u32 != self.uid {
-                return Err(io::ErrorKind::PermissionDenied.into());
-            }
+        let dumpable = process::dumpable_behavior();
+        thread::set_thread_groups(&self.groups)?;
+        set_fs_ids(self.uid, self.gid);
+        thread::set_capabilities(None, self.capabilities)?;
+        // Changing the IDs has disabled core dumps.
+        let _ = dumpable.and_then(process::set_dumpable_behavior);
+        if set_fs_ids(NO_ID, NO_ID).0 != self.uid {
+            return Err(io::ErrorKind::PermissionDenied.into());
         }
         Ok(())
     }
 
-    fn has(&self, capabilities: u32) -> bool {
-        self.capabilities[0].permitted & capabilities == capabilities
+    fn has(&self, capabilities: CapabilitySet) -> bool {
+        self.capabilities.permitted.contains(capabilities)
     }
 }
 
@@ -129,12 +110,12 @@ pub(crate) struct Owner {
 
 /// Returns the user and group that this process runs as.
 pub(crate) fn caller() -> Owner {
-    // SAFETY: the calls take no arguments and cannot fail.
-    unsafe { Owner { uid: libc::geteuid(), gid: libc::getegid() } }
+    Owner { uid: process::geteuid().as_raw(), gid: process::getegid().as_raw() }
 }
 
 fn can_switch() -> bool {
-    caller().uid == 0 && Identity::current().is_ok_and(|own| own.has(SWITCH_CAPABILITIES))
+    let needed = CapabilitySet::SETGID | CapabilitySet::SETUID;
+    caller().uid == 0 && Identity::current().is_ok_and(|own| own.has(needed))
 }
 
 impl Owner {
@@ -146,20 +127,20 @@ impl Owner {
     }
 
     /// Becomes this owner, and keeps only these of root's file capabilities.
-    fn act(self, kept: u32) -> io::Result<Acting> {
-        let groups = (kept & CAP_DAC_OVERRIDE == 0).then(|| self.groups());
+    fn act(self, kept: CapabilitySet) -> io::Result<Acting> {
+        let groups = (!kept.contains(CapabilitySet::DAC_OVERRIDE)).then(|| self.groups());
         Acting::switch(|identity| {
             (identity.uid, identity.gid) = (self.uid, self.gid);
             if let Some(groups) = groups {
                 identity.groups = groups;
             }
-            let own = &mut identity.capabilities[0];
-            own.effective = own.effective & !FILE_CAPABILITIES | own.permitted & kept;
+            let own = &mut identity.capabilities;
+            own.effective = (own.effective - FILE_CAPABILITIES) | (own.permitted & kept);
         })
     }
 
     /// Returns the groups of the user's account, if this machine has one.
-    fn groups(self) -> Vec<u32> {
+    fn groups(self) -> Vec<Gid> {
         let (mut text, mut groups) = (vec![0; 16 << 10], vec![0; GROUPS_MAX]);
         let (mut found, mut count) = (std::ptr::null_mut(), GROUPS_MAX as i32);
         // SAFETY: a `passwd` may be all zeros, each buffer is passed with its size, and the name points
@@ -172,14 +153,14 @@ impl Owner {
                     >= 0
         };
         groups.truncate(if is_listed { count as usize } else { 0 });
-        groups
+        groups.into_iter().map(Gid::from_raw_unchecked).collect()
     }
 }
 
 /// Makes root create files as the owner of `path`, while it keeps its own permissions. Does nothing for
 /// other users, or if `path` does not exist.
 pub fn create_files_like(path: &Path) -> Acting {
-    let can_bypass = || Identity::current().is_ok_and(|own| own.has(CAP_DAC_OVERRIDE));
+    let can_bypass = || Identity::current().is_ok_and(|own| own.has(CapabilitySet::DAC_OVERRIDE));
     let owner = Owner::of(path).filter(|owner| owner.uid != 0 && can_switch() && can_bypass());
     owner.and_then(|owner| owner.act(FILE_CAPABILITIES).ok()).unwrap_or(Acting::UNCHANGED)
 }
@@ -229,24 +210,24 @@ impl DataDir {
     }
 
     /// Returns the privileges without which the owner could not reach the paths that root has specified.
-    fn capabilities_needed(&self, owner: Owner) -> io::Result<u32> {
+    fn capabilities_needed(&self, owner: Owner) -> io::Result<CapabilitySet> {
         let is_foreign = |dir: &&Path| Owner::of(dir).is_some_and(|other| other.uid != owner.uid);
         let above_wal = self.named_wal().into_iter().flat_map(|wal| wal.ancestors().skip(1));
         let ancestors: Vec<&Path> =
             self.root().ancestors().chain(above_wal).filter(is_foreign).collect();
-        let can_search = Identity::current()?.has(CAP_DAC_READ_SEARCH);
-        let _owner = owner.act(0)?;
+        let can_search = Identity::current()?.has(CapabilitySet::DAC_READ_SEARCH);
+        let _owner = owner.act(CapabilitySet::empty())?;
         // A container's volume, seen from its host, is in a directory that only root can enter.
-        let is_hidden = !ancestors.iter().all(|dir| is_accessible(dir, libc::X_OK));
+        let is_hidden = !ancestors.iter().all(|dir| is_accessible(dir, Access::EXEC_OK));
         Ok(match (is_hidden, can_search) {
-            (false, _) => 0,
-            (true, true) => CAP_DAC_READ_SEARCH,
-            (true, false) => CAP_DAC_OVERRIDE,
+            (false, _) => CapabilitySet::empty(),
+            (true, true) => CapabilitySet::DAC_READ_SEARCH,
+            (true, false) => CapabilitySet::DAC_OVERRIDE,
         })
     }
 
     /// Refuses files that the owner cannot change, and links that root would follow with its own permissions.
-    fn check_files(&self, owner: Owner, kept: u32) -> Result<()> {
+    fn check_files(&self, owner: Owner, kept: CapabilitySet) -> Result<()> {
         let named = self.named_wal().map(Path::to_path_buf);
         for top in [self.member(), staged(&self.member())].into_iter().chain(named) {
             for (path, file) in files_below(top.clone()) {
@@ -255,7 +236,7 @@ impl DataDir {
                     false => file.is_file() && file.nlink() > 1 && file.uid() != owner.uid,
                 };
                 ensure!(
-                    !is_link || kept & CAP_DAC_OVERRIDE == 0,
+                    !is_link || !kept.contains(CapabilitySet::DAC_OVERRIDE),
                     "{} is a link, which root does not follow here: replace it with its target",
                     path.display()
                 );
@@ -264,12 +245,12 @@ impl DataDir {
                     && !file.is_symlink()
                     && !path.iter().any(|name| name == "lost+found");
                 ensure!(
-                    !is_roots || is_accessible(&path, libc::W_OK),
+                    !is_roots || is_accessible(&path, Access::WRITE_OK),
                     "{} belongs to root, so the member's user cannot change it: run `chown -R {}:{} {}`",
                     path.display(),
                     owner.uid,
                     owner.gid,
-                    shell_word(&top.to_string_lossy())
+                    quoted(&top)
                 );
             }
         }
@@ -285,22 +266,22 @@ impl DataDir {
             |dir: &Path| Owner::of(dir).map(|its| its.uid) != self.owner().map(|own| own.uid);
         let is_needed = entry.parent().is_some_and(|dir| {
             (dir == self.root() || Some(dir) == wal_parent)
-                && !is_accessible(dir, libc::R_OK | libc::W_OK)
+                && !is_accessible(dir, Access::READ_OK | Access::WRITE_OK)
                 && is_foreign(dir)
         });
         if !is_needed || !can_switch() {
             return Ok(Acting::UNCHANGED);
         }
         Ok(Acting::switch(|identity| {
-            let own = &mut identity.capabilities[0];
-            own.effective |= own.permitted & CAP_DAC_OVERRIDE;
+            let own = &mut identity.capabilities;
+            own.effective |= own.permitted & CapabilitySet::DAC_OVERRIDE;
         })?)
     }
 
     /// Makes root use exactly the permissions of the member's user, to open files that the member has named.
     pub fn act_strictly_as_owner(&self) -> Result<Acting> {
         match self.owner().filter(|owner| owner.uid != 0 && can_switch()) {
-            Some(owner) => Ok(owner.act(0)?),
+            Some(owner) => Ok(owner.act(CapabilitySet::empty())?),
             None => Ok(Acting::UNCHANGED),
         }
     }

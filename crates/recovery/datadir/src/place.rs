@@ -1,16 +1,15 @@
 //! The directories of a member, and the lock that keeps two repairs apart.
 
 use std::{
-    ffi::CString,
     fmt,
-    fs::{self, File},
+    fs::{self, File, TryLockError},
     io,
-    os::{fd::AsRawFd, unix::ffi::OsStrExt},
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result};
 use backend::engine::{DATA_NAME, DB_NAME, STORE_NAME};
+use rustix::fs::{Access, AtFlags, CWD};
 
 /// The WAL directory of a member without `--wal-dir`.
 pub(crate) const DEFAULT_WAL: &str = "member/wal";
@@ -27,7 +26,7 @@ pub struct DataDir {
 /// A data dir that no other process repairs or begins to start on while this lives.
 pub struct Held {
     pub(crate) dir: DataDir,
-    _lock: File,
+    pub(crate) _lock: File,
 }
 
 /// Makes a path absolute without following links.
@@ -77,7 +76,6 @@ impl DataDir {
 
     /// Returns the complete `etcdutl` command line that runs `words` on this member.
     pub fn command(&self, words: &str) -> String {
-        let quoted = |path: &Path| shell_word(&path.to_string_lossy());
         let mut command = format!("etcdutl {words} --data-dir {}", quoted(&self.root));
         if self.is_wal_named && self.wal != self.root.join(DEFAULT_WAL) {
             command += &format!(" --wal-dir {}", quoted(&self.wal));
@@ -97,7 +95,6 @@ impl DataDir {
     /// Returns the `etcdutl` command line that creates a new data dir from this member's backend, in
     /// backticks and followed by the flags that it still needs, or `None` if there is no backend.
     pub fn restore_advice(&self) -> Option<String> {
-        let quoted = |path: &Path| shell_word(&path.to_string_lossy());
         let files = [self.store().join(DATA_NAME), self.snap().join(DB_NAME)];
         let mut files = files.into_iter().skip(usize::from(!self.has_current_backend()));
         let file = quoted(&files.find(|file| file.is_file())?);
@@ -146,24 +143,19 @@ impl DataDir {
              {restore}"
         )
     }
-
-    /// Takes the lock with these `flock` flags. It is on the directory, because a lock file would keep a
-    /// restore from accepting the directory as empty.
-    pub(crate) fn lock(&self, flags: i32) -> Result<Option<Held>> {
-        let lock = flock(&self.root, flags).at("lock", &self.root)?;
-        Ok(lock.map(|lock| Held { dir: self.clone(), _lock: lock }))
-    }
 }
 
-/// Locks a file exclusively. Returns `None` if it is locked and `flags` has `LOCK_NB`.
-pub(crate) fn flock(path: &Path, flags: i32) -> io::Result<Option<File>> {
+/// Takes an exclusive `flock` on a file. Returns `None` if it is locked and `wait` is false.
+pub(crate) fn flock(path: &Path, wait: bool) -> io::Result<Option<File>> {
     let file = File::open(path)?;
-    // SAFETY: the descriptor is open for the whole call.
-    if unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | flags) } == 0 {
-        return Ok(Some(file));
+    if wait {
+        return file.lock().map(|()| Some(file));
     }
-    let error = io::Error::last_os_error();
-    if error.kind() == io::ErrorKind::WouldBlock { Ok(None) } else { Err(error) }
+    match file.try_lock() {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Ok(None),
+        Err(TryLockError::Error(error)) => Err(error),
+    }
 }
 
 /// Quotes a word for a POSIX shell, if it needs that.
@@ -175,11 +167,13 @@ pub fn shell_word(word: &str) -> String {
     }
 }
 
+pub(crate) fn quoted(path: &Path) -> String {
+    shell_word(&path.to_string_lossy())
+}
+
 /// Returns whether this thread has the permissions in `mode` for a path.
-pub(crate) fn is_accessible(path: &Path, mode: i32) -> bool {
-    let Ok(path) = CString::new(path.as_os_str().as_bytes()) else { return false };
-    // SAFETY: the path ends with a zero byte and outlives the call.
-    unsafe { libc::faccessat(libc::AT_FDCWD, path.as_ptr(), mode, libc::AT_EACCESS) == 0 }
+pub(crate) fn is_accessible(path: &Path, mode: Access) -> bool {
+    rustix::fs::accessat(CWD, path, mode, AtFlags::EACCESS).is_ok()
 }
 
 /// Lists a path and everything below it that can be read. Links are not followed.

@@ -10,8 +10,9 @@ use std::{
 
 use anyhow::{Result, bail, ensure};
 use backend::engine::{DATA_NAME, DB_NAME, disk_room};
+use rustix::fs::Access;
 
-use crate::place::{At, DataDir, files_below, is_accessible, shell_word, staged};
+use crate::place::{At, DataDir, files_below, is_accessible, quoted, staged};
 
 /// Free space for marker files, `.snap` files and directories.
 const SMALL_FILES_BYTES: u64 = 1_000_000;
@@ -126,10 +127,11 @@ impl DataDir {
             let left = self.directories().into_iter().flat_map(|dir| files_below(staged(&dir)));
             changed.extend(left.filter(|(_, file)| file.is_dir()).map(|(path, _)| path));
         }
-        let is_denied =
-            |dir: &&PathBuf| dir.exists() && !is_accessible(dir, libc::W_OK | libc::X_OK);
+        let is_denied = |dir: &&PathBuf| {
+            dir.exists() && !is_accessible(dir, Access::WRITE_OK | Access::EXEC_OK)
+        };
         let Some(dir) = changed.iter().find(is_denied) else { return Ok(()) };
-        let (path, uid) = (shell_word(&dir.to_string_lossy()), self.owner().map_or(0, |o| o.uid));
+        let (path, uid) = (quoted(dir), self.owner().map_or(0, |o| o.uid));
         if dir == parent(self.wal()) && !dir.starts_with(self.root()) {
             let words = if repair == Repair::Recover { "recover" } else { "rebuild --replace" };
             bail!(

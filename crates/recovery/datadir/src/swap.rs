@@ -20,7 +20,7 @@ use wal::Wal;
 
 use crate::{
     notes::{Note, write_json},
-    place::{At, DataDir, Held, rename, staged, sync, with_suffix},
+    place::{At, DataDir, Held, flock, rename, staged, sync, with_suffix},
     preflight::Repair,
     record::inode,
     reversible::{Reversible, write_empty_database},
@@ -32,7 +32,8 @@ struct Journal {
     /// The suffix that the old directories get.
     aside: String,
     /// The number of directories: two if the WAL is outside `member`, and otherwise one.
-    folders: usize,
+    #[serde(rename = "folders")]
+    directories: usize,
 }
 
 impl Note for Journal {
@@ -51,19 +52,20 @@ pub(crate) fn wal_options() -> wal::Options {
 impl DataDir {
     /// Waits until no other process repairs the data dir, and completes an interrupted swap.
     pub fn hold(&self) -> Result<Held> {
-        let held = self.lock(0)?.context("the lock was not granted")?;
-        self.settle(held)
+        self.lock(true)?.context("the lock was not granted")
     }
 
     /// Like [`DataDir::hold`], but returns `None` instead of waiting.
     pub fn try_hold(&self) -> Result<Option<Held>> {
-        self.lock(libc::LOCK_NB)?.map(|held| self.settle(held)).transpose()
+        self.lock(false)
     }
 
-    fn settle(&self, held: Held) -> Result<Held> {
+    /// Locks the directory itself, because a lock file would keep a restore from accepting it as empty.
+    fn lock(&self, wait: bool) -> Result<Option<Held>> {
+        let Some(lock) = flock(self.root(), wait).at("lock", self.root())? else { return Ok(None) };
         self.finish_swap()?;
         self.drop_outdated_database()?;
-        Ok(held)
+        Ok(Some(Held { dir: self.clone(), _lock: lock }))
     }
 
     /// Returns whether a repair is requested or half done. A member must deal with it before it starts.
@@ -81,7 +83,7 @@ impl DataDir {
         let Some(journal) = self.read::<Journal>()? else { return Ok(()) };
         let root = self.root().display();
         ensure!(
-            journal.folders == self.directories().len(),
+            journal.directories == self.directories().len(),
             "a repair of {root} was interrupted: to complete it, specify the same --wal-dir as before"
         );
         ensure!(!journal.aside.contains('/'), "{root}/{} is invalid", Journal::PATH);
@@ -215,7 +217,7 @@ impl Staged {
             [label.to_owned()].into_iter().chain((1..).map(|n| format!("{label}.{n}")));
         let is_free = |aside: &String| dirs.iter().all(|old| !with_suffix(old, aside).exists());
         let aside = suffixes.find(is_free).expect("some number is free");
-        self.0.write(&Journal { aside: aside.clone(), folders: dirs.len() })?;
+        self.0.write(&Journal { aside: aside.clone(), directories: dirs.len() })?;
         Ok(aside)
     }
 }
@@ -226,6 +228,27 @@ impl Drop for Staged {
             // The earlier failure matters more than one during cleanup.
             let _ = self.0.clear_staged();
         }
+    }
+}
+
+/// The directory inside a data dir that exists from the beginning of a restore to its end.
+pub const RESTORE_DIR: &str = ".restoring";
+/// The file in [`RESTORE_DIR`] that says that the restore has begun to write `member` and the WAL.
+pub const RESTORE_MARKER: &str = "writing";
+
+impl DataDir {
+    /// Fails if a member would start without data, or with a part of it, because a restore has not finished.
+    pub fn check_restore_finished(&self) -> Result<()> {
+        let scratch = self.root().join(RESTORE_DIR);
+        // Without the marker, a member is not that of the restore: earlier releases ran next to the directory.
+        let is_marked = scratch.join(RESTORE_MARKER).try_exists().unwrap_or(true);
+        ensure!(
+            !scratch.exists() || (self.snap().exists() && !is_marked),
+            "a restore into {} began and has not finished: if it is no longer running, run the same \
+             etcdutl command again, and then start the member",
+            self.root().display()
+        );
+        Ok(())
     }
 }
 
