@@ -13,7 +13,8 @@ use vfs::os::OsFs;
 use crate::place::{Held, flock};
 
 impl Held {
-    /// Keeps oxetcd and etcd from opening the backend while the result lives. Fails if one of them is running.
+    /// Keeps oxetcd and etcd from opening the backend until the result is dropped. Fails if either
+    /// is running.
     pub fn lock_store(&self) -> Result<Option<File>, backend::Error> {
         let (store, db) = (self.dir.store(), self.dir.snap().join(engine::DB_NAME));
         let store = store.is_dir().then(|| engine::hold(&store)).transpose()?;
@@ -41,7 +42,8 @@ impl Held {
     }
 }
 
-/// Opens a backend after checking its pages, because the engine follows a corrupt page wherever it leads.
+/// Opens a backend after checking its pages, because LMDB follows the pointers of a corrupt page
+/// unchecked.
 pub(crate) fn open_checked(store: &Path) -> Result<LmdbBackend> {
     if let Some(what) = corrupt_page(store)? {
         anyhow::bail!("the backend is corrupt: {what}");
@@ -59,7 +61,7 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
     let (mut standing, log) = Standing::of_log(&OsFs, wal)
         .with_context(|| format!("{} does not contain a valid WAL", wal.display()))?;
     let (store, first) = (snap.join(STORE_NAME), log.as_ref().map_or(0, |log| log.first));
-    let is_log_sound = standing.fault.is_none();
+    let is_wal_intact = standing.fault.is_none();
     if store.join(DATA_NAME).exists() {
         match open_store(&store)? {
             Ok(backend) => standing.read_store(Arc::new(backend), log.as_ref())?,
@@ -75,7 +77,7 @@ pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
         }
     }
     let is_behind = standing.revision > 0 && standing.applied < first;
-    if is_log_sound && is_behind && snap.join(format!("{first:016x}.snap.db")).exists() {
+    if is_wal_intact && is_behind && snap.join(format!("{first:016x}.snap.db")).exists() {
         standing.fault = Some(Fault::Unopened);
     }
     Ok(standing)

@@ -1,4 +1,5 @@
-//! Small JSON files that a member and the tools leave for each other. Those below `member` go aside with it.
+//! Small JSON files ("notes") through which a member and the tools communicate. A repair that
+//! renames `member` moves the notes in it too.
 
 use std::{
     fs,
@@ -14,13 +15,13 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::place::{At, DataDir, rename, sync, with_suffix};
 
-/// A kind of note.
+/// A value that is stored as a JSON file in the data dir.
 pub trait Note: Serialize + DeserializeOwned {
-    /// Its file, below the data dir.
+    /// The path, relative to the data dir.
     const PATH: &str;
 }
 
-/// The members as they last were with this one among them: for times when the store is locked or damaged.
+/// The last membership that included this member. It is used when the backend is locked or corrupt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster(pub Vec<Peer>);
 
@@ -35,12 +36,13 @@ impl Note for Superseded {
     const PATH: &str = "member/oxetcd.superseded";
 }
 
-/// A running survivor takes its order from here: the right to recover is the right to write its data dir.
+/// A running survivor reads its recovery order from this file, so starting a recovery requires
+/// write access to its data dir.
 impl Note for Order {
     const PATH: &str = "member/oxetcd.recover";
 }
 
-/// The reason why a member has not carried out its order.
+/// The reason why a member has not carried out its recovery order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Failure(pub String);
 
@@ -49,17 +51,15 @@ impl Note for Failure {
 }
 
 impl DataDir {
-    /// Returns the file of a note.
     pub fn path_of<N: Note>(&self) -> PathBuf {
         self.root().join(N::PATH)
     }
 
-    /// Reads a note, if it is there.
     pub fn read<N: Note>(&self) -> Result<Option<N>> {
         read_json(&self.path_of::<N>())
     }
 
-    /// Returns the roster; an empty one if it is missing or damaged, for it is only a hint.
+    /// Returns the roster. It is only a hint, so a missing or corrupt file counts as empty.
     pub fn roster(&self) -> Vec<Peer> {
         self.read::<Roster>().ok().flatten().unwrap_or_default().0
     }
@@ -70,14 +70,14 @@ impl DataDir {
         !self.wal().starts_with(self.member()) && !self.path_of::<Roster>().exists()
     }
 
-    /// Writes a note durably, as a whole or not at all.
+    /// Writes a note durably and atomically.
     pub fn write<N: Note>(&self, note: &N) -> Result<()> {
         let path = self.path_of::<N>();
         let _parent = self.act_in_parent_of(&path)?;
         write_json(&path, note)
     }
 
-    /// Removes a note durably, if it is there.
+    /// Removes a note durably, if it exists.
     pub fn remove<N: Note>(&self) -> Result<()> {
         let path = self.path_of::<N>();
         let _parent = self.act_in_parent_of(&path)?;
@@ -90,7 +90,6 @@ impl DataDir {
     }
 }
 
-/// The most bytes of a note that are read.
 const NOTE_BYTES_MAX: u64 = 16 << 20;
 
 /// Reads a JSON file, if it exists. A link is refused, and a pipe does not block.

@@ -119,14 +119,15 @@ fn can_switch() -> bool {
 }
 
 impl Owner {
-    /// Returns the owner of a path. Only root's links are followed: a user cannot pose as another with one.
+    /// Returns the owner of a path. Only root's links are followed, so that a user cannot
+    /// impersonate another with a link.
     pub(crate) fn of(path: &Path) -> Option<Owner> {
         let own = fs::symlink_metadata(path).ok()?;
         let file = if own.uid() == 0 { fs::metadata(path).ok()? } else { own };
         Some(Owner { uid: file.uid(), gid: file.gid() })
     }
 
-    /// Becomes this owner, and keeps only these of root's file capabilities.
+    /// Switches to this owner, and keeps only `kept` of root's file capabilities.
     fn act(self, kept: CapabilitySet) -> io::Result<Acting> {
         let groups = (!kept.contains(CapabilitySet::DAC_OVERRIDE)).then(|| self.groups());
         Acting::switch(|identity| {
@@ -240,7 +241,7 @@ impl DataDir {
                     "{} is a link, which root does not follow here: replace it with its target",
                     path.display()
                 );
-                // Left by a member that ran as root, or by a tool of an earlier release.
+                // Such a file is left by a member or a tool that ran as root.
                 let is_roots = file.uid() == 0
                     && !file.is_symlink()
                     && !path.iter().any(|name| name == "lost+found");

@@ -1,4 +1,4 @@
-//! The directories of a member, and the lock that keeps two repairs apart.
+//! The directories of a member, and file system helpers.
 
 use std::{
     fmt,
@@ -14,7 +14,6 @@ use rustix::fs::{Access, AtFlags, CWD};
 /// The WAL directory of a member without `--wal-dir`.
 pub(crate) const DEFAULT_WAL: &str = "member/wal";
 
-/// The directories of a member.
 #[derive(Clone, Debug)]
 pub struct DataDir {
     root: PathBuf,
@@ -23,7 +22,8 @@ pub struct DataDir {
     is_wal_named: bool,
 }
 
-/// A data dir that no other process repairs or begins to start on while this lives.
+/// A locked data dir. No other process can repair it or begin to start a member on it until this is
+/// dropped.
 pub struct Held {
     pub(crate) dir: DataDir,
     pub(crate) _lock: File,
@@ -35,18 +35,16 @@ pub(crate) fn absolute(path: &Path) -> PathBuf {
 }
 
 impl DataDir {
-    /// Names the directories as the server's `--data-dir` and `--wal-dir` do.
+    /// Takes the values of the server's `--data-dir` and `--wal-dir`.
     pub fn new(root: &Path, wal: Option<&Path>) -> DataDir {
         let (root, is_wal_named) = (absolute(root), wal.is_some());
         DataDir { wal: wal.map_or_else(|| root.join(DEFAULT_WAL), absolute), root, is_wal_named }
     }
 
-    /// Returns the data dir itself.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// Returns the WAL directory.
     pub fn wal(&self) -> &Path {
         &self.wal
     }
@@ -61,7 +59,6 @@ impl DataDir {
         DataDir { wal, is_wal_named: false, ..self }
     }
 
-    /// Returns `member/snap`.
     pub fn snap(&self) -> PathBuf {
         self.root.join("member/snap")
     }

@@ -23,22 +23,13 @@ pub enum Repair {
     /// Starts a new cluster from a copy of the backend.
     Recover,
     /// Replaces the backend with a peer's snapshot, and keeps the WAL.
-    Rebuild {
-        /// The size of the snapshot.
-        snapshot_bytes: u64,
-    },
+    Rebuild { snapshot_bytes: u64 },
     /// Replaces the member with a new one that starts from a peer's snapshot.
-    Replace {
-        /// The size of the snapshot.
-        snapshot_bytes: u64,
-    },
+    Replace { snapshot_bytes: u64 },
     /// Replaces the member with an empty one that receives its data from the leader.
     Heal,
     /// Converts the backend to etcd's format.
-    Export {
-        /// The size of etcd's database file.
-        database_bytes: u64,
-    },
+    Export { database_bytes: u64 },
 }
 
 impl Repair {
@@ -150,7 +141,7 @@ impl DataDir {
         let files = [self.store().join(DATA_NAME), self.snap().join(DB_NAME)];
         let backend = files.iter().find_map(|file| file.metadata().ok()).map_or(0, |f| f.len());
         let [backend, wal] = repair.bytes(backend);
-        // What an interrupted attempt has left is removed first.
+        // The leftovers of an interrupted attempt are removed first, so their space counts as free.
         let places = match repair {
             Repair::Rebuild { .. } => vec![(self.snap().join("tmp-rebuild"), backend)],
             Repair::Export { .. } => vec![(self.snap().join("tmp-export-db"), backend)],
@@ -180,7 +171,7 @@ impl DataDir {
         Ok(())
     }
 
-    /// Names the data that earlier repairs have set aside, as the end of a sentence.
+    /// Returns the end of a sentence that lists the data that earlier repairs have set aside.
     fn old_copies(&self) -> String {
         let is_old = |path: &PathBuf| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();

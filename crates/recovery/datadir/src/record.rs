@@ -21,7 +21,6 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TlsFiles {
-    /// The trusted CA bundle.
     pub ca: Option<PathBuf>,
     /// The certificate and its key.
     pub key_pair: Option<(PathBuf, PathBuf)>,
@@ -39,7 +38,6 @@ impl TlsFiles {
     }
 }
 
-/// Where a member's continuous backup is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupLocation {
     /// `--backup-url`. A valid one contains no credentials.
@@ -78,7 +76,8 @@ impl Note for Record {
 }
 
 impl DataDir {
-    /// Names a member's directories for a tool. Without `wal`, the member's record locates the WAL.
+    /// Locates a member's directories for a tool. Without `wal`, the WAL directory comes from the
+    /// member's record.
     pub fn locate(root: &Path, wal: Option<&Path>) -> Result<DataDir> {
         let mut dir = DataDir::new(root, wal);
         if let Some(record) = dir.record().filter(|_| wal.is_none()) {
@@ -173,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moved_data_dir_finds_its_wal_and_a_copy_does_not_take_the_originals() {
+    fn a_moved_data_dir_finds_its_wal_but_a_copy_does_not_use_the_original_wal() {
         let top = tempfile::tempdir().unwrap();
         let [root, wal, copied, moved] =
             ["data", "wal", "copied", "moved"].map(|name| top.path().join(name));

@@ -1,9 +1,9 @@
-//! A data dir on which etcd and oxetcd can take turns.
+//! A data dir on which etcd and oxetcd can run alternately.
 //!
-//! Such a directory has etcd's database and oxetcd's backend, and each of them is the result of a prefix of
-//! the same WAL. oxetcd writes the database only from what the backend has committed, so a database that
-//! is ahead of the backend shows that etcd has run. One that is behind is of no use to oxetcd, whoever
-//! wrote it, because the WAL still has everything after it.
+//! Such a directory has etcd's database and oxetcd's backend, and each is the result of a prefix of
+//! the same WAL. oxetcd writes the database only from data that the backend has committed, so a
+//! database that is ahead of the backend shows that etcd has run. oxetcd ignores a database that is
+//! behind, because the WAL still has all later entries.
 
 use std::{
     fs,
@@ -67,7 +67,6 @@ impl DataDir {
         write_empty_database(&self.snap())
     }
 
-    /// Returns whether the migration of this data dir is reversible.
     pub fn is_reversible(&self) -> bool {
         self.path_of::<Reversible>().exists()
     }
@@ -78,11 +77,12 @@ impl DataDir {
             && !(self.is_reversible() && self.has_etcd_run(false).unwrap_or(false))
     }
 
-    /// Compares the database with the backend. This fails if either is unreadable or the backend is in
+    /// Compares the database with the backend. Fails if either is unreadable or the backend is in
     /// use, which the caller reports when it opens the backend.
     ///
-    /// Repairs must not open a backend before its pages are checked, which takes long. They therefore
-    /// skip a file that is unmodified, although it may be a snapshot that etcd had only just installed.
+    /// A repair must check the backend's pages before opening it, which is slow. It therefore skips
+    /// the comparison for an unmodified file, although that may be a snapshot that etcd has just
+    /// installed.
     fn has_etcd_run(&self, is_start: bool) -> Result<bool> {
         let db = open_db(&self.snap().join(DB_NAME))?;
         if db.is_unmodified() && !is_start {
@@ -102,9 +102,9 @@ impl DataDir {
         Ok(theirs > ours || theirs == ours && !db.is_unmodified())
     }
 
-    /// Sets the backend aside if etcd has run since it was written, which leaves what an export would.
-    /// If the cluster was recovered without this member, it renames etcd's older database instead,
-    /// because etcd ignores the fence and would bring the old cluster back.
+    /// Sets the backend aside if etcd has run since it was written, which leaves the same files as
+    /// an export. If the cluster was recovered without this member, renames etcd's older database
+    /// instead, because etcd ignores the fence and would bring the old cluster back.
     pub fn drop_outdated_database(&self) -> Result<()> {
         self.drop_outdated(false)
     }

@@ -44,7 +44,7 @@ impl Note for Journal {
 /// data dir must stay held for as long as this lives.
 pub struct Staged(pub(crate) DataDir);
 
-/// The options for a new WAL. It gets one short segment, so filling it ahead gains nothing.
+/// The options for a new WAL. It gets one short segment, so zero-filling gains nothing.
 pub(crate) fn wal_options() -> wal::Options {
     wal::Options { zero_fill: false, ..wal::Options::default() }
 }
@@ -233,14 +233,15 @@ impl Drop for Staged {
 
 /// The directory inside a data dir that exists from the beginning of a restore to its end.
 pub const RESTORE_DIR: &str = ".restoring";
-/// The file in [`RESTORE_DIR`] that says that the restore has begun to write `member` and the WAL.
+/// The file in [`RESTORE_DIR`] that marks that the restore has begun to write `member` and the WAL.
 pub const RESTORE_MARKER: &str = "writing";
 
 impl DataDir {
     /// Fails if a member would start without data, or with a part of it, because a restore has not finished.
     pub fn check_restore_finished(&self) -> Result<()> {
         let scratch = self.root().join(RESTORE_DIR);
-        // Without the marker, a member is not that of the restore: earlier releases ran next to the directory.
+        // Without the marker, `member` does not come from the restore: earlier releases started alongside
+        // the directory.
         let is_marked = scratch.join(RESTORE_MARKER).try_exists().unwrap_or(true);
         ensure!(
             !scratch.exists() || (self.snap().exists() && !is_marked),
@@ -329,7 +330,7 @@ mod tests {
         let staged = held.prepare(Repair::Recover).unwrap();
         let new = [staged.snap(), staged.wal()];
         fill([&new[0], &new[1]], "new");
-        // No file system takes such a long name.
+        // No file system accepts such a long name.
         let error = staged.swap(&"x".repeat(300)).unwrap_err().to_string();
         assert!(error.contains("the member's files are unchanged"), "{error}");
         drop(held);

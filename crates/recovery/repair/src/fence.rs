@@ -17,7 +17,7 @@ use crate::{
 /// What a fenced member knows about the cluster that has replaced its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fence {
-    /// That cluster.
+    /// The ID of that cluster.
     pub by: u64,
     /// The recoveries that led to it. Members of etcd and of earlier releases do not report any.
     #[serde(default)]
@@ -89,7 +89,7 @@ pub fn yields_to(own: &Standing, other: &Standing) -> bool {
     }
 }
 
-/// Returns the peer URLs that a running member keeps asking for their reports: those of current and former
+/// Returns the peer URLs that a running member polls for reports: those of current and former
 /// members that are not connected. `roster` lists the members until the first snapshot has arrived.
 pub fn absent(own: &Standing, roster: &[Peer], is_connected: impl Fn(u64) -> bool) -> Vec<String> {
     let known = if own.members.is_empty() { roster } else { &own.members };
@@ -116,12 +116,13 @@ pub fn refreshed(own: &Standing, mark: Fence, others: &[Standing]) -> Fence {
     best.map_or(mark, Fence::of)
 }
 
-/// Whether a running survivor may carry out its order.
+/// Whether a running survivor may carry out its recovery order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// No member that responded is recovering the cluster.
     Granted,
-    /// Another member has an order too, and will either withdraw or has not seen this one. Ask again.
+    /// Another member has an order too, and will either withdraw or has not seen this one. The
+    /// caller retries.
     Undecided,
     /// This member recovers the cluster, or has recovered it.
     LostTo(u64),

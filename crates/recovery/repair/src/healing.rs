@@ -23,59 +23,51 @@ use crate::standing::Peer;
 
 /// The number of replacements that a member can have. An ID is used up when the replacement is removed.
 const REPLACEMENTS_MAX: u8 = 4;
-/// Entries by which a member may be behind the commit index and count as caught up: what a busy follower
-/// has in flight.
+/// The number of entries by which a member may be behind the commit index and count as caught up. A
+/// busy follower has about this many in flight.
 const LAG_MAX: u64 = 1_000;
-/// The beginning of a placeholder address.
 const PLACEHOLDER: &str = "unix://heir-of-";
 
-/// The request of a corrupt, fenced or empty member, which repeats it until it is a member again.
+/// The request of a corrupt, fenced or empty member, which repeats it until it has rejoined.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
-    /// The cluster that it asks.
     pub cluster: u64,
-    /// The ID that it had before; 0 for an empty member.
+    /// The member's previous ID, or 0 for an empty member.
     pub member: u64,
-    /// Its peer URLs.
+    /// The member's peer URLs.
     pub urls: Vec<String>,
-    /// Only asks whether the next step is possible.
+    /// Only checks whether the next step is possible.
     pub dry_run: bool,
 }
 
-/// The response to a request.
+/// The leader's response to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// Nothing has changed, and the member must wait for this reason.
     Wait(String),
     /// The next step is possible, or was taken.
     GoOn,
-    /// It is to start with an empty data dir.
+    /// The member must start with an empty data dir.
     Join {
-        /// Its new ID.
+        /// The member's new ID.
         heir: u64,
-        /// The members.
         members: Vec<Peer>,
     },
-    /// The member has no place in the cluster: it was already replaced, or removed without a replacement.
+    /// The member cannot rejoin: it was already replaced, or removed without a replacement.
     Gone,
 }
 
-/// The next thing that a leader does for a request.
+/// The leader's next action for a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Changes the members.
     Propose(ConfChange),
-    /// Changes nothing.
     Answer(Answer),
 }
 
 /// The cluster as its leader sees it.
 pub struct View<'a> {
-    /// The leader.
     pub leader: MemberId,
-    /// The members.
     pub members: &'a Membership,
-    /// The commit index.
     pub commit: u64,
     /// The members that have just responded and reported no corruption, each with the last entry on its disk.
     pub sound: Vec<(MemberId, u64)>,
@@ -84,9 +76,9 @@ pub struct View<'a> {
 }
 
 impl View<'_> {
-    fn is_fit(&self, id: MemberId) -> bool {
-        let is_level = |matched: u64| matched > 0 && matched + LAG_MAX >= self.commit;
-        self.sound.iter().any(|(sound, matched)| *sound == id && is_level(*matched))
+    fn is_healthy(&self, id: MemberId) -> bool {
+        let is_caught_up = |matched: u64| matched > 0 && matched + LAG_MAX >= self.commit;
+        self.sound.iter().any(|(sound, matched)| *sound == id && is_caught_up(*matched))
     }
 }
 
@@ -103,13 +95,14 @@ pub fn replacement(members: &Membership, old: MemberId) -> Option<(&Member, bool
     find(true).or_else(|| find(false))
 }
 
-/// Returns the removed voter whose place the learner `own` is to take.
+/// Returns the removed voter that the learner `own` replaces.
 pub fn awaited_vote(members: &Membership, own: MemberId) -> Option<MemberId> {
     members.member(own).filter(|own| own.is_learner)?;
     members.removed().find(|old| replacement_ids(*old, true).any(|id| id == own))
 }
 
-/// Returns the address of a replacement that waits for its own, because members cannot share one.
+/// Returns a replacement's address while the corrupt member still has the real one. Members cannot
+/// share an address.
 fn placeholder(old: MemberId) -> Vec<String> {
     vec![format!("{PLACEHOLDER}{old}:0")]
 }
@@ -119,7 +112,6 @@ pub(crate) fn is_placeholder(member: &Member) -> bool {
     member.peer_urls.iter().any(|url| url.starts_with(PLACEHOLDER))
 }
 
-/// Decides the next step of a healing.
 pub fn next_step(view: &View, request: &Request) -> Step {
     let old = MemberId(request.member);
     match (view.members.member(old), replacement(view.members, old)) {
@@ -139,11 +131,12 @@ pub fn next_step(view: &View, request: &Request) -> Step {
             let context = membership::member_to_json(&moved);
             propose(ConfChangeType::ConfChangeUpdateNode, new.id, context)
         }
-        (None, Some((new, true))) if new.is_learner && view.is_fit(new.id) => {
+        (None, Some((new, true))) if new.is_learner && view.is_healthy(new.id) => {
             let context = membership::change_context(new, true);
             propose(ConfChangeType::ConfChangeAddNode, new.id, context)
         }
-        // Only a learner may begin with an empty log: it has promised nothing that a quorum rests on.
+        // Only a learner may start with an empty WAL, because no quorum depends on its votes or
+        // entries.
         (None, Some((new, _))) if new.is_learner => {
             let members = view.members.members().map(Peer::from).collect();
             Step::Answer(Answer::Join { heir: new.id.0, members })
@@ -152,18 +145,19 @@ pub fn next_step(view: &View, request: &Request) -> Step {
     }
 }
 
-/// Says why the cluster cannot spare a member now.
+/// Fails with the reason if the member cannot be removed safely now.
 fn may_leave(view: &View, old: MemberId, has_replacement: bool) -> Result<(), String> {
     let members = view.members;
     let voters = members.voters().count();
-    let fit = members.voters().filter(|voter| voter.id != old && view.is_fit(voter.id)).count();
-    if fit <= voters / 2 && !is_on(Mutant::HealingCostsQuorum) {
+    let healthy =
+        members.voters().filter(|voter| voter.id != old && view.is_healthy(voter.id)).count();
+    if healthy <= voters / 2 && !is_on(Mutant::HealingCostsQuorum) {
         return Err(format!(
-            "without this member, only {fit} of {voters} voters are intact and up to date, \
+            "without this member, only {healthy} of {voters} voters are intact and up to date, \
              which is not a quorum"
         ));
     }
-    if view.leader == old || !view.is_fit(view.leader) {
+    if view.leader == old || !view.is_healthy(view.leader) {
         return Err("the leader, which would send the snapshot, has corrupt data".to_owned());
     }
     let is_unfinished = |id: &MemberId| {
@@ -172,9 +166,9 @@ fn may_leave(view: &View, old: MemberId, has_replacement: bool) -> Result<(), St
         })
     };
     // Two leaders may have added a replacement each, in which case the lower ID goes first.
-    let rivals =
+    let candidates =
         members.members().map(|member| member.id).filter(|id| !has_replacement || *id < old);
-    match members.removed().chain(rivals).find(is_unfinished) {
+    match members.removed().chain(candidates).find(is_unfinished) {
         Some(other) => Err(format!("member {other} must finish healing first")),
         None => Ok(()),
     }

@@ -11,6 +11,8 @@
 //! - A member that holds writes that the recovered cluster lacks never rejoins automatically.
 //! - A corrupt member is removed only while intact voters form a quorum without it, and one at a time.
 
+#![forbid(unsafe_code)]
+
 pub mod export;
 pub mod fence;
 pub mod healing;
@@ -23,7 +25,6 @@ pub mod rejoin;
 pub mod salvage;
 pub mod standing;
 pub mod tail;
-mod types;
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use api::{ids::RaftIndex, walpb};
 use vfs::Fs;
 use wal::{Keep, Outline, Wal};
 
-use crate::types::Position;
+use crate::standing::Position;
 
 /// The Raft log that a start would read from a WAL.
 pub struct Log<'a> {
@@ -14,21 +14,26 @@ pub struct Log<'a> {
     dir: PathBuf,
     outline: Outline,
     pub(crate) owner: walpb::Metadata,
-    /// The index of its newest snapshot.
+    /// The index of the newest snapshot.
     pub first: u64,
-    /// Its end.
     pub last: Position,
-    /// The highest term that its member has heard of.
+    /// The highest term that the member has seen.
     pub term: u64,
     /// The commit index in the WAL, which is written lazily.
     pub(crate) commit: u64,
 }
 
+pub(crate) fn newest_snapshot(
+    fs: &dyn Fs,
+    dir: &Path,
+) -> Result<Option<walpb::Snapshot>, wal::Error> {
+    Ok(Wal::newest_snapshots(fs, dir)?.into_iter().max_by_key(|record| record.index))
+}
+
 impl<'a> Log<'a> {
     /// Reads and verifies the records after the newest snapshot.
     pub fn read(fs: &'a dyn Fs, dir: &Path) -> Result<Log<'a>, wal::Error> {
-        let newest = Wal::newest_snapshots(fs, dir)?.into_iter().max_by_key(|at| at.index);
-        let at = newest.ok_or(wal::Error::SnapshotNotFound)?;
+        let at = newest_snapshot(fs, dir)?.ok_or(wal::Error::SnapshotNotFound)?;
         Ok(Log::of(fs, dir, &Wal::read_keeping(fs, dir, &at, Keep::NONE)?))
     }
 

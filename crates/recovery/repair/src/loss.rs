@@ -61,7 +61,7 @@ impl fmt::Display for Loss {
     }
 }
 
-/// What an assessment needs from a member's Raft log. It holds no keys or values.
+/// The parts of a member's Raft log that [`assess`] needs. It holds no keys or values.
 #[derive(Debug, Default)]
 pub struct Summary {
     /// The newest snapshot.

@@ -1,8 +1,8 @@
-//! The plan of a recovery: the member that continues, and what that loses.
+//! Plans a quorum recovery: selects the member whose data is kept, and determines what is lost.
 //!
-//! The survivor is the intact member that would win an election, voter or learner. It keeps its entire Raft
-//! log: a follower learns of a commit after the client does, so its last entries may be acknowledged
-//! although it does not know them to be committed.
+//! This survivor is the intact member that would win an election, voter or learner. It keeps its
+//! entire Raft log: a follower learns of a commit after the client does, so its last entries may be
+//! acknowledged although it does not know them to be committed.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -12,17 +12,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::standing::{Activity, Fault, Peer, Position, Standing, State};
 
-/// The time in which a running member must have taken an [`Order`].
+/// The time within which a running member must pick up an [`Order`].
 pub const ORDER_VALID: std::time::Duration = std::time::Duration::from_secs(30);
 
-/// The choices of the operator.
+/// The operator's options.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wishes {
-    /// The survivor, instead of the best one.
+    /// Overrides the choice of the survivor.
     pub from: Option<u64>,
     /// Recovers although enough members were found to make a quorum.
     pub force: bool,
-    /// Raises the revision by so much, and marks all before it as compacted.
+    /// Raises the revision by this amount, and marks all earlier revisions as compacted.
     pub bump_revision: u32,
     /// Accepts a survivor with corrupt rows, which are dropped. `force` implies it.
     pub salvage: bool,
@@ -32,16 +32,16 @@ pub struct Wishes {
     pub overrule: Option<u64>,
 }
 
-/// The work on the survivor's data dir.
+/// The instructions for recovering the cluster from the survivor's data dir.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     /// The cluster that has lost its quorum.
     pub cluster: u64,
-    /// The survivor, as it was.
+    /// The survivor's identity in the old cluster.
     pub survivor: Peer,
-    /// The end of its Raft log. If that has advanced since, the cluster has had a leader and the order is void.
+    /// The end of the survivor's Raft log. If it has advanced since, the cluster has had a leader
+    /// and the order is invalid.
     pub last: Position,
-    /// The ID of the new cluster.
     pub new_cluster: u64,
     /// The survivor's ID in the new cluster.
     pub new_member: u64,
@@ -63,7 +63,8 @@ pub struct Order {
     /// See [`Wishes::force`].
     #[serde(default)]
     pub force: bool,
-    /// Members whose logs nobody has read. Writes that they acknowledged without the survivor are lost.
+    /// Members whose WALs were not read. Writes that they acknowledged without the survivor are
+    /// lost.
     #[serde(default)]
     pub unheard: Vec<u64>,
     /// Members that were started without their data and have formed another cluster under the same ID.
@@ -71,14 +72,14 @@ pub struct Order {
     pub impostors: Vec<u64>,
 }
 
-/// A recovery, and what it costs.
+/// A recovery and the data that it loses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The work.
     pub order: Order,
-    /// Every committed entry up to this one is kept, whatever else is lost.
+    /// Every committed entry up to this index is kept.
     pub certain: u64,
-    /// Members that have entries which the survivor lacks, each with the last of them. These are lost.
+    /// The ID and last index of each member that has entries that the survivor lacks. Those entries
+    /// are lost.
     pub ahead: Vec<(u64, u64)>,
     /// Whether the survivor has corrupt rows, which are lost.
     pub salvages: bool,
@@ -91,51 +92,40 @@ impl Plan {
     }
 }
 
-/// The reason why there is no plan.
+/// The reason why a recovery is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The cluster works.
     #[error("the cluster has quorum")]
     HasQuorum,
-    /// The cluster would work, and lose nothing.
     #[error(
         "{found} of {voters} voters have intact data, which is a quorum: start them and \
          restore the network between them to avoid data loss, or use --force to recover anyway"
     )]
-    QuorumFound {
-        /// The intact voters.
-        found: usize,
-        /// All voters.
-        voters: usize,
-    },
-    /// Another recovery has begun.
+    QuorumFound { found: usize, voters: usize },
     #[error("member {0} is already recovering the cluster: wait until it has finished")]
     InProgress(MemberId),
-    /// A cluster with the same ID and other data is serving.
     #[error(
         "member {0} belongs to a running cluster that has the same ID but different data, because \
          its members were started empty or from a snapshot: use --force to recover anyway, which \
          stops that cluster and keeps its data directories"
     )]
     OtherHistory(MemberId),
-    /// The only candidates have corrupt rows.
     #[error(
         "member {0} has corrupt rows, and is the only candidate: use --drop-corrupt-rows to \
          recover all other data, or restore a backup"
     )]
     CorruptRows(MemberId),
-    /// All members that were found are corrupt or removed.
     #[error(
         "no member with usable data was found: fix any problem reported above, specify more \
          data directories, or restore a backup (etcdutl restore, etcdutl snapshot restore)"
     )]
     NoSurvivor,
-    /// The member that the operator chose is not usable.
     #[error("cannot recover from member {0}: it has corrupt data, was removed, or was not found")]
     Unfit(MemberId),
 }
 
-/// Returns every member that any of these knows and none knows to be removed, as the latest knows it.
+/// Returns the members that any report lists and none lists as removed. The most up-to-date report
+/// supplies the details of each.
 pub fn members(found: &[Standing]) -> Vec<Peer> {
     let mut oldest_first: Vec<&Standing> = found.iter().collect();
     oldest_first.sort_by_key(|one| (one.applied, one.member));
@@ -216,8 +206,8 @@ pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refus
     let ahead = found.iter().filter(|one| one.last > Some(last) || one.commit > last.index);
     let ahead = ahead.map(|one| (one.member, one.last.map_or(one.commit, |last| last.index)));
     // Learners count: one may have been promoted by an entry that none of these has applied.
-    let is_heard = |id: &u64| found.iter().any(|one| one.member == *id && one.last.is_some());
-    let unheard = members.iter().map(|peer| peer.id).filter(|id| !is_heard(id));
+    let has_log = |id: &u64| found.iter().any(|one| one.member == *id && one.last.is_some());
+    let unheard = members.iter().map(|peer| peer.id).filter(|id| !has_log(id));
 
     let token = format!("recovered-{:x}-{salt:x}", survivor.cluster);
     let new_member = membership::member_id(&own.urls, &token, None);
@@ -243,13 +233,11 @@ pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refus
     Ok(Plan { order, certain: survivor.commit, ahead: ahead.collect(), salvages })
 }
 
-/// The reason why an order is no longer carried out.
+/// The reason why an order is cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Outdated {
-    /// The cluster works, or will as soon as the survivor takes part again.
     #[error("the recovery was cancelled, because enough members have returned to form a quorum")]
     Quorum,
-    /// A member that was missing has entries that the survivor lacks.
     #[error("the recovery was cancelled, because member {0} has returned with newer data")]
     Ahead(MemberId),
 }

@@ -1,19 +1,19 @@
 //! The record of the recoveries that led to a cluster.
 //!
-//! It is one row of the backend. The survivor writes it before the new cluster starts and nobody changes it,
-//! so every member of the cluster receives it with its first snapshot and reports the same facts.
+//! It is one row of the backend. The survivor writes it before the new cluster starts and it never
+//! changes, so every member of the cluster receives it with its first snapshot and reports the same
+//! facts.
 
 use api::ids::MemberId;
 use backend::{Op, ReadTx, schema};
 use membership::Membership;
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Peer, Position};
+use crate::standing::{Peer, Position};
 
 /// The number of recoveries that are remembered.
 const KEPT_MAX: usize = 16;
 
-/// One recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Recovery {
@@ -46,7 +46,7 @@ pub struct Recovery {
 /// A former member that may rejoin.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expected {
-    /// The member as it was. `is_learner` says whether it is to remain a learner.
+    /// The member's identity in the old cluster. `is_learner` is set if it must remain a learner.
     pub peer: Peer,
     /// The ID under which it rejoins.
     pub successor: u64,
@@ -75,11 +75,6 @@ impl Recovery {
                 is_open && !is_taken && !is_removed(one)
             }
         })
-    }
-
-    /// Returns the members of [`Recovery::pending`] as they were in the old cluster.
-    pub fn missing(&self, members: &Membership) -> Vec<Peer> {
-        self.pending(members).map(|one| one.peer.clone()).collect()
     }
 }
 

@@ -27,39 +27,30 @@ use crate::{
     tail::{self, Until},
 };
 
-/// The reason why no cluster was created.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The plan is out of date.
     #[error("the Raft log has advanced to entry {} since the plan was made, so the cluster has had \
          a leader in the meantime", .0.index)]
     Moved(Position),
-    /// The rest of the old Raft log cannot be applied.
     #[error(transparent)]
     Tail(#[from] tail::Error),
-    /// The backend cannot be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The backend failed.
     #[error(transparent)]
     Store(#[from] backend::Error),
-    /// The new WAL failed.
     #[error(transparent)]
     Log(#[from] wal::Error),
-    /// The file of a snapshot was not written.
     #[error(transparent)]
     Snapshot(#[from] wal::snap::Error),
 }
 
 /// The location of the new member's WAL.
 pub struct NewLog<'a> {
-    /// The file system.
     pub fs: Arc<dyn Fs>,
     /// The WAL directory, which is created.
     pub wal_dir: &'a Path,
     /// The directory of `.snap` files, which exists.
     pub snap_dir: &'a Path,
-    /// How the WAL is written.
     pub options: wal::Options,
 }
 
@@ -80,7 +71,8 @@ pub fn refound(order: &Order, old: &Log, copy: Arc<dyn Backend>, new: NewLog) ->
     let mut ops = replace_members(order, &shared);
     recoveries.push(Recovery { removed: shared.membership().removed().count(), ..recovery });
     ops.push(record::store(&recoveries));
-    // Alarms name members, and none of those is left. A backend that is still full raises its alarm again.
+    // Alarms refer to members, all of which are removed. A backend that is still full raises its
+    // alarm again.
     ops.extend(schema::alarm::all(&*copy.read()?)?.iter().map(schema::alarm::delete));
     ops.extend(start.map(schema::meta::put_scheduled_compact));
     ops.extend(schema::meta::put_consistent(at.0, at.1));
@@ -93,7 +85,8 @@ pub fn refound(order: &Order, old: &Log, copy: Arc<dyn Backend>, new: NewLog) ->
     Ok(log.close()?)
 }
 
-/// Makes a snapshot count in a stopped member's WAL: writes its file, its record, and a state that covers it.
+/// Records a snapshot in a stopped member's WAL: writes its file, its record, and a hard state that
+/// covers it.
 pub fn record(
     log: &mut Wal,
     fs: &dyn Fs,

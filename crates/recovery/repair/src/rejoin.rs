@@ -16,7 +16,8 @@ use crate::{
 
 /// Returns the former members that have not finished rejoining.
 pub fn expected(recoveries: &[Recovery], members: &Membership) -> Vec<Peer> {
-    recoveries.last().map(|last| last.missing(members)).unwrap_or_default()
+    let pending = recoveries.last().into_iter().flat_map(|last| last.pending(members));
+    pending.map(|one| one.peer.clone()).collect()
 }
 
 /// Lists the members that may rejoin after `survivor` recovers a cluster with these members. That includes
@@ -85,7 +86,7 @@ pub fn next_step(recoveries: &[Recovery], members: &Membership, urls: &[String])
     Step::Propose(members.addition(&new))
 }
 
-/// What a member with `--self-heal` and no data does.
+/// The action of a member that starts with `--self-heal` and no data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EmptyStart {
     /// It starts as it would without `--self-heal`, which includes refusing a member that has lost its data.
@@ -98,9 +99,10 @@ pub enum EmptyStart {
     Refuse(u64),
 }
 
-/// Decides for the empty member at `urls` from the reports of its peers. `founds` is the cluster that its
-/// flags would create, if any. `has_waited` says whether an earlier decision was [`EmptyStart::Wait`] or
-/// [`EmptyStart::Rejoin`]: a cluster that was seen once still exists when its members are unreachable.
+/// Decides for the empty member at `urls` from the reports of its peers. `founds` is the cluster
+/// that its flags would create, if any. `has_waited` is set if an earlier decision was
+/// [`EmptyStart::Wait`] or [`EmptyStart::Rejoin`]: a cluster that was seen once still exists when
+/// its members are unreachable.
 pub fn empty_start(
     urls: &[String],
     founds: Option<u64>,

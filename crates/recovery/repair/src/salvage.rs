@@ -27,18 +27,16 @@ pub struct Salvage {
     pub rows: Vec<String>,
 }
 
-/// The reason why a backend cannot be salvaged.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The cluster depends on the row, or the extent of the corruption is unknown.
     #[error("the corrupt data at {0} cannot be dropped")]
     Essential(Damage),
-    /// The backend failed.
     #[error(transparent)]
     Backend(#[from] backend::Error),
 }
 
-/// Reads every row, and decides what becomes of the corrupt ones. It changes nothing.
+/// Reads every row, and plans how to drop or rebuild the corrupt ones. It changes nothing.
 pub fn survey(backend: &dyn Backend) -> Result<Salvage, Error> {
     let mut corrupt = BTreeSet::new();
     for bucket in Bucket::ALL {
@@ -64,7 +62,7 @@ pub fn survey(backend: &dyn Backend) -> Result<Salvage, Error> {
             salvage.add(row, outcome, [delete]);
             continue;
         }
-        // Without a partner, the row's own key is corrupt.
+        // If the revision's other row is not found, this row's key is corrupt.
         let unknown = || Error::Essential(row.clone());
         let partner = backend.read()?.get(other, &stored)?.map(backend::to_bytes);
         let partner = partner.ok_or_else(unknown)?;
@@ -105,7 +103,8 @@ impl Salvage {
 /// Returns whether a cluster works without a row that is not part of the key space.
 fn is_dispensable(row: &Damage) -> bool {
     match row.bucket {
-        // Without them, nobody could administer a cluster that has authentication enabled.
+        // A cluster with authentication enabled cannot be administered without the root user and
+        // role.
         Bucket::AuthUsers | Bucket::AuthRoles => row.key != b"root",
         Bucket::Lease | Bucket::Alarm | Bucket::Members | Bucket::Checkpoint => true,
         _ => false,

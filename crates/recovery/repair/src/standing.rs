@@ -9,15 +9,16 @@ use api::{
 };
 use apply::{OpenError, Shared, StateMachine};
 use backend::{Backend, scrub};
+use membership::Member;
 use mvcc::RangeQuery;
 use serde::{Deserialize, Serialize};
 use vfs::Fs;
 use wal::Wal;
 
-pub use crate::types::{Peer, Position};
 use crate::{
     log::Log,
     record::{self, Recovery},
+    rejoin,
     tail::{self, Until},
 };
 
@@ -25,10 +26,54 @@ use crate::{
 pub const PATH: &str = "/oxetcd/standing";
 /// The query that makes the member check first whether it reaches a quorum.
 pub const QUORUM_QUERY: &str = "quorum";
-/// The longest response that is read, which is enough for 100,000 removed members.
+/// The size limit of a response, which is enough for 100,000 removed members.
 pub const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// The number of backend bytes that are verified before their memory is released.
 const SCRUB_BYTES: u64 = 16 << 20;
+
+/// An entry of a Raft log. Positions are ordered as in an election: by term, then by index.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Position {
+    pub term: u64,
+    pub index: u64,
+}
+
+/// A member's identity, as stored in the membership.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Peer {
+    pub id: u64,
+    /// Empty until the member has started.
+    pub name: String,
+    /// The peer URLs.
+    pub urls: Vec<String>,
+    pub is_learner: bool,
+}
+
+impl Peer {
+    /// Returns whether any of `urls` is one of its peer URLs.
+    pub fn is_at(&self, urls: &[String]) -> bool {
+        self.urls.iter().any(|url| urls.contains(url))
+    }
+
+    /// Returns its name, or its ID while it has none.
+    pub fn label(&self) -> String {
+        if self.name.is_empty() { MemberId(self.id).to_string() } else { self.name.clone() }
+    }
+}
+
+impl From<&Member> for Peer {
+    fn from(member: &Member) -> Peer {
+        let Member { id, name, peer_urls, is_learner, .. } = member.clone();
+        Peer { id: id.0, name, urls: peer_urls, is_learner }
+    }
+}
+
+impl From<&Peer> for Member {
+    fn from(peer: &Peer) -> Member {
+        let Peer { id, name, urls, is_learner } = peer.clone();
+        Member { id: MemberId(id), name, peer_urls: urls, is_learner, ..Member::default() }
+    }
+}
 
 /// The state of a member's process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +100,7 @@ pub enum Activity {
     Fenced,
     /// It has no data, and knows that its cluster already exists.
     Empty,
-    /// Nothing, or something that only a later release knows.
+    /// No activity, or one that only a later release knows.
     #[default]
     #[serde(other)]
     None,
@@ -81,16 +126,14 @@ pub enum Fault {
     /// The WAL or the backend is so corrupt that the member cannot start.
     #[error("{0}")]
     Files(String),
-    /// Its hash has differed from that of other members.
+    /// The member's hash differs from that of other members.
     #[error("it has the CORRUPT alarm")]
     Alarm,
-    /// It has a database that the next start converts into its backend.
     #[error(
         "its etcd database has not been converted yet: start oxetcd on it once, which does not \
          require quorum"
     )]
     Unopened,
-    /// It has no backend, but its WAL still has every entry.
     #[error(
         "its backend is missing: start oxetcd on it once, which rebuilds the backend from the WAL \
          and does not require quorum"
@@ -101,11 +144,8 @@ pub enum Fault {
 /// The report of one member. The cluster and member IDs of a member without data are 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
-    /// Its cluster.
     pub cluster: u64,
-    /// Its id.
     pub member: u64,
-    /// Whether it runs.
     pub state: State,
     /// The end of its Raft log; `None` if the WAL cannot be read.
     pub last: Option<Position>,
@@ -116,9 +156,8 @@ pub struct Standing {
     pub applied: u64,
     /// Its revision, which includes the committed entries in its WAL; 0 if the backend cannot be read.
     pub revision: i64,
-    /// The members.
     pub members: Vec<Peer>,
-    /// The ids of removed members, and of the clusters that this one was recovered from.
+    /// The IDs of removed members, and of the clusters that this one was recovered from.
     pub removed: Vec<u64>,
     /// The first fault that was found.
     pub fault: Option<Fault>,
@@ -154,8 +193,8 @@ fn is_earlier_release() -> bool {
 }
 
 impl Standing {
-    /// Reads a stopped member's WAL. Fails on an I/O error, or if no segment names its owner.
-    /// Also returns its Raft log, unless that is corrupt.
+    /// Reads a stopped member's WAL, and also returns its Raft log unless that is corrupt. Fails on
+    /// an I/O error, or if no segment has the member's ID.
     pub fn of_log<'a>(
         fs: &'a dyn Fs,
         dir: &Path,
@@ -243,8 +282,7 @@ impl Standing {
         shared: &Shared,
     ) -> Result<(), backend::Error> {
         self.recoveries = record::load(&*backend.read()?, self.cluster)?;
-        let last = self.recoveries.last();
-        self.expected = last.map(|last| last.missing(&shared.membership())).unwrap_or_default();
+        self.expected = rejoin::expected(&self.recoveries, &shared.membership());
         Ok(())
     }
 
@@ -270,7 +308,7 @@ impl Standing {
         self.fault.get_or_insert(fault);
     }
 
-    /// Returns its own entry among the members; a removed member has none.
+    /// Returns the member's own entry in `members`. A removed member has none.
     pub fn own(&self) -> Option<&Peer> {
         self.members.iter().find(|peer| peer.id == self.member)
     }

@@ -18,10 +18,9 @@ use prost::Message;
 
 use crate::{log::Log, loss::is_write};
 
-/// Changes are committed when so many bytes of them wait, which bounds the memory.
+/// Changes are committed when this many bytes are pending, which bounds the memory use.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// The reason why a tail was not applied.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The backend lacks a snapshot from the leader, or is older than the WAL.
@@ -30,19 +29,14 @@ pub enum Error {
     /// The WAL has lost its end, or belongs to another member.
     #[error("the backend has applied entry {0}, which is not in the WAL")]
     WalBehind(u64),
-    /// The WAL did not produce the backend.
     #[error("the WAL and the backend come from different histories: {0}")]
     OtherHistory(String),
-    /// An entry is not valid.
     #[error("entry {0} cannot be applied: {1}")]
     Entry(u64, String),
-    /// The WAL cannot be read.
     #[error("failed to read the WAL: {0}")]
     Wal(#[from] wal::Error),
-    /// The state in the backend cannot be loaded.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The backend failed.
     #[error(transparent)]
     Backend(#[from] backend::Error),
 }
@@ -171,7 +165,7 @@ pub(crate) fn apply(
             break;
         }
         machine.check(&entry).map_err(|what| Error::Entry(entry.index, what))?;
-        // Clocks decide nothing that is stored, and the next leader gives leases all of their time.
+        // No stored data depends on the clock, and the next leader resets the TTLs of all leases.
         let context = Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns: 0 };
         let ops = machine.apply(&entry, context).ops;
         let Some(parts) = parts else { continue };

@@ -1,4 +1,5 @@
-//! The rules on made-up clusters. The simulator runs them on real logs and stores.
+//! Tests of the decisions on constructed reports. The simulator runs them on real WALs and
+//! backends.
 
 mod rejoining;
 mod salvaging;
@@ -50,11 +51,11 @@ fn an_order_is_dropped_if_members_return_with_a_quorum_or_with_newer_data() {
 }
 
 #[test]
-fn damaged_and_removed_members_are_passed_over_and_their_entries_are_named_as_lost() {
-    let damaged = Standing { fault: Some(Fault::Alarm), ..at(1, 2, 90) };
+fn corrupt_and_removed_members_are_skipped_and_their_entries_are_reported_as_lost() {
+    let corrupt = Standing { fault: Some(Fault::Alarm), ..at(1, 2, 90) };
     let mut removed = Standing { removed: vec![2], ..at(2, 2, 80) };
     removed.members.remove(1);
-    let found = [damaged, removed, at(3, 2, 70)];
+    let found = [corrupt, removed, at(3, 2, 70)];
     let made = plan(&found, Wishes::default(), 1).unwrap();
     assert_eq!((made.order.survivor.id, made.ahead), (3, vec![(1, 90), (2, 80)]));
     let wishes = Wishes { from: Some(1), ..Wishes::default() };
@@ -81,14 +82,14 @@ fn cluster(size: u64, learners_max: usize) -> Membership {
     Membership::from_members(ClusterId(9), learners_max, members)
 }
 
-/// Takes steps for `member`, with member 1 as the leader, until there is an answer.
+/// Runs healing steps for `member`, with member 1 as the leader, until the leader responds.
 fn heal(members: &mut Membership, member: u64, sound: &[u64]) -> Answer {
     let request = Request { cluster: 9, member, urls: peer(member).urls, dry_run: false };
     loop {
         let sound = sound.iter().map(|id| (MemberId(*id), 7)).collect();
         let view = View { leader: MemberId(1), members, commit: 7, sound, is_running: false };
         match healing::next_step(&view, &request) {
-            Step::Answer(answer) => return answer,
+            Step::Answer(response) => return response,
             Step::Propose(change) => {
                 members.apply(&members.validate(&change).unwrap(), &mut vec![])
             }
@@ -96,14 +97,16 @@ fn heal(members: &mut Membership, member: u64, sound: &[u64]) -> Answer {
     }
 }
 
-fn waits(answer: Answer, why: &str) -> bool {
-    matches!(answer, Answer::Wait(reason) if reason.contains(why))
+fn waits(response: Answer, why: &str) -> bool {
+    matches!(response, Answer::Wait(reason) if reason.contains(why))
 }
 
 #[test]
-fn two_damaged_members_heal_one_after_the_other() {
+fn two_corrupt_members_heal_one_after_the_other() {
     let mut members = cluster(5, 2);
-    let Answer::Join { heir, .. } = heal(&mut members, 5, &[1, 2, 3]) else { panic!("no heir") };
+    let Answer::Join { heir, .. } = heal(&mut members, 5, &[1, 2, 3]) else {
+        panic!("no replacement")
+    };
     assert_eq!(members.member(MemberId(heir)).unwrap().peer_urls, peer(5).urls);
     assert_eq!(healing::awaited_vote(&members, MemberId(heir)), Some(MemberId(5)));
     assert!(waits(heal(&mut members, 4, &[1, 2, 3]), "member 5 must finish healing first"));
@@ -113,7 +116,7 @@ fn two_damaged_members_heal_one_after_the_other() {
 }
 
 #[test]
-fn a_member_stays_while_the_quorum_needs_it_or_its_heir_has_no_room() {
+fn a_member_is_not_removed_while_the_quorum_needs_it_or_no_learner_can_be_added() {
     assert!(waits(heal(&mut cluster(2, 1), 2, &[1]), "not a quorum"));
     assert!(waits(heal(&mut cluster(3, 1), 3, &[1, 3]), "not a quorum"));
     assert!(waits(heal(&mut cluster(5, 1), 5, &[2, 3, 4]), "the leader"));
@@ -121,7 +124,7 @@ fn a_member_stays_while_the_quorum_needs_it_or_its_heir_has_no_room() {
 }
 
 #[test]
-fn a_damaged_copy_cannot_have_its_running_member_removed() {
+fn a_corrupt_copy_cannot_have_its_running_member_removed() {
     let (members, sound) = (&cluster(3, 1), vec![(MemberId(1), 7), (MemberId(2), 7)]);
     let view = View { leader: MemberId(1), members, commit: 7, sound, is_running: true };
     let step = |dry_run| {
@@ -136,7 +139,9 @@ fn a_damaged_copy_cannot_have_its_running_member_removed() {
 #[test]
 fn a_learner_stays_a_learner_and_a_removed_member_stays_removed() {
     let mut members = cluster(6, 2);
-    let Answer::Join { heir, .. } = heal(&mut members, 6, &[1, 2, 3]) else { panic!("no heir") };
+    let Answer::Join { heir, .. } = heal(&mut members, 6, &[1, 2, 3]) else {
+        panic!("no replacement")
+    };
     heal(&mut members, 6, &[1, 2, 3, heir]);
     assert!(members.member(MemberId(heir)).unwrap().is_learner);
     members.apply(&Change::Remove(MemberId(5)), &mut Vec::new());
@@ -144,10 +149,10 @@ fn a_learner_stays_a_learner_and_a_removed_member_stays_removed() {
 }
 
 #[test]
-fn an_heir_that_is_damaged_before_its_promotion_passes_the_vote_on() {
+fn the_replacement_of_a_corrupt_unpromoted_replacement_is_promoted() {
     let mut members = cluster(5, 2);
     let Answer::Join { heir: first, .. } = heal(&mut members, 5, &[1, 2, 3]) else {
-        panic!("no heir")
+        panic!("no replacement")
     };
     let Answer::Join { heir, .. } = heal(&mut members, first, &[1, 2, 3]) else {
         panic!("it waits")
@@ -157,13 +162,13 @@ fn an_heir_that_is_damaged_before_its_promotion_passes_the_vote_on() {
 }
 
 #[test]
-fn equal_survivors_get_the_same_plan_whoever_asks() {
+fn the_plan_does_not_depend_on_the_order_of_the_reports() {
     let (one, two) = (at(1, 2, 9), at(2, 2, 9));
     let from_one = plan(&[one.clone(), two.clone()], Wishes::default(), 1).unwrap();
     assert_eq!(plan(&[two.clone(), one.clone()], Wishes::default(), 1), Ok(from_one));
     let busy = Standing { activity: Activity::Recovering, ..one };
-    let insists = Wishes { from: Some(2), force: true, ..Wishes::default() };
-    assert_eq!(plan(&[two, busy], insists, 1), Err(Refusal::InProgress(MemberId(1))));
+    let forced = Wishes { from: Some(2), force: true, ..Wishes::default() };
+    assert_eq!(plan(&[two, busy], forced, 1), Err(Refusal::InProgress(MemberId(1))));
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Writes etcd's database from a view of the store, with some records about the cluster changed.
+//! Writes etcd's database from a read transaction of the backend, with some cluster metadata
+//! changed.
 
 use std::{borrow::Cow, io, ops::ControlFlow, path::Path};
 
@@ -13,8 +14,8 @@ use crate::export::{
 /// Writeback is started after this many bytes, so that the final sync does not stall the WAL.
 const WRITE_BACK_BYTES: u64 = 1 << 20;
 
-/// Receives the size of each piece that was written, beginning with 0, and that of the whole file. An
-/// error ends the work.
+/// Receives the size of each chunk that was written, beginning with 0, and the size of the whole
+/// file. An error cancels the write.
 pub(crate) type Progress<'a> = dyn FnMut(u64, u64) -> io::Result<()> + 'a;
 
 /// Writes and syncs [`UNFINISHED_DB`], and returns its size. After an error the file is removed.
@@ -72,7 +73,7 @@ fn write_file(
     Ok(written)
 }
 
-/// A view of which some buckets are read from a copy.
+/// A read transaction that takes `buckets` from a modified copy.
 struct Changed<'a> {
     view: &'a dyn ReadTx,
     buckets: Vec<Bucket>,

@@ -1,22 +1,22 @@
-//! Makes the data dir of a stopped member one that etcd starts from, in place (docs/start/rollback.md).
+//! Converts a stopped member's data dir in place so that etcd can start from it
+//! (docs/start/rollback.md).
 //!
-//! The log is etcd's already and stays, so the member keeps its id, its vote and every entry that it has
-//! acknowledged. Each step is durable before the next:
+//! The WAL is already in etcd's format and is kept, so the member keeps its ID, its vote and every
+//! entry that it has acknowledged. Each step is durable before the next begins:
 //!
-//! ```text
-//! 0  the committed tail of the log in the store   as a start would apply it
-//! 1  the store as etcd's database, under a temporary name
-//! 2  a `.snap` file, then its record in the log   etcd does not replay what is before it: entries that
-//!                                                 it may not know, such as a higher cluster version
-//! 3  the database renamed to `db`                 from here on etcd starts
-//! 4  the store renamed to `oxetcd.exported`       from here on oxetcd adopts `db` at its start
-//! ```
+//! 0. Apply the committed tail of the WAL to the backend, as a start would.
+//! 1. Write the backend as etcd's database, under a temporary name.
+//! 2. Write a `.snap` file and record it in the WAL. etcd then skips the earlier entries, some of
+//!    which it may not support, such as a higher cluster version.
+//! 3. Rename the database to `db`. etcd can start from this point.
+//! 4. Rename the backend to `oxetcd.exported`. oxetcd then imports `db` at its next start.
 //!
 //! In a reversible data dir, step 3 comes before step 2, because etcd can start at any time.
 //!
-//! **Architecture invariant:** the store receives nothing but committed entries. After a crash at any point
-//! oxetcd starts with all its data, and the export can be repeated. Between 3 and 4 there are two databases;
-//! each is a prefix of the one log, and neither program starts from one that the log has left behind.
+//! **Invariant:** the backend receives only committed entries. After a crash at any point, oxetcd
+//! starts with all its data and the export can be repeated. Between steps 3 and 4 there are two
+//! databases. Each is a prefix of the same WAL, and neither program starts from a database that is
+//! older than the WAL's snapshot record.
 
 mod database;
 mod error;
@@ -31,7 +31,7 @@ use std::{
 };
 
 use crate::{
-    log::Log,
+    log::{Log, newest_snapshot},
     tail::{self, Tail, Until},
 };
 use api::{
@@ -54,7 +54,8 @@ pub use backend::engine::EXPORTED_NAME;
 pub use error::Error;
 pub use plan::{NEWEST, OLDEST, Target, check_v2_keys, release_of};
 
-/// The names of unfinished files. A start of either program removes what begins with `tmp`.
+/// The names of unfinished files. Both programs remove files whose names begin with `tmp` when they
+/// start.
 const UNFINISHED_DB: &str = "tmp-export-db";
 const UNFINISHED_SNAP: &str = "tmp-export-snap";
 
@@ -67,19 +68,12 @@ pub struct Files {
 }
 
 impl Files {
-    /// Names `member/snap` of the data dir, and the folder of the log.
     pub fn new(fs: Arc<dyn Fs>, snap_dir: PathBuf, wal_dir: PathBuf) -> Files {
         let wal_options = wal::Options { zero_fill: false, ..wal::Options::default() };
         Files { fs, snap_dir, wal_dir, wal_options }
     }
-
-    /// Returns `member/snap`.
-    pub fn snap_dir(&self) -> &Path {
-        &self.snap_dir
-    }
 }
 
-/// The result of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exported {
     /// The release that the data dir is for.
@@ -90,8 +84,8 @@ pub struct Exported {
     pub bytes: u64,
 }
 
-/// Exports a backend that no member uses any more, together with the committed entries that it lacks.
-/// `progress` receives the size of each piece of the database, and that of the whole.
+/// Exports a stopped member's backend, together with the committed entries that it lacks.
+/// `progress` receives the size of each chunk of the database, and the total size.
 pub fn export(
     files: &Files,
     backend: &Arc<dyn Backend>,
@@ -99,9 +93,8 @@ pub fn export(
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Exported, Error> {
     let fs = &*files.fs;
-    let records = Wal::newest_snapshots(fs, &files.wal_dir)?;
-    let start = records.into_iter().max_by_key(|record| record.index).unwrap_or_default();
-    // The locks of the log keep both programs away until the end.
+    let start = newest_snapshot(fs, &files.wal_dir)?.unwrap_or_default();
+    // The WAL's locks keep both programs from starting until the export has finished.
     let options = files.wal_options.clone();
     let (mut wal, read) =
         Wal::open_keeping(files.fs.clone(), &files.wal_dir, &start, options, Keep::NONE)?;
@@ -142,7 +135,7 @@ pub fn export(
     Ok(Exported { release: plan.release, tail, bytes })
 }
 
-/// Writes a `.snap` file. One of that name may be there and counted on: it is replaced in one step.
+/// Writes a `.snap` file atomically, because the WAL may refer to an existing file of that name.
 fn write_snap(files: &Files, cut: &walpb::Snapshot, v2_store: String) -> Result<(), Error> {
     let walpb::Snapshot { index, term, conf_state } = cut.clone();
     let metadata = Some(SnapshotMetadata { conf_state, index, term });

@@ -1,4 +1,5 @@
-//! Decides whether a release of etcd can go on from a store and its log, and what it has to be given.
+//! Decides whether an etcd release can start from a backend and its WAL, and what the export must
+//! write for it.
 
 use crate::{log::Log, standing::Position};
 use api::{
@@ -16,35 +17,37 @@ use prost::Message;
 
 use crate::export::error::Error;
 
-/// The oldest release that is exported for: the last with v2 keys and without a storage version.
+/// The oldest supported target. It is the last release with v2 keys and without a storage version.
 pub const OLDEST: Version = Version { major: 3, minor: 5, patch: 0 };
-/// The newest release whose files are known.
+/// The newest supported target.
 pub const NEWEST: Version = Version { major: 3, minor: 7, patch: 0 };
 
-/// The etcd that is to start from the data dir.
+/// The etcd that will start from the data dir.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Target {
-    /// Its release; without one, that of the cluster version.
+    /// Defaults to the cluster version.
     pub release: Option<Version>,
-    /// All members are stopped and are exported alike, so the cluster version may be lowered here.
+    /// Whether all members are stopped and exported the same way, so that the cluster version may
+    /// be lowered.
     pub all_stopped: bool,
 }
 
-/// Everything that an export writes beside the rows of the store.
+/// Everything that an export writes in addition to the backend's rows.
 pub(crate) struct Plan {
     pub(crate) release: Version,
-    /// Records in which the database differs from the store.
+    /// The rows in which the database differs from the backend.
     pub(crate) changes: Vec<Op>,
-    /// The place from which etcd reads the log.
+    /// The snapshot record after which etcd replays the WAL.
     pub(crate) cut: walpb::Snapshot,
     /// The content of the `.snap` file, from which 3.5 reads its members.
     pub(crate) v2_store: String,
-    /// A state that makes the record of the cut count.
+    /// A hard state whose commit index covers `cut`. Otherwise etcd ignores that record.
     pub(crate) hard_state: HardState,
 }
 
 impl Plan {
-    /// Plans for a store that has the committed entries of `log`, which was opened as `read`.
+    /// Plans the export of a backend that has the committed entries of `log`. `read` is the result
+    /// of opening that WAL.
     pub(crate) fn make(
         view: &dyn ReadTx,
         log: &Log,
@@ -78,7 +81,7 @@ impl Plan {
         for entry in log.entries(applied.0.saturating_sub(1)) {
             let entry = entry?;
             if entry.index > applied.0 {
-                check_waiting(entry.index, kind(&entry), release, lowers)?;
+                check_unapplied(entry.index, kind(&entry), release, lowers)?;
             } else {
                 may_replay_last = end == log.last && may_be_replayed(kind(&entry), &v2);
             }
@@ -95,8 +98,9 @@ impl Plan {
         changes.extend(required_rows(&members));
         changes.extend(meta::put_consistent(applied, Term(end.term)));
 
-        // etcd drops entries that a later leader has overwritten only if it reads a newer entry behind
-        // the cut. So one is left there where that does no harm.
+        // etcd drops entries that a later leader has overwritten only if it reads a newer entry
+        // after the snapshot record. The last applied entry therefore stays after the record if
+        // replaying it is harmless.
         let before = log.position(applied.0.saturating_sub(1)).filter(|_| may_replay_last);
         let Position { index, term } = before.unwrap_or(end);
         Ok(Plan {
@@ -104,7 +108,7 @@ impl Plan {
             changes,
             cut: walpb::Snapshot { index, term, conf_state: Some(members.conf_state()) },
             v2_store: v2.save(&members.to_v2_node()),
-            // An entry in the store was committed, even if that word of the log was lost.
+            // An entry in the backend is committed, even if the WAL has lost that commit index.
             hard_state: HardState {
                 commit: read.hard_state.commit.max(applied.0),
                 term: read.hard_state.term.max(end.term),
@@ -138,29 +142,29 @@ pub fn check_v2_keys(store: &v2store::Store, release: Version) -> Result<(), Err
     }
 }
 
-/// Looks where etcd 3.6 does before it refuses to start.
+/// Checks the directories whose content makes etcd 3.6 refuse to start.
 fn first_v2_key(store: &v2store::Store) -> Option<String> {
-    ["/1", "/2/users", "/2/roles"].into_iter().find_map(|folder| {
-        let listed = store.get(folder, false, 0).ok()?;
-        // Clients do not see the first part.
+    ["/1", "/2/users", "/2/roles"].into_iter().find_map(|directory| {
+        let listed = store.get(directory, false, 0).ok()?;
+        // Clients see keys without this prefix.
         Some(listed.below.first()?.1.key["/1".len()..].to_owned())
     })
 }
 
-/// The kinds of entries that releases differ about.
+/// The kinds of entries that etcd releases handle differently.
 enum Kind {
-    /// etcd passes over it if its database has it.
+    /// etcd skips it if its database already has it.
     Plain,
     Txn {
         is_ambiguous: bool,
     },
-    /// A transaction that oxetcd may reject on one member, and the target apply on another.
+    /// A transaction that an oxetcd member may reject although the target release applies it.
     Ambiguous,
     Attributes,
     Members,
     ClusterVersion(Option<Version>),
     Downgrade,
-    /// etcd's own test of downgrades, an entry that claims to be of this version.
+    /// An entry of etcd's downgrade tests, which claims to be of this version.
     Test(Option<Version>),
     V2,
 }
@@ -190,9 +194,9 @@ fn kind(entry: &Entry) -> Kind {
     }
 }
 
-/// Refuses an entry that etcd would have to apply, and cannot. `lowers`: the export lowers the cluster
-/// version, and has judged the cluster by the store for that.
-fn check_waiting(index: u64, kind: Kind, release: Version, lowers: bool) -> Result<(), Error> {
+/// Refuses an unapplied entry that the target release cannot apply. `lowers` is set if the export
+/// lowers the cluster version, a decision that was based on the membership in the backend.
+fn check_unapplied(index: u64, kind: Kind, release: Version, lowers: bool) -> Result<(), Error> {
     let what = match kind {
         Kind::Ambiguous => "a transaction that needs the checks of etcd 3.7",
         Kind::V2 if release > OLDEST => "a v2 API request",
@@ -206,7 +210,7 @@ fn check_waiting(index: u64, kind: Kind, release: Version, lowers: bool) -> Resu
     Err(Error::Entry(index, what))
 }
 
-/// Tells whether an entry that the store has may be read once more.
+/// Returns whether etcd can safely replay an entry that the backend has already applied.
 fn may_be_replayed(kind: Kind, v2: &v2store::Store) -> bool {
     match kind {
         Kind::Plain | Kind::Txn { .. } => true,

@@ -1,14 +1,16 @@
-//! Keeps a running member's data directory in a state from which etcd can start (docs/start/rollback.md).
+//! Keeps a running member's data directory in a state from which etcd can start
+//! (docs/start/rollback.md).
 //!
-//! etcd needs its database, `member/snap/db`, and the WAL from a snapshot record that is not ahead of that
-//! file. [`Mirror`] therefore withholds the member's own snapshot records. When enough WAL has accumulated,
-//! it renews the file from the backend, and only then has a snapshot at that index recorded.
+//! etcd needs its database, `member/snap/db`, and the WAL from a snapshot record that is not ahead
+//! of that file. [`Mirror`] therefore withholds the member's own snapshot records. When enough WAL
+//! has accumulated, it rewrites ("renews") the file from the backend, and only then lets the member
+//! record a snapshot at that index.
 //!
 //! Invariants:
-//! - While `db` exists, it contains the newest snapshot record, or a database from the leader does. etcd
-//!   installs that database itself, so it is kept until `db` has been renewed.
-//! - Before a record can get ahead of `db`, the file is removed durably. etcd then refuses to start,
-//!   instead of starting without some writes.
+//! - While `db` exists, it contains the newest snapshot record, or a database from the leader does.
+//!   etcd installs that database itself, so it is kept until `db` has been renewed.
+//! - Before a record can get ahead of `db`, the file is removed durably. etcd then refuses to
+//!   start, instead of starting without some writes.
 
 #[cfg(test)]
 mod tests;
@@ -54,11 +56,9 @@ pub struct Limits {
     /// A small database is not renewed before an ordinary Raft snapshot would be due, which is after this
     /// many entries or after [`Limits::bytes_min`].
     pub entries_min: u64,
-    /// See [`Limits::entries_min`].
     pub bytes_min: u64,
     /// `--quota-backend-bytes`, which etcd also enforces while it replays the WAL.
     pub quota: Option<u64>,
-    /// The pause after a failed renewal.
     pub retry_ms: u64,
 }
 
@@ -72,7 +72,7 @@ impl Limits {
     }
 }
 
-/// What the state machine has done since the member started.
+/// Counters of the state machine's work since the member started.
 #[derive(Debug, Default)]
 pub struct Activity {
     bytes: AtomicU64,
@@ -80,7 +80,6 @@ pub struct Activity {
 }
 
 impl Activity {
-    /// Counts an applied entry with this much data.
     pub fn add_entry(&self, bytes: usize) {
         self.bytes.fetch_add(bytes as u64 + ENTRY_BYTES, Relaxed);
     }
@@ -94,7 +93,6 @@ impl Activity {
 /// The state of the member at one [`Mirror::step`].
 #[derive(Clone, Copy, Debug)]
 pub struct Facts {
-    /// The last applied entry.
     pub applied: RaftIndex,
     /// The release of etcd that the cluster version allows.
     pub release: Version,
@@ -108,26 +106,24 @@ pub struct Facts {
     pub is_disk_low: bool,
     /// Whether writes are rejected for lack of space.
     pub is_disk_full: bool,
-    /// The monotonic time.
     pub now_ms: u64,
 }
 
 /// Connects a [`Mirror`] to the rest of its member.
 pub trait Member {
-    /// Passes a restriction on to consensus, after all backend commits that were reported so far.
+    /// Tells consensus which snapshots it may record, after all backend commits that were reported
+    /// so far.
     fn set_recording(&mut self, recording: Recording);
     /// Commits the applied entries to the backend.
     fn flush(&mut self);
-    /// Is called after each piece of a file of `total` bytes. It may pause, or cancel with an error.
+    /// Called after each chunk of a file of `total` bytes. It may pause, or cancel with an error.
     fn pace(&mut self, view: &dyn ReadTx, bytes: u64, total: u64) -> io::Result<()>;
     /// Removes the databases from the leader up to this index.
     fn remove_received(&mut self, index: RaftIndex);
 }
 
-/// The outcome of a step.
 #[derive(Debug)]
 pub enum Step {
-    /// The file was renewed.
     Renewed,
     /// A renewal has failed. If there was a file, etcd can still start from it.
     Failed(Error),
@@ -138,9 +134,8 @@ pub enum Step {
 /// A database from which etcd can start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Database {
-    /// Its last entry.
+    /// The last entry in it.
     pub index: RaftIndex,
-    /// Its size.
     pub bytes: u64,
     /// The oldest release that can read both the file and the WAL after it.
     pub release: Version,

@@ -1,4 +1,4 @@
-//! Exports on a disk in memory, which fails and loses power.
+//! Tests of the export on an in-memory disk with injected errors and power loss.
 
 use api::{
     etcdserverpb::{InternalRaftRequest, RangeRequest, RequestOp, TxnRequest, request_op},
@@ -32,15 +32,15 @@ fn files(fs: impl Fs + 'static) -> Files {
 }
 
 impl Stopped {
-    /// `waiting` is the data of entries behind those of the store.
-    fn new(members: u64, waiting: &[Vec<u8>]) -> Stopped {
+    /// `unapplied` is the data of the entries after the backend's last one.
+    fn new(members: u64, unapplied: &[Vec<u8>]) -> Stopped {
         let (disk, store) = (MemFs::new(), Arc::new(MemBackend::new()));
         let Files { fs, snap_dir, wal_dir, wal_options } = files(disk.clone());
         fs.create_dir_all(&snap_dir.join(STORE_NAME)).unwrap();
         fs.sync_dir(&snap_dir).unwrap();
         let metadata = walpb::Metadata { node_id: 1, cluster_id: 9 };
         let mut log = Wal::create(fs, &wal_dir, &metadata, wal_options).unwrap();
-        let data = [&vec![Vec::new(); APPLIED as usize], waiting].concat();
+        let data = [&vec![Vec::new(); APPLIED as usize], unapplied].concat();
         for (index, data) in (1..).zip(data) {
             let entry = Entry { term: 2, index, data: data.into(), ..Entry::default() };
             log.save(Some(&HardState { term: 2, vote: 1, commit: 1 }), &[entry]).unwrap();
@@ -89,10 +89,10 @@ impl Stopped {
 }
 
 #[test]
-fn a_failure_and_a_power_loss_at_any_step_leave_the_store_or_a_whole_export() {
+fn an_error_and_a_power_loss_at_any_step_leave_the_backend_or_a_complete_export() {
     use Operation::{Open, Preallocate, Remove, Rename, Sync, SyncDir, Write};
     let operations = [Open, Write, Preallocate, Sync, SyncDir, Rename, Remove];
-    // Only a sole voter knows that the two entries after those of the store are committed.
+    // Only a sole voter knows that the two unapplied entries are committed.
     let sizes = [(1, 5, &[5][..]), (3, APPLIED, &[4, 5])];
     for (operation, (size, applied, replayed)) in
         operations.into_iter().flat_map(|operation| sizes.map(|size| (operation, size)))
@@ -128,12 +128,16 @@ fn the_version_of_several_members_is_lowered_only_when_all_are_stopped() {
     assert!(matches!(member.export(TO_OLDEST), Err(Error::ClusterIsNewer(NEWEST))));
     assert_eq!(member.disk.list(Path::new("/snap")).unwrap(), [STORE_NAME]);
     member.export(ALL_TO_OLDEST).unwrap();
-    assert_eq!(member.open_as_oldest(APPLIED), [APPLIED], "one entry stays behind the cut");
+    assert_eq!(
+        member.open_as_oldest(APPLIED),
+        [APPLIED],
+        "one entry stays after the snapshot record"
+    );
     assert_eq!(Stopped::new(3, &[]).export(Target::default()).unwrap().release, NEWEST);
 }
 
 #[test]
-fn waiting_entries_are_refused_for_the_release_that_cannot_apply_them() {
+fn unapplied_entries_are_refused_for_a_release_that_cannot_apply_them() {
     let version = InternalRaftRequest {
         header: Some(Default::default()),
         cluster_version_set: Some(ClusterVersionSetRequest { ver: "3.7.0".into() }),
@@ -150,14 +154,14 @@ fn waiting_entries_are_refused_for_the_release_that_cannot_apply_them() {
         }),
         ..Default::default()
     };
-    for (data, refusing, taking) in [
+    for (data, rejecting, accepting) in [
         (version.encode_to_vec(), ALL_TO_OLDEST, Target::default()),
         (txn.encode_to_vec(), ALL_TO_OLDEST, Target::default()),
         (v2, Target::default(), ALL_TO_OLDEST),
     ] {
         let member = Stopped::new(3, &[data]);
-        assert!(matches!(member.export(refusing), Err(Error::Entry(4, _))));
-        member.export(taking).unwrap();
+        assert!(matches!(member.export(rejecting), Err(Error::Entry(4, _))));
+        member.export(accepting).unwrap();
     }
 }
 
@@ -167,7 +171,7 @@ fn a_sole_voter_knows_that_its_entries_are_committed_until_it_adds_a_voter() {
     let tail = |applied, uncertain, has_committed| Tail { applied, uncertain, has_committed };
     for (kind, limit, expected) in [
         (ConfChangeType::ConfChangeAddLearnerNode, r#""maxLearners":2,"#, tail(5, 0, false)),
-        // Without a limit in the entry, only the member's flags tell whether the learner is added.
+        // Without a limit in the entry, the member's flags decide whether the learner is added.
         (ConfChangeType::ConfChangeAddLearnerNode, "", tail(APPLIED, 1, true)),
         (ConfChangeType::ConfChangeAddNode, "", tail(4, 1, false)),
     ] {
@@ -205,10 +209,10 @@ fn a_lease_checkpoint_is_left_to_etcd_if_a_feature_gate_decides_its_result() {
         lease_checkpoint: Some(Default::default()),
         ..Default::default()
     };
-    let waiting = [vec![], checkpoint.encode_to_vec()];
-    assert_eq!(Stopped::new(1, &waiting).export(Target::default()).unwrap().tail.applied, 5);
+    let unapplied = [vec![], checkpoint.encode_to_vec()];
+    assert_eq!(Stopped::new(1, &unapplied).export(Target::default()).unwrap().tail.applied, 5);
 
-    let (member, mut ops) = (Stopped::new(1, &waiting), vec![meta::delete_storage_version()]);
+    let (member, mut ops) = (Stopped::new(1, &unapplied), vec![meta::delete_storage_version()]);
     Membership::new(ClusterId(9), 1).set_version(OLDEST, &mut ops);
     member.store.commit(&ops).unwrap();
     assert!(member.export(Target::default()).unwrap().tail.has_committed);
@@ -232,7 +236,7 @@ fn the_tail_of_a_database_of_etcd_stays_in_the_wal() {
 }
 
 #[test]
-fn keys_of_the_v2_api_go_to_3_5_alone() {
+fn v2_keys_are_exported_only_for_3_5() {
     let member = Stopped::new(1, &[]);
     let (mut v2, mut ops) = (v2store::Store::new(), Vec::new());
     v2.set("/1/old", false, "kept", v2store::Ttl { expire: None, refresh: false, now: 0 }).unwrap();
@@ -246,7 +250,7 @@ fn keys_of_the_v2_api_go_to_3_5_alone() {
 }
 
 #[test]
-fn a_log_that_is_in_use_or_does_not_meet_the_store_is_refused() {
+fn a_wal_that_is_in_use_or_does_not_overlap_the_backend_is_refused() {
     let member = Stopped::new(1, &[]);
     let Files { fs, wal_dir, wal_options, .. } = files(member.disk.clone());
     let (mut log, _) = Wal::open(fs, &wal_dir, &Default::default(), wal_options).unwrap();

@@ -1,4 +1,4 @@
-//! What happens after a recovery: twins, lost writes, and the return of the other members.
+//! Tests of the time after a recovery: fencing, lost writes, and rejoining members.
 
 use api::{
     etcdserverpb::{InternalRaftRequest, PutRequest},
@@ -88,7 +88,7 @@ fn log(first: u64, entries: &[(u64, bool)]) -> Summary {
 }
 
 #[test]
-fn writes_beyond_or_beside_the_recovery_point_are_counted() {
+fn writes_after_or_diverging_from_the_recovery_point_are_counted() {
     // The survivor knew that entry 2 was committed, and had entries 3 and 4 of term 2.
     let point = Position { term: 2, index: 4 };
     let recovery = Recovery {

@@ -1,4 +1,4 @@
-//! What is left of a backend after its corrupt rows are dropped.
+//! Tests of the data that remains in a backend after its corrupt rows are dropped.
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 

@@ -104,7 +104,7 @@ fn without_space_the_old_file_stays_until_the_wal_is_too_long() {
 }
 
 #[test]
-fn the_v2_api_is_an_obstacle_only_after_etcd_3_5() {
+fn the_v2_api_removes_the_file_only_after_etcd_3_5() {
     let mut case = Case::new();
     case.facts.uses_v2 = true;
     assert!(case.write(1).is_none());
