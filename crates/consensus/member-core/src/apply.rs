@@ -69,12 +69,10 @@ impl Applier {
         Applier { machine, at, cuts }
     }
 
-    /// Returns the state machine.
     pub fn machine(&self) -> &StateMachine {
         &self.machine
     }
 
-    /// Returns the last applied entry.
     pub fn at(&self) -> At {
         self.at
     }

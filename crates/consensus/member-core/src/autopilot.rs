@@ -1,13 +1,16 @@
-//! The autopilot's rules: the next change of members that a leader makes by itself (docs/operate/doctor.md).
+//! Decides the next membership change that the autopilot makes on the leader
+//! (docs/operate/doctor.md).
 //!
-//! - Nothing changes unless a quorum of the voters has been in sync for [`STABLE_MS`] and answers now.
-//! - A voter that has run is removed only for a learner that is ready, and before that is promoted: of
-//!   three with one dead, the two that live stay a quorum throughout. The other order would need the
-//!   newcomer for a quorum of three.
-//! - For the same reason no promotion makes the quorum larger while a voter is silent.
+//! - Nothing changes unless a quorum of the voters has been in sync for [`STABLE_MS`] and is
+//!   responding.
+//! - A voter that has started is removed only if a learner is ready to replace it, and before that
+//!   learner is promoted. With one of three voters dead, the other two then remain a quorum
+//!   throughout. In the opposite order, a quorum of three would depend on the new member.
+//! - For the same reason, no promotion enlarges the quorum while a voter is not responding.
 //!
-//! A step is proposed as [`raft_node::Input::ChangeAsLeader`], which drops it if the term or the members
-//! have changed since the look, or another change is under way. So a step may be repeated at every look.
+//! A step is proposed as [`raft_node::Input::ChangeAsLeader`], which drops it if the term or the
+//! membership has changed since the status was sampled, or if another change is pending. It is
+//! therefore safe to repeat a step after every sample.
 
 use std::fmt;
 
@@ -21,26 +24,27 @@ use mutants::{Mutant, is_on};
 
 use crate::lookout::{LOOK_MS, Standing};
 
-/// A member counts once it has been in sync for this long; etcd asks as much of a connection.
+/// A member is stable once it has been in sync for this long. etcd requires the same of a
+/// connection.
 pub const STABLE_MS: u64 = 5_000;
-/// A member answers now if it was heard this lately. One look may fall between two heartbeats.
-const ANSWERS_MS: u64 = 2 * LOOK_MS;
+/// A member counts as responding if its last response is at most this old. It is two sampling
+/// intervals, because one may contain no heartbeat.
+const RESPONDING_MS: u64 = 2 * LOOK_MS;
 
-/// The settings in force.
+/// The effective autopilot settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// Whether the leader changes members by itself.
     pub enabled: bool,
-    /// A voter that is silent for this long may be replaced.
+    /// A voter that has not responded for this long may be replaced.
     pub dead_after_ms: u64,
-    /// A member that never started is removed after this long without a sign of life.
+    /// A member that never started is removed after this long without a response.
     pub start_within_ms: u64,
     /// Names of learners that are never promoted, separated by commas.
     pub permanent_learners: String,
 }
 
 impl Policy {
-    /// Returns this policy with the settings that were made at run time in the place of its own.
+    /// Returns this policy with the run-time settings in `set` applied.
     pub fn overridden(&self, set: &AutopilotSettings) -> Policy {
         let permanent = set.permanent_learners.as_ref().unwrap_or(&self.permanent_learners);
         Policy {
@@ -51,7 +55,6 @@ impl Policy {
         }
     }
 
-    /// Returns the form that clients see.
     pub fn to_proto(&self) -> AutopilotSettings {
         AutopilotSettings {
             enabled: Some(self.enabled),
@@ -61,7 +64,7 @@ impl Policy {
         }
     }
 
-    fn keeps(&self, learner: &Member) -> bool {
+    fn is_permanent(&self, learner: &Member) -> bool {
         let mut names = self.permanent_learners.split(',');
         learner.is_started() && names.any(|name| name.trim() == learner.name)
     }
@@ -70,21 +73,17 @@ impl Policy {
 /// The reason why a learner is not ready to become a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// The policy names it.
+    /// It is listed in [`Policy::permanent_learners`].
     Permanent,
-    /// It has not started.
     Unstarted,
-    /// It does not answer.
     Silent,
-    /// It is being sent the store.
     Snapshot,
-    /// It lacks so many entries.
+    /// It is this many entries behind.
     Behind(u64),
-    /// It has not been in sync for long enough.
     Unproven,
-    /// Too few voters have.
+    /// Too few voters have been in sync for long enough.
     UnstableQuorum,
-    /// This voter is silent, and one more would make the quorum larger.
+    /// This voter is not responding, and another voter would enlarge the quorum.
     SilentVoter(MemberId),
 }
 
@@ -106,7 +105,7 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// Says why a learner of this view is not ready to become a voter, if it is not.
+/// Returns the reason why `learner` cannot be promoted yet, if there is one.
 pub fn obstacle(view: &[Standing], learner: &Standing, policy: &Policy) -> Option<Obstacle> {
     let quorum_grows = voters(view).count() % 2 == 1;
     let silent = voters(view).find(|voter| matches!(voter.state, State::Silent | State::Unstarted));
@@ -117,45 +116,44 @@ pub fn obstacle(view: &[Standing], learner: &Standing, policy: &Policy) -> Optio
 
 fn own_obstacle(learner: &Standing, policy: &Policy) -> Option<Obstacle> {
     match learner.state {
-        _ if policy.keeps(&learner.member) => Some(Obstacle::Permanent),
+        _ if policy.is_permanent(&learner.member) => Some(Obstacle::Permanent),
         _ if is_on(Mutant::PromotedUnready) => None,
         State::Unstarted => Some(Obstacle::Unstarted),
         State::Silent => Some(Obstacle::Silent),
         State::Snapshot => Some(Obstacle::Snapshot),
         State::Behind => Some(Obstacle::Behind(learner.entries_behind)),
         _ if learner.stable_ms < STABLE_MS => Some(Obstacle::Unproven),
-        _ => (learner.silent_ms > ANSWERS_MS).then_some(Obstacle::Silent),
+        _ => (learner.silent_ms > RESPONDING_MS).then_some(Obstacle::Silent),
     }
 }
 
 fn voters(view: &[Standing]) -> impl Iterator<Item = &Standing> {
-    view.iter().filter(|standing| !standing.member.is_learner)
+    view.iter().filter(|status| !status.member.is_learner)
 }
 
 fn has_stable_quorum(view: &[Standing]) -> bool {
-    let counts = |voter: &&Standing| voter.stable_ms >= STABLE_MS && voter.silent_ms <= ANSWERS_MS;
-    voters(view).filter(counts).count() > voters(view).count() / 2
+    let is_stable =
+        |voter: &&Standing| voter.stable_ms >= STABLE_MS && voter.silent_ms <= RESPONDING_MS;
+    voters(view).filter(is_stable).count() > voters(view).count() / 2
 }
 
-/// One change of members.
+/// A membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Makes a learner a voter.
     Promote(MemberId),
-    /// Removes a dead voter, whose place a learner is ready to take.
+    /// Removes a dead voter that a learner is ready to replace.
     RemoveDead(MemberId),
     /// Removes a member that was added and never started.
     RemoveUnstarted(MemberId),
 }
 
 impl Step {
-    /// Returns the member that is changed.
     pub fn member(self) -> MemberId {
         let (Step::Promote(id) | Step::RemoveDead(id) | Step::RemoveUnstarted(id)) = self;
         id
     }
 
-    /// Returns the change as an operator's request would make it, without an id.
+    /// Returns the same change that an operator's request would make, without an ID.
     pub fn change(self) -> ConfChange {
         let (kind, context) = match self {
             Step::Promote(id) => {
@@ -168,10 +166,11 @@ impl Step {
     }
 }
 
-/// The memory of a leader between its steps. A new leader needs none: to it nobody is dead yet.
+/// The leader's state between steps. A new leader starts without any, because it considers no
+/// member dead yet.
 #[derive(Debug, Default)]
 pub struct Autopilot {
-    /// The dead voter that was last to be removed, and the learner that is to take its place.
+    /// The dead voter that was last chosen for removal, and the learner that replaces it.
     exchange: Option<(MemberId, MemberId)>,
 }
 
@@ -187,22 +186,22 @@ impl Autopilot {
         if let Some(absent) = absent {
             return Some(Step::RemoveUnstarted(absent.member.id));
         }
-        let mut learners = view.iter().filter(|standing| standing.member.is_learner);
-        let heir = learners.find(|learner| own_obstacle(learner, policy).is_none())?;
-        let may_promote = obstacle(view, heir, policy).is_none();
-        let has_place = self.exchange.is_some_and(|(dead, learner)| {
-            learner == heir.member.id && view.iter().all(|other| other.member.id != dead)
+        let mut learners = view.iter().filter(|status| status.member.is_learner);
+        let replacement = learners.find(|learner| own_obstacle(learner, policy).is_none())?;
+        let may_promote = obstacle(view, replacement, policy).is_none();
+        let has_vacancy = self.exchange.is_some_and(|(dead, learner)| {
+            learner == replacement.member.id && view.iter().all(|other| other.member.id != dead)
         });
         let dead_after_ms = if is_on(Mutant::ReplacedInRestart) { 0 } else { policy.dead_after_ms };
         let dead = voters(view)
             .filter(|voter| voter.state == State::Silent && voter.silent_ms >= dead_after_ms)
             .max_by_key(|voter| voter.silent_ms);
-        // One learner replaces one voter, unless it cannot be promoted beside the next that is dead.
-        if let Some(dead) = dead.filter(|_| !(has_place && may_promote)) {
-            self.exchange = Some((dead.member.id, heir.member.id));
+        // One learner replaces one voter, unless another dead voter prevents its promotion.
+        if let Some(dead) = dead.filter(|_| !(has_vacancy && may_promote)) {
+            self.exchange = Some((dead.member.id, replacement.member.id));
             return Some(Step::RemoveDead(dead.member.id));
         }
-        may_promote.then_some(Step::Promote(heir.member.id))
+        may_promote.then_some(Step::Promote(replacement.member.id))
     }
 }
 

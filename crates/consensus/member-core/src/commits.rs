@@ -1,11 +1,12 @@
 //! Decides when the window is committed to the backend.
 //!
 //! The WAL makes writes durable, so a commit only shortens a restart and releases memory and WAL
-//! segments. However little has changed, it rewrites a dozen pages and syncs twice. Small amounts of
-//! data therefore wait for a second, and everything else for at most the short interval. A longer wait
-//! would save few bytes, and it is what a member loses with its WAL.
+//! segments. Even a small commit rewrites a dozen pages and syncs twice. Small amounts of data
+//! therefore wait for a second, and everything else for at most the short interval. A longer wait
+//! would save few bytes, and a member that loses its WAL would lose more.
 //!
-//! Code that reads the backend directly, such as a hash or a snapshot, commits first instead of waiting.
+//! Code that reads the backend directly, such as a hash or a snapshot, commits first instead of
+//! waiting.
 
 use std::time::Duration;
 
@@ -16,7 +17,6 @@ pub enum Urgency {
     Lazy = 1,
     /// Within [`Rule::interval`] of the oldest change.
     Prompt,
-    /// Immediately.
     Now,
 }
 

@@ -33,7 +33,6 @@ impl Pace {
         Pace { batch, fixed_pause, deletions }
     }
 
-    /// Returns the number of revisions that the next step may delete from the backend.
     pub fn deletions(&self) -> usize {
         self.deletions
     }

@@ -56,7 +56,6 @@ pub enum Job {
     Restore(Box<Snapshot>),
     /// Send messages to other members.
     Send(Vec<Message>),
-    /// The term has changed.
     Term(Term),
     /// The leader (0 if unknown) or this member's role has changed.
     Leader(MemberId, Role),
@@ -97,7 +96,6 @@ pub trait JobRunner {
     fn execute(&mut self, job: Job) -> Result<(), Self::Error>;
 }
 
-/// The outcome of a tick.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ticked {
     /// The tick was passed to Raft.
@@ -170,7 +168,7 @@ impl Consensus {
         self.priority.set(priority);
     }
 
-    /// Makes a member without peers run inline, or on other threads, whatever its load.
+    /// Forces a member without peers into the inline or the threaded mode, regardless of its load.
     pub fn force_inline(&mut self, inline: bool) {
         self.inline.force(inline);
     }
@@ -194,7 +192,6 @@ impl Consensus {
         removal.is_confirmed |= peer.is_some_and(|peer| !learners.contains(&peer.0));
     }
 
-    /// Returns the Raft node, for inspection.
     pub fn node(&self) -> &Node {
         &self.node
     }
@@ -264,11 +261,11 @@ impl Consensus {
                 Ticked::HandingOver
             }
             Verdict::Waiting if leads => Ticked::Passed,
-            Verdict::Silent if leads => {
+            Verdict::StepDown if leads => {
                 self.handle(Input::StepDown, now_ms);
                 return Ticked::SteppedDown;
             }
-            Verdict::HandOver | Verdict::Waiting | Verdict::Silent => return Ticked::Skipped,
+            Verdict::HandOver | Verdict::Waiting | Verdict::StepDown => return Ticked::Skipped,
         };
         self.handle(Input::Tick, now_ms);
         ticked
@@ -290,7 +287,7 @@ impl Consensus {
         }
         let positions = self.node.positions();
         let others_have_more = positions.committed > positions.persisted;
-        self.disk.look(now_ms, self.leads(), others_have_more)
+        self.disk.check(now_ms, self.leads(), others_have_more)
     }
 
     /// Returns the recently active voter that has replicated the most.

@@ -1,21 +1,22 @@
-//! Decides when a store is defragmented without a request, and how fast any defragmentation goes.
+//! Decides when the backend is defragmented automatically, and paces every defragmentation.
 
 use std::time::Duration;
 
 use api::ids::MemberId;
 use backend::{Defragmented, Size};
 
-/// Bytes that a step copies and syncs: a sync of the log may wait for as much.
+/// The bytes that one step copies and syncs. A WAL sync may have to wait for that much I/O.
 pub const STEP_BYTES: usize = thresholds::DEFRAGMENT_STEP_BYTES;
-/// The least pause after a step, which makes 50 MB/s at most.
+/// The shortest pause after a step, which limits the copy to 50 MB/s.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
-/// The longest: on a machine that is always busy the copy must still end.
+/// The longest pause, so that the copy also finishes on a machine that is always busy.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// Fewer free bytes are not worth a copy that nobody asked for.
+/// An automatic defragmentation must reclaim at least this many bytes.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 
-/// The pause after a step that took so long: twice as long, so that a slow disk is left to clients for
-/// two thirds of the time. Time spent on keeping up with commits does not count.
+/// Returns the pause after a step. It is twice the step's duration, which leaves a slow disk to
+/// clients for two thirds of the time. Time spent on catching up with concurrent commits does not
+/// count.
 pub fn pause(step: Defragmented, took: Duration) -> Duration {
     let own = match step {
         Defragmented::Held => PAUSE_MAX,
@@ -27,8 +28,8 @@ pub fn pause(step: Defragmented, took: Duration) -> Duration {
     (2 * own).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
-/// Finds a file that stays largely free. Pages that are filled again between two compactions are not
-/// worth giving back.
+/// Detects a backend file that stays mostly free. Pages that are reused between two compactions are
+/// not worth reclaiming.
 #[derive(Debug)]
 pub struct Trigger {
     percent: u64,
@@ -37,14 +38,15 @@ pub struct Trigger {
 }
 
 impl Trigger {
-    /// Fires when `percent` of the file, 0 for never, were free for `delay_ms`. Each member waits up to
-    /// half as long again: their files are alike, and they should not all copy at once.
+    /// Fires when `percent` of the file has been free for `delay_ms`, or never if `percent` is 0.
+    /// Each member waits up to 50% longer, depending on its ID, so that the members do not all
+    /// defragment at once.
     pub fn new(member: MemberId, percent: u64, delay_ms: u64) -> Trigger {
         let delay_ms = delay_ms.saturating_add(member.0 % (delay_ms / 2 + 1));
         Trigger { percent, delay_ms, since_ms: None }
     }
 
-    /// Tells whether it is time. After that the delay begins anew.
+    /// Returns whether a defragmentation is due, and restarts the delay if it is.
     pub fn is_due(&mut self, size: Size, now_ms: u64) -> bool {
         let free = size.allocated.saturating_sub(size.in_use);
         let is_sparse = self.percent > 0
@@ -66,8 +68,8 @@ mod tests {
     #[test]
     fn a_file_must_stay_free_for_the_whole_delay() {
         let mut trigger = Trigger::new(MemberId(100), 50, 1000);
-        let looks = [(0, 500), (900, 501), (1000, 500), (2099, 100), (2100, 100), (2200, 100)];
-        let due = looks.map(|(now_ms, in_use)| trigger.is_due(size(1000, in_use), now_ms));
+        let samples = [(0, 500), (900, 501), (1000, 500), (2099, 100), (2100, 100), (2200, 100)];
+        let due = samples.map(|(now_ms, in_use)| trigger.is_due(size(1000, in_use), now_ms));
         assert_eq!(due, [false, false, false, false, true, false]);
     }
 

@@ -1,4 +1,5 @@
-//! The store as watchers read it: what changed since a revision, and what it replaced.
+//! Gives the watch hub access to the MVCC history: the events since a revision, and previous
+//! values.
 
 use api::{
     event::{Changes, Event},
@@ -8,7 +9,6 @@ use api::{
 use mvcc::{Pin, ReadError, Store};
 use watch::history::{History, HistoryError};
 
-/// The history of a store.
 #[derive(Clone, Copy)]
 pub struct StoreHistory<'a> {
     store: &'a Store,
@@ -17,12 +17,12 @@ pub struct StoreHistory<'a> {
 }
 
 impl<'a> StoreHistory<'a> {
-    /// `fail` ends the member: the store cannot be read at all.
+    /// `fail` stops the member if the backend cannot be read at all.
     pub fn new(store: &'a Store, fail: fn(&ReadError) -> !) -> StoreHistory<'a> {
         StoreHistory { store, pin: None, fail }
     }
 
-    /// Lets [`History::events_of`] read what `pin` keeps, although it has been compacted.
+    /// Lets [`History::events_of`] read the compacted revisions that `pin` retains.
     pub fn with(self, pin: Option<&'a Pin>) -> StoreHistory<'a> {
         StoreHistory { pin, ..self }
     }
@@ -63,7 +63,8 @@ impl History for StoreHistory<'_> {
         match self.store.value(at) {
             Ok(value) => value,
             Err(ReadError::Compacted | ReadError::Future) => None,
-            // It is noted; the event goes without what it replaced, as after a compaction.
+            // The backend has recorded the corruption. The event gets no previous value, as after a
+            // compaction.
             Err(ReadError::Storage(error)) if error.is_damage() => None,
             Err(error) => (self.fail)(&error),
         }

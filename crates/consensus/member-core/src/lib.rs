@@ -6,6 +6,8 @@
 //! it is committed, and [`store`], which flushes it to the backend. [`order`] lists what must be
 //! durable before what.
 
+#![forbid(unsafe_code)]
+
 pub mod apply;
 pub mod autopilot;
 pub mod commits;

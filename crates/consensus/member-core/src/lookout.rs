@@ -1,7 +1,9 @@
-//! The leader's view of the members: how far each is behind, and since when it is silent or in sync.
+//! Tracks the replication status on the leader: how far each member is behind, and for how long it
+//! has been in sync or not responding.
 //!
-//! The view is made of looks at raft, a few a second. Times count only while this member leads and
-//! looks: a leader that is new, stood still or saw its clock jump takes nobody for dead because of it.
+//! Raft's progress is sampled a few times per second. Durations advance only while this member
+//! leads and samples, so an election, a paused process or a clock jump never makes another member
+//! appear dead.
 
 use std::collections::BTreeMap;
 
@@ -12,65 +14,65 @@ use api::{
 use membership::{Member, Membership};
 use raft_node::{PeerProgress, ReplicationState, Status};
 
-/// Time between two looks, and so the grain of all times in the view.
+/// The sampling interval, which is the resolution of all durations in the replication status.
 pub const LOOK_MS: u64 = 250;
-/// A member is in sync while it has everything that was committed this long ago. A time serves every
-/// rate of writes, which a number of entries would not.
+/// A member is in sync while it has every entry that was committed this long ago. Unlike a number
+/// of entries, a duration suits every write rate.
 const IN_SYNC_MS: u64 = 1_000;
-/// Marks of past commits that are kept for members that lag; beyond it every other one goes.
+/// The number of past commit indexes that are kept for lagging members. At this limit, every second
+/// one is dropped.
 const MARKS_MAX: usize = 512;
 
-/// One member as the leader sees it.
+/// The replication status of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
-    /// The member.
     pub member: Member,
-    /// Its state in one word.
     pub state: State,
     /// The last entry known to be on its disk.
     pub matched: RaftIndex,
-    /// Committed entries that it lacks.
+    /// The number of committed entries that it lacks.
     pub entries_behind: u64,
     /// For how long it has lacked the oldest of them.
     pub behind_ms: u64,
-    /// Time since its last answer.
+    /// The time since its last response.
     pub silent_ms: u64,
-    /// For how long it has been in sync, or has led, without a break.
+    /// For how long it has been in sync, or the leader, without interruption.
     pub stable_ms: u64,
 }
 
-/// The last look at one member.
+/// The previous sample of one member.
 #[derive(Clone, Copy, Debug, Default)]
-struct Trace {
-    /// Its answers to heartbeats and its last entry: a change of either is a sign of life.
-    signs: (u64, RaftIndex),
+struct Sample {
+    /// Its heartbeat response count and its match index. A change of either shows that it is alive.
+    progress: (u64, RaftIndex),
     silent_ms: u64,
     stable_ms: u64,
 }
 
-/// The memory of a leader between its looks.
+/// The leader's state between samples.
 #[derive(Debug, Default)]
 pub struct Lookout {
-    /// A member counts as silent after this long.
+    /// A member that has not responded for this long counts as silent.
     silence_ms: u64,
     term: Term,
-    looked_at_ms: u64,
-    /// Time that was watched in this term.
+    sampled_at_ms: u64,
+    /// The time that the samples of this term have covered.
     watched_ms: u64,
-    /// Commit indexes that some member lacks, ascending, and the watched time when each was seen.
+    /// The commit indexes that some member lacks, ascending, each with the `watched_ms` at which it
+    /// was seen.
     marks: Vec<(RaftIndex, u64)>,
-    traces: BTreeMap<MemberId, Trace>,
+    samples: BTreeMap<MemberId, Sample>,
 }
 
 impl Lookout {
-    /// Makes one for a cluster with this election timeout. A member that has not answered for twice
-    /// as long is silent: it would have missed its leader by then.
+    /// A member counts as silent after two election timeouts without a response. By then it would
+    /// have noticed the loss of its leader.
     pub fn new(election_ms: u64) -> Lookout {
         Lookout { silence_ms: (2 * election_ms).max(IN_SYNC_MS), ..Lookout::default() }
     }
 
-    /// Takes a look, and returns the members by ascending id. Returns none if this member does not
-    /// lead. `members` must have been read after `status` and `peers`.
+    /// Takes a sample, and returns the members in ascending order of ID, or none if this member is
+    /// not the leader. `members` must have been read after `status` and `peers`.
     pub fn look(
         &mut self,
         status: &Status,
@@ -80,15 +82,15 @@ impl Lookout {
     ) -> Vec<Standing> {
         if status.term != self.term || peers.is_empty() {
             let (silence_ms, term) = (self.silence_ms, status.term);
-            *self = Lookout { silence_ms, term, looked_at_ms: now_ms, ..Lookout::default() };
+            *self = Lookout { silence_ms, term, sampled_at_ms: now_ms, ..Lookout::default() };
         }
-        let passed_ms = now_ms.saturating_sub(self.looked_at_ms).min(2 * LOOK_MS);
-        self.looked_at_ms = now_ms;
+        let passed_ms = now_ms.saturating_sub(self.sampled_at_ms).min(2 * LOOK_MS);
+        self.sampled_at_ms = now_ms;
         self.watched_ms += passed_ms;
         self.mark(status.positions.committed, peers);
-        self.traces.retain(|id, _| peers.iter().any(|peer| peer.id == *id));
+        self.samples.retain(|id, _| peers.iter().any(|peer| peer.id == *id));
         let known = peers.iter().filter_map(|peer| Some((peer, members.member(peer.id)?)));
-        known.map(|(peer, member)| self.standing(status, peer, member, passed_ms)).collect()
+        known.map(|(peer, member)| self.member_status(status, peer, member, passed_ms)).collect()
     }
 
     fn mark(&mut self, committed: RaftIndex, peers: &[PeerProgress]) {
@@ -101,16 +103,16 @@ impl Lookout {
         self.marks.retain(|(index, _)| peers.iter().any(|peer| peer.matched < *index));
     }
 
-    fn standing(
+    fn member_status(
         &mut self,
         status: &Status,
         peer: &PeerProgress,
         member: &Member,
         passed_ms: u64,
     ) -> Standing {
-        let (leads, signs) = (peer.id == status.id, (peer.heartbeats, peer.matched));
-        let last = self.traces.get(&peer.id).copied();
-        let unchanged = last.filter(|last| last.signs == signs && !leads);
+        let (leads, progress) = (peer.id == status.id, (peer.heartbeats, peer.matched));
+        let last = self.samples.get(&peer.id).copied();
+        let unchanged = last.filter(|last| last.progress == progress && !leads);
         let silent_ms = unchanged.map_or(0, |last| last.silent_ms + passed_ms);
         let lacked = self.marks.iter().find(|(index, _)| peer.matched < *index);
         let behind_ms = lacked.map_or(0, |(_, seen_ms)| self.watched_ms - seen_ms);
@@ -129,7 +131,7 @@ impl Lookout {
         };
         let unbroken = last.filter(|_| matches!(state, State::Leader | State::InSync));
         let stable_ms = unbroken.map_or(0, |last| last.stable_ms + passed_ms);
-        self.traces.insert(peer.id, Trace { signs, silent_ms, stable_ms });
+        self.samples.insert(peer.id, Sample { progress, silent_ms, stable_ms });
         Standing {
             member: member.clone(),
             state,

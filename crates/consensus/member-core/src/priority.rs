@@ -46,14 +46,14 @@ struct Candidate {
     stable_since_ms: u64,
 }
 
-/// One member's part in the rule, as a follower and as the leader.
+/// A member's priority state, both as a follower and as the leader.
 #[derive(Debug)]
 pub(crate) struct Priority {
     own: i32,
     election_ms: u64,
     is_fit: bool,
-    /// A member is caught up if it has what was committed a moment ago. This is that commit index, the
-    /// one that replaces it next, and when the latter was sampled.
+    /// A member is caught up if it has applied a recent commit index. The tuple holds that index,
+    /// the one that replaces it next, and when the latter was sampled.
     committed: (RaftIndex, RaftIndex, u64),
     /// The term and the membership in which the candidates were observed.
     epoch: (Term, RaftIndex),

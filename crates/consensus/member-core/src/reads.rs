@@ -1,90 +1,90 @@
-//! Rounds of linearizable reads (raft thesis, 6.4): one answer of raft serves every reader that came
-//! before raft was asked.
+//! Batches linearizable reads into ReadIndex rounds (Raft thesis, section 6.4). One read index serves
+//! every reader that arrived before it was requested.
 //!
 //! ```text
 //! join -> waiting -> round: Ask -> confirmed(index) -> applied(index) -> Ended: its readers may read
-//!                            ^---- no answer in time, or the leader's first commit
+//!                            ^---- no response in time, or the leader's first commit
 //! ```
 //!
 //! Invariants:
-//! - A reader belongs to a round that began after it came: the index holds everything that was
-//!   acknowledged before.
-//! - An answer counts for the round that asked under its id, and for no other.
-//! - A change of leaders ends a round that is not confirmed; a confirmed one no longer needs a leader.
+//! - A reader belongs to a round that began after it arrived, so the index covers every write that
+//!   was acknowledged before.
+//! - A response confirms only the round that requested it.
+//! - A leader change fails an unconfirmed round. A confirmed round no longer needs a leader.
 
 use api::ids::{MemberId, RaftIndex};
 use mutants::{Mutant, is_on};
 
-/// The time after which a leader asks all members to confirm a read. It is above the round trip within
-/// a data centre, and far below a heartbeat interval.
+/// The time after which a leader asks all members to confirm a read. It is above the round trip
+/// within a data centre, and far below a heartbeat interval.
 pub const HURRY_MS: u64 = 1;
 
-/// How long rounds take at most.
+/// The timeouts of a round.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// From the beginning of a round to the last moment at which its readers are served.
+    /// The readers of a round fail this long after it began.
     pub timeout_ms: u64,
-    /// An attempt without an answer is followed by another one after this time.
+    /// A request without a response is retried after this time.
     pub retry_ms: u64,
-    /// An attempt without an answer leads to [`Step::Hurry`] after this time.
+    /// A request without a response leads to [`Step::Hurry`] after this time.
     pub hurry_ms: u64,
 }
 
-/// The next thing to do for the readers.
+/// The caller's next action.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step<R> {
-    /// Ask raft for an index, under an id that was never used, and tell [`Reads::asked`] of it first.
+    /// Call [`Reads::asked`] with an ID that was never used, and then request a read index under
+    /// that ID.
     Ask {
-        /// The attempt before, if it got no answer in time.
+        /// The ID of the previous request, if it has timed out.
         unanswered: Option<u64>,
     },
     /// Pass [`raft_node::Input::HurryReads`] to Raft, because the followers that it asked first are late.
     Hurry,
-    /// Nothing, unless something happens or this time comes.
+    /// Wait for an event or for `until_ms`, and then call [`Reads::step`] again.
     Wait {
-        /// When to call again at the latest.
         until_ms: u64,
-        /// The round is confirmed: it goes on when this entry is applied.
+        /// The confirmed read index. The round ends when it is applied.
         index: Option<RaftIndex>,
     },
-    /// A round is over: its readers may read, or learn why not.
+    /// The round has ended with this result for its readers.
     Ended(Vec<R>, Result<(), Failed>),
-    /// Nobody waits. The next reader to come sets the rounds in motion again.
+    /// No reader is waiting. The next call of [`Reads::join`] starts a new round.
     Idle,
 }
 
-/// Why a round served nobody.
+/// The reason why a round has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failed {
-    /// Another leader was elected before raft had answered.
+    /// Another leader was elected before Raft responded.
     LeaderChanged,
-    /// Raft has not answered in time.
+    /// Raft did not respond in time.
     Unconfirmed,
     /// The index was confirmed, but not applied in time.
     Unapplied,
-    /// The member stops.
+    /// The member is stopping.
     Stopped,
 }
 
-/// The readers of a member that wait.
+/// The readers that wait for a read index.
 #[derive(Debug)]
 pub struct Reads<R> {
     limits: Limits,
-    /// They came after the round under way had begun.
+    /// The readers that arrived after the current round began.
     waiting: Vec<R>,
     round: Option<Round<R>>,
-    /// Somebody calls `step` until it is `Idle`.
+    /// Whether a caller has undertaken to call `step` until it returns `Idle`.
     is_driven: bool,
 }
 
 #[derive(Debug)]
 struct Round<R> {
     readers: Vec<R>,
-    /// All attempts: the answer to any of them will do.
+    /// The IDs of all requests. A response to any of them confirms the round.
     ids: Vec<u64>,
-    /// When the last attempt counts as unanswered; `None` when raft is to be asked at once.
+    /// When the last request times out, or `None` if a request is due now.
     retry_at_ms: Option<u64>,
-    /// When the last attempt is hurried; `None` once that has happened.
+    /// When the last request is hurried, or `None` once it has been.
     hurry_at_ms: Option<u64>,
     deadline_ms: u64,
     index: Option<RaftIndex>,
@@ -92,18 +92,18 @@ struct Round<R> {
 }
 
 impl<R> Reads<R> {
-    /// Nobody waits.
     pub fn new(limits: Limits) -> Reads<R> {
         Reads { limits, waiting: Vec::new(), round: None, is_driven: false }
     }
 
-    /// Adds a reader to the next round. True when nobody drives the rounds: then the caller has to.
+    /// Adds a reader to the next round. Returns `true` if the caller must now drive the rounds with
+    /// [`Reads::step`].
     pub fn join(&mut self, reader: R) -> bool {
         self.waiting.push(reader);
         !std::mem::replace(&mut self.is_driven, true)
     }
 
-    /// Says what is to be done now.
+    /// Returns the caller's next action.
     pub fn step(&mut self, now_ms: u64) -> Step<R> {
         let Some(round) = &mut self.round else {
             if self.waiting.is_empty() {
@@ -145,16 +145,16 @@ impl<R> Reads<R> {
         }
     }
 
-    /// Raft is being asked under this id.
+    /// Records that a read index is being requested under `id`.
     pub fn asked(&mut self, id: u64, now_ms: u64) {
         let round = self.round.as_mut().expect("raft is asked for a round");
-        assert!(!round.ids.contains(&id), "raft could take an older answer for one to {id}");
+        assert!(!round.ids.contains(&id), "the read ID {id} is never reused");
         round.ids.push(id);
         round.retry_at_ms = Some(now_ms + self.limits.retry_ms);
         round.hurry_at_ms = Some(now_ms + self.limits.hurry_ms);
     }
 
-    /// Raft's answer to the attempt `id`: what is read is linearizable from `index` on.
+    /// Records Raft's response to the request `id`: reads are linearizable once `index` is applied.
     pub fn confirmed(&mut self, id: u64, index: RaftIndex) {
         let Some(round) = &mut self.round else { return };
         if round.ids.contains(&id) || is_on(Mutant::ReadIdReused) {
@@ -162,7 +162,7 @@ impl<R> Reads<R> {
         }
     }
 
-    /// Everything up to `index` is applied.
+    /// Records the applied index.
     pub fn applied(&mut self, index: RaftIndex) {
         let Some(round) = &mut self.round else { return };
         if round.index.is_some_and(|wanted| wanted <= index) {
@@ -170,7 +170,7 @@ impl<R> Reads<R> {
         }
     }
 
-    /// The leader has changed; 0 is none.
+    /// Records a leader change. `leader` is 0 if there is no leader.
     pub fn leader_changed(&mut self, leader: MemberId) {
         let Some(round) = &mut self.round else { return };
         if leader.0 != 0 && round.index.is_none() {
@@ -182,15 +182,15 @@ impl<R> Reads<R> {
         }
     }
 
-    /// The member stops: nobody is served any more.
+    /// Fails the current round, because the member is stopping.
     pub fn stop(&mut self) {
         if let Some(round) = &mut self.round {
             round.outcome.get_or_insert(Err(Failed::Stopped));
         }
     }
 
-    /// A leader has committed the first entry of its term, before which it answers nobody: the
-    /// question is put again at once.
+    /// Records that a leader has committed the first entry of its term. It confirms no read before
+    /// that, so the request is repeated immediately.
     pub fn first_commit(&mut self) {
         if let Some(round) = &mut self.round {
             round.retry_at_ms = None;

@@ -15,7 +15,7 @@ use raft_node::PeerProgress;
 /// How long a connection must have lasted to count as healthy.
 const HEALTH: Duration = Duration::from_secs(5);
 /// The share of the leader's log that a learner must have to be promoted.
-const READY_PART: f64 = 0.9;
+const READY_FRACTION: f64 = 0.9;
 
 /// This member's connections at one moment.
 pub struct Links<'a> {
@@ -43,21 +43,21 @@ impl Links<'_> {
     }
 }
 
-/// Whether a member may be added.
+/// Checks whether a member may be added.
 pub fn may_add(membership: &Membership, new: &Member, links: &Links) -> Result<(), Error> {
     if !new.is_learner && !membership.is_ready_to_add_voter() {
         return Err(Error::NotEnoughStartedMembers);
     }
     let voters = membership.voters().count();
-    // A single voter may always take a second: that is how every cluster grows.
+    // A single voter may always add a second one, or no cluster could grow.
     if voters != 1 && links.healthy(membership) < quorum(voters + 1) {
         return Err(Error::UnhealthyCluster);
     }
     Ok(())
 }
 
-/// Whether a learner may be added for the autopilot, which needs one most while a voter is dead. The
-/// quorum of today is enough: a learner does not change it.
+/// Checks whether a learner may be added for the autopilot, which needs one most while a voter is
+/// dead. The current quorum is enough, because a learner does not change it.
 pub fn may_add_successor(membership: &Membership, links: &Links) -> Result<(), Error> {
     match links.healthy(membership) >= quorum(membership.voters().count()) {
         true => Ok(()),
@@ -65,7 +65,7 @@ pub fn may_add_successor(membership: &Membership, links: &Links) -> Result<(), E
     }
 }
 
-/// Whether a member may be removed.
+/// Checks whether a member may be removed.
 pub fn may_remove(membership: &Membership, id: MemberId, links: &Links) -> Result<(), Error> {
     if membership.member(id).is_some_and(|member| member.is_learner) {
         return Ok(());
@@ -91,20 +91,20 @@ pub fn may_remove(membership: &Membership, id: MemberId, links: &Links) -> Resul
     Ok(())
 }
 
-/// Whether a learner is in sync with its leader, whose view of all members `peers` is. A member that
-/// does not lead has no such view.
+/// Checks whether a learner is in sync with the leader. `peers` is the replication progress, which
+/// is empty unless this member is the leader.
 pub fn learner_in_sync(peers: &[PeerProgress], own: MemberId, id: MemberId) -> Result<(), Error> {
     let matched = |id| peers.iter().find(|peer| peer.id == id).map(|peer| peer.matched.0);
     let leader = matched(own).ok_or(Error::NotLeader)?;
     let learner = matched(id).ok_or(Error::MemberNotFound)?;
-    // Not less than the part: 0 of 0 is no number, and ready, as in etcd.
-    if (learner as f64 / leader as f64) < READY_PART {
+    // 0 / 0 is NaN, which counts as ready, as in etcd.
+    if (learner as f64 / leader as f64) < READY_FRACTION {
         return Err(Error::LearnerNotReady);
     }
     Ok(())
 }
 
-/// Whether there are enough started voters to make a learner one more.
+/// Checks whether enough voters have started to promote a learner.
 pub fn may_promote(membership: &Membership) -> Result<(), Error> {
     match membership.is_ready_to_promote() {
         true => Ok(()),

@@ -15,8 +15,8 @@
 //! (`raft_node::Node::serves_reads_alone`).
 //!
 //! ```text
-//! everything committed is applied -> renew -> Proof::Given  -> answer
-//!                                             Proof::Quorum -> a round of reads -> confirm -> answer
+//! everything committed is applied -> renew -> Proof::Given  -> respond
+//!                                             Proof::Quorum -> ReadIndex round -> confirm -> respond
 //! ```
 
 mod outdated;
@@ -31,8 +31,8 @@ use parking_lot::MutexGuard;
 
 pub use outdated::is_outdated;
 
-/// Leases that are looked at before others have their turn at the lock: every write needs it.
-const TURN: usize = 256;
+/// The number of leases after which the lessor's lock is yielded, because every write needs it.
+const LEASES_PER_LOCK: usize = 256;
 
 /// The longest time for which a leader renews leases without confirming its leadership again.
 pub const TRUST_MAX_MS: u64 = 500;
@@ -46,24 +46,25 @@ pub fn extension_ms(election_timeout_ms: u64) -> u64 {
 /// The outcome of renewing one lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewed {
-    /// It lives for so many seconds from now on.
+    /// The lease was renewed for this many seconds.
     Alive(i64),
-    /// There is no such lease.
+    /// The lease does not exist.
     Gone,
-    /// Its end is on its way, or its beginning is: the answer is what comes of that. Ask again.
+    /// A revocation, grant or checkpoint of the lease is in progress. The caller retries.
     Undecided,
 }
 
-/// This member does not renew leases; another one does.
+/// This member's lessor is not the primary, so the leader must renew the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotPrimary;
 
-/// Whether renewals may be answered.
+/// Whether the results of renewals may be returned to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// Yes.
+    /// They may be returned now.
     Given,
-    /// After a round of reads that begins now, if this member still leads, and [`Renewals::confirm`].
+    /// They may be returned after a new ReadIndex round has succeeded and [`Renewals::confirm`] was
+    /// called.
     Quorum,
 }
 
@@ -72,7 +73,7 @@ pub enum Proof {
 pub struct Renewals {
     /// The time for which a successful round is trusted.
     trust_ms: u64,
-    /// Until then no other leader gives leases less time than this one says.
+    /// Until this time, no other leader can expire a lease earlier than this one has promised.
     trusted_until_ms: AtomicU64,
 }
 
@@ -87,8 +88,8 @@ impl Renewals {
         Renewals { trust_ms, trusted_until_ms: AtomicU64::new(0) }
     }
 
-    /// Renews leases and adds what became of each to `all`. Returns those that have a remaining time on
-    /// record: a checkpoint of 0 has to be committed for them, then they can be renewed.
+    /// Renews leases and appends their results to `all`. Returns the leases that have a checkpoint,
+    /// which can be renewed only after a checkpoint of 0 has been committed.
     pub fn renew(
         &self,
         shared: &Shared,
@@ -103,7 +104,7 @@ impl Renewals {
             all.push(match lessor.renew(*id, now_ms) {
                 Ok(ttl) => Renewed::Alive(ttl),
                 Err(RenewError::NotFound) => Renewed::Gone,
-                // It is being revoked. A failed revocation is tried again.
+                // The lease is being revoked. A failed revocation is retried.
                 Err(RenewError::Expired) => Renewed::Undecided,
                 Err(RenewError::Checkpointed) => {
                     checkpointed.push(*id);
@@ -118,8 +119,8 @@ impl Renewals {
     /// Decides whether these results may be returned without a ReadIndex round. The leases were renewed
     /// at `now_ms` or earlier.
     pub fn proof(&self, renewed: &[Renewed], now_ms: u64) -> Proof {
-        // A leader that was replaced without knowing it has not heard of newer leases: a quorum has to say
-        // that one is gone.
+        // A leader that was replaced without noticing may lack newer leases, so "not found" always
+        // needs a quorum's confirmation.
         let gone = renewed.contains(&Renewed::Gone);
         let trusted = !gone && now_ms < self.trusted_until_ms.load(Ordering::Acquire);
         let unconfirmed = if gone { Mutant::GoneUnconfirmed } else { Mutant::RenewalUnconfirmed };
@@ -129,9 +130,9 @@ impl Renewals {
         }
     }
 
-    /// A round of reads that began at `asked_ms` has confirmed that this member leads. Everything decided
-    /// before it has been applied by now, the end of a lease perhaps, and another one may have been granted
-    /// under its id: looks at the leases again.
+    /// Records that a ReadIndex round that began at `asked_ms` has confirmed this leader, and
+    /// checks the leases again. All earlier entries are applied by now, and they may have revoked a
+    /// lease or granted another one with its ID.
     pub fn confirm(
         &self,
         shared: &Shared,
@@ -152,9 +153,9 @@ impl Renewals {
     }
 }
 
-/// Lets waiting threads take the lessor's lock, once every [`TURN`] leases.
+/// Lets waiting threads take the lessor's lock, once every [`LEASES_PER_LOCK`] leases.
 fn yield_lock(lessor: &mut MutexGuard<'_, Lessor>, at: usize) {
-    if at % TURN == TURN - 1 {
+    if at % LEASES_PER_LOCK == LEASES_PER_LOCK - 1 {
         MutexGuard::bump(lessor);
     }
 }

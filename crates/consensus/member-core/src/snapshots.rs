@@ -29,7 +29,6 @@ use crate::order;
 /// The value of [`Limits::install_ms`] in the server.
 pub const INSTALL_MS: u64 = 30_000;
 
-/// The limits of the in-memory Raft log.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The number of entries after which the in-memory log is trimmed.
@@ -124,7 +123,7 @@ pub struct Snapshots {
     /// The time at which the last snapshot transfer began.
     sent_at_ms: Option<u64>,
     /// The in-memory log is not trimmed before this time, because a follower is installing a snapshot.
-    whole_until_ms: u64,
+    retain_until_ms: u64,
 }
 
 fn index_of(snapshot: &Snapshot) -> RaftIndex {
@@ -146,7 +145,7 @@ impl Snapshots {
             cut: None,
             newest: None,
             sent_at_ms: None,
-            whole_until_ms: 0,
+            retain_until_ms: 0,
         }
     }
 
@@ -179,7 +178,7 @@ impl Snapshots {
     /// installs it.
     pub fn store_delivered(&mut self, now_ms: u64) {
         let took = self.sent_at_ms.map_or(0, |at| now_ms.saturating_sub(at));
-        self.whole_until_ms = now_ms + self.limits.install_ms + 2 * took;
+        self.retain_until_ms = now_ms + self.limits.install_ms + 2 * took;
     }
 
     /// Records that a snapshot from the leader supersedes everything up to its index.
@@ -284,12 +283,12 @@ impl Snapshots {
             return None;
         }
         self.offered = index;
-        let whole = now_ms < self.whole_until_ms;
+        let is_retained = now_ms < self.retain_until_ms;
         // A member that joins needs the Raft log from its first entry, or else a snapshot. Without
         // peers, a log that has lost its beginning is therefore of no use.
         let is_alone = self.members.0.voters.len() == 1 && self.members.0.learners.is_empty();
         let kept = if is_alone && index.0 > self.limits.catchup { 0 } else { self.limits.catchup };
-        Some((!whole).then(|| RaftIndex(index.0.saturating_sub(kept))))
+        Some((!is_retained).then(|| RaftIndex(index.0.saturating_sub(kept))))
     }
 }
 

@@ -1,26 +1,29 @@
-//! Decides what a member says and does while a write to its disk does not return.
+//! Decides when a member warns or exits because a disk write does not return.
 //!
-//! Time is counted in looks, one a second: a process that was suspended has not waited for its disk.
+//! Time is counted in polls, one per second, so that time during which the process was suspended
+//! does not count.
 
-/// Seconds from which on a disk counts as hanging. Shorter waits are told of when they end.
+/// The number of seconds after which a disk counts as stalled. Shorter waits are logged when they
+/// end.
 pub const HANGS_AFTER: u64 = 5;
 /// Seconds between two warnings.
 const WARN_EVERY: u64 = 10;
-/// Seconds that a member that is to stop waits for a disk that hangs: within the 30 that Kubernetes gives.
-const STOP_PATIENCE: u64 = 10;
+/// The number of seconds that a stopping member waits for a stalled disk. Kubernetes allows 30 by
+/// default.
+const STOP_TIMEOUT: u64 = 10;
 
-/// The result of one look at the disk.
+/// The result of one poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// The disk hangs, which is to be told.
+    /// The disk is stalled, and a warning is due.
     Hangs,
-    /// It answers again, after so many seconds.
+    /// The disk has recovered after this many seconds.
     Recovered(u64),
-    /// The member must end without it.
+    /// The member must exit without waiting for the disk.
     End,
 }
 
-/// The watch over the writes to one file.
+/// Monitors the writes to one file.
 #[derive(Debug)]
 pub struct Stall {
     limit: u64,
@@ -29,17 +32,18 @@ pub struct Stall {
 }
 
 impl Stall {
-    /// Ends the member after `limit` seconds without an answer; 0 for never.
+    /// The member exits after a stall of `limit` seconds, or never if it is 0.
     pub fn new(limit: u64) -> Stall {
         Stall { limit, waits_at: None, seconds: 0 }
     }
 
-    /// How long the disk has not answered.
+    /// Returns the duration of the current stall.
     pub fn seconds(&self) -> u64 {
         self.seconds
     }
 
-    /// Looks once a second. `waits_at` is the count of writes that have ended, if one is under way.
+    /// Must be called once per second. `waits_at` is the number of completed writes if one is in
+    /// progress, and otherwise `None`.
     pub fn look(&mut self, waits_at: Option<u64>, stopping: bool) -> Option<Finding> {
         let before = std::mem::replace(&mut self.waits_at, waits_at);
         if waits_at.is_none() || waits_at != before {
@@ -47,7 +51,7 @@ impl Stall {
             return (waited >= HANGS_AFTER).then_some(Finding::Recovered(waited));
         }
         self.seconds += 1;
-        if self.seconds == self.limit || (stopping && self.seconds >= STOP_PATIENCE) {
+        if self.seconds == self.limit || (stopping && self.seconds >= STOP_TIMEOUT) {
             return Some(Finding::End);
         }
         (self.seconds % WARN_EVERY == HANGS_AFTER).then_some(Finding::Hangs)
@@ -63,21 +67,21 @@ mod tests {
     }
 
     #[test]
-    fn a_hanging_disk_is_told_of_until_it_answers() {
+    fn a_stalled_disk_is_reported_until_it_recovers() {
         let mut stall = Stall::new(0);
         assert_eq!(hang(&mut stall, 20, false), [(5, Hangs), (15, Hangs)]);
         assert_eq!((stall.look(Some(8), false), stall.seconds()), (Some(Recovered(20)), 0));
     }
 
     #[test]
-    fn busy_and_idle_disks_do_not_hang() {
+    fn busy_and_idle_disks_are_not_stalled() {
         let mut stall = Stall::new(1);
         assert!((0..20).all(|ended| stall.look(Some(ended), true).is_none()));
         assert!((0..20).all(|_| stall.look(None, true).is_none()));
     }
 
     #[test]
-    fn the_member_ends_at_its_limit_or_when_it_is_to_stop() {
+    fn the_member_exits_at_the_limit_or_while_stopping() {
         assert_eq!(hang(&mut Stall::new(3), 3, false), [(3, End)]);
         assert_eq!(hang(&mut Stall::new(0), 10, true), [(5, Hangs), (10, End)]);
     }

@@ -13,11 +13,9 @@ pub struct Parts<'a> {
     pub store: &'a Store,
     /// The operations that are applied but not yet committed to the backend.
     pub window: &'a Window,
-    /// The on-disk database.
     pub backend: &'a dyn Backend,
 }
 
-/// A step of a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
     /// The revision of the compaction that this step finished. Later compactions may still be queued.

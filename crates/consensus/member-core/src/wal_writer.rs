@@ -32,11 +32,9 @@ use wal::{Preparation, Prepared, Stats, Wal};
 /// The part of a Raft ready that must be made durable.
 #[derive(Debug)]
 pub struct PersistRequest {
-    /// The number of the ready.
     pub ready: u64,
     /// The term, vote and commit index, if one of them has changed.
     pub hard_state: Option<HardState>,
-    /// The entries to append.
     pub entries: Vec<Entry>,
     /// The total size of the entries' data.
     pub bytes: usize,
@@ -49,7 +47,6 @@ pub struct PersistRequest {
 
 /// A job for the [`WalWriter`]. The token `T` is returned when a restore has finished.
 pub enum WalJob<T> {
-    /// Persist a ready.
     Persist(PersistRequest),
     /// Make a buffered commit index durable.
     SyncCommit,
@@ -108,7 +105,6 @@ pub struct Keep {
 pub struct WalError {
     /// The operation that failed.
     pub what: &'static str,
-    /// The cause of the failure.
     pub error: Box<dyn Error + Send + Sync>,
 }
 
@@ -251,7 +247,6 @@ impl<T> WalWriter<T> {
         Ok(purged)
     }
 
-    /// Returns whether the WAL is being kept small.
     pub fn is_shrunk(&self) -> bool {
         self.is_shrunk
     }

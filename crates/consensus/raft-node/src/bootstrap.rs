@@ -1,5 +1,5 @@
-//! The first entries of a brand new cluster: every founding member writes the same ones, so that
-//! their logs agree before they have ever spoken.
+//! The first entries of a new cluster. Every initial member writes the same entries, so their Raft
+//! logs agree before they have exchanged any message.
 
 use api::{
     ids::{MemberId, Term},
@@ -8,13 +8,13 @@ use api::{
 use bytes::Bytes;
 use prost::Message as _;
 
-/// The term the founding entries are written in.
 pub const BOOTSTRAP_TERM: Term = Term(1);
 
-/// One entry that adds a voter per founding member, in ascending order of id, and the state that
-/// makes all of them committed. The driver saves both and then recovers as from a restart.
+/// Returns an entry that adds each initial member as a voter, in ascending order of ID, and a hard
+/// state in which all of them are committed. The caller persists both and then starts as after a
+/// restart.
 ///
-/// `members` pairs each id with the member's JSON, which becomes the context of its change.
+/// `members` pairs each ID with the member's JSON, which becomes the context of its change.
 pub fn bootstrap_entries(members: &[(MemberId, Bytes)]) -> (HardState, Vec<Entry>) {
     let mut members: Vec<_> = members.iter().collect();
     members.sort_by_key(|(id, _)| *id);

@@ -1,14 +1,17 @@
-//! The one place that names raft-rs's messages: etcd's `raftpb` in, `eraftpb` out, and back. Payloads
-//! are moved, because both sides hold `Bytes`. Only those of a peer's entries are copied ([`detached`]).
+//! Converts between etcd's `raftpb` messages and the `eraftpb` messages of raft-rs. Functions named
+//! `*_in` convert to raft-rs, and `*_out` from it. Both sides hold payloads as `Bytes`, so they are
+//! moved. Only those of a peer's entries are copied ([`detached`]).
 //!
-//! The two protocols share their field numbers up to 12. Beyond, etcd has `vote` (13) and `responses`
-//! (14), which never leave a member, and raft-rs has `request_snapshot`, `commit_term` and priorities,
-//! which are hints: they are not sent, and read as absent. Conf change types differ, too: etcd's 2
-//! is an update of a member's data, raft-rs's 2 adds a learner, and 3 it cannot read. It does read
-//! conf changes that are proposed, to tell joint ones apart, so inside raft-rs their payload stands in
-//! the entry's `context`, which etcd's entries do not have, and `data` is empty: a change of one node.
+//! The two protocols share their field numbers up to 12. etcd's `vote` (13) and `responses` (14)
+//! never leave a member. The `request_snapshot`, `commit_term` and priorities of raft-rs are only
+//! hints, so they are not sent and are read as absent.
 //!
-//! What a peer sends is judged here, before raft-rs would panic on it ([`Refusal`]).
+//! The types of conf changes differ too. Type 2 updates a member in etcd but adds a learner in
+//! raft-rs, which cannot parse type 3. raft-rs parses proposed conf changes to detect joint ones.
+//! Inside raft-rs, their payload is therefore kept in the entry's `context`, which etcd's entries
+//! lack, and the empty `data` reads as a simple change.
+//!
+//! Messages from peers are validated here, because raft-rs panics on malformed ones ([`Refusal`]).
 
 use api::raftpb;
 use bytes::Bytes;
@@ -24,12 +27,11 @@ pub(crate) use raft::{
 
 use crate::output::{Refusal, Role};
 
-/// An entry to be proposed: raft gives it its place.
+/// Returns an entry to propose. Raft assigns its index and term.
 pub(crate) fn proposal(data: Bytes) -> Entry {
     Entry { data, ..Entry::default() }
 }
 
-/// The bytes an entry carries.
 pub(crate) fn payload_len(entry: &Entry) -> usize {
     entry.data.len() + entry.context.len()
 }
@@ -41,12 +43,17 @@ pub(crate) fn conf_change_proposal(change: &raftpb::ConfChange, checked_at: u64)
     Entry { context, index: checked_at, entry_type: EntryType::EntryConfChange, ..Entry::default() }
 }
 
-/// A message for raft that carries entries alone; raft fills in the rest.
+/// Returns a local message with these entries. Raft fills in the other fields.
 pub(crate) fn local_message(kind: MessageType, entries: Vec<Entry>) -> Message {
     Message { msg_type: kind, entries: entries.into(), ..Message::default() }
 }
 
-/// Out: an entry for the log or the state machine.
+/// Returns a ReadIndex request. As in etcd, its context is the ID in 8 bytes.
+pub(crate) fn read_request(id: u64) -> Message {
+    let context = Bytes::copy_from_slice(&id.to_be_bytes());
+    local_message(MessageType::MsgReadIndex, vec![proposal(context)])
+}
+
 pub(crate) fn entry_out(entry: Entry) -> raftpb::Entry {
     let r#type = entry.entry_type as i32;
     let is_normal = entry.entry_type == EntryType::EntryNormal;
@@ -54,7 +61,7 @@ pub(crate) fn entry_out(entry: Entry) -> raftpb::Entry {
     raftpb::Entry { term: entry.term, index: entry.index, r#type, data }
 }
 
-/// In: an entry of the log or of a peer; `None` for a type that does not exist.
+/// Returns `None` for an unknown entry type.
 pub(crate) fn entry_in(entry: raftpb::Entry) -> Option<Entry> {
     let entry_type = match raftpb::EntryType::try_from(entry.r#type).ok()? {
         raftpb::EntryType::EntryNormal => EntryType::EntryNormal,
@@ -69,18 +76,16 @@ pub(crate) fn entry_in(entry: raftpb::Entry) -> Option<Entry> {
     Some(Entry { entry_type, term, index, data, context, ..Entry::default() })
 }
 
-/// Out: term, vote and commit.
 pub(crate) fn hard_state_out(state: &HardState) -> raftpb::HardState {
     raftpb::HardState { term: state.term, vote: state.vote, commit: state.commit }
 }
 
-/// In: term, vote and commit.
 pub(crate) fn hard_state_in(state: raftpb::HardState) -> HardState {
     let raftpb::HardState { term, vote, commit } = state;
     HardState { term, vote, commit, ..HardState::default() }
 }
 
-/// Out: the members, ids ascending as etcd has them (raft-rs keeps them in a hash set).
+/// Sorts the IDs, as etcd does. raft-rs keeps them in a hash set.
 pub(crate) fn conf_state_out(state: &ConfState) -> raftpb::ConfState {
     let sorted = |ids: &[u64]| {
         let mut ids = ids.to_vec();
@@ -96,7 +101,6 @@ pub(crate) fn conf_state_out(state: &ConfState) -> raftpb::ConfState {
     }
 }
 
-/// In: the members.
 pub(crate) fn conf_state_in(state: raftpb::ConfState) -> ConfState {
     ConfState {
         voters: state.voters,
@@ -108,8 +112,8 @@ pub(crate) fn conf_state_in(state: raftpb::ConfState) -> ConfState {
     }
 }
 
-/// In: a conf change to be applied. An update, or a type that does not exist, changes no voter: it is
-/// a change of node 0, which raft ignores.
+/// An update or an unknown type changes no voter, so it becomes a change of node 0, which Raft
+/// ignores.
 pub(crate) fn conf_change_in(change: &raftpb::ConfChange) -> ConfChange {
     use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
     use raftpb::ConfChangeType as Etcd;
@@ -122,18 +126,16 @@ pub(crate) fn conf_change_in(change: &raftpb::ConfChange) -> ConfChange {
     ConfChange { change_type, node_id, ..ConfChange::default() }
 }
 
-/// The description of a snapshot.
 pub(crate) fn snapshot_metadata(index: u64, term: u64, conf_state: ConfState) -> SnapshotMetadata {
     let conf_state = Some(conf_state).into();
     SnapshotMetadata { conf_state, index, term, ..SnapshotMetadata::default() }
 }
 
-/// A snapshot without data.
+/// Returns a snapshot without data.
 pub(crate) fn metadata_snapshot(metadata: SnapshotMetadata) -> RaftSnapshot {
     RaftSnapshot { metadata: Some(metadata).into(), ..RaftSnapshot::default() }
 }
 
-/// Out: a snapshot.
 pub(crate) fn snapshot_out(snapshot: RaftSnapshot) -> raftpb::Snapshot {
     let metadata = snapshot.get_metadata();
     let metadata = raftpb::SnapshotMetadata {
@@ -147,16 +149,16 @@ pub(crate) fn snapshot_out(snapshot: RaftSnapshot) -> raftpb::Snapshot {
 fn snapshot_in(snapshot: raftpb::Snapshot) -> Option<RaftSnapshot> {
     let metadata = snapshot.metadata?;
     let conf_state = metadata.conf_state?;
-    if metadata.index == 0 || !conf_state_is_sound(&conf_state) || conf_state.voters.is_empty() {
+    if metadata.index == 0 || !is_valid_conf_state(&conf_state) || conf_state.voters.is_empty() {
         return None;
     }
     let metadata = snapshot_metadata(metadata.index, metadata.term, conf_state_in(conf_state));
     Some(RaftSnapshot { data: snapshot.data, ..metadata_snapshot(metadata) })
 }
 
-/// Whether no member stands twice and the set is not half way between two (etcd never enters joint
-/// consensus).
-pub(crate) fn conf_state_is_sound(state: &raftpb::ConfState) -> bool {
+/// Returns whether the IDs are distinct and not 0, and the configuration is not joint. etcd never
+/// uses joint consensus.
+pub(crate) fn is_valid_conf_state(state: &raftpb::ConfState) -> bool {
     let mut ids: Vec<u64> = state.voters.iter().chain(&state.learners).copied().collect();
     ids.sort_unstable();
     let distinct = ids.windows(2).all(|pair| pair[0] != pair[1]) && ids.first() != Some(&0);
@@ -165,7 +167,6 @@ pub(crate) fn conf_state_is_sound(state: &raftpb::ConfState) -> bool {
     distinct && !joint
 }
 
-/// Out: the role.
 pub(crate) fn role_out(role: StateRole) -> Role {
     match role {
         StateRole::Follower => Role::Follower,
@@ -175,9 +176,7 @@ pub(crate) fn role_out(role: StateRole) -> Role {
     }
 }
 
-/// Out: a message for a peer.
-pub(crate) fn message_out(message: Message) -> raftpb::Message {
-    let mut message = message;
+pub(crate) fn message_out(mut message: Message) -> raftpb::Message {
     let snapshot = message.has_snapshot().then(|| snapshot_out(message.take_snapshot()));
     let entries = message.take_entries().into_iter().map(entry_out).collect();
     raftpb::Message {
@@ -198,13 +197,13 @@ pub(crate) fn message_out(message: Message) -> raftpb::Message {
     }
 }
 
-/// In: a message of a peer for member `own`, or what is wrong with it.
+/// Validates and converts a peer's message to the member `own`.
 pub(crate) fn message_in(message: raftpb::Message, own: u64) -> Result<Message, Refusal> {
     let msg_type = message_type_in(message.r#type).ok_or(Refusal::WrongType)?;
     if message.to != own {
         return Err(Refusal::WrongMember);
     }
-    // A transfer is sent in the name of its target.
+    // The sender field of a leadership transfer names the transferee.
     let own_allowed = msg_type == MessageType::MsgTransferLeader;
     if message.from == 0 || (message.from == own && !own_allowed) {
         return Err(Refusal::WrongSender);
@@ -261,10 +260,10 @@ fn detached(entry: raftpb::Entry) -> raftpb::Entry {
     raftpb::Entry { data: Bytes::copy_from_slice(&entry.data), ..entry }
 }
 
-/// raft indexes into these without looking.
+/// raft-rs indexes into the entries without checking them.
 fn check_entries(kind: MessageType, message: &raftpb::Message) -> Result<(), Refusal> {
     let entries = &message.entries;
-    let sound = match kind {
+    let is_valid = match kind {
         MessageType::MsgAppend => {
             let place = |i: usize| message.index.checked_add(1 + i as u64);
             let continuous = entries.iter().enumerate().all(|(i, e)| place(i) == Some(e.index));
@@ -275,10 +274,10 @@ fn check_entries(kind: MessageType, message: &raftpb::Message) -> Result<(), Ref
         MessageType::MsgReadIndex | MessageType::MsgReadIndexResp => entries.len() == 1,
         _ => true,
     };
-    sound.then_some(()).ok_or(Refusal::WrongEntries)
+    is_valid.then_some(()).ok_or(Refusal::WrongEntries)
 }
 
-/// The types that members send each other.
+/// Returns `None` for types that members never send to each other.
 fn message_type_in(kind: i32) -> Option<MessageType> {
     use raftpb::MessageType as Etcd;
     Some(match Etcd::try_from(kind).ok()? {

@@ -16,7 +16,6 @@ pub enum Input {
     Propose {
         /// The proposer's ID for this proposal.
         ticket: u64,
-        /// The payload of the entry.
         data: Bytes,
     },
     /// Proposes an entry that only the leader of `term` may propose, such as the expiry of a lease. It
@@ -24,7 +23,6 @@ pub enum Input {
     ProposeAsLeader {
         /// The proposer's ID for this proposal.
         ticket: u64,
-        /// The payload of the entry.
         data: Bytes,
         /// The term in which the leader decided on it.
         term: Term,
@@ -65,7 +63,6 @@ pub enum Input {
     Unreachable(MemberId),
     /// The transfer of the snapshot for a [`MsgSnap`](api::raftpb::MessageType::MsgSnap) has finished.
     SnapshotStatus {
-        /// The recipient.
         to: MemberId,
         /// Whether it arrived and was accepted.
         delivered: bool,
@@ -77,10 +74,7 @@ pub enum Input {
     StepDown,
     /// Acknowledges [`Output::Persist`](crate::Output::Persist): this ready and all earlier ones are
     /// durable.
-    Persisted {
-        /// The number of the ready.
-        ready: u64,
-    },
+    Persisted { ready: u64 },
     /// The state machine has accepted or rejected the next membership change. This must be sent once
     /// for each such entry, in order, and before the [`Input::Applied`] that covers the entry.
     ApplyConfChange {
@@ -88,24 +82,16 @@ pub enum Input {
         change: ConfChange,
     },
     /// Acknowledges [`Output::Apply`](crate::Output::Apply): all entries up to this index are applied.
-    Applied {
-        /// The last applied index.
-        index: RaftIndex,
-    },
+    Applied { index: RaftIndex },
     /// The backend durably contains everything up to this index. Followers that are too far behind
     /// receive this snapshot instead of entries.
     SnapshotTaken {
-        /// The last index in the snapshot.
         index: RaftIndex,
-        /// The term of that entry.
         term: Term,
         /// The members as of that index.
         conf_state: ConfState,
     },
     /// Discards in-memory entries up to this index, except those after the snapshot and those that a
     /// follower will need after a snapshot transfer.
-    Compact {
-        /// The last index to discard.
-        index: RaftIndex,
-    },
+    Compact { index: RaftIndex },
 }

@@ -10,6 +10,8 @@
 //! so the same inputs and seed give the same outputs. raft-rs is an implementation detail. Only
 //! `convert` names its message types, and the public interface uses `api::raftpb`.
 
+#![forbid(unsafe_code)]
+
 pub mod bootstrap;
 pub mod config;
 mod convert;
@@ -20,7 +22,6 @@ pub mod output;
 mod pace;
 pub mod progress;
 mod proposals;
-mod reads;
 mod timeout;
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The raft log in memory: every durable or soon durable entry since the last compaction. raft-rs
-//! reads it through its `Storage` trait; the disk copy is the driver's.
+//! The in-memory Raft log, which raft-rs reads through its `Storage` trait. It has every entry since
+//! the last compaction, including those that the caller is still writing to the WAL.
 //!
 //! ```text
 //!        compacted          snapshot              last
@@ -8,7 +8,7 @@
 //!            first = compacted + 1
 //! ```
 //!
-//! The term of the compacted entry is kept: followers are matched against it.
+//! The term of the last compacted entry is kept, because followers' logs are matched against it.
 
 use std::collections::VecDeque;
 
@@ -18,19 +18,18 @@ use crate::convert::{
 };
 use crate::pace::{self, Pace};
 
-/// Bytes counted for an entry beside its payload.
+/// The bytes that are counted for an entry in addition to its payload.
 const ENTRY_OVERHEAD: u64 = 24;
 
-/// The log.
 pub(crate) struct Log {
     compacted: (u64, u64),
     entries: VecDeque<Entry>,
-    /// Bytes of all entries, overhead included.
+    /// The size of all entries, including their overhead.
     bytes: u64,
     snapshot: SnapshotMetadata,
     initial: RaftState,
-    /// How fast followers far behind are sent what is old.
-    pace: Pace,
+    /// The rate limit for followers that are far behind.
+    pub(crate) pace: Pace,
 }
 
 fn weight(entry: &Entry) -> u64 {
@@ -38,8 +37,8 @@ fn weight(entry: &Entry) -> u64 {
 }
 
 impl Log {
-    /// A log that continues after the entry `start` (index, term). The store holds everything up to
-    /// `applied`, with the members `conf_state`.
+    /// Creates a log that continues after `start` (index, term). The backend has every entry up to
+    /// `applied`, and the members `conf_state`.
     pub(crate) fn new(
         start: (u64, u64),
         entries: Vec<Entry>,
@@ -58,22 +57,21 @@ impl Log {
         log
     }
 
-    /// The index of the last compacted entry.
+    /// Returns the index of the last compacted entry.
     pub(crate) fn compacted(&self) -> u64 {
         self.compacted.0
     }
 
-    /// The index of the snapshot offered to followers.
+    /// Returns the index of the snapshot that is offered to followers.
     pub(crate) fn snapshot_index(&self) -> u64 {
         self.snapshot.index
     }
 
-    /// The index of the last entry.
     pub(crate) fn last(&self) -> u64 {
         self.compacted.0 + self.entries.len() as u64
     }
 
-    /// Appends `entries`; those already there of the same index and after are replaced.
+    /// Appends `entries`, and replaces any existing entries from the same index on.
     pub(crate) fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first() else { return };
         assert!(
@@ -92,7 +90,7 @@ impl Log {
         self.entries.extend(entries);
     }
 
-    /// Takes `snapshot` as what followers too far behind are offered.
+    /// Sets the snapshot that is offered to followers that are too far behind.
     pub(crate) fn set_snapshot(&mut self, snapshot: SnapshotMetadata) {
         assert!(
             self.snapshot.index <= snapshot.index && snapshot.index <= self.last(),
@@ -104,7 +102,7 @@ impl Log {
         self.snapshot = snapshot;
     }
 
-    /// Lets go of the entries up to `index`, or to the snapshot if that is older.
+    /// Discards the entries up to `index`, but none after the snapshot.
     pub(crate) fn compact(&mut self, index: u64) {
         let index = index.min(self.snapshot.index);
         if index <= self.compacted.0 {
@@ -120,12 +118,11 @@ impl Log {
         }
     }
 
-    /// Returns the size of all entries, including their overhead.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The index up to which entries have to go so that the rest weighs no more than `max`.
+    /// Returns the index up to which entries must be discarded to leave at most `max` bytes.
     pub(crate) fn index_above(&self, max: u64) -> u64 {
         let mut surplus = self.bytes.saturating_sub(max);
         let gone = self.entries.iter().take_while(|entry| {
@@ -136,7 +133,7 @@ impl Log {
         self.compacted.0 + gone.count() as u64
     }
 
-    /// Forgets everything: the log begins anew after `snapshot`.
+    /// Discards all entries, and continues after `snapshot`.
     pub(crate) fn restore(&mut self, snapshot: SnapshotMetadata) {
         self.compacted = (snapshot.index, snapshot.term);
         self.entries.clear();
@@ -144,17 +141,7 @@ impl Log {
         self.snapshot = snapshot;
     }
 
-    /// The bucket that reads for followers far behind draw on.
-    pub(crate) fn pace(&self) -> &Pace {
-        &self.pace
-    }
-
-    /// The pace of reads, for refilling.
-    pub(crate) fn pace_mut(&mut self) -> &mut Pace {
-        &mut self.pace
-    }
-
-    /// Whether who needs the entries from `low` on misses much of what is committed.
+    /// Returns whether the committed entries from `low` on exceed [`pace::NEAR_BYTES`].
     fn is_far_behind(&self, low: u64) -> bool {
         let paced_up_to = self.pace.paces_up_to().min(self.last());
         if paced_up_to < low {
@@ -195,7 +182,7 @@ impl Storage for Log {
         let offset = self.compacted.0 + 1;
         let wanted = self.entries.range((low - offset) as usize..(high - offset) as usize);
         let mut max_size = max_size.into().unwrap_or(u64::MAX);
-        // Raft can wait for entries that it sends.
+        // `can_async` is set for reads whose entries are sent to a follower. Raft retries those.
         let paced = context.can_async() && self.is_far_behind(low);
         if paced {
             if !self.pace.admits() {
@@ -236,7 +223,7 @@ impl Storage for Log {
         Ok(self.last())
     }
 
-    /// Index, term and members alone; the transport streams the store beside it.
+    /// Returns only the index, term and members. The transport streams the database separately.
     fn snapshot(&self, request_index: u64, _to: u64) -> Result<convert::RaftSnapshot, RaftError> {
         if self.snapshot.index == 0 || self.snapshot.index < request_index {
             return Err(RaftError::Store(StorageError::SnapshotTemporarilyUnavailable));
@@ -269,14 +256,14 @@ mod tests {
         let refused = Err(RaftError::Store(StorageError::LogTemporarilyUnavailable));
         // Nothing is committed.
         assert_eq!(read(&log, 1, true), Ok(1000));
-        log.pace_mut().observe(1000, false);
+        log.pace.observe(1000, false);
         assert_eq!(read(&log, 1, true), Ok(256));
         assert_eq!(read(&log, 257, true), refused);
         assert_eq!(read(&log, 257, false), Ok(744));
         assert_eq!(read(&log, 750, true), Ok(251));
-        assert!(!log.pace_mut().fill(0, 1));
-        assert!(!log.pace_mut().fill(100, 1));
-        assert!(log.pace_mut().fill(200, 1));
+        assert!(!log.pace.fill(0, 1));
+        assert!(!log.pace.fill(100, 1));
+        assert!(log.pace.fill(200, 1));
         assert_eq!(read(&log, 257, true), Ok(256));
     }
 

@@ -33,17 +33,17 @@ use crate::{
     output::{Output, Role},
     pace::Pace,
     proposals::Proposals,
-    reads::{self, Reads},
     timeout::{ElectionTimeout, UNSEEDED_MAX},
 };
 
-/// One Raft node.
 pub struct Node {
     config: Config,
     raw: RawNode<Log>,
     timeout: ElectionTimeout,
     proposals: Proposals,
-    reads: Reads,
+    /// The local and forwarded reads that wait for the leader's first commit in its term. raft-rs would
+    /// drop them, whereas etcd keeps them.
+    deferred_reads: Vec<Message>,
     /// The last term that is durable.
     saved_term: u64,
     /// The readies that have been issued but not acknowledged.
@@ -104,10 +104,9 @@ impl Node {
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw = RawNode::new(&raft_config, log, &logger)
             .expect("a valid configuration and a checked log make a raft node");
-        let mut timeout = ElectionTimeout::new(config.seed, config.election_tick);
         let mut node = Node {
             proposals: Proposals::new(config.max_waiting_proposals, config.max_waiting_bytes),
-            reads: Reads::new(config.max_deferred_reads),
+            deferred_reads: Vec::new(),
             saved_term: raw.raft.term,
             outstanding: VecDeque::new(),
             recovered_commit: raw.raft.raft_log.committed,
@@ -124,12 +123,11 @@ impl Node {
             heartbeats: BTreeMap::new(),
             responders: fewer::Responders::default(),
             reported: Default::default(),
+            timeout: ElectionTimeout::new(config.seed, config.election_tick),
             config,
             raw,
-            timeout: ElectionTimeout::new(0, 1),
         };
-        timeout.settle(&mut node.raw.raft);
-        node.timeout = timeout;
+        node.timeout.settle(&mut node.raw.raft);
         node.positions().check(false);
         Ok(node)
     }
@@ -156,7 +154,7 @@ impl Node {
                 let entry = convert::conf_change_proposal(&change, checked_at.0);
                 self.propose(change.id, entry, true, now_ms, out);
             }
-            Input::ReadIndex { id } => self.read(reads::request(id)),
+            Input::ReadIndex { id } => self.read(convert::read_request(id)),
             Input::HurryReads => self.ask_all(),
             Input::Message(message) => self.message(message, now_ms, out),
             Input::Unreachable(member) => self.raw.report_unreachable(member.0),
@@ -277,7 +275,10 @@ impl Node {
     fn read(&mut self, read: Message) {
         let raft = &mut self.raw.raft;
         if raft.state == StateRole::Leader && (self.leaving || !raft.commit_to_current_term()) {
-            self.reads.defer(read);
+            // If the queue is full, the caller retries.
+            if self.deferred_reads.len() < self.config.max_deferred_reads {
+                self.deferred_reads.push(read);
+            }
         } else {
             // Without a leader the request is lost. That is not an error, because the caller retries.
             let (queued, from) = (raft.msgs.len(), read.from);
@@ -291,11 +292,13 @@ impl Node {
     fn flush_reads(&mut self) {
         let raft = &mut self.raw.raft;
         let leads = raft.state == StateRole::Leader;
-        if self.reads.is_empty() || (leads && (self.leaving || !raft.commit_to_current_term())) {
+        if self.deferred_reads.is_empty()
+            || (leads && (self.leaving || !raft.commit_to_current_term()))
+        {
             return;
         }
-        for read in self.reads.take() {
-            if leads || reads::is_local(&read) {
+        for read in std::mem::take(&mut self.deferred_reads) {
+            if leads || read.from == 0 {
                 let _ = raft.step(read);
             }
         }
@@ -326,7 +329,8 @@ impl Node {
         }
         if message.msg_type == MessageType::MsgPropose {
             let can_propose = self.can_propose();
-            // The mutant shows only if raft appends an empty entry in mid-term, which this queue prevents.
+            // This queue would hide the mutant, which shows only if Raft appends an empty entry in
+            // mid-term.
             let queues = self.leads() && !is_on(Mutant::PromotedAgain);
             self.queue(&mut message, now_ms, |conf_change| !can_propose || conf_change && queues);
             if message.entries.is_empty() {
@@ -375,7 +379,7 @@ impl Node {
 
     fn apply_conf_change(&mut self, change: &raftpb::ConfChange, out: &mut Vec<Output>) {
         let index = self.conf_changes.pop_front();
-        let index = index.expect("each conf change handed out is answered once");
+        let index = index.expect("each conf change is acknowledged once");
         // A change is obsolete if a snapshot has replaced the membership since it was issued.
         if self.conf_index < index {
             self.conf_index = index;
@@ -410,7 +414,7 @@ impl Node {
         if let Some(conf_change) = self.conf_changes.front() {
             assert!(
                 index < *conf_change,
-                "conf change {conf_change} is answered before {index} counts as applied"
+                "conf change {conf_change} is acknowledged before {index} counts as applied"
             );
         }
         self.applied = self.applied.max(index);
@@ -432,7 +436,7 @@ impl Node {
     fn snapshot_taken(&mut self, index: RaftIndex, term: Term, conf_state: raftpb::ConfState) {
         let store = self.raw.store();
         if index.0 < store.snapshot_index() {
-            return; // A leader's snapshot has overtaken it.
+            return; // A newer snapshot has arrived from the leader.
         }
         assert!(index.0 <= self.applied, "snapshot {index} is of applied entries");
         let conf_state = convert::conf_state_in(conf_state);
@@ -449,7 +453,7 @@ impl Node {
     }
 
     fn compact(&mut self, index: RaftIndex) {
-        let needed = self.oldest_snapshot_on_its_way().unwrap_or(u64::MAX);
+        let needed = self.oldest_snapshot_in_flight().unwrap_or(u64::MAX);
         let applied = self.raw.raft.raft_log.applied;
         let enough = self.raw.store().index_above(self.config.max_log_bytes);
         let index = index.0.max(enough).min(needed).min(applied);

@@ -8,27 +8,22 @@ use api::{
 /// The current role of a member in Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// The member follows a leader, or waits for one.
     #[default]
     Follower,
     /// The member asks whether it could win an election.
     PreCandidate,
-    /// The member asks for votes.
     Candidate,
-    /// The member is the leader.
     Leader,
 }
 
 /// An action for the caller. Outputs must be executed in the order in which they are produced.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
-    /// The term has changed.
     Term(Term),
     /// The leader or this member's role has changed.
     SoftState {
         /// The leader, or 0 if it is unknown.
         leader: MemberId,
-        /// This member's role.
         role: Role,
     },
     /// The leader has confirmed that `index` covers everything committed before the read was requested.
@@ -36,7 +31,6 @@ pub enum Output {
     ReadReady {
         /// The ID of the [`Input::ReadIndex`](crate::Input::ReadIndex).
         id: u64,
-        /// The index to wait for.
         index: RaftIndex,
     },
     /// Apply these entries once each, in order. They are committed and locally durable. Each membership
@@ -69,7 +63,6 @@ pub enum Output {
         ready: u64,
         /// The term, vote and commit index, if one of them has changed.
         hard_state: Option<HardState>,
-        /// The entries to append.
         entries: Vec<Entry>,
         /// Whether the ready must be synced before it is acknowledged. If not, it only advances the
         /// commit index, and it needs no acknowledgement.
@@ -77,7 +70,6 @@ pub enum Output {
     },
     /// The set of members after an [`Input::ApplyConfChange`](crate::Input::ApplyConfChange).
     ConfState {
-        /// The index of the change.
         index: RaftIndex,
         /// The members, in ascending order of ID.
         conf_state: ConfState,
@@ -91,7 +83,6 @@ pub enum Output {
     Refused {
         /// The sender that the message names.
         from: MemberId,
-        /// The reason for the rejection.
         refusal: Refusal,
     },
 }
@@ -99,22 +90,17 @@ pub enum Output {
 /// The reason why a peer's message was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The message is addressed to another member.
     #[error("message is for another member")]
     WrongMember,
     /// The sender's ID is 0 or this member's own.
     #[error("message has an invalid sender ID")]
     WrongSender,
-    /// The message type is unknown or only for local use.
     #[error("message type is unknown or local")]
     WrongType,
-    /// The message type requires a term, but there is none.
     #[error("message has no term")]
     NoTerm,
-    /// The entries that the message type requires are missing or not consecutive.
     #[error("message has missing or unordered entries")]
     WrongEntries,
-    /// The message acknowledges entries that this leader does not have.
     #[error("message acknowledges entries beyond the log")]
     BeyondLog,
     /// This member acknowledged entries that are missing from its WAL, so the WAL was lost. The member

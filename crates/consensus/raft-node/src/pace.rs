@@ -1,35 +1,35 @@
-//! How fast a follower far behind is sent what a quorum already has.
+//! Limits the rate at which followers that are far behind receive committed entries.
 //!
-//! The log in memory could be sent in a moment, and would then take the disks and processors that the
-//! others need: those of the leader where members share a machine, those of the follower always. So
-//! reads of such entries draw on a bucket of bytes that time fills, and a refused read is tried again
-//! when there is something in it. The cluster can wait for nobody who is paced:
+//! Sending the whole in-memory log at once would saturate the follower's disk and CPU, and the
+//! leader's too if they share a machine. Reads of such entries therefore draw on a token bucket,
+//! and a refused read is retried when the bucket has refilled. The limit never delays the cluster:
 //!
-//! - Whatever is appended earns more than itself for each follower that waits: one that is paced comes
-//!   nearer under any load.
-//! - Entries that are not committed yet, and the last few that are, are never paced.
-//! - Nobody is while commits stand still or leadership is on its way to somebody.
+//! - Each appended byte adds more than one byte to the bucket for each waiting follower, so a
+//!   follower catches up under any load.
+//! - Uncommitted entries and the most recent committed ones are never limited.
+//! - The limit is suspended while commits are stalled or leadership is being transferred.
 
 use std::cell::Cell;
 
-/// A follower that misses no more committed bytes is not far behind.
+/// A follower that lacks at most this many committed bytes is not limited.
 pub(crate) const NEAR_BYTES: u64 = 256 << 10;
-/// The most bytes of entries in a message that is paced; one entry always fits. Each costs its
-/// receiver a sync.
+/// The size limit for the entries of a rate-limited message. One entry always fits. Each message
+/// costs the follower a sync.
 pub(crate) const MESSAGE_BYTES: u64 = thresholds::CATCH_UP_MESSAGE_BYTES as u64;
-/// Bytes that each appended byte adds to the bucket, for each follower that waits.
+/// The bytes that each appended byte adds to the bucket, per waiting follower.
 const EARNED: i64 = 2;
-/// A bucket holds what so many milliseconds fill.
+/// The bucket's capacity, in milliseconds of its rate.
 const BURST_MS: u64 = 100;
 
-/// The bucket. Reads of the log borrow it: what they take is counted in cells.
+/// The token bucket. Raft reads the log through a shared reference, so reads update it through
+/// cells.
 #[derive(Debug)]
 pub(crate) struct Pace {
-    /// Bytes that a millisecond fills; 0 paces nobody.
+    /// Bytes per millisecond. 0 disables the limit.
     rate_ms: i64,
-    /// May be negative: the last read took more than there was.
+    /// Negative if the last read took more than was available.
     bytes: Cell<i64>,
-    /// Whether a read was refused since the bucket was last seen to.
+    /// Whether a refused read is waiting to be retried.
     refused: Cell<bool>,
     filled_at: Option<u64>,
     appended: u64,
@@ -38,7 +38,7 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// A full bucket that fills at `rate` bytes a second; 0 paces nobody.
+    /// Creates a full bucket that refills at `rate` bytes per second. 0 disables the limit.
     pub(crate) fn new(rate: u64) -> Pace {
         let rate_ms = i64::try_from(rate.div_ceil(1000)).unwrap_or(i64::MAX / BURST_MS as i64);
         Pace {
@@ -52,7 +52,6 @@ impl Pace {
         }
     }
 
-    /// So many bytes were appended to the log.
     pub(crate) fn appended(&mut self, bytes: u64) {
         self.appended = self.appended.saturating_add(bytes);
     }
@@ -63,12 +62,12 @@ impl Pace {
         self.suspended = suspended;
     }
 
-    /// The last committed entry that reads which begin at or before it may be paced for.
+    /// Returns the last index to which the limit applies, or 0 if it is off.
     pub(crate) fn paces_up_to(&self) -> u64 {
         if self.suspended || self.rate_ms == 0 { 0 } else { self.committed }
     }
 
-    /// Whether a paced read may take something now.
+    /// Returns whether a limited read may proceed now, and remembers a refusal.
     pub(crate) fn admits(&self) -> bool {
         let admitted = self.bytes.get() > 0;
         if !admitted {
@@ -77,14 +76,13 @@ impl Pace {
         admitted
     }
 
-    /// A paced read has taken so much.
     pub(crate) fn take(&self, bytes: u64) {
         let taken = i64::try_from(bytes).unwrap_or(i64::MAX);
         self.bytes.set(self.bytes.get().saturating_sub(taken));
     }
 
-    /// Fills the bucket for the time that has passed, and for what was appended while `waiting`
-    /// followers wait. True when somebody was refused and may try again.
+    /// Refills the bucket for the elapsed time, and for the bytes appended while `waiting`
+    /// followers waited. Returns whether a refused read may be retried now.
     pub(crate) fn fill(&mut self, now_ms: u64, waiting: usize) -> bool {
         let passed = now_ms.saturating_sub(self.filled_at.unwrap_or(now_ms)).min(BURST_MS) as i64;
         self.filled_at = Some(now_ms);
@@ -101,7 +99,7 @@ impl Pace {
         again
     }
 
-    /// In how many milliseconds somebody who was refused may try again.
+    /// Returns in how many milliseconds a refused read may be retried.
     pub(crate) fn due_in_ms(&self) -> Option<u64> {
         let missing = 1_i64.saturating_sub(self.bytes.get()).max(0) as u64;
         self.refused.get().then(|| missing.div_ceil(self.rate_ms.max(1) as u64).max(1))
@@ -129,7 +127,7 @@ mod tests {
         assert!(!pace.admits());
         pace.appended(1_100_000);
         assert!(pace.fill(16, 1), "twice what was appended");
-        // A long time fills no more than a burst.
+        // The bucket does not fill beyond its capacity.
         pace.fill(1_000_000, 0);
         assert_eq!(pace.bytes.get(), 1_000_000);
     }
@@ -143,7 +141,7 @@ mod tests {
         assert!(!pace.admits());
         pace.observe(50, true);
         assert_eq!(pace.paces_up_to(), 0);
-        assert!(pace.fill(0, 0), "whoever was refused may try again");
+        assert!(pace.fill(0, 0), "a refused read may be retried");
         let mut pace = Pace::new(0);
         pace.observe(50, false);
         assert_eq!(pace.paces_up_to(), 0);

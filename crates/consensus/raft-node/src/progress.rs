@@ -1,41 +1,35 @@
-//! The positions of a member in its log, and how they are ordered:
+//! A member's positions in its Raft log, which are always in this order:
 //!
 //! ```text
 //!   compacted <= snapshot <= applied <= handed <= committed <= last
 //!                                       handed <= persisted <= last
 //! ```
 //!
-//! `compacted`: gone from memory. `snapshot`: offered to followers too far behind. `applied`: in the
-//! state machine. `handed`: given to the state machine. `committed`: on a quorum. `persisted`: on the
-//! own disk. `last`: in memory.
-//!
-//! While a leader's snapshot is being installed, `snapshot` and `compacted` are already at its index
-//! and `applied` follows when the store has been replaced; the disk may be behind it, too.
+//! The exception is the installation of a snapshot from the leader. `snapshot` and `compacted` move to
+//! its index first, and `applied` and `persisted` follow when the backend and the WAL have it.
 
 use api::ids::RaftIndex;
 
-/// The positions at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Positions {
-    /// The last entry that memory no longer holds.
+    /// The last entry that was discarded from memory.
     pub compacted: RaftIndex,
-    /// The snapshot offered to followers too far behind.
+    /// The snapshot that is offered to followers that are too far behind.
     pub snapshot: RaftIndex,
-    /// The last entry in the state machine.
+    /// The last entry that the state machine has applied.
     pub applied: RaftIndex,
     /// The last entry given to the state machine.
     pub handed: RaftIndex,
     /// The last entry known to be on a quorum.
     pub committed: RaftIndex,
-    /// The last entry on the own disk.
+    /// The last entry on this member's disk.
     pub persisted: RaftIndex,
-    /// The last entry.
     pub last: RaftIndex,
 }
 
 impl Positions {
-    /// Panics, naming the positions, when they are out of order. `restoring` while a leader's
-    /// snapshot is being installed.
+    /// Panics if the positions are out of order. `restoring` is set while a snapshot from the
+    /// leader is being installed.
     pub(crate) fn check(&self, restoring: bool) {
         let log = self.compacted <= self.snapshot
             && self.applied <= self.handed
@@ -68,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn each_disorder_is_found() {
+    fn positions_out_of_order_panic() {
         for p in [
             [3, 2, 3, 4, 5, 5, 7],
             [1, 4, 3, 4, 5, 5, 7],

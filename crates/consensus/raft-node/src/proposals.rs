@@ -43,14 +43,12 @@ impl Proposals {
         count != 0 && (self.max_count <= count || self.max_bytes < bytes)
     }
 
-    /// Appends a proposal.
     pub(crate) fn push(&mut self, entry: Entry, conf_change: bool, since_ms: u64) {
         self.bytes += payload_len(&entry);
         let queue = if conf_change { &mut self.conf_changes } else { &mut self.normal };
         queue.push_back(Waiting { since_ms, entry });
     }
 
-    /// Returns the number of queued proposals.
     pub(crate) fn len(&self) -> usize {
         self.normal.len() + self.conf_changes.len()
     }
@@ -76,8 +74,8 @@ impl Proposals {
         Some(entry)
     }
 
-    /// Discards the membership changes that were checked before the change at `conf_index`. Those from
-    /// etcd members do not say when they were checked, and count as checked on their arrival.
+    /// Discards the membership changes that were checked before the change at `conf_index`. Those
+    /// from etcd members carry no such index, and count as checked on their arrival.
     pub(crate) fn discard_outdated(&mut self, conf_index: u64) {
         self.conf_changes.retain_mut(|Waiting { entry, .. }| {
             if entry.index == 0 {
@@ -138,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn old_ones_are_forgotten() {
+    fn old_proposals_expire() {
         let mut proposals = Proposals::new(10, 1000);
         for (since, conf_change) in [(1, false), (2, true), (3, false), (4, true)] {
             proposals.push(of_size(1), conf_change, since);

@@ -1,4 +1,4 @@
-//! Scenarios: one member alone, and several on a simulated network and disk.
+//! Tests of single nodes and of clusters, on a simulated network and disk.
 
 mod chaos;
 mod cluster;
@@ -11,7 +11,15 @@ mod reads;
 mod single;
 mod snapshot;
 
+use api::{
+    ids::RaftIndex,
+    raftpb::{ConfChange, ConfChangeType},
+};
+
+use crate::Input;
+
 /// Proposes a membership change without the index at which it was checked, as etcd does.
-fn change_from_etcd(change: api::raftpb::ConfChange) -> crate::Input {
-    crate::Input::ProposeConfChange { change, checked_at: api::ids::RaftIndex(0) }
+fn change_from_etcd(kind: ConfChangeType, node_id: u64) -> Input {
+    let change = ConfChange { r#type: kind as i32, node_id, ..ConfChange::default() };
+    Input::ProposeConfChange { change, checked_at: RaftIndex(0) }
 }

@@ -1,16 +1,17 @@
-//! Election timeouts from the seed. raft-rs draws one from the thread's generator whenever it resets
-//! itself; here every such draw is detected and replaced by ours (raft paper, 5.2: random timeouts
-//! make split votes rare; they need not be unpredictable).
+//! Makes election timeouts depend only on the seed. raft-rs draws a timeout from the thread's
+//! random generator whenever it resets its state, and this module replaces each such value.
+//! Timeouts must be random to make split votes rare (Raft paper, section 5.2), but need not be
+//! unpredictable.
 //!
-//! Detection: raft-rs is told that timeouts may be as long as [`UNSEEDED_MAX`] ticks, so that what it
-//! draws is, but for one chance in 2^59, none of ours, and a value that is not ours means a reset.
+//! To detect a reset, raft-rs is allowed timeouts of up to [`UNSEEDED_MAX`] ticks. Its value then
+//! equals a seeded one with a probability of only 2^-59.
 
 use crate::convert::{Raft, Storage};
 
-/// The upper end of what raft-rs itself draws from.
+/// The upper bound of the timeouts that raft-rs draws.
 pub(crate) const UNSEEDED_MAX: usize = usize::MAX;
 
-/// The generator and the timeout in force.
+/// The seeded generator and the current timeout.
 #[derive(Debug)]
 pub(crate) struct ElectionTimeout {
     random: SplitMix64,
@@ -23,7 +24,7 @@ impl ElectionTimeout {
         ElectionTimeout { random: SplitMix64(seed), election_tick, current: 0 }
     }
 
-    /// To be called after everything that may have reset `raft` and before its next tick.
+    /// Must be called after anything that may have reset `raft`, and before its next tick.
     pub(crate) fn settle<T: Storage>(&mut self, raft: &mut Raft<T>) {
         if raft.randomized_election_timeout() == self.current {
             return;
@@ -34,12 +35,12 @@ impl ElectionTimeout {
     }
 }
 
-/// Steele, Lea and Flood's generator: small, and the same everywhere.
+/// The generator of Steele, Lea and Flood. It is small, and gives the same sequence on every
+/// platform.
 #[derive(Debug)]
 pub(crate) struct SplitMix64(pub(crate) u64);
 
 impl SplitMix64 {
-    /// The next number.
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;

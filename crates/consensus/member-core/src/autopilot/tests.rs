@@ -1,4 +1,5 @@
-//! The lookout and the rules together, on a cluster that commits ten entries between two looks.
+//! Tests of the replication status and the autopilot, on a cluster that commits ten entries per
+//! sample.
 
 use std::collections::BTreeSet;
 
@@ -12,15 +13,15 @@ use crate::lookout::Lookout;
 /// A cluster that member 1 leads.
 struct Rig {
     members: Vec<(Member, PeerProgress)>,
-    /// Members that do not answer.
+    /// Members that do not respond.
     down: BTreeSet<u64>,
-    /// Members that answer heartbeats and take no entries.
+    /// Members that respond to heartbeats but accept no entries.
     stuck: BTreeSet<u64>,
     policy: Policy,
     term: u64,
     committed: u64,
     now_ms: u64,
-    lookout: Lookout,
+    tracker: Lookout,
     pilot: Autopilot,
     view: Vec<Standing>,
 }
@@ -40,7 +41,7 @@ impl Rig {
             term: 1,
             committed: 0,
             now_ms: 0,
-            lookout: Lookout::new(1_000),
+            tracker: Lookout::new(1_000),
             pilot: Autopilot::default(),
             view: Vec::new(),
         };
@@ -62,7 +63,7 @@ impl Rig {
         self.members.push((Member { id: peer.id, is_learner: learner, ..Member::default() }, peer));
     }
 
-    /// Lets time pass, and returns the steps that were taken.
+    /// Advances the clock, and returns the steps that were taken.
     fn run(&mut self, seconds: u64) -> Vec<Step> {
         (0..seconds * 1000 / LOOK_MS).filter_map(|_| self.look()).collect()
     }
@@ -92,7 +93,7 @@ impl Rig {
         };
         let (members, peers): (Vec<_>, Vec<_>) = self.members.iter().cloned().unzip();
         let members = Membership::from_members(ClusterId(1), 1, members);
-        self.view = self.lookout.look(&status, &peers, &members, self.now_ms);
+        self.view = self.tracker.look(&status, &peers, &members, self.now_ms);
         let step = self.pilot.step(&self.view, &self.policy)?;
         let at = peers.iter().position(|peer| peer.id == step.member()).unwrap();
         match step {
@@ -107,8 +108,8 @@ impl Rig {
     }
 }
 
-fn exchange(dead: u64, heir: u64) -> [Step; 2] {
-    [Step::RemoveDead(MemberId(dead)), Step::Promote(MemberId(heir))]
+fn exchange(dead: u64, replacement: u64) -> [Step; 2] {
+    [Step::RemoveDead(MemberId(dead)), Step::Promote(MemberId(replacement))]
 }
 
 #[test]
@@ -116,7 +117,7 @@ fn a_learner_is_promoted_five_seconds_after_it_has_caught_up() {
     let mut rig = Rig::new(3);
     rig.add(4, true);
     rig.stuck.insert(4);
-    assert_eq!(rig.run(100), [], "one that answers is not taken for one that never started");
+    assert_eq!(rig.run(100), [], "a responding member counts as started");
     assert_eq!(rig.obstacle(), Some(Obstacle::Behind(rig.committed)));
     rig.stuck.clear();
     assert_eq!((rig.run(4), rig.obstacle()), (vec![], Some(Obstacle::Unproven)));
@@ -124,7 +125,7 @@ fn a_learner_is_promoted_five_seconds_after_it_has_caught_up() {
 }
 
 #[test]
-fn nothing_happens_while_it_is_off() {
+fn a_disabled_autopilot_changes_nothing() {
     let mut rig = Rig::new(3);
     let off = AutopilotSettings { enabled: Some(false), ..AutopilotSettings::default() };
     rig.policy = rig.policy.overridden(&off);
@@ -133,7 +134,7 @@ fn nothing_happens_while_it_is_off() {
 }
 
 #[test]
-fn a_permanent_learner_is_not_promoted_and_replaces_nobody() {
+fn a_permanent_learner_is_not_promoted_and_replaces_no_voter() {
     let mut rig = Rig::new(3);
     rig.add(9, true);
     assert_eq!(rig.run(100), []);
@@ -155,7 +156,7 @@ fn each_ready_learner_replaces_one_dead_voter() {
 }
 
 #[test]
-fn a_voter_that_restarts_is_waited_for() {
+fn a_restarting_voter_is_not_replaced() {
     let mut rig = Rig::new(3);
     rig.down.insert(3);
     rig.add(4, true);
@@ -165,7 +166,7 @@ fn a_voter_that_restarts_is_waited_for() {
 }
 
 #[test]
-fn neither_a_jump_of_the_clock_nor_an_earlier_term_counts_as_silence() {
+fn clock_jumps_and_earlier_terms_do_not_count_as_downtime() {
     let mut rig = Rig::new(3);
     rig.down.insert(3);
     rig.add(4, true);
@@ -197,14 +198,14 @@ fn a_member_that_never_starts_is_removed() {
 }
 
 #[test]
-fn lag_is_told_in_entries_and_time_however_long_it_lasts() {
+fn lag_is_reported_in_entries_and_time_however_long_it_lasts() {
     let mut rig = Rig::new(5);
     rig.down.insert(5);
     rig.run(1_000);
     rig.stuck.insert(4);
     rig.run(3);
-    let told = |s: &Standing| (s.state, s.entries_behind, s.behind_ms, s.silent_ms);
-    assert_eq!(told(&rig.view[2]), (State::InSync, 0, 0, 0));
-    assert_eq!(told(&rig.view[3]), (State::Behind, 120, 2_750, 0));
-    assert_eq!(told(&rig.view[4]), (State::Silent, 40_120, 1_002_750, 1_003_000));
+    let lag = |s: &Standing| (s.state, s.entries_behind, s.behind_ms, s.silent_ms);
+    assert_eq!(lag(&rig.view[2]), (State::InSync, 0, 0, 0));
+    assert_eq!(lag(&rig.view[3]), (State::Behind, 120, 2_750, 0));
+    assert_eq!(lag(&rig.view[4]), (State::Silent, 40_120, 1_002_750, 1_003_000));
 }

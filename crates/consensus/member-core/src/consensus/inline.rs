@@ -5,29 +5,28 @@
 //! they apply another.
 
 /// The number of light steps before the member returns to the inline mode. Each switch costs a wake-up.
-const CALM_STEPS: u32 = 64;
+const LIGHT_STEPS: u32 = 64;
 
-/// The current mode and the recent load.
 pub(super) struct InlinePolicy {
     /// A step with this many entries or more is heavy.
     entries_max: usize,
     /// The number of light steps since the last heavy one.
-    calm: u32,
+    light_steps: u32,
     /// Whether the inline mode was chosen last.
     chosen: Option<bool>,
 }
 
 impl InlinePolicy {
     pub(super) fn new(entries_max: usize) -> InlinePolicy {
-        InlinePolicy { entries_max, calm: 0, chosen: None }
+        InlinePolicy { entries_max, light_steps: 0, chosen: None }
     }
 
     /// Makes all further steps count as light or as heavy, and shortens the wait for the inline mode.
     pub(super) fn force(&mut self, inline: bool) {
         self.entries_max = if inline { usize::MAX } else { 0 };
-        // A member with peers has no calm steps, and must stay far from the inline mode.
-        if inline && self.calm > 0 {
-            self.calm = self.calm.max(CALM_STEPS - 1);
+        // A member with peers has no light steps, and must not get close to the inline mode.
+        if inline && self.light_steps > 0 {
+            self.light_steps = self.light_steps.max(LIGHT_STEPS - 1);
         }
     }
 
@@ -38,7 +37,7 @@ impl InlinePolicy {
 
     /// Returns whether jobs run on other threads, and will still do so after the next step.
     pub(super) fn is_far_from_inline(&self) -> bool {
-        self.chosen == Some(false) && self.calm + 1 < CALM_STEPS
+        self.chosen == Some(false) && self.light_steps + 1 < LIGHT_STEPS
     }
 
     /// Chooses the mode for a step with `entries` new entries, and returns it if it has changed.
@@ -50,12 +49,12 @@ impl InlinePolicy {
         is_idle: bool,
     ) -> Option<bool> {
         if has_others || entries >= self.entries_max {
-            self.calm = 0;
+            self.light_steps = 0;
         } else if is_idle {
-            self.calm = self.calm.saturating_add(1);
+            self.light_steps = self.light_steps.saturating_add(1);
         }
-        let enough = if self.chosen == Some(false) { CALM_STEPS } else { 1 };
-        let choice = self.calm >= enough;
+        let enough = if self.chosen == Some(false) { LIGHT_STEPS } else { 1 };
+        let choice = self.light_steps >= enough;
         (self.chosen.replace(choice) != Some(choice)).then_some(choice)
     }
 }
@@ -65,16 +64,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_entries_at_once_go_to_other_threads_until_it_has_been_calm_for_long() {
+    fn a_large_batch_switches_to_threads_until_the_load_has_been_light_for_long() {
         let mut policy = InlinePolicy::new(10);
         assert_eq!(policy.choose(false, 9, true), Some(true));
         assert_eq!(policy.choose(false, 9, true), None);
         assert_eq!(policy.choose(false, 10, true), Some(false));
-        for _ in 1..CALM_STEPS {
+        for _ in 1..LIGHT_STEPS {
             assert_eq!(policy.choose(false, 1, true), None);
         }
         assert!(!policy.is_far_from_inline());
-        assert_eq!(policy.choose(false, 1, false), None, "the others are still at work");
+        assert_eq!(policy.choose(false, 1, false), None, "the other threads still have jobs");
         assert_eq!(policy.choose(false, 1, true), Some(true));
     }
 
@@ -95,10 +94,10 @@ mod tests {
     }
 
     #[test]
-    fn a_member_with_others_never_does_everything_on_one_thread() {
+    fn a_member_with_peers_never_runs_inline() {
         let mut policy = InlinePolicy::new(10);
         assert_eq!(policy.choose(true, 0, true), Some(false));
-        assert!((0..2 * CALM_STEPS).all(|_| policy.choose(true, 0, true).is_none()));
+        assert!((0..2 * LIGHT_STEPS).all(|_| policy.choose(true, 0, true).is_none()));
         assert!(!policy.is_inline());
     }
 }

@@ -8,7 +8,7 @@ use raft_node::{Config, Recovered};
 use super::*;
 use crate::snapshots;
 
-/// An executor that only records its jobs.
+/// A runner that only records its jobs.
 #[derive(Default)]
 struct Recorder(Vec<String>);
 
@@ -58,7 +58,7 @@ fn settle(consensus: &mut Consensus) -> Vec<String> {
 }
 
 #[test]
-fn alone_an_entry_is_persisted_applied_and_readable_in_one_go() {
+fn a_single_member_persists_and_applies_an_entry_in_one_settle() {
     let mut consensus = member(&[1]);
     assert_eq!(consensus.tick(0), Ticked::Passed);
     assert_eq!(settle(&mut consensus), ["inline: true", "persist 1", "apply 1"]);
@@ -71,7 +71,7 @@ fn alone_an_entry_is_persisted_applied_and_readable_in_one_go() {
 }
 
 #[test]
-fn with_a_learner_others_work_while_this_thread_goes_on() {
+fn adding_a_learner_switches_to_the_threaded_mode() {
     let mut consensus = member(&[1]);
     consensus.tick(0);
     settle(&mut consensus);
@@ -91,7 +91,7 @@ fn with_a_learner_others_work_while_this_thread_goes_on() {
 }
 
 #[test]
-fn one_that_has_not_joined_yet_is_not_alone() {
+fn a_member_that_has_not_joined_yet_does_not_run_inline() {
     assert_eq!(settle(&mut member(&[])), ["inline: false"]);
     assert_eq!(settle(&mut member(&[1, 2, 3])), ["inline: false"]);
 }

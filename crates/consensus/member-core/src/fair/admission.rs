@@ -45,11 +45,9 @@ pub enum Lane {
 /// The state of a queue at the moment when a request arrives.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
-    /// The window.
     pub window: u64,
     /// The cost of the running requests in each [`Lane`].
     pub running: [u64; 3],
-    /// Whether any request waits.
     pub has_waiting: bool,
     /// Whether ordinary requests may use only a third of the window.
     pub is_narrowed: bool,
@@ -93,8 +91,8 @@ pub fn write_window(latency: u64) -> u64 {
     latency.saturating_mul(4).clamp(WRITE_WINDOW_MIN, WRITE_WINDOW_MAX)
 }
 
-/// Returns whether a write that visits so many keys is *long*. Every member applies it in log order, and
-/// nothing can overtake it there.
+/// Returns whether a write that visits this many keys is *long*. Every member applies it in log
+/// order, so no other write can overtake it.
 pub fn is_long_write(keys: u64) -> bool {
     super::cost(0, 0, keys) > WRITE_WINDOW_MIN
 }
@@ -120,8 +118,8 @@ pub fn overlap<'a>(ranges: impl IntoIterator<Item = &'a KeyRange>) -> usize {
     depths.max().unwrap_or(0)
 }
 
-/// Returns how long the next long write waits after one that took `took` microseconds. While the member
-/// has other requests, long writes get a fifth of the time, so that most of those never meet one.
+/// Returns how long the next long write waits after one that took `took` microseconds. While the
+/// member has other requests, long writes get a fifth of the time, so that they delay few of them.
 pub fn rest_after_long_write(took: u64, has_others: bool) -> u64 {
     if has_others { took.saturating_mul(4).min(REST_MAX) } else { 0 }
 }

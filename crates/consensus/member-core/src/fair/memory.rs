@@ -1,12 +1,12 @@
-//! Decides who may take more of the memory budget that all clients share.
+//! Decides which clients and connections may take more of the shared memory budget.
 //!
-//! A consumer may hold a multiple of what is still free (the dynamic thresholds of Choudhury and Hahne).
-//! As the budget fills, the largest consumer therefore stops first and some memory always remains for
-//! smaller ones, without anyone having to compare consumers.
+//! A consumer may hold a multiple of the memory that is still free (the dynamic thresholds of
+//! Choudhury and Hahne). As the budget fills, the largest consumer therefore stops first and some
+//! memory always remains for smaller ones. Consumers never have to be compared with each other.
 
 /// The memory that any connection may hold, even if the budget is exhausted.
 const GUARANTEED_BYTES: usize = 64 << 10;
-/// A need up to this size is still met when larger ones of the same connection are not.
+/// Requests up to this size are still granted when larger ones of the same connection are not.
 pub const SMALL_BYTES: usize = 32 << 10;
 
 /// The purpose of memory.
@@ -26,7 +26,6 @@ pub enum Need {
 /// The memory in use, including the bytes that are being requested.
 #[derive(Clone, Copy, Debug)]
 pub struct Usage {
-    /// The budget.
     pub limit: usize,
     /// The memory of all clients.
     pub total: usize,
@@ -36,14 +35,11 @@ pub struct Usage {
     pub connection: usize,
 }
 
-/// The parts of a [`Usage`] that were taken as [`Need::Lasting`].
+/// The parts of the corresponding fields of [`Usage`] that were taken as [`Need::Lasting`].
 #[derive(Clone, Copy, Debug)]
 pub struct Lasting {
-    /// The part of all clients.
     pub total: usize,
-    /// The part of the requesting client.
     pub client: usize,
-    /// The part of the requesting connection.
     pub connection: usize,
 }
 

@@ -9,14 +9,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// The virtual time of one unit of cost at weight 1. It keeps the division by a weight precise.
 const SCALE: u64 = 1 << 12;
 
-/// The sender of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Sender {
-    /// The client.
     pub client: u64,
     /// The client's share relative to others. It is at least 1.
     pub weight: u32,
-    /// The connection.
     pub connection: u64,
 }
 
@@ -30,13 +27,12 @@ impl<T> Default for FairQueue<T> {
 }
 
 impl<T> FairQueue<T> {
-    /// Adds a request.
     pub fn push(&mut self, sender: Sender, cost: u64, request: T) {
         let connections = self.0.activate(sender.client, sender.weight);
         connections.activate(sender.connection, 1).push_back((cost, request));
     }
 
-    /// Removes the request whose turn it is, and charges its cost to its client and connection.
+    /// Removes the next request, and charges its cost to its client and connection.
     pub fn pop(&mut self) -> Option<T> {
         let served = self.0.serve(|connections| {
             let served = connections.serve(|requests| {
@@ -48,13 +44,13 @@ impl<T> FairQueue<T> {
         served.map(|(_, request)| request)
     }
 
-    /// Returns whether no request waits.
     pub fn is_empty(&self) -> bool {
         self.0.active.is_empty()
     }
 }
 
-/// One level of the hierarchy. A flow is a client or a connection, and `F` holds what it has waiting.
+/// One level of the hierarchy. A flow is a client or a connection, and `F` holds its waiting
+/// requests.
 #[derive(Default)]
 struct Flows<F> {
     /// The virtual time at which a new flow starts.

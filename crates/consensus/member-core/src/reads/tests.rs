@@ -1,4 +1,4 @@
-//! Rounds, with events in every order that matters.
+//! Tests of ReadIndex rounds with different orders of events.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn reads() -> Reads<&'static str> {
     Reads::new(LIMITS)
 }
 
-/// Begins a round for `reader`, with raft asked under `id`.
+/// Begins a round for `reader`, and requests its read index under `id`.
 fn begin(reads: &mut Reads<&'static str>, reader: &'static str, id: u64, now_ms: u64) {
     reads.join(reader);
     assert_eq!(reads.step(now_ms), Step::Ask { unanswered: None });
@@ -18,7 +18,7 @@ fn begin(reads: &mut Reads<&'static str>, reader: &'static str, id: u64, now_ms:
 #[test]
 fn readers_that_come_during_a_round_wait_for_the_next_one() {
     let mut reads = reads();
-    assert!(reads.join("a"), "somebody has to drive the rounds");
+    assert!(reads.join("a"), "the first reader drives the rounds");
     assert_eq!(reads.step(0), Step::Ask { unanswered: None });
     reads.asked(1, 0);
     assert!(!reads.join("late"));
@@ -30,7 +30,7 @@ fn readers_that_come_during_a_round_wait_for_the_next_one() {
     assert_eq!(reads.step(5), Step::Ended(vec!["a"], Ok(())));
     assert_eq!(reads.step(5), Step::Ask { unanswered: None });
     reads.asked(2, 5);
-    // The answer to the round before is from before this reader came.
+    // The response to the previous round predates this reader.
     reads.confirmed(1, RaftIndex(7));
     assert_eq!(reads.step(6), Step::Wait { until_ms: 505, index: None });
     reads.confirmed(2, RaftIndex(9));
@@ -41,10 +41,10 @@ fn readers_that_come_during_a_round_wait_for_the_next_one() {
 }
 
 #[test]
-fn raft_is_asked_again_until_the_deadline_however_often_that_is() {
+fn requests_are_retried_until_the_deadline() {
     let mut reads = reads();
     begin(&mut reads, "a", 1, 100);
-    // A leader's first commits come in between: attempts are not counted, time is.
+    // The round is limited by time, not by the number of requests.
     for id in 2..40 {
         reads.first_commit();
         assert_eq!(reads.step(110), Step::Ask { unanswered: None });
@@ -58,7 +58,7 @@ fn raft_is_asked_again_until_the_deadline_however_often_that_is() {
 }
 
 #[test]
-fn an_answer_to_any_attempt_of_the_round_will_do() {
+fn a_response_to_any_request_confirms_the_round() {
     let mut reads = reads();
     begin(&mut reads, "a", 1, 0);
     assert_eq!(reads.step(500), Step::Ask { unanswered: Some(1) });
@@ -73,7 +73,7 @@ fn a_new_leader_ends_only_a_round_that_is_not_confirmed() {
     let mut reads = reads();
     begin(&mut reads, "a", 1, 0);
     reads.leader_changed(MemberId(0));
-    assert!(matches!(reads.step(1), Step::Wait { .. }), "the one before may come back");
+    assert!(matches!(reads.step(1), Step::Wait { .. }), "the previous leader may return");
     reads.leader_changed(MemberId(2));
     assert_eq!(reads.step(1), Step::Ended(vec!["a"], Err(Failed::LeaderChanged)));
     begin(&mut reads, "b", 2, 1);
@@ -92,7 +92,7 @@ fn reads_fail_when_their_index_is_not_applied_in_time() {
 }
 
 #[test]
-fn an_unanswered_attempt_is_hurried_once() {
+fn a_late_request_is_hurried_once() {
     let mut reads = Reads::new(Limits { hurry_ms: 3, ..LIMITS });
     begin(&mut reads, "a", 1, 100);
     assert_eq!(reads.step(102), Step::Wait { until_ms: 103, index: None });

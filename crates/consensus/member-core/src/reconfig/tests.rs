@@ -1,4 +1,4 @@
-//! The rules at every size of cluster that they differ in.
+//! Tests of the checks at every cluster size at which their results differ.
 
 use api::ids::{ClusterId, RaftIndex};
 use raft_node::ReplicationState;
@@ -7,12 +7,12 @@ use super::*;
 
 const OWN: MemberId = MemberId(1);
 
-/// A cluster of `started` voters with names, `silent` ones without, and `learners`; ids from 1.
-fn cluster(started: u64, silent: u64, learners: u64) -> Membership {
-    let members = (1..=started + silent + learners).map(|id| Member {
+/// Returns a cluster of `started` voters, `unstarted` voters and `learners`, with IDs from 1.
+fn cluster(started: u64, unstarted: u64, learners: u64) -> Membership {
+    let members = (1..=started + unstarted + learners).map(|id| Member {
         id: MemberId(id),
         name: if id <= started { format!("m{id}") } else { String::new() },
-        is_learner: id > started + silent,
+        is_learner: id > started + unstarted,
         ..Member::default()
     });
     Membership::from_members(ClusterId(7), 1, members)
@@ -26,7 +26,7 @@ fn learner() -> Member {
     Member { is_learner: true, ..Member::default() }
 }
 
-/// Runs `check` where these members are connected since so many milliseconds.
+/// Runs `check` with these connections, each given as a member ID and an age in milliseconds.
 fn with<T>(connected: &[(u64, u64)], check: impl Fn(&Links) -> T) -> T {
     let connected_for = |id: MemberId| {
         let found = connected.iter().find(|(other, _)| *other == id.0);
@@ -49,13 +49,13 @@ fn a_single_member_may_always_grow() {
 #[test]
 fn a_voter_needs_a_started_quorum_of_the_larger_cluster() {
     with(&[(2, LONG), (3, LONG), (4, LONG)], |links| {
-        // Two voters of whom one has started: three would need two.
+        // Only one of two voters has started, and a quorum of three is two.
         let refused = Err(Error::NotEnoughStartedMembers);
         assert_eq!(may_add(&cluster(1, 1, 0), &voter(), links), refused);
         assert_eq!(may_add(&cluster(2, 1, 0), &voter(), links), refused);
         assert_eq!(may_add(&cluster(3, 0, 0), &voter(), links), Ok(()));
         assert_eq!(may_add(&cluster(3, 1, 0), &voter(), links), Ok(()));
-        // A learner costs nothing.
+        // A learner does not change the quorum.
         assert_eq!(may_add(&cluster(2, 1, 0), &learner(), links), Ok(()));
     });
 }
@@ -87,35 +87,35 @@ fn growing_needs_connections_that_have_lasted() {
 fn removing_needs_a_started_quorum_of_the_rest() {
     with(&[], |links| {
         let refused = Err(Error::NotEnoughStartedMembers);
-        // The last member: nobody would be left.
+        // The last member cannot be removed.
         assert_eq!(may_remove(&cluster(1, 0, 0), OWN, links), refused);
         assert_eq!(may_remove(&cluster(1, 1, 0), OWN, links), refused);
-        // The silent one of two may go, and so may learners at any time.
+        // An unstarted voter and a learner can be removed.
         assert_eq!(may_remove(&cluster(1, 1, 0), MemberId(2), links), Ok(()));
         assert_eq!(may_remove(&cluster(1, 1, 1), MemberId(3), links), Ok(()));
-        // One that nobody knows is refused later, by its entry.
+        // The removal of an unknown member is rejected later, when it is applied.
         assert_eq!(may_remove(&cluster(3, 0, 0), MemberId(99), links), Ok(()));
     });
 }
 
 #[test]
-fn a_connected_voter_goes_only_if_a_quorum_of_the_rest_is_connected() {
+fn a_connected_voter_is_removed_only_if_a_quorum_of_the_rest_is_connected() {
     let three = cluster(3, 0, 0);
     with(&[(2, LONG), (3, LONG)], |links| {
         assert_eq!(may_remove(&three, MemberId(3), links), Ok(()));
         assert_eq!(may_remove(&three, OWN, links), Ok(()));
     });
     with(&[(2, LONG)], |links| {
-        // The one that is down may go; of the others neither.
+        // Only the disconnected member can be removed.
         assert_eq!(may_remove(&three, MemberId(3), links), Ok(()));
         assert_eq!(may_remove(&three, MemberId(2), links), Err(Error::UnhealthyCluster));
         assert_eq!(may_remove(&three, OWN, links), Err(Error::UnhealthyCluster));
     });
-    // Connected too short a time is no health, yet no absence either.
+    // A recent connection counts neither as healthy nor as disconnected.
     with(&[(2, LONG), (3, 10)], |links| {
         assert_eq!(may_remove(&three, MemberId(3), links), Err(Error::UnhealthyCluster));
     });
-    // Of two, either leaves a quorum of one.
+    // Removing one of two voters leaves a quorum of one.
     with(&[(2, LONG)], |links| {
         assert_eq!(may_remove(&cluster(2, 0, 0), MemberId(2), links), Ok(()));
     });
@@ -163,7 +163,7 @@ fn promoting_counts_the_learner_as_started() {
 }
 
 #[test]
-fn quorum_of_all_members_since_a_time() {
+fn a_quorum_counts_only_connections_of_the_given_age() {
     let three = cluster(3, 0, 0);
     with(&[(2, 100)], |links| {
         assert!(links.has_had_quorum_for(&three, Duration::from_millis(50)));

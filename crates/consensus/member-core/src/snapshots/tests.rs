@@ -1,4 +1,4 @@
-//! Snapshots of the log: when they are recorded, and what stays in memory.
+//! Tests of when Raft snapshots are recorded, and which entries stay in memory.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn indexes(snapshot: Option<Box<Snapshot>>) -> Option<u64> {
 }
 
 impl Snapshots {
-    /// The store has everything up to here.
+    /// Reports that the backend has every entry up to `index`.
     fn flushed(&mut self, index: u64) -> Option<u64> {
         self.stored = RaftIndex(index);
         indexes(self.take_stored())
@@ -32,13 +32,13 @@ fn a_snapshot_is_recorded_once_the_store_covers_it() {
     assert_eq!(snapshots.flushed(9), None);
     assert_eq!(snapshots.flushed(10), Some(10));
     assert_eq!(snapshots.flushed(11), None, "once is enough");
-    // The store is ahead: nothing else would have it recorded on an idle member.
+    // The backend is ahead, and an idle member would not flush again.
     assert_eq!(indexes(snapshots.cut(at(11))), Some(11));
 }
 
-/// Each flush ends behind what is cut meanwhile.
+/// Each flush ends before the newest snapshot.
 #[test]
-fn under_load_a_slow_store_still_lets_the_log_go() {
+fn snapshots_are_recorded_although_the_backend_stays_behind() {
     let mut snapshots = snapshots();
     let mut recorded = Vec::new();
     for round in 1..=6 {
@@ -62,7 +62,7 @@ fn a_snapshot_of_the_leader_discards_an_earlier_cut() {
 }
 
 #[test]
-fn entries_stay_in_memory_while_a_member_installs_the_store() {
+fn entries_stay_in_memory_while_a_follower_installs_a_snapshot() {
     let mut snapshots = snapshots();
     snapshots.applied(RaftIndex(100));
     assert_eq!(snapshots.trim(RaftIndex(9), false, 0), None, "not worth it yet");
@@ -97,7 +97,7 @@ fn nothing_is_trimmed_beyond_what_is_known_to_be_applied() {
 }
 
 #[test]
-fn a_snapshot_is_cut_after_so_many_entries_or_at_once() {
+fn a_snapshot_is_due_after_a_number_of_entries_or_on_request() {
     let mut cuts = Cuts::new(RaftIndex(5), 10, u64::MAX);
     assert!(!cuts.is_due(RaftIndex(15)));
     assert!(cuts.is_due(RaftIndex(16)));

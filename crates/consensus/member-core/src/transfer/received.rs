@@ -29,7 +29,6 @@ const DATABASE: &str = ".snap.db";
 /// every other user of the disk.
 const WRITE_BACK_BYTES: u64 = 1 << 20;
 
-/// Returns the path of the database at `index`.
 pub fn received_path(snap_dir: &Path, index: RaftIndex) -> PathBuf {
     snap_dir.join(format!("{:016x}{DATABASE}", index.0))
 }
@@ -81,7 +80,6 @@ impl Receiver {
         Ok(Receiver { fs, file, temporary, index, snap_dir, finished, written, written_back, sum })
     }
 
-    /// Appends a chunk.
     pub fn write(&mut self, chunk: &[u8]) -> io::Result<()> {
         self.file.write_at(chunk, self.written)?;
         self.sum.add(chunk);
@@ -118,7 +116,7 @@ impl Receiver {
 impl Drop for Receiver {
     fn drop(&mut self) {
         if !self.finished {
-            let _or_at_the_next_start = self.fs.remove(&self.temporary);
+            let _retried_at_the_next_start = self.fs.remove(&self.temporary);
         }
     }
 }
@@ -214,9 +212,9 @@ pub fn remove_covered(
     };
     let names = fs.list(snap_dir)?;
     for name in names.iter().filter(|name| is_covered(name)) {
-        let going = snap_dir.join(format!("{TEMPORARY}-{}", name.trim_end_matches(DATABASE)));
-        fs.rename(&snap_dir.join(name), &going)?;
-        dispose(going)?;
+        let retired = snap_dir.join(format!("{TEMPORARY}-{}", name.trim_end_matches(DATABASE)));
+        fs.rename(&snap_dir.join(name), &retired)?;
+        dispose(retired)?;
     }
     // A crash can also leave a checksum without its database.
     let summed = names.iter().filter_map(|name| name.strip_suffix(SUM_SUFFIX));

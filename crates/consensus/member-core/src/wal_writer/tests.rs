@@ -1,4 +1,4 @@
-//! Steps of the log, and what a loss of power between two of them leaves.
+//! Tests of the WAL writer's steps, with a power loss after each of them.
 
 use std::path::Path;
 
@@ -42,7 +42,7 @@ fn snapshot(index: u64) -> Box<Snapshot> {
     Box::new(Snapshot { data: "members".into(), metadata })
 }
 
-/// Where a start would open the log.
+/// Returns the index of the snapshot at which a restart would open the WAL.
 fn opened_at(fs: &MemFs) -> u64 {
     Wal::newest_snapshots(fs, Path::new(WAL)).unwrap().last().unwrap().index
 }
@@ -57,7 +57,8 @@ fn name<T>(done: &WalStep<T>) -> &'static str {
     }
 }
 
-/// Takes all steps, and looks after each at what a loss of power would leave.
+/// Runs all steps. Returns each with the snapshot index at which the WAL would open after a power
+/// loss.
 fn run(
     log: &mut WalWriter<&'static str>,
     fs: &MemFs,
@@ -74,7 +75,7 @@ fn run(
 }
 
 #[test]
-fn readies_that_wait_share_one_sync() {
+fn queued_readies_share_one_sync() {
     let fs = MemFs::new();
     let mut log = log(&fs, Keep { segments: 0, snapshots: 0 });
     let syncs = log.stats().syncs;
@@ -86,7 +87,7 @@ fn readies_that_wait_share_one_sync() {
 }
 
 #[test]
-fn a_snapshot_is_recorded_after_older_readies_and_then_lets_files_go() {
+fn a_snapshot_is_recorded_after_older_readies_and_then_old_files_are_purged() {
     let fs = MemFs::new();
     let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
     let jobs = vec![save(1, 1..=9), WalJob::RecordSnapshot(snapshot(5)), save(2, 10..=20)];
@@ -100,9 +101,9 @@ fn a_snapshot_is_recorded_after_older_readies_and_then_lets_files_go() {
     assert!(fs.list(Path::new(WAL)).unwrap().len() <= 2);
 }
 
-/// The store must not be ahead of every place at which the log can be opened.
+/// The backend must not get ahead of every snapshot at which the WAL can be opened.
 #[test]
-fn the_store_follows_the_leader_only_when_the_log_is_sure_to() {
+fn a_snapshot_from_the_leader_is_installed_only_after_it_is_durable_in_the_wal() {
     let fs = MemFs::new();
     let mut log = log(&fs, Keep { segments: 1, snapshots: 1 });
     let jobs = vec![save(1, 1..=3), WalJob::Restore(snapshot(50), "store")];

@@ -1,12 +1,13 @@
 //! Spreads the commit index through responses to vote requests.
 //!
 //! A membership change takes effect when a member learns that it is committed. If the leader fails
-//! first, the member with the longest log may still count on the old voters, while those that know
-//! better cannot be elected or, if they were removed, cannot campaign. Nobody would ever win.
+//! first, the member with the longest log may still need the votes of the old membership. The
+//! members that know of the change cannot win against it or, if they were removed, cannot campaign.
+//! No election would ever succeed.
 //!
 //! A response therefore carries the voter's commit index, and that entry's term in `log_term`. etcd
-//! neither sets nor reads these fields there. raft-rs has a similar mechanism, but it needs a field that
-//! etcd's protocol lacks, and ignores granted votes and voters whose term is behind.
+//! neither sets nor reads these fields there. raft-rs has a similar mechanism, but it needs a field
+//! that etcd's protocol lacks, and ignores granted votes and voters whose term is behind.
 
 use api::raftpb;
 

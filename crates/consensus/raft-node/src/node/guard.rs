@@ -1,29 +1,28 @@
-//! Where raft-rs 0.7 must not be left alone:
+//! Handles the cases that raft-rs 0.7 does not handle safely or efficiently:
 //!
-//! - A sole voter wins its own vote at once, and raft-rs asserts that its log is durable by then: no
-//!   campaign while it is not.
-//! - A campaign looks at all entries that are not applied, also while a snapshot that replaces them
-//!   waits for the disk: no campaign until it is installed.
-//! - A leader that removes itself would lead on without a progress of its own, and panic at the next
-//!   commit: it stays on as a learner, out of everybody's quorum, until it has handed over.
-//! - The next index of a follower must stay above its match index: a stale rejection must not
-//!   lower it, nor a snapshot or a conf change.
-//! - A follower that has lost its log panics at the leader's next heartbeat: it is told instead.
-//! - Entries beyond one message's size are sent only with the next acknowledgement: pipelines are
-//!   filled at once.
+//! - A sole voter wins its election immediately, and raft-rs asserts that its log is durable by
+//!   then. It therefore does not campaign until the log is synced.
+//! - A campaign reads all unapplied entries, even those that a pending snapshot has replaced. A
+//!   member therefore does not campaign until the snapshot is installed.
+//! - A leader that removes itself would keep leading without its own progress record, and panic at
+//!   the next commit. It stays a learner, outside every quorum, until it has transferred
+//!   leadership.
+//! - A follower's next index must stay above its match index, even after a stale rejection, a
+//!   snapshot or a conf change.
+//! - A follower that has lost its log would panic at the leader's next heartbeat. The heartbeat is
+//!   rejected with an error instead.
+//! - Entries beyond one message's size would be sent only after the next acknowledgement. They are
+//!   sent immediately instead.
 
 use mutants::{Mutant, is_on};
 
 use super::Node;
 use crate::{
-    convert::{
-        ConfChange, ConfChangeType, Message, MessageType, ProgressState, StateRole, Storage,
-    },
+    convert::{ConfChange, ConfChangeType, Message, MessageType, ProgressState, StateRole},
     output::Refusal,
 };
 
 impl Node {
-    /// Whether this member is the only voter.
     pub(super) fn is_alone(&self) -> bool {
         let raft = &self.raw.raft;
         raft.promotable() && raft.prs().is_singleton()
@@ -55,8 +54,8 @@ impl Node {
             && (is_term_of(self.applied) || is_on(Mutant::ReadBeforeApplied))
     }
 
-    /// Whether a campaign now would look for entries that a snapshot is replacing, or be won over
-    /// entries that are not durable.
+    /// Returns whether a campaign would read entries that a snapshot is replacing, or would be won
+    /// before the log is durable.
     pub(super) fn must_not_campaign(&self) -> bool {
         let raft = &self.raw.raft;
         let log = &raft.raft_log;
@@ -64,7 +63,7 @@ impl Node {
         raft.state != StateRole::Leader && (self.restoring.is_some() || won_too_early)
     }
 
-    /// Whether raft may see a message, which may be mended for it.
+    /// Returns whether a message may be passed to Raft. It may adjust the message first.
     pub(super) fn admit(&self, message: &mut Message) -> bool {
         match message.msg_type {
             MessageType::MsgTimeoutNow => !self.must_not_campaign(),
@@ -73,7 +72,7 @@ impl Node {
         }
     }
 
-    /// Refuses an acknowledgement, by a follower of this leader, of what the leader never had.
+    /// Rejects a follower's acknowledgement of entries that this leader does not have.
     pub(super) fn check_acknowledgement(&self, message: &Message) -> Result<(), Refusal> {
         let raft = &self.raw.raft;
         let is_acknowledgement = message.msg_type == MessageType::MsgAppendResponse
@@ -86,20 +85,21 @@ impl Node {
         Ok(())
     }
 
-    /// Refuses the word of a leader that this member has more than its log holds; raft-rs would panic.
+    /// Rejects a heartbeat whose commit index is beyond this member's log, on which raft-rs would
+    /// panic.
     pub(super) fn check_commit(&self, message: &Message) -> Result<(), Refusal> {
         let raft = &self.raw.raft;
         let follows = message.term > raft.term
             || message.term == raft.term && raft.state != StateRole::Leader;
-        let is_heard = message.msg_type == MessageType::MsgHeartbeat && follows;
-        if is_heard && raft.raft_log.last_index() < message.commit {
+        let is_from_leader = message.msg_type == MessageType::MsgHeartbeat && follows;
+        if is_from_leader && raft.raft_log.last_index() < message.commit {
             return Err(Refusal::LogLost);
         }
         Ok(())
     }
 
-    /// Whether a follower's rejection is news: one of an entry that it has acknowledged since is not.
-    /// What it says of the end of its log is raised to what it has acknowledged.
+    /// Returns `false` for a stale rejection, whose entry the follower has acknowledged since.
+    /// Otherwise raises the rejection's hint to at least the follower's match index.
     fn admit_rejection(&self, message: &mut Message) -> bool {
         let raft = &self.raw.raft;
         if raft.state != StateRole::Leader || message.term != raft.term || !message.reject {
@@ -122,14 +122,14 @@ impl Node {
         true
     }
 
-    /// Repairs what a snapshot or a conf change left.
+    /// Restores `next > match` for every follower after a snapshot or a conf change.
     pub(super) fn keep_next_above_match(&mut self) {
         for (_, progress) in self.raw.raft.mut_prs().iter_mut() {
             progress.next_idx = progress.next_idx.max(progress.matched + 1);
         }
     }
 
-    /// Sends followers that keep up all they may have, not one message's worth.
+    /// Sends each follower as many entries as its in-flight limit allows, instead of one message.
     pub(super) fn fill_pipelines(&mut self) {
         self.waiting = 0;
         let raft = &mut self.raw.raft;
@@ -159,15 +159,17 @@ impl Node {
         }
     }
 
-    /// Time has come to `now_ms`: sends more to followers that had to wait.
+    /// Refills the catch-up rate limit, and sends more entries to followers that were waiting for
+    /// it.
     pub fn keep_pace(&mut self, now_ms: u64) {
         let raft = &self.raw.raft;
         let committed = raft.raft_log.committed;
-        // Half an election timeout without a commit: whoever is paced may be needed for the quorum.
-        let stands_still = self.stuck.1 >= self.config.election_tick / 2;
-        let suspended = stands_still || raft.lead_transferee.is_some();
+        // After half an election timeout without a commit, the quorum may depend on a rate-limited
+        // follower.
+        let is_stalled = self.stuck.1 >= self.config.election_tick / 2;
+        let suspended = is_stalled || raft.lead_transferee.is_some();
         let waiting = self.waiting;
-        let pace = self.raw.mut_store().pace_mut();
+        let pace = &mut self.raw.mut_store().pace;
         pace.observe(committed, suspended);
         if pace.fill(now_ms, waiting) {
             self.turn = self.turn.wrapping_add(1);
@@ -175,29 +177,30 @@ impl Node {
         }
     }
 
-    /// In how many milliseconds [`Node::keep_pace`] has something to send if nothing else happens.
+    /// Returns in how many milliseconds [`Node::keep_pace`] can send more entries.
     pub fn due_in_ms(&self) -> Option<u64> {
-        self.raw.store().pace().due_in_ms().filter(|_| self.leads())
+        self.raw.store().pace.due_in_ms().filter(|_| self.leads())
     }
 
-    /// With each tick: whether the commit index stands still.
+    /// Counts the ticks for which the commit index has not advanced despite pending entries.
     pub(super) fn watch_commits(&mut self) {
         let log = &self.raw.raft.raft_log;
         let waits = log.committed < log.last_index() && log.committed == self.stuck.0;
         self.stuck = (log.committed, if waits { self.stuck.1 + 1 } else { 0 });
     }
 
-    /// Whether this leader is about to apply its own removal.
     pub(super) fn removes_itself(&self, change: &ConfChange) -> bool {
         self.leads()
             && change.change_type == ConfChangeType::RemoveNode
             && change.node_id == self.config.id.0
     }
 
-    /// A removed leader leads until another one does: the others may not know yet that the removal is
-    /// committed, and while they count its vote they cannot always do without it. It answers no
-    /// reads, for its word counts no more, takes no proposals, and is deposed by nothing but a term
-    /// that follows its own. Called after the removal and with each tick.
+    /// Transfers leadership away from a leader that has removed itself. Called after the removal
+    /// and with each tick.
+    ///
+    /// It keeps leading until a later term deposes it, because the other members may not know yet
+    /// that the removal is committed, and may need its vote until they do. It is no longer part of
+    /// the quorum, so it confirms no reads and accepts no proposals.
     pub(super) fn hand_over(&mut self) {
         let raft = &mut self.raw.raft;
         if raft.state != StateRole::Leader {
@@ -206,24 +209,26 @@ impl Node {
             return;
         }
         raft.set_check_quorum(false);
-        let caught_up = raft.lead_transferee.filter(|heir| {
-            let matched = raft.prs().get(*heir).map(|progress| progress.matched);
+        let caught_up = raft.lead_transferee.filter(|transferee| {
+            let matched = raft.prs().get(*transferee).map(|progress| progress.matched);
             matched == Some(raft.raft_log.last_index())
         });
-        if let Some(heir) = caught_up {
-            // It may have refused the first time, with the removal not applied yet.
-            raft.send_timeout_now(heir);
+        if let Some(transferee) = caught_up {
+            // The transferee may have ignored the first request, because it had not applied the
+            // removal yet.
+            raft.send_timeout_now(transferee);
         } else if raft.lead_transferee.is_none() {
             let voters = raft.prs().conf().to_conf_state().voters;
             let matched = |id: &u64| raft.prs().get(*id).map_or(0, |progress| progress.matched);
-            if let Some(heir) = voters.iter().copied().max_by_key(|id| (matched(id), *id)) {
-                self.raw.transfer_leader(heir);
+            if let Some(transferee) = voters.iter().copied().max_by_key(|id| (matched(id), *id)) {
+                self.raw.transfer_leader(transferee);
             }
         }
     }
 
-    /// The oldest snapshot that a follower is being sent: entries after it must stay.
-    pub(super) fn oldest_snapshot_on_its_way(&self) -> Option<u64> {
+    /// Returns the index of the oldest snapshot that is being sent. The entries after it must be
+    /// retained.
+    pub(super) fn oldest_snapshot_in_flight(&self) -> Option<u64> {
         let raft = &self.raw.raft;
         if raft.state != StateRole::Leader {
             return None;
@@ -231,10 +236,5 @@ impl Node {
         let followers = raft.prs().iter().map(|(_, progress)| progress);
         let receiving = followers.filter(|p| p.state == ProgressState::Snapshot);
         receiving.map(|p| p.pending_snapshot).min()
-    }
-
-    /// The first index in memory, for messages and tests.
-    pub(super) fn first_index(&self) -> u64 {
-        self.raw.store().first_index().expect("the log in memory always answers")
     }
 }

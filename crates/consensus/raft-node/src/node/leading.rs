@@ -1,5 +1,5 @@
-//! Proposals that rest on a leader's own judgement. They are made at once or not at all: one that
-//! waited could end up with another leader, or meet other members.
+//! Proposals that depend on the leader's own state. They are appended immediately or dropped,
+//! because the leader or the membership could change while they were queued.
 
 use api::{
     ids::{RaftIndex, Term},
@@ -28,7 +28,8 @@ impl Node {
         self.fill_pipelines();
     }
 
-    /// Appends a change of members if, beyond that, no other has been made or begun since.
+    /// Appends a membership change if this member leads in `term`, and no other change is pending
+    /// or was applied after `members_at`.
     pub(super) fn change_as_leader(
         &mut self,
         change: &ConfChange,

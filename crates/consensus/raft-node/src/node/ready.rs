@@ -26,7 +26,6 @@ use crate::{
     convert::{self, EntryType, Message, MessageType, Ready, StateRole},
     output::Output,
     progress::Positions,
-    reads,
 };
 
 /// A ready that has been issued but not acknowledged.
@@ -57,7 +56,7 @@ impl Node {
 
     fn take_ready(&mut self, mut ready: Ready, out: &mut Vec<Output>) {
         for read in ready.take_read_states() {
-            if let Some(id) = reads::id_of(&read.request_ctx) {
+            if let Ok(id) = read.request_ctx[..].try_into().map(u64::from_be_bytes) {
                 out.push(Output::ReadReady { id, index: RaftIndex(read.index) });
             }
         }

@@ -9,15 +9,14 @@ use crate::{
     pace::Pace,
 };
 
-/// Checks what was saved and makes the log of it; also returns the applied index.
+/// Validates the persisted state, and returns the Raft log and the applied index.
 pub(super) fn recover(recovered: Recovered, pace: Pace) -> Result<(Log, u64), Error> {
-    let Recovered { snapshot: (start, start_term, conf_state), hard_state, entries, applied } =
+    let Recovered { snapshot: (start, start_term, conf_state), mut hard_state, entries, applied } =
         recovered;
-    let found = |found| RaftIndex(found);
     for (i, entry) in entries.iter().enumerate() {
         let expected = RaftIndex(start.0 + 1 + i as u64);
         if entry.index != expected.0 {
-            return Err(Error::Gap { expected, found: found(entry.index) });
+            return Err(Error::Gap { expected, found: RaftIndex(entry.index) });
         }
     }
     let last = RaftIndex(start.0 + entries.len() as u64);
@@ -30,16 +29,15 @@ pub(super) fn recover(recovered: Recovered, pace: Pace) -> Result<(Log, u64), Er
     if last.0 < hard_state.commit {
         return Err(Error::CommitBeyondLog { commit: RaftIndex(hard_state.commit), last });
     }
-    if !convert::conf_state_is_sound(&conf_state) {
+    if !convert::is_valid_conf_state(&conf_state) {
         return Err(Error::ConfState(
             "a member ID is duplicated or 0, or the configuration uses joint consensus",
         ));
     }
     let last_term = entries.last().map_or(start_term.0, |e| e.term);
-    let mut hard_state = hard_state;
-    // The commit index is saved without a sync and the store with one: it may know better.
+    // The commit index is written without a sync, so the backend may be ahead of it.
     hard_state.commit = hard_state.commit.max(applied.0);
-    // Entries of a term whose own record was torn off.
+    // A torn write has lost the hard state of the last entries' term.
     if hard_state.term < last_term {
         hard_state.term = last_term;
         hard_state.vote = 0;

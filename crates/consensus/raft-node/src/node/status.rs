@@ -1,4 +1,4 @@
-//! The status of a member's consensus.
+//! Reports the Raft state of a node, and the leader's replication progress.
 
 use api::ids::{MemberId, RaftIndex, Term};
 use bytes::Bytes;
@@ -10,65 +10,58 @@ use crate::{
     progress::Positions,
 };
 
-/// A member at one moment.
+/// A node's Raft state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// This member.
     pub id: MemberId,
-    /// Its term.
     pub term: Term,
-    /// Its vote in that term; 0 for none.
+    /// Its vote in this term, or 0 if it has not voted.
     pub vote: MemberId,
-    /// Its role.
     pub role: Role,
-    /// The leader; 0 when unknown.
+    /// The leader, or 0 if it is unknown.
     pub leader: MemberId,
-    /// Whom this leader hands leadership to.
+    /// The target of this leader's leadership transfer.
     pub transferee: Option<MemberId>,
-    /// Where it is in its log.
     pub positions: Positions,
     /// The term of its last entry.
     pub last_term: Term,
     /// The first entry in memory.
     pub first: RaftIndex,
-    /// Its members stand for every change up to this entry; it moves with each change.
+    /// The membership reflects every change up to this index. It advances with each change.
     pub members_at: RaftIndex,
-    /// Proposals that wait for a leader or the next ready.
+    /// The number of proposals that wait for a leader or the next ready.
     pub waiting_proposals: usize,
 }
 
-/// How entries reach a follower.
+/// How the leader sends entries to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationState {
-    /// One message at a time, until the logs are known to meet.
+    /// One message at a time, until the last common entry is found.
     Probe,
-    /// A stream of messages.
+    /// Pipelined, without waiting for acknowledgements.
     Replicate,
-    /// It is too far behind and receives a snapshot.
+    /// The follower is too far behind, and receives a snapshot.
     Snapshot,
 }
 
-/// A member as its leader sees it.
+/// The leader's record of one member's replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerProgress {
-    /// The member.
     pub id: MemberId,
-    /// Whether it does not vote.
     pub learner: bool,
     /// The last entry known to be on its disk.
     pub matched: RaftIndex,
     /// The next entry to send.
     pub next: RaftIndex,
-    /// How entries reach it.
     pub state: ReplicationState,
-    /// Whether it was heard of in this election timeout.
+    /// Whether it has responded within the current election timeout.
     pub recent_active: bool,
-    /// Heartbeats that it has answered since this process started.
+    /// The number of its heartbeat responses since this process started.
     pub heartbeats: u64,
 }
 
 impl Node {
-    /// Counts the message if it is a member's answer to a heartbeat.
+    /// Counts the message if it is a member's heartbeat response.
     pub(super) fn count_heartbeat(&mut self, message: &Message) {
         if message.msg_type == MessageType::MsgHeartbeatResponse
             && self.raw.raft.prs().get(message.from).is_some()
@@ -78,7 +71,6 @@ impl Node {
         }
     }
 
-    /// This member at the moment.
     pub fn status(&self) -> Status {
         let raft = &self.raw.raft;
         Status {
@@ -90,7 +82,7 @@ impl Node {
             transferee: raft.lead_transferee.map(MemberId),
             positions: self.positions(),
             last_term: Term(raft.raft_log.last_term()),
-            first: RaftIndex(self.first_index()),
+            first: RaftIndex(self.raw.store().compacted() + 1),
             members_at: RaftIndex(self.conf_index),
             waiting_proposals: self.proposals.len(),
         }
@@ -109,7 +101,8 @@ impl Node {
         entries.into_iter().map(|entry| entry.data).collect()
     }
 
-    /// All members in this leader's eyes, itself among them, ids ascending; none if it does not lead.
+    /// Returns the progress of all members, including this one, in ascending order of ID. It is
+    /// empty unless this member is the leader.
     pub fn peers(&self) -> Vec<PeerProgress> {
         if !self.leads() {
             return Vec::new();

@@ -1,12 +1,12 @@
-//! Random schedules from a seed: messages are lost, doubled and reordered, disks stall, members crash
-//! with half of their writes done, logs are compacted, members come and go. What raft promises must
-//! hold all the time, and everybody must agree once it is quiet.
+//! Randomized tests with lost, duplicated and reordered messages, stalled disks, crashes during
+//! writes, compactions and membership changes. Raft's safety properties must hold at every step,
+//! and all members must converge once the faults stop.
 //!
-//! To look into a failure put its seed into [`SEEDS`].
+//! To investigate a failure, put its seed into [`SEEDS`].
 
 use std::collections::BTreeMap;
 
-use api::raftpb::{ConfChange, ConfChangeType};
+use api::raftpb::ConfChangeType;
 
 use super::change_from_etcd;
 use super::{harness::Member, network::Network};
@@ -26,7 +26,7 @@ struct Chaos {
     leaders: BTreeMap<u64, u64>,
     /// Entries as they were first applied on any member; all members must apply the same.
     history: Vec<String>,
-    /// For each read, how much had been applied on any member when it was asked for.
+    /// For each read, the highest applied index of any member when it was requested.
     read_floors: BTreeMap<u64, u64>,
     /// How much of each trace has been checked, and the term at its end.
     checked: BTreeMap<u64, (usize, u64)>,
@@ -119,7 +119,7 @@ impl Chaos {
 
     fn crash(&mut self, id: u64) {
         if self.network.members[&id].machine.removed.contains(&id) {
-            return; // It would be gone for good, perhaps with a vote that others still count on.
+            return; // It would not restart, and the others may still need its vote.
         }
         let writes = self.network.members[&id].waiting_writes() as u64;
         let done = self.below(writes + 1) as usize;
@@ -130,7 +130,7 @@ impl Chaos {
     fn compact(&mut self, id: u64) {
         let keep = self.below(10);
         let member = self.network.member(id);
-        // The log of what is applied may still wait for the disk after a restore.
+        // After a restore, applied entries may still be waiting for the disk.
         if member.waiting_writes() == 0 {
             member.snapshot(keep);
             member.flushed = Some(member.machine.clone());
@@ -138,8 +138,8 @@ impl Chaos {
     }
 
     fn transfer(&mut self, id: u64) {
-        let heir = self.any_member();
-        self.network.member(id).step(Input::TransferLeader(api::ids::MemberId(heir)));
+        let transferee = self.any_member();
+        self.network.member(id).step(Input::TransferLeader(api::ids::MemberId(transferee)));
     }
 
     fn reconfigure(&mut self, id: u64) {
@@ -156,8 +156,7 @@ impl Chaos {
             2 => (ConfChangeType::ConfChangeRemoveNode, self.any_member()),
             _ => (ConfChangeType::ConfChangeUpdateNode, self.any_member()),
         };
-        let change = ConfChange { r#type: kind as i32, node_id, ..ConfChange::default() };
-        self.network.member(id).step(change_from_etcd(change));
+        self.network.member(id).step(change_from_etcd(kind, node_id));
     }
 
     fn check(&mut self) {
@@ -190,8 +189,8 @@ impl Chaos {
         }
     }
 
-    /// Lets everything recover; then all members of the last configuration agree.
-    fn calm_down(&mut self) {
+    /// Ends all faults, and checks that the members of the last configuration converge.
+    fn converge(&mut self) {
         self.network.heal();
         for member in self.network.members.values_mut() {
             member.unstall();
@@ -214,28 +213,28 @@ impl Chaos {
 }
 
 #[test]
-fn three_members_keep_their_promises() {
+fn three_members_stay_safe_under_random_faults() {
     let mut applied = 0;
     for seed in SEEDS {
         let mut chaos = Chaos::new(seed, false);
         for _ in 0..STEPS {
             chaos.step();
         }
-        chaos.calm_down();
+        chaos.converge();
         applied += chaos.history.len();
     }
     assert!(applied > 1000, "much was applied: {applied}");
 }
 
 #[test]
-fn changing_members_keep_their_promises() {
+fn membership_changes_stay_safe_under_random_faults() {
     let mut members = 0;
     for seed in SEEDS {
         let mut chaos = Chaos::new(seed, true);
         for _ in 0..2 * STEPS {
             chaos.step();
         }
-        chaos.calm_down();
+        chaos.converge();
         members += chaos.network.members.len();
     }
     assert!(members > 3 * SEEDS.count(), "members came: {members}");

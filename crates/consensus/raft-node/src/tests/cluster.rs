@@ -1,5 +1,5 @@
-//! Replication among several members: losses, partitions, restarts, slow disks, and that the same
-//! seed gives the same outputs.
+//! Tests of replication with lost messages, partitions, restarts and slow disks, and of
+//! determinism.
 
 use api::{
     ids::{MemberId, Term},
@@ -47,7 +47,8 @@ fn the_leader_sends_before_its_own_disk_has_synced() {
     let leader = network.leader().expect("elected");
     network.member(leader).disk_stalls = true;
     network.propose(leader, "a");
-    // Both followers have it, which is a quorum; the leader itself applies what is on its disk.
+    // The two followers form a quorum, but the leader applies only entries that are on its own
+    // disk.
     let committed = |m: &Member| m.node.positions().committed;
     let follower = network.follower();
     assert_eq!(network.members[&follower].payloads(), ["a"]);
@@ -78,7 +79,7 @@ fn a_follower_acknowledges_nothing_before_its_disk_has_synced() {
 }
 
 #[test]
-fn a_minority_commits_nothing_and_adopts_what_the_majority_did() {
+fn a_minority_commits_nothing_and_adopts_the_log_of_the_majority() {
     let mut network = Network::led(&[1, 2, 3], 3);
     let old = network.leader().expect("elected");
     network.isolate(old);
@@ -154,7 +155,7 @@ fn a_large_backlog_is_sent_without_waiting_for_each_message() {
 }
 
 #[test]
-fn a_stale_rejection_does_not_lower_what_is_known_to_match() {
+fn a_stale_rejection_does_not_lower_the_match_index() {
     let mut network = Network::led(&[1, 2, 3], 10);
     let (leader, follower) = (network.leader().expect("elected"), network.follower());
     for data in ["a", "b", "c"] {
@@ -186,15 +187,15 @@ fn a_stale_rejection_does_not_lower_what_is_known_to_match() {
 }
 
 #[test]
-fn proposals_wait_out_a_transfer() {
+fn proposals_are_queued_during_a_transfer() {
     let mut network = Network::led(&[1, 2, 3], 8);
     let leader = network.leader().expect("elected");
-    let heir = network.follower();
+    let transferee = network.follower();
     network.lose(MessageType::MsgTimeoutNow);
-    network.transfer(heir);
-    assert_eq!(network.members[&leader].node.status().transferee.map(|id| id.0), Some(heir));
+    network.transfer(transferee);
+    assert_eq!(network.members[&leader].node.status().transferee.map(|id| id.0), Some(transferee));
     network.propose(leader, "patient");
-    network.propose(heir, "forwarded");
+    network.propose(transferee, "forwarded");
     assert_eq!(network.members[&leader].payloads(), [""; 0]);
     network.heal();
     network.ticks(12);
@@ -205,15 +206,15 @@ fn proposals_wait_out_a_transfer() {
 fn a_proposal_forwarded_during_a_transfer_reaches_the_new_leader() {
     let mut network = Network::led(&[1, 2, 3], 8);
     let leader = network.leader().expect("elected");
-    let heir = network.follower();
-    let other = 6 - leader - heir;
-    network.member(leader).step(Input::TransferLeader(MemberId(heir)));
-    // Sent before the other hears of anything new.
+    let transferee = network.follower();
+    let other = 6 - leader - transferee;
+    network.member(leader).step(Input::TransferLeader(MemberId(transferee)));
+    // The follower forwards this before it learns of the transfer.
     let data = "forwarded".into();
     network.member(other).step(Input::Propose { ticket: 1, data });
     network.deliver();
     network.ticks(3);
-    assert_eq!(network.leader(), Some(heir));
+    assert_eq!(network.leader(), Some(transferee));
     network.assert_payloads(&["forwarded"]);
 }
 
@@ -258,12 +259,9 @@ fn each_follower_acknowledges_an_entry_once_and_applies_it_without_a_tick() {
     let leader = network.leader().expect("elected");
     network.member(leader).propose("a");
     let mut acknowledgements = 0;
-    network.collect();
-    while let Some(message) = network.in_flight.pop_front() {
+    network.deliver_and(|message| {
         acknowledgements += usize::from(message.r#type() == MessageType::MsgAppResp);
-        network.arrive(message);
-        network.collect();
-    }
+    });
     assert_eq!(acknowledgements, 2);
     network.assert_payloads(&["a"]);
 }

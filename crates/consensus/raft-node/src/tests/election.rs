@@ -33,14 +33,14 @@ fn timeouts_are_spread_over_their_range() {
 }
 
 #[test]
-fn leadership_is_handed_over() {
+fn leadership_is_transferred() {
     let mut network = Network::led(&[1, 2, 3], 1);
-    let heir = network.follower();
-    let term = network.members[&heir].node.status().term;
-    network.transfer(heir);
-    assert_eq!(network.leader(), Some(heir));
-    assert_eq!(network.members[&heir].node.status().term.0, term.0 + 1);
-    network.propose(heir, "a");
+    let transferee = network.follower();
+    let term = network.members[&transferee].node.status().term;
+    network.transfer(transferee);
+    assert_eq!(network.leader(), Some(transferee));
+    assert_eq!(network.members[&transferee].node.status().term.0, term.0 + 1);
+    network.propose(transferee, "a");
     network.assert_payloads(&["a"]);
 }
 
@@ -60,7 +60,7 @@ fn a_leader_that_steps_down_is_replaced_by_another() {
     network.propose(next, "a");
     network.ticks(3);
     network.assert_payloads(&["a"]);
-    // One that does not lead has nothing to step down from.
+    // A follower ignores the input.
     network.act(leader, Input::StepDown);
     assert_eq!(network.leader(), Some(next));
 }
@@ -68,18 +68,18 @@ fn a_leader_that_steps_down_is_replaced_by_another() {
 #[test]
 fn a_follower_forwards_a_transfer() {
     let mut network = Network::led(&[1, 2, 3], 1);
-    let heir = network.follower();
-    network.act(heir, Input::TransferLeader(MemberId(heir)));
-    assert_eq!(network.leader(), Some(heir));
+    let transferee = network.follower();
+    network.act(transferee, Input::TransferLeader(MemberId(transferee)));
+    assert_eq!(network.leader(), Some(transferee));
 }
 
 #[test]
-fn a_transfer_that_fails_is_given_up_after_an_election_timeout() {
+fn a_failed_transfer_is_aborted_after_an_election_timeout() {
     let mut network = Network::led(&[1, 2, 3], 2);
     let leader = network.leader().expect("elected");
-    let heir = network.follower();
-    network.isolate(heir);
-    network.transfer(heir);
+    let transferee = network.follower();
+    network.isolate(transferee);
+    network.transfer(transferee);
     network.ticks(10);
     let status = network.members[&leader].node.status();
     assert_eq!((status.role, status.transferee), (Role::Leader, None));

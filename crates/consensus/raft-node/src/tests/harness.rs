@@ -1,4 +1,4 @@
-//! A member with a disk and a state machine made of vectors: it executes outputs as a driver would.
+//! A test member with an in-memory disk and state machine, which executes the node's outputs.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -45,11 +45,12 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// The change if it makes sense, else one of node 0, as membership would decide.
-    fn judge(&mut self, change: ConfChange) -> ConfChange {
+    /// Returns the change if it is valid, and otherwise a change of node 0, as the real state
+    /// machine does.
+    fn validate(&mut self, change: ConfChange) -> ConfChange {
         let ConfState { voters, learners, .. } = &self.conf_state;
         let id = change.node_id;
-        let sensible = match change.r#type() {
+        let is_valid = match change.r#type() {
             ConfChangeType::ConfChangeAddNode => !self.removed.contains(&id),
             ConfChangeType::ConfChangeAddLearnerNode => {
                 !self.removed.contains(&id) && !voters.contains(&id) && !learners.contains(&id)
@@ -60,7 +61,7 @@ impl Machine {
             }
             ConfChangeType::ConfChangeUpdateNode => true,
         };
-        if !sensible {
+        if !is_valid {
             return ConfChange { node_id: 0, ..change };
         }
         if change.r#type() == ConfChangeType::ConfChangeRemoveNode {
@@ -70,7 +71,7 @@ impl Machine {
     }
 }
 
-/// Something for the disk to do.
+/// A pending disk write.
 enum Write {
     Save { ready: u64, hard_state: Option<HardState>, entries: Vec<Entry>, must_sync: bool },
     Restore(Snapshot),
@@ -80,17 +81,16 @@ pub(crate) struct Member {
     pub(crate) node: Node,
     pub(crate) disk: Disk,
     pub(crate) machine: Machine,
-    /// The machine as a crash would leave it, when that is not all of it.
+    /// The durable state of `machine`, if that is behind.
     pub(crate) flushed: Option<Machine>,
-    /// Everything it has put out, in order.
+    /// All outputs so far, in order.
     pub(crate) trace: Vec<Output>,
-    /// While set, writes wait.
+    /// While set, writes are queued.
     pub(crate) disk_stalls: bool,
     writes: VecDeque<Write>,
-    /// While set, committed entries wait to be applied.
+    /// While set, committed entries are queued.
     pub(crate) machine_stalls: bool,
     commits: VecDeque<Vec<Entry>>,
-    /// Messages for others.
     pub(crate) outbox: Vec<Message>,
     pub(crate) now_ms: u64,
 }
@@ -100,7 +100,7 @@ pub(crate) fn config(id: u64, seed: u64) -> Config {
 }
 
 impl Member {
-    /// A founding member of a cluster of `members`.
+    /// Starts an initial member of a new cluster of `members`.
     pub(crate) fn found(id: u64, members: &[u64], seed: u64) -> Member {
         let members: Vec<_> = members.iter().map(|id| (MemberId(*id), Bytes::new())).collect();
         let (hard_state, entries) = bootstrap_entries(&members);
@@ -108,12 +108,11 @@ impl Member {
         Member::start(config(id, seed), disk, Machine::default())
     }
 
-    /// A member that is added to a running cluster.
+    /// Starts a member that joins a running cluster.
     pub(crate) fn join(id: u64, seed: u64) -> Member {
         Member::start(config(id, seed), Disk::default(), Machine::default())
     }
 
-    /// A member with this disk and this (durable) state machine.
     pub(crate) fn start(config: Config, disk: Disk, machine: Machine) -> Member {
         let (index, term) = disk.start;
         let recovered = Recovered {
@@ -122,7 +121,7 @@ impl Member {
             entries: disk.entries.clone(),
             applied: RaftIndex(machine.applied),
         };
-        let node = Node::new(config, recovered).expect("what was saved is sound");
+        let node = Node::new(config, recovered).expect("the saved state is valid");
         let mut member = Member {
             node,
             disk,
@@ -140,12 +139,12 @@ impl Member {
         member
     }
 
-    /// Crashes and comes back with what its disk has.
+    /// Crashes, and restarts from the disk.
     pub(crate) fn restart(self, seed: u64) -> Member {
         self.crash(seed, 0)
     }
 
-    /// Crashes while the disk has done the first `done` of the writes that wait.
+    /// Crashes after the first `done` queued writes have reached the disk, and restarts.
     pub(crate) fn crash(mut self, seed: u64, done: usize) -> Member {
         let id = self.node.status().id.0;
         for write in self.writes.drain(..).take(done).collect::<Vec<_>>() {
@@ -168,7 +167,7 @@ impl Member {
         self.execute(out);
     }
 
-    /// Handles one input and everything that follows from it here.
+    /// Handles one input, and all work that follows from it on this member.
     pub(crate) fn step(&mut self, input: Input) {
         self.handle(input);
         self.run();
@@ -195,7 +194,7 @@ impl Member {
         }
     }
 
-    /// Does and acknowledges what a stalling disk has left.
+    /// Ends the stalls, and completes the queued work.
     pub(crate) fn unstall(&mut self) {
         self.disk_stalls = false;
         self.machine_stalls = false;
@@ -204,7 +203,7 @@ impl Member {
         self.run();
     }
 
-    /// Does all writes that wait and acknowledges the last alone.
+    /// Completes all queued writes, and acknowledges only the last one.
     pub(crate) fn unstall_at_once(&mut self) {
         self.disk_stalls = false;
         let mut last = None;
@@ -254,17 +253,17 @@ impl Member {
                     }
                 }
                 Some(Write::Restore(snapshot)) => {
-                    // The machine is replaced in its turn.
+                    // Earlier entries are applied before the snapshot is installed.
                     self.apply_waiting();
                     self.replace(&snapshot);
-                    // Sooner than the log's own acknowledgement, as a fast store may be.
+                    // A fast backend may report this before the WAL's acknowledgement.
                     self.handle(Input::Applied { index: RaftIndex(self.machine.applied) });
                 }
             }
         }
     }
 
-    /// Replaces log and machine by a snapshot.
+    /// Replaces the log and the state machine with a snapshot.
     fn replace(&mut self, snapshot: &Snapshot) {
         let metadata = snapshot.metadata.as_ref().expect("a restored snapshot is described");
         let (payloads, removed) = decode(&snapshot.data);
@@ -279,7 +278,7 @@ impl Member {
         self.disk.start = (RaftIndex(metadata.index), Term(metadata.term));
     }
 
-    /// Applies the oldest batch of committed entries that a stalled state machine has left.
+    /// Applies the oldest queued batch of committed entries.
     pub(crate) fn apply_one_batch(&mut self) {
         let entries = self.commits.pop_front().expect("a batch is waiting");
         self.apply(entries);
@@ -299,7 +298,7 @@ impl Member {
             assert_eq!(entry.index, self.machine.applied + 1, "entries come once and in order");
             if entry.r#type() == EntryType::EntryConfChange {
                 let change = ConfChange::decode(entry.data).expect("conf changes decode");
-                let change = self.machine.judge(change);
+                let change = self.machine.validate(change);
                 self.handle(Input::ApplyConfChange { change });
             } else if !entry.data.is_empty() {
                 self.machine.payloads.push(entry.data);
@@ -309,7 +308,7 @@ impl Member {
         self.handle(Input::Applied { index: RaftIndex(self.machine.applied) });
     }
 
-    /// Takes a snapshot at what is applied and lets go of all but `keep` entries.
+    /// Takes a snapshot at the applied index, and discards all but `keep` entries before it.
     pub(crate) fn snapshot(&mut self, keep: u64) {
         let index = RaftIndex(self.machine.applied);
         let conf_state = self.machine.conf_state.clone();
@@ -322,7 +321,7 @@ impl Member {
         position.map_or(self.disk.start.1, |p| Term(self.disk.entries[p as usize].term))
     }
 
-    /// The transport's part of a snapshot: the store as it is by now.
+    /// Returns the snapshot that the transport would send, which has the current state.
     pub(crate) fn store_snapshot(&self) -> Snapshot {
         let removed = self.machine.removed.iter().map(|id| format!("-{id}").into());
         let lines: Vec<Bytes> = self.machine.payloads.iter().cloned().chain(removed).collect();
@@ -339,13 +338,13 @@ impl Member {
         texts.collect::<Result<_, _>>().expect("payloads are texts")
     }
 
-    /// The outputs since `from` that `pick` picks.
+    /// Returns the outputs from position `from` on that `pick` selects.
     pub(crate) fn outputs<T>(&self, from: usize, pick: impl Fn(&Output) -> Option<T>) -> Vec<T> {
         self.trace[from..].iter().filter_map(pick).collect()
     }
 }
 
-/// Payloads and removed members, one a line.
+/// Decodes a snapshot's payloads and removed members, which have one line each.
 fn decode(data: &Bytes) -> (Vec<Bytes>, BTreeSet<u64>) {
     let lines = data.split(|b| *b == b'\n').filter(|line| !line.is_empty());
     let (removed, payloads): (Vec<&[u8]>, _) = lines.partition(|line| line.starts_with(b"-"));

@@ -1,14 +1,9 @@
-//! Changes of members: learners, promotion, removal, refused changes.
+//! Tests of membership changes: learners, promotion, removal and rejected changes.
 
 use api::raftpb::{ConfChange, ConfChangeType, ConfState, MessageType};
 
-use super::network::Network;
+use super::{change_from_etcd as change, network::Network};
 use crate::{Input, ReplicationState, Role};
-
-fn change(kind: ConfChangeType, node_id: u64) -> Input {
-    let change = ConfChange { r#type: kind as i32, node_id, ..ConfChange::default() };
-    super::change_from_etcd(change)
-}
 
 fn checked_change(network: &Network, at: u64, kind: ConfChangeType, node_id: u64) -> Input {
     let change = ConfChange { r#type: kind as i32, node_id, ..ConfChange::default() };
@@ -82,7 +77,7 @@ fn the_last_member_serves_reads_only_after_applying_what_a_removed_member_applie
 }
 
 #[test]
-fn a_leaders_own_change_is_dropped_once_its_grounds_have_changed() {
+fn a_leaders_own_change_is_dropped_if_the_term_or_membership_has_changed() {
     let removal = |node_id, seen: crate::Status| {
         let r#type = ConfChangeType::ConfChangeRemoveNode as i32;
         let change = ConfChange { r#type, node_id, ..ConfChange::default() };
@@ -96,7 +91,7 @@ fn a_leaders_own_change_is_dropped_once_its_grounds_have_changed() {
     let term = api::ids::Term(seen.term.0 - 1);
     network.act(leader, removal(others[1], crate::Status { term, ..seen }));
     network.member(leader).handle(removal(others[0], seen));
-    // Once while that is under way, and once after it.
+    // The change is dropped both while the first one is pending and after it.
     for _ in 0..2 {
         network.act(leader, removal(others[1], seen));
         network.ticks(3);
@@ -126,14 +121,14 @@ fn a_learner_never_campaigns() {
 }
 
 #[test]
-fn a_leader_that_removes_itself_hands_over() {
+fn a_leader_that_removes_itself_transfers_leadership() {
     let mut network = Network::led(&[1, 2, 3], 3);
     let old = network.leader().expect("elected");
     network.act(old, change(ConfChangeType::ConfChangeRemoveNode, old));
     let new = network.leader().expect("handed over at once");
     assert_ne!(new, old);
     network.propose(new, "a");
-    // Nobody speaks to the removed member any more; it hears of the new term when it speaks itself.
+    // No member contacts the removed one, so it learns of the new term only from a response.
     network.tick();
     assert_eq!(network.members[&old].node.status().role, Role::Follower);
     network.ticks(100);
@@ -168,8 +163,8 @@ fn a_removed_leader_stays_until_the_others_know() {
     let mut network = Network::led(&[1, 2], 10);
     let old = network.leader().expect("elected");
     let other = network.follower();
-    // The other one has the removal and acknowledges it, but is cut off before it hears of the commit;
-    // alone it could not become leader, for it still counts on two votes.
+    // The follower acknowledges the removal, but is partitioned before it learns of the commit. It
+    // cannot win an election alone, because it still needs two votes.
     network.member(other).disk_stalls = true;
     network.act(old, change(ConfChangeType::ConfChangeRemoveNode, old));
     network.propose(old, "behind the removal");
@@ -208,7 +203,7 @@ fn a_change_from_etcd_is_discarded_while_another_is_pending() {
 fn a_refused_change_and_an_update_change_nothing() {
     let mut network = Network::led(&[1, 2, 3], 6);
     let leader = network.leader().expect("elected");
-    // Node 0 is what the state machine makes of a change it refuses.
+    // The state machine turns a rejected change into one of node 0.
     network.act(leader, change(ConfChangeType::ConfChangeRemoveNode, 0));
     network.act(leader, change(ConfChangeType::ConfChangeUpdateNode, 2));
     network.propose(leader, "a");
@@ -219,7 +214,7 @@ fn a_refused_change_and_an_update_change_nothing() {
 }
 
 #[test]
-fn the_last_voter_stays() {
+fn the_last_voter_cannot_be_removed() {
     let mut network = Network::led(&[1], 7);
     network.act(1, change(ConfChangeType::ConfChangeRemoveNode, 1));
     assert_eq!(conf_state(&network, 1), (vec![1], vec![]));
@@ -232,7 +227,7 @@ fn the_survivor_of_two_does_not_lead_before_its_disk_has_synced() {
     let mut network = Network::led(&[1, 2], 8);
     let old = network.leader().expect("elected");
     let survivor = network.follower();
-    // The survivor has the removal on disk and what follows it in memory alone.
+    // The survivor has the removal on disk, and the later entries only in memory.
     network.member(old).machine_stalls = true;
     network.member(survivor).machine_stalls = true;
     network.act(old, change(ConfChangeType::ConfChangeRemoveNode, old));

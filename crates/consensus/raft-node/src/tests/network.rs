@@ -1,4 +1,4 @@
-//! Several members, a network that can be cut, and one order in which everything happens.
+//! A deterministic test network of several members, with partitions and message loss.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,18 +12,18 @@ use crate::{Input, Output, Role};
 
 pub(crate) struct Network {
     pub(crate) members: BTreeMap<u64, Member>,
-    /// Links, by sender and receiver, that lose everything.
+    /// The links, as sender and receiver, that lose all messages.
     pub(crate) cut: BTreeSet<(u64, u64)>,
-    /// Types of messages that are lost wherever they go.
+    /// The message types that are lost on all links.
     pub(crate) lose: BTreeSet<i32>,
-    /// Whether senders are told what became of their snapshots.
+    /// Whether senders receive the status of their snapshots.
     pub(crate) report_snapshots: bool,
     pub(crate) in_flight: VecDeque<Message>,
     seed: u64,
 }
 
 impl Network {
-    /// Founding members `ids`, with no leader yet.
+    /// Starts a new cluster of `ids`, which has no leader yet.
     pub(crate) fn found(ids: &[u64], seed: u64) -> Network {
         let members = ids.iter().map(|id| (*id, Member::found(*id, ids, seed))).collect();
         Network {
@@ -36,7 +36,7 @@ impl Network {
         }
     }
 
-    /// Founding members with a leader.
+    /// Starts a new cluster and elects a leader.
     pub(crate) fn led(ids: &[u64], seed: u64) -> Network {
         let mut network = Network::found(ids, seed);
         network.elect();
@@ -47,7 +47,7 @@ impl Network {
         self.members.get_mut(&id).expect("the member exists")
     }
 
-    /// Lets one member act and all messages arrive.
+    /// Passes an input to one member, and delivers all resulting messages.
     pub(crate) fn act(&mut self, id: u64, input: Input) {
         self.member(id).step(input);
         self.deliver();
@@ -57,22 +57,28 @@ impl Network {
         self.act(id, Input::Propose { ticket: 0, data: data.into() });
     }
 
-    /// Delivers until nobody says anything more.
+    /// Delivers messages until none is left.
     pub(crate) fn deliver(&mut self) {
+        self.deliver_and(|_| {});
+    }
+
+    /// Like [`Network::deliver`], and shows each message to `inspect`.
+    pub(crate) fn deliver_and(&mut self, mut inspect: impl FnMut(&Message)) {
         loop {
             self.collect();
             let Some(message) = self.in_flight.pop_front() else { return };
+            inspect(&message);
             self.arrive(message);
         }
     }
 
-    /// One message reaches its receiver or is lost.
+    /// Delivers one message, unless a fault drops it.
     pub(crate) fn arrive(&mut self, message: Message) {
         let lost = self.is_lost(&message);
         self.arrive_or_not(message, !lost);
     }
 
-    /// As [`Network::arrive`], as the caller decides.
+    /// Like [`Network::arrive`], but the caller decides whether the message is lost.
     pub(crate) fn arrive_or_not(&mut self, message: Message, delivered: bool) {
         let (from, to) = (message.from, message.to);
         let is_snapshot = message.r#type() == MessageType::MsgSnap;
@@ -85,7 +91,7 @@ impl Network {
         }
     }
 
-    /// Takes what members want to send.
+    /// Moves the members' outgoing messages to `in_flight`.
     pub(crate) fn collect(&mut self) {
         for member in self.members.values_mut() {
             for mut message in std::mem::take(&mut member.outbox) {
@@ -101,7 +107,7 @@ impl Network {
         self.cut.contains(&(message.from, message.to)) || self.lose.contains(&message.r#type)
     }
 
-    /// Passes one tick on every member, in order of id.
+    /// Ticks every member, in order of ID.
     pub(crate) fn tick(&mut self) {
         for member in self.members.values_mut() {
             member.tick();
@@ -115,7 +121,7 @@ impl Network {
         }
     }
 
-    /// Ticks until there is a leader that everybody it reaches follows.
+    /// Ticks until a majority follows one leader.
     pub(crate) fn elect(&mut self) -> u64 {
         for _ in 0..200 {
             self.tick();
@@ -126,7 +132,7 @@ impl Network {
         panic!("no leader after 200 ticks");
     }
 
-    /// The leader of the highest term, if it is known to a majority.
+    /// Returns the leader of the highest term, if a majority follows it.
     pub(crate) fn leader(&self) -> Option<u64> {
         let statuses: Vec<_> = self.members.values().map(|m| m.node.status()).collect();
         let leading = statuses.iter().filter(|s| s.role == Role::Leader);
@@ -135,13 +141,12 @@ impl Network {
         (followers.count() > statuses.len() / 2).then_some(leader.id.0)
     }
 
-    /// A member that does not lead.
     pub(crate) fn follower(&self) -> u64 {
         let leader = self.leader().expect("there is a leader");
         *self.members.keys().find(|id| **id != leader).expect("there are followers")
     }
 
-    /// Cuts a member off, in both directions.
+    /// Partitions a member from all others, in both directions.
     pub(crate) fn isolate(&mut self, id: u64) {
         let others: Vec<u64> = self.members.keys().copied().collect();
         for other in others {
@@ -169,7 +174,7 @@ impl Network {
         self.members.insert(id, member.crash(self.seed, done));
     }
 
-    /// Adds a member with an empty log, which hears of the cluster from its leader.
+    /// Adds a member with an empty log.
     pub(crate) fn join(&mut self, id: u64) {
         self.members.insert(id, Member::join(id, self.seed));
     }
@@ -182,7 +187,7 @@ impl Network {
         }
     }
 
-    /// The answered reads of a member.
+    /// Returns the ID and index of each confirmed read of a member.
     pub(crate) fn reads(&self, id: u64) -> Vec<(u64, u64)> {
         self.members[&id].outputs(0, |o| match o {
             Output::ReadReady { id, index } => Some((*id, index.0)),

@@ -1,4 +1,4 @@
-//! Followers far behind: sent what they missed at a pace, and never so slowly that it matters.
+//! Tests of the rate limit for followers that are far behind.
 
 use api::{ids::MemberId, raftpb::MessageType};
 use bytes::Bytes;
@@ -6,12 +6,12 @@ use bytes::Bytes;
 use super::network::Network;
 use crate::Input;
 
-/// Bytes that a tick of 100 ms fills at the rate of a default configuration.
+/// The bytes that the default rate allows per tick of 100 ms.
 const TICK_BYTES: u64 = (12 << 20) / 10;
-/// Bytes of a payload.
 const SIZE: usize = 32 << 10;
 
-/// A cluster of three whose third has missed `count` payloads; also the leader and who follows it.
+/// Returns a cluster of three, its leader, an up-to-date follower, and a follower that has missed
+/// `count` payloads.
 fn behind(count: usize, seed: u64) -> (Network, u64, u64, u64) {
     let mut network = Network::led(&[1, 2, 3], seed);
     let leader = network.leader().expect("elected");
@@ -46,7 +46,7 @@ fn missed_entries_arrive_at_a_limited_rate() {
         network.tick();
         ticks += 1;
         let came = received(&network, away) - before;
-        // A message more than there was, and the end of the log, go at once.
+        // One message beyond the allowance and the end of the log are sent without waiting.
         assert!(came <= 2 * TICK_BYTES + (512 << 10), "{came} bytes in a tick");
         assert!(ticks < 20, "it gets there");
     }
@@ -55,7 +55,7 @@ fn missed_entries_arrive_at_a_limited_rate() {
 }
 
 #[test]
-fn the_others_are_not_held_up_meanwhile() {
+fn a_limited_follower_does_not_delay_commits() {
     let (mut network, leader, other, away) = behind(320, 2);
     network.heal();
     network.ticks(3);
@@ -67,12 +67,12 @@ fn the_others_are_not_held_up_meanwhile() {
 }
 
 #[test]
-fn writes_faster_than_the_pace_are_caught_up_with() {
+fn a_follower_catches_up_with_writes_above_the_rate_limit() {
     let (mut network, leader, _, away) = behind(320, 3);
     network.heal();
     let mut missing = Vec::new();
     for _ in 0..25 {
-        // Three times what a tick fills.
+        // Writes at three times the rate limit.
         write(&mut network, leader, 3 * TICK_BYTES as usize / SIZE);
         network.tick();
         let behind = received(&network, leader) - received(&network, away);

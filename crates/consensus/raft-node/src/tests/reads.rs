@@ -18,7 +18,7 @@ fn leader_and_follower_get_the_committed_index() {
 }
 
 #[test]
-fn a_cut_off_leader_answers_no_read() {
+fn a_partitioned_leader_confirms_no_read() {
     let mut network = Network::led(&[1, 2, 3], 2);
     let old = network.leader().expect("elected");
     network.isolate(old);
@@ -43,19 +43,19 @@ fn a_read_without_a_leader_is_lost() {
 #[test]
 fn reads_of_followers_wait_for_the_first_commit_of_the_term() {
     let mut network = Network::led(&[1, 2, 3], 4);
-    let heir = network.follower();
-    // The new leader wins, but nobody acknowledges its first entry yet.
+    let transferee = network.follower();
+    // The new leader is elected, but its first entry is not acknowledged yet.
     network.lose(MessageType::MsgAppResp);
-    network.transfer(heir);
-    assert_eq!(network.leader(), Some(heir));
+    network.transfer(transferee);
+    assert_eq!(network.leader(), Some(transferee));
     let follower = network.follower();
     network.act(follower, Input::ReadIndex { id: 8 });
-    network.act(heir, Input::ReadIndex { id: 7 });
-    assert_eq!((network.reads(heir), network.reads(follower)), (vec![], vec![]));
+    network.act(transferee, Input::ReadIndex { id: 7 });
+    assert_eq!((network.reads(transferee), network.reads(follower)), (vec![], vec![]));
     network.heal();
     network.ticks(4);
-    let index = network.members[&heir].machine.applied;
-    assert_eq!(network.reads(heir), [(7, index)]);
+    let index = network.members[&transferee].machine.applied;
+    assert_eq!(network.reads(transferee), [(7, index)]);
     assert_eq!(network.reads(follower), [(8, index)]);
 }
 
@@ -63,12 +63,9 @@ fn reads_of_followers_wait_for_the_first_commit_of_the_term() {
 fn read(network: &mut Network, member: u64, input: Input) -> Vec<u64> {
     network.member(member).step(input);
     let mut asked = Vec::new();
-    network.collect();
-    while let Some(message) = network.in_flight.pop_front() {
+    network.deliver_and(|message| {
         asked.extend((message.r#type() == MessageType::MsgHeartbeat).then_some(message.to));
-        network.arrive(message);
-        network.collect();
-    }
+    });
     asked
 }
 

@@ -1,8 +1,8 @@
-//! One member: the cycle of a proposal, batching, restarts, waiting and refusals.
+//! Tests of a single member: proposals, batching, restarts, queuing and invalid input.
 
 use api::{
     ids::{MemberId, RaftIndex, Term},
-    raftpb::{ConfChange, ConfChangeType, ConfState, Entry, HardState, Message, MessageType},
+    raftpb::{ConfChangeType, ConfState, Entry, HardState, Message, MessageType},
 };
 
 use super::change_from_etcd;
@@ -24,7 +24,7 @@ fn a_sole_voter_leads_after_one_tick() {
     member.tick();
     let status = member.node.status();
     assert_eq!((status.role, status.leader, status.term), (Role::Leader, MemberId(1), Term(2)));
-    // The founding entry and the leader's empty one.
+    // The bootstrap entry and the leader's empty entry.
     assert_eq!(member.machine.applied, 2);
     let states = member.outputs(0, |o| match o {
         Output::SoftState { leader, role } => Some((leader.0, *role)),
@@ -61,7 +61,7 @@ fn nothing_is_committed_while_the_disk_stalls() {
         member.propose(data);
     }
     assert_eq!(member.payloads(), [""; 0]);
-    // Three readies are under way; the last acknowledgement covers them all.
+    // Three readies are in flight, and the last acknowledgement covers them all.
     assert_eq!(member.waiting_writes(), 3);
     member.unstall_at_once();
     assert_eq!(member.payloads(), ["a", "b", "c"]);
@@ -84,13 +84,13 @@ fn a_thousand_proposals_are_one_write() {
 }
 
 #[test]
-fn a_restart_hands_out_what_the_store_lacks() {
+fn a_restart_applies_the_entries_that_the_backend_lacks() {
     let mut member = leader();
     for data in ["a", "b", "c"] {
         member.propose(data);
     }
     let index = member.machine.applied;
-    // The store had flushed all but the last two entries.
+    // The backend had committed all but the last two entries.
     member.machine.applied -= 2;
     member.machine.payloads.truncate(1);
     let mut member = member.restart(8);
@@ -103,7 +103,7 @@ fn a_restart_hands_out_what_the_store_lacks() {
 }
 
 #[test]
-fn a_store_ahead_of_the_saved_commit_raises_it() {
+fn a_backend_ahead_of_the_saved_commit_index_raises_it() {
     let mut member = leader();
     member.propose("a");
     member.disk.hard_state.commit = 1;
@@ -114,7 +114,7 @@ fn a_store_ahead_of_the_saved_commit_raises_it() {
 }
 
 #[test]
-fn proposals_wait_for_a_leader_and_then_go_out() {
+fn proposals_are_queued_until_there_is_a_leader() {
     let mut member = Member::found(1, &[1], 7);
     member.propose("early");
     member.step(Input::ReadIndex { id: 1 });
@@ -125,10 +125,10 @@ fn proposals_wait_for_a_leader_and_then_go_out() {
 }
 
 #[test]
-fn waiting_proposals_are_bounded_and_forgotten_in_time() {
+fn queued_proposals_are_bounded_and_expire() {
     let mut settings = config(1, 7);
     settings.max_waiting_proposals = 2;
-    // Two voters, one absent: there will be no leader.
+    // The second voter never starts, so no leader is elected.
     let conf_state = ConfState { voters: vec![1, 2], ..ConfState::default() };
     let mut member =
         Member::start(settings, Disk::default(), Machine { conf_state, ..Machine::default() });
@@ -145,7 +145,7 @@ fn waiting_proposals_are_bounded_and_forgotten_in_time() {
 }
 
 #[test]
-fn reads_are_answered_at_once_by_a_sole_voter() {
+fn a_sole_voter_confirms_reads_immediately() {
     let mut member = leader();
     member.propose("a");
     let from = member.trace.len();
@@ -193,9 +193,7 @@ fn a_member_without_others_serves_reads_once_it_has_applied_in_its_term() {
     assert_eq!(member.payloads(), ["a", "b"]);
     assert!(member.node.serves_reads_alone());
     // A member that joins may hear of commits, and acknowledge them, before they are applied here.
-    let kind = ConfChangeType::ConfChangeAddLearnerNode as i32;
-    let change = ConfChange { r#type: kind, node_id: 2, ..ConfChange::default() };
-    member.step(change_from_etcd(change));
+    member.step(change_from_etcd(ConfChangeType::ConfChangeAddLearnerNode, 2));
     assert_eq!(member.machine.conf_state.learners, [2]);
     assert!(!member.node.serves_reads_alone());
 }
@@ -252,7 +250,7 @@ fn malformed_messages_are_refused() {
 }
 
 #[test]
-fn unsound_recoveries_are_errors() {
+fn an_inconsistent_saved_state_is_rejected() {
     let start = |change: &dyn Fn(&mut Recovered)| {
         let entry = |index| Entry { index, term: 1, ..Entry::default() };
         let mut recovered = Recovered {
@@ -282,17 +280,17 @@ fn unsound_recoveries_are_errors() {
 }
 
 #[test]
-#[should_panic(expected = "is answered before")]
-fn passing_an_unanswered_conf_change_breaks_an_invariant() {
+#[should_panic(expected = "is acknowledged before")]
+fn applying_past_an_unacknowledged_conf_change_panics() {
     let (hard_state, entries) = crate::bootstrap_entries(&[(MemberId(1), "".into())]);
     let recovered = Recovered { hard_state, entries, ..Recovered::default() };
-    let mut node = Node::new(config(1, 7), recovered).expect("founding entries are sound");
+    let mut node = Node::new(config(1, 7), recovered).expect("the bootstrap entries are valid");
     let mut out = Vec::new();
     node.poll_ready(&mut out);
     node.handle(Input::Applied { index: RaftIndex(1) }, 0, &mut out);
 }
 
-/// It may crash before its term is saved, and would lead in that term again, with other entries.
+/// Otherwise it could crash, and then lead the same term again with different entries.
 #[test]
 fn a_leader_by_its_own_vote_sends_nothing_before_its_term_is_saved() {
     let Member { disk, mut machine, .. } = Member::found(1, &[1], 7);
@@ -310,12 +308,12 @@ fn a_leader_by_its_own_vote_sends_nothing_before_its_term_is_saved() {
     assert_eq!(member.outbox, []);
     member.unstall_at_once();
     assert!(member.outbox.iter().any(|m| m.r#type() == MessageType::MsgApp && m.to == 2));
-    // From now on its messages go beside its writes.
+    // Once the term is saved, it sends entries while it is still syncing them.
     member.outbox.clear();
     let term = member.node.status().term;
     let kind = MessageType::MsgAppResp as i32;
-    let answer = Message { r#type: kind, from: 2, to: 1, index: 1, ..Message::default() };
-    member.handle(Input::Message(Message { term: term.0, ..answer }));
+    let response = Message { r#type: kind, from: 2, to: 1, index: 1, ..Message::default() };
+    member.handle(Input::Message(Message { term: term.0, ..response }));
     member.run();
     member.disk_stalls = true;
     member.propose("b");

@@ -1,11 +1,11 @@
-//! Compaction of the log, and followers too far behind for it.
+//! Tests of log compaction, and of followers that need a snapshot.
 
 use api::{
     ids::{MemberId, RaftIndex},
-    raftpb::{ConfChange, ConfChangeType, MessageType},
+    raftpb::{ConfChangeType, MessageType},
 };
 
-use super::change_from_etcd;
+use super::change_from_etcd as change;
 use super::harness::{Member, config};
 use super::network::Network;
 use crate::{Config, Input, Output, ReplicationState};
@@ -90,7 +90,7 @@ fn a_lost_snapshot_is_sent_again_when_it_is_reported() {
     assert_eq!(state(&network), ReplicationState::Snapshot);
     network.heal();
     network.ticks(3);
-    assert_eq!(state(&network), ReplicationState::Snapshot, "nobody said that it was lost");
+    assert_eq!(state(&network), ReplicationState::Snapshot, "the loss was not reported");
     network.act(leader, Input::SnapshotStatus { to: MemberId(follower), delivered: false });
     network.ticks(3);
     network.assert_payloads(&["a", "b", "c"]);
@@ -121,10 +121,8 @@ fn a_new_member_of_a_compacted_cluster_starts_from_the_snapshot() {
         network.propose(1, data);
     }
     network.join(2);
-    let kind = ConfChangeType::ConfChangeAddNode as i32;
-    let change = ConfChange { r#type: kind, node_id: 2, ..ConfChange::default() };
     network.isolate(2);
-    network.member(1).step(change_from_etcd(change));
+    network.member(1).step(change(ConfChangeType::ConfChangeAddNode, 2));
     network.member(1).snapshot(0);
     network.heal();
     network.ticks(3);
@@ -136,15 +134,11 @@ fn a_new_member_of_a_compacted_cluster_starts_from_the_snapshot() {
 }
 
 #[test]
-fn a_change_answered_after_a_restore_is_history() {
+fn a_change_that_is_applied_after_a_restore_is_ignored() {
     let mut network = Network::led(&[1, 2, 3], 7);
     let (leader, follower) = (network.leader().expect("elected"), network.follower());
-    let change = |kind: ConfChangeType, node_id| {
-        let change = ConfChange { r#type: kind as i32, node_id, ..ConfChange::default() };
-        change_from_etcd(change)
-    };
-    // The follower's state machine has not judged the addition yet; of the removal it learns only from
-    // the snapshot.
+    // The follower's state machine has not applied the addition yet, and it learns of the removal
+    // only from the snapshot.
     network.member(follower).machine_stalls = true;
     network.act(leader, change(ConfChangeType::ConfChangeAddLearnerNode, 4));
     network.isolate(follower);

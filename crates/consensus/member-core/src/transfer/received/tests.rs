@@ -1,4 +1,4 @@
-//! Which received databases stay, and what a failed transfer or a power loss leaves.
+//! Tests of the removal of received databases, and of failed or interrupted transfers.
 
 use api::ids::Term;
 use backend::{image::Image, mem::MemBackend};
