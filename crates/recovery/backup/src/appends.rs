@@ -21,11 +21,8 @@ const KEPT: usize = 2_048;
 /// Consecutive entries of one term that were appended in the same millisecond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Append {
-    /// The first entry.
     pub first: RaftIndex,
-    /// The last entry.
     pub last: RaftIndex,
-    /// The term of the entries.
     pub term: Term,
     /// The member's wall clock, in Unix milliseconds.
     pub time_ms: u64,

@@ -1,41 +1,42 @@
-//! What a bucket has, as its listing says: histories with their bases and segments.
+//! The contents of a backup as a listing shows them: timelines with their full backups and
+//! segments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::ids::{ClusterId, RaftIndex};
+use api::ids::RaftIndex;
 
 use crate::{
     lineage::Marker,
     names::{self, Base, History, Idle, Object, Proof},
 };
 
-/// Everything in a bucket that is part of a backup.
+/// All objects of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
-    /// The histories, oldest first.
+    /// The timelines, oldest first.
     pub histories: BTreeMap<History, Contents>,
     /// The markers of all timelines; see [`crate::lineage`].
     pub markers: BTreeSet<Marker>,
 }
 
-/// What there is of one history.
+/// The objects of one timeline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
-    /// Its whole bases, oldest first, with the bytes of their images.
+    /// The complete full backups, oldest first, with the sizes of their snapshots.
     pub bases: BTreeMap<Base, u64>,
-    /// Images without their `info.json`, or the other way round: being written, or left by somebody who
-    /// did not end it. With the bytes of what there is.
+    /// Full backups that lack their snapshot or their `info.json`, because the upload is in
+    /// progress or was abandoned. The value is the size of the snapshot, or 0.
     pub fragments: BTreeMap<Base, u64>,
-    /// Its segments by their first entry, with their bytes. They may overlap.
+    /// The segments in order of their first entry, with their sizes. They may overlap.
     pub segments: BTreeMap<names::Segment, u64>,
-    /// Its proofs, oldest first.
+    /// The verification markers, oldest first.
     pub proofs: BTreeSet<Proof>,
     /// Its idle markers, oldest first.
     pub idle: BTreeSet<Idle>,
 }
 
 impl Catalog {
-    /// Reads names and sizes; names that are not ours are passed over.
+    /// Builds a catalog from object names and sizes. Unknown names are ignored.
     pub fn read<N: AsRef<str>>(listing: impl IntoIterator<Item = (N, u64)>) -> Catalog {
         let mut catalog = Catalog::default();
         // A set, so that a name that is listed twice does not also make its full backup a fragment.
@@ -73,18 +74,11 @@ impl Catalog {
         }
         catalog
     }
-
-    /// The newest proof of a cluster, or the newest of those that are restores.
-    pub fn proof(&self, cluster: ClusterId, only_restores: bool) -> Option<Proof> {
-        let ours = self.histories.iter().filter(|(history, _)| history.cluster == cluster);
-        let proofs = ours.flat_map(|(_, contents)| &contents.proofs);
-        proofs.filter(|proof| proof.is_restored || !only_restores).max().copied()
-    }
 }
 
 impl Contents {
-    /// The fewest segments that lead from an entry to `is_enough`, or as far as they join: each begins
-    /// at the latest after the one before. Says whether there was enough.
+    /// Returns the fewest contiguous segments that lead from the entry `from` to one that satisfies
+    /// `is_enough`, and whether there is one. If not, the chain goes as far as possible.
     pub fn chain(
         &self,
         from: RaftIndex,
@@ -93,7 +87,8 @@ impl Contents {
         let mut chain = Vec::new();
         let mut at = from;
         let mut rest = self.segments.iter().peekable();
-        // The one that leads furthest of all that join, and the smallest that leads far enough.
+        // Of the segments that connect so far: the one that reaches furthest, and the smallest that
+        // is enough.
         let mut furthest: Option<(names::Segment, u64)> = None;
         let mut enough: Option<(names::Segment, u64)> = None;
         loop {
@@ -120,8 +115,8 @@ impl Contents {
         }
     }
 
-    /// The segments behind which entries are missing, and the very last one: whoever goes on has to join to
-    /// one of them.
+    /// Returns each segment that is followed by a gap, and the last segment. Uploads can resume
+    /// only after one of these.
     pub fn ends(&self) -> Vec<names::Segment> {
         let mut ends: Vec<names::Segment> = Vec::new();
         for segment in self.segments.keys() {
@@ -152,7 +147,7 @@ impl Contents {
             || self.bases.keys().any(|base| base.index > index)
     }
 
-    /// The last entry that can be reached from `from`.
+    /// Returns the last entry that contiguous segments reach from `from`.
     pub fn reach(&self, from: RaftIndex) -> RaftIndex {
         let (chain, _) = self.chain(from, |_| false);
         chain.last().map_or(from, |(segment, _)| segment.last)

@@ -1,47 +1,41 @@
-//! What is known of a base: `info.json` beside its image. It is written last, and the base counts only with
-//! it.
+//! The metadata of a full backup, which is stored as `info.json` alongside its snapshot. It is
+//! written last, and a full backup is complete only with it.
 
 use serde::{Deserialize, Serialize};
 
 use crate::replay::Rules;
 
-/// The version of the format.
 pub const VERSION: u32 = 1;
 
-/// What is known of a base. Ids are lower-case hex, as etcd shows them.
+/// The contents of `info.json`. IDs are lowercase hexadecimal, as etcd prints them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Info {
-    /// Of the format: [`VERSION`].
     pub version: u32,
-    /// The cluster.
     pub cluster_id: String,
-    /// The member that made the image.
+    /// The member that took the snapshot.
     pub member_id: String,
-    /// The last entry that is in it.
+    /// The last entry in the snapshot.
     pub index: u64,
-    /// The term of that entry.
     pub term: u64,
-    /// The revision of the store.
     pub revision: i64,
-    /// Its compact revision; -1 when never compacted.
+    /// -1 if the key space was never compacted.
     pub compact_revision: i64,
-    /// `HashKV` of it.
     pub hash_kv: u32,
-    /// When it was made, in unix milliseconds.
+    /// When the snapshot was taken, in Unix milliseconds.
     pub time_ms: u64,
-    /// Bytes of the image as it is stored: compressed, and encrypted if a key was given.
+    /// The stored size of the snapshot, after compression and encryption.
     pub bytes: u64,
-    /// SHA-256 of these bytes, in hex.
+    /// The SHA-256 of the stored bytes, in hexadecimal.
     pub sha256: String,
-    /// The release that made it.
+    /// The oxetcd release that took the snapshot.
     pub release: String,
-    /// `--max-learners` of the member: it decides about entries.
+    /// The member's `--max-learners`, which affects how entries are applied.
     #[serde(default = "one")]
     pub max_learners: usize,
-    /// Whether checkpoints of leases are stored whatever the version of the cluster is; so does this.
+    /// Whether lease checkpoints are stored regardless of the cluster version, which also affects
+    /// how entries are applied.
     #[serde(default)]
     pub store_checkpoints: bool,
-    /// The members then.
     #[serde(default)]
     pub members: Vec<Member>,
     /// The age public keys that the timeline is encrypted for; empty if it is not encrypted, or if an
@@ -50,32 +44,24 @@ pub struct Info {
     pub recipients: Vec<String>,
 }
 
-/// A member of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its id.
     pub id: String,
-    /// Its name; empty before it has started.
+    /// Empty if the member has not started.
     #[serde(default)]
     pub name: String,
-    /// Where other members reach it.
     #[serde(default)]
     pub peer_urls: Vec<String>,
-    /// Where clients reach it.
     #[serde(default)]
     pub client_urls: Vec<String>,
-    /// Whether it has no vote.
     #[serde(default)]
     pub is_learner: bool,
 }
 
-/// Why an `info.json` is of no use.
 #[derive(Debug, thiserror::Error)]
 pub enum InfoError {
-    /// It is not what a member writes.
     #[error("cannot parse info.json of a full backup: {0}")]
     Json(#[from] serde_json::Error),
-    /// A later release wrote it.
     #[error("info.json has format version {0}, but this release supports version {VERSION}")]
     Version(u32),
 }
@@ -85,7 +71,7 @@ fn one() -> usize {
 }
 
 impl Info {
-    /// Reads the object. Fields that are not known are passed over.
+    /// Parses `info.json`. Unknown fields are ignored.
     pub fn read(json: &[u8]) -> Result<Info, InfoError> {
         let info: Info = serde_json::from_slice(json)?;
         if info.version != VERSION {
@@ -94,14 +80,13 @@ impl Info {
         Ok(info)
     }
 
-    /// The content of the object.
     pub fn write(&self) -> Vec<u8> {
         let mut json = serde_json::to_vec_pretty(self).expect("texts and numbers can be written");
         json.push(b'\n');
         json
     }
 
-    /// What decides about the entries after the base.
+    /// Returns the settings with which the later entries must be applied.
     pub fn rules(&self) -> Rules {
         let (max_learners, store_checkpoints) = (self.max_learners, self.store_checkpoints);
         Rules { max_learners, store_checkpoints }
@@ -113,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_is_read() {
+    fn metadata_survives_a_round_trip() {
         let member = Member { id: "1".to_owned(), name: "m1".to_owned(), ..Member::default() };
         let info = Info {
             version: VERSION,
@@ -128,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn invalid_metadata_is_rejected_with_the_reason() {
         let text = |json: &str| Info::read(json.as_bytes()).unwrap_err().to_string();
         assert!(text("").contains("cannot parse info.json of a full backup: EOF"));
         assert!(text("{}").contains("missing field `version`"));

@@ -1,30 +1,30 @@
-//! Continuous backup: everything that raft commits, kept in a bucket, so that a store can be had again
-//! as it was at any second or revision.
+//! Continuous backup: copies every committed Raft entry to object storage, so that the cluster's
+//! state at any time or revision can be restored.
 //!
-//! A backup is a **base**, an image of the store at a known entry, and **segments**, which have all
-//! entries after it. The same pure state machine that applied them on the members applies them in a
-//! restore: keys with their history, leases, users and alarms come out as they were.
+//! A backup consists of **full backups**, which are snapshots of the backend at known entries, and
+//! **segments**, which hold the entries after them. A restore applies the entries with the members'
+//! own state machine, so it reproduces keys with their history, leases, users and alarms.
 //!
-//! - [`names`]: what objects of a bucket are called, and what their names say.
-//! - [`appends`]: when entries were appended, which timestamps derive from.
-//! - [`segment`]: entries in a file, written and read.
-//! - [`pack`]: segments as they are stored, checked and merged without a key.
-//! - [`info`]: what is known of a base.
-//! - [`catalog`]: what a listing of a bucket says.
+//! - [`names`]: the names of the objects, and the facts that they encode.
+//! - [`appends`]: the times at which entries were appended, from which timestamps derive.
+//! - [`segment`]: the format of a segment.
+//! - [`pack`]: stored segments, which can be checked and merged without a key.
+//! - [`info`]: the metadata of a full backup.
+//! - [`catalog`]: the contents of a backup, parsed from a listing.
 //! - [`lineage`]: which timeline continues which.
-//! - [`plan`]: from that and a moment or a revision to the objects that a restore needs.
-//! - [`replay`]: from those to the store as it was.
-//! - [`revisions`]: where the revisions of a restored cluster start.
-//! - [`shipper`]: who brings what into the bucket when, on every member.
-//! - [`merge`], [`retention`]: fewer and larger segments, and what nobody needs any more.
+//! - [`plan`]: selects the objects that a restore needs.
+//! - [`replay`]: rebuilds the state from those objects.
+//! - [`revisions`]: the start revision of a restored cluster.
+//! - [`shipper`]: the state machine on each member that decides what to upload.
+//! - [`merge`], [`retention`]: which segments to merge, and which objects to delete.
 //!
-//! `docs/internals/backup-format.md` has the format of both, for readers that are not ours.
+//! `docs/internals/backup-format.md` specifies the format for other programs.
 //!
 //! **Invariants**
-//! - Nothing here knows a thread, a clock, a socket or a file: time and bytes are arguments.
-//! - Whatever comes out of a bucket may be wrong: it is checked, and what is wrong is an error that says
-//!   so, never a panic.
+//! - This crate uses no thread, clock, socket or file. Time and data are arguments.
+//! - Data from object storage is untrusted. Invalid data causes an error, never a panic.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may use threads and files"))]
 
 pub mod appends;

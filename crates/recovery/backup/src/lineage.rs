@@ -64,12 +64,11 @@ impl Kind {
         matches!(self, Kind::Continued | Kind::Recovered | Kind::Accepted)
     }
 
-    /// The word in object names.
     pub fn name(self) -> &'static str {
         KINDS.iter().find(|(kind, _)| *kind == self).map_or("", |(_, name)| name)
     }
 
-    /// Explains how a timeline began, as a clause.
+    /// Returns a clause that explains how a timeline began.
     pub fn describe(self) -> &'static str {
         match self {
             Kind::First => "it is the first timeline of its cluster",
@@ -92,17 +91,14 @@ impl Kind {
 /// One statement about how a timeline began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Origin {
-    /// The relation to the predecessor.
     pub kind: Kind,
     /// The older timeline; `None` only for [`Kind::First`].
     pub predecessor: Option<History>,
 }
 
 impl Origin {
-    /// The origin of a timeline without a predecessor.
     pub const FIRST: Origin = Origin { kind: Kind::First, predecessor: None };
 
-    /// The origin of a timeline with a predecessor.
     pub fn of(kind: Kind, predecessor: History) -> Origin {
         Origin { kind, predecessor: Some(predecessor) }
     }
@@ -111,9 +107,7 @@ impl Origin {
 /// The end of the Raft log that a recovery keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecoveryPoint {
-    /// The last entry.
     pub index: RaftIndex,
-    /// Its term.
     pub term: Term,
     /// The last entry that the survivor knew to be committed.
     pub committed: RaftIndex,
@@ -121,12 +115,11 @@ pub struct RecoveryPoint {
     pub revision: i64,
 }
 
-/// What a marker states.
+/// The information in a marker's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fact {
     /// The fingerprint of the keys that the timeline is encrypted for; 0 if it is not encrypted.
     Key(u64),
-    /// How the timeline began.
     Origin(Origin),
     /// At this time, in Unix milliseconds, a member found that the earlier backup had vanished.
     Vanished(u64),
@@ -139,9 +132,7 @@ pub enum Fact {
 /// An empty object whose name states a fact about a timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Marker {
-    /// The timeline.
     pub timeline: History,
-    /// The fact.
     pub fact: Fact,
 }
 
@@ -186,7 +177,6 @@ impl fmt::Display for Marker {
 }
 
 impl Catalog {
-    /// The markers of a timeline.
     pub fn markers_of(&self, timeline: History) -> impl Iterator<Item = Marker> {
         let from = Marker { timeline, fact: Fact::Key(0) };
         self.markers.range(from..).take_while(move |marker| marker.timeline == timeline).copied()
@@ -200,8 +190,8 @@ impl Catalog {
         })
     }
 
-    /// The time of the last test restore of a timeline, and whether it succeeded. Checksums do not count,
-    /// because they cannot find everything that makes a restore fail.
+    /// Returns the time of the last test restore of a timeline, and whether it succeeded. Checksum
+    /// comparisons do not count, because they cannot find everything that makes a restore fail.
     pub fn last_test_restore(&self, timeline: History) -> Option<(u64, bool)> {
         let failed = self.markers_of(timeline).filter_map(|marker| match marker.fact {
             Fact::VerifyFailed(time_ms) => Some((time_ms, false)),
@@ -212,14 +202,15 @@ impl Catalog {
         failed.chain(passed).max()
     }
 
-    /// The time with which to record the result of a test restore. It follows the opposite result that it
-    /// replaces, even if another clock dated that.
+    /// Returns the time with which to record the result of a test restore. It is later than any
+    /// opposite result that it replaces, even if another clock dated that.
     pub fn date_test_restore(&self, timeline: History, time_ms: u64, has_passed: bool) -> u64 {
         let last = self.last_test_restore(timeline).filter(|last| last.1 != has_passed);
         last.map_or(time_ms, |(last_ms, _)| time_ms.max(last_ms.saturating_add(1)))
     }
 
-    /// How a timeline began. For one without markers, as earlier releases wrote them, it is inferred.
+    /// Returns how a timeline began. This is inferred if it has no markers, as with earlier
+    /// releases.
     pub fn origins(&self, timeline: History) -> Vec<Origin> {
         let stated = self.markers_of(timeline).filter_map(|marker| match marker.fact {
             Fact::Origin(origin) => Some(origin),
@@ -247,9 +238,9 @@ impl Catalog {
         Some(Origin::of(if follows { Kind::Continued } else { Kind::Reset }, *predecessor))
     }
 
-    /// A timeline and all that it supersedes, directly or through others.
+    /// Returns a timeline and all that it supersedes, directly or indirectly.
     pub fn lineage(&self, timeline: History) -> BTreeSet<History> {
-        let mut lineage = self.superseded_by(vec![timeline]);
+        let mut lineage = self.predecessors(vec![timeline], Kind::supersedes);
         lineage.insert(timeline);
         lineage
     }
@@ -288,20 +279,25 @@ impl Catalog {
     fn not_superseded(&self, counts: impl Fn(&Contents) -> bool) -> Vec<History> {
         let counted = self.histories.iter().filter(|(_, contents)| counts(contents));
         let mut timelines: Vec<History> = counted.map(|(timeline, _)| *timeline).collect();
-        let superseded = self.superseded_by(timelines.clone());
+        let superseded = self.predecessors(timelines.clone(), Kind::supersedes);
         timelines.retain(|timeline| !superseded.contains(timeline));
         timelines
     }
 
-    fn superseded_by(&self, mut successors: Vec<History>) -> BTreeSet<History> {
-        let mut superseded = BTreeSet::new();
+    /// Returns the timelines that `successors` lead back to through origins of the kinds that `follows` accepts.
+    pub(crate) fn predecessors(
+        &self,
+        mut successors: Vec<History>,
+        follows: fn(Kind) -> bool,
+    ) -> BTreeSet<History> {
+        let mut found = BTreeSet::new();
         while let Some(successor) = successors.pop() {
             let origins = self.origins(successor).into_iter();
-            let older = origins.filter(|origin| origin.kind.supersedes());
+            let older = origins.filter(|origin| follows(origin.kind));
             let older = older.filter_map(|origin| origin.predecessor);
-            successors.extend(older.filter(|older| superseded.insert(*older)));
+            successors.extend(older.filter(|older| found.insert(*older)));
         }
-        superseded
+        found
     }
 }
 

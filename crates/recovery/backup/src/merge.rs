@@ -1,9 +1,11 @@
-//! Merging: neighbouring segments become one object, so that a restore fetches few and a listing stays short.
+//! Chooses adjacent segments to merge, so that a restore downloads few objects and listings stay
+//! short.
 //!
-//! Each byte is copied at most twice. Before each listing, the leader combines the segments that it has just
-//! uploaded, from memory. Later, the combined segments of about 20 minutes are downloaded and merged into a
-//! *final* segment, which is never merged again. This module chooses the second kind of merge from the object
-//! names alone, so a new leader continues where the last one stopped. [`crate::pack`] does the copying.
+//! Each byte is copied at most twice. Before each listing, the leader combines the segments that it
+//! has just uploaded, from memory. Later, the combined segments of about 20 minutes are downloaded
+//! and merged into a *final* segment, which is never merged again. This module chooses the second
+//! kind of merge from the object names alone, so a new leader continues where the last one stopped.
+//! [`crate::pack`] does the copying.
 
 use std::ops::Range;
 
@@ -28,8 +30,8 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// Whether the segment at `at` stays as it is. It also does if its span is unknown, because the segment
-    /// before it is missing or has no time.
+    /// Returns whether the segment at `at` is never merged again. That includes a segment whose
+    /// time span is unknown, because the one before it is missing or has no time.
     pub fn is_final(&self, segments: &[(Segment, u64)], at: usize) -> bool {
         let (segment, bytes) = &segments[at];
         let before = at.checked_sub(1).map(|before| &segments[before].0);

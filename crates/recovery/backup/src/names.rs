@@ -16,57 +16,51 @@ use std::fmt;
 
 use api::ids::{ClusterId, RaftIndex, Term};
 
-/// The beginning of all names: the version of the format.
+/// The prefix of all names, which is the version of the format.
 pub const ROOT: &str = "v1/";
 
-/// A base and everything that joins to it without a gap. Named after its start and its cluster.
+/// A timeline: an unbroken series of full backups and segments of one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct History {
-    /// When it began, in unix milliseconds.
+    /// When it began, in Unix milliseconds.
     pub start_ms: u64,
-    /// The cluster whose entries it has.
     pub cluster: ClusterId,
 }
 
-/// An image of the store after an entry.
+/// A full backup: a snapshot of the backend after an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Base {
-    /// The last entry that is in it.
+    /// The last entry in the snapshot.
     pub index: RaftIndex,
-    /// The term of that entry.
     pub term: Term,
-    /// The revision of the store.
     pub revision: i64,
-    /// When it was made, in unix milliseconds: everything in it had begun by then.
+    /// When it was taken, in Unix milliseconds. Every write in it was sent before this time.
     pub time_ms: u64,
 }
 
-/// A segment: entries that follow each other.
+/// The name of a segment, which holds consecutive entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Segment {
-    /// Its first entry.
     pub first: RaftIndex,
-    /// Its last entry.
     pub last: RaftIndex,
     /// The term of the last entry.
     pub term: Term,
-    /// CRC-32C of the data of the last entry, as [`crate::segment::Joint`] has it.
+    /// The CRC-32C of the last entry's data, as in [`crate::segment::Joint`].
     pub crc: u32,
-    /// A revision that the store has reached after the last entry; it may have gone further.
+    /// A lower bound for the revision after the last entry.
     pub revision: i64,
     /// The time of its last exact timestamp in Unix milliseconds, or 0 if it has none. The state at any
     /// time up to then is in this segment or before it.
     pub time_ms: u64,
 }
 
-/// A note that a base and the segments after it were found whole. Its object is empty.
+/// An empty object which records that a full backup and the segments after it were verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Proof {
-    /// When that began, in unix milliseconds.
+    /// When the verification began, in Unix milliseconds.
     pub time_ms: u64,
-    /// The base.
     pub base: Base,
-    /// Whether a store was made of them. Without the secret key only their checksums can be compared.
+    /// Whether it was a test restore. Without the secret key, only checksums can be compared.
     pub is_restored: bool,
 }
 
@@ -88,23 +82,21 @@ impl Idle {
     }
 }
 
-/// What an object is.
+/// A parsed object name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Object {
-    /// The image of a base.
+    /// The snapshot of a full backup.
     Image(History, Base),
-    /// What is known of a base. Written after the image: without it there is no base.
+    /// The metadata of a full backup. It is written after the snapshot, and completes the full
+    /// backup.
     Info(History, Base),
-    /// A segment.
     Segment(History, Segment),
-    /// A proof.
     Proof(History, Proof),
-    /// An idle marker.
     Idle(History, Idle),
 }
 
 impl Object {
-    /// What a name says; `None` for one that is not ours.
+    /// Parses an object name. Returns `None` if it is none of these.
     pub fn parse(name: &str) -> Option<Object> {
         let mut parts = name.strip_prefix(ROOT)?.split('/');
         let history = History::parse(parts.next()?)?;
@@ -123,7 +115,6 @@ impl Object {
         }
     }
 
-    /// The history that it belongs to.
     pub fn history(&self) -> History {
         match self {
             Object::Image(history, _)
@@ -153,17 +144,17 @@ impl fmt::Display for Object {
 }
 
 impl History {
-    /// What the names of all its objects begin with.
+    /// Returns the prefix of all objects of the timeline.
     pub fn prefix(&self) -> String {
         format!("{ROOT}{self}/")
     }
 
-    /// What the names of its segments begin with.
+    /// Returns the prefix of the timeline's segments.
     pub fn log_prefix(&self) -> String {
         format!("{ROOT}{self}/log/")
     }
 
-    /// Reads what `Display` writes: the name of a history as operators see it.
+    /// Parses the timeline name that operators see.
     pub fn parse(text: &str) -> Option<History> {
         let mut fields = Fields(Some(text));
         let history = History { start_ms: fields.next(12)?, cluster: ClusterId(fields.next(16)?) };
@@ -207,7 +198,7 @@ impl Proof {
 }
 
 impl Segment {
-    /// Whether everything in `other` is in this one, too.
+    /// Returns whether this segment has all entries of `other`.
     pub fn covers(&self, other: &Segment) -> bool {
         self.first <= other.first && other.last <= self.last
     }
@@ -238,7 +229,7 @@ impl fmt::Display for Segment {
     }
 }
 
-/// Numbers of fixed width with dashes between them.
+/// Reads hexadecimal numbers of fixed width, separated by dashes.
 struct Fields<'a>(Option<&'a str>);
 
 impl Fields<'_> {
@@ -253,12 +244,12 @@ impl Fields<'_> {
         digits.bytes().all(is_digit).then(|| u64::from_str_radix(digits, 16).ok())?
     }
 
-    /// Reads a Raft index. The largest number is not one, because no entry could follow it.
+    /// Reads a Raft index. `u64::MAX` is rejected, because no entry could follow it.
     fn index(&mut self) -> Option<RaftIndex> {
         self.next(16).filter(|index| *index < u64::MAX).map(RaftIndex)
     }
 
-    /// What was read, if nothing is left.
+    /// Returns `value` if the whole text was read.
     fn end<T>(self, value: T) -> Option<T> {
         self.0.is_none().then_some(value)
     }

@@ -1,8 +1,9 @@
-//! Plans a restore: finds the full backup and the fewest segments that lead to a target, or explains why
-//! there are none and names the nearest restore points.
+//! Plans a restore: finds the full backup and the fewest segments that lead to a target, or
+//! explains why there are none and names the nearest restore points.
 //!
-//! [`Catalog::select`] answers an operator's request. It chooses the timeline, and refuses to guess.
-//! [`Catalog::plan`] is the search within the given timelines, which members also use for their own.
+//! [`Catalog::select`] handles an operator's request. It chooses the timeline, and refuses to
+//! guess. [`Catalog::plan`] is the search within the given timelines, which members also use for
+//! their own.
 
 mod error;
 mod select;
@@ -38,7 +39,6 @@ pub enum Target {
 /// The objects that a restore reads, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The timeline of all the objects.
     pub history: History,
     /// The full backup to start from.
     pub base: Base,
@@ -48,7 +48,6 @@ pub struct Plan {
     pub is_backdated: bool,
     /// The segments after it, with their sizes.
     pub segments: Vec<(names::Segment, u64)>,
-    /// Where to stop.
     pub target: Target,
     /// Whether the object names show that the target is reached. If not, the target is beyond the end of the
     /// backup, or, for [`Target::Latest`], there is a gap before the last entries.
@@ -113,7 +112,7 @@ impl Catalog {
         self.plan_within(&timelines, target)
     }
 
-    /// Does the same for several timelines, which are given oldest first.
+    /// Like [`Catalog::plan`], for several timelines that are given oldest first.
     fn plan_within(&self, timelines: &[History], target: Target) -> Result<Plan, PlanError> {
         let restorable = timelines.iter().rev().filter_map(|timeline| {
             Some((*timeline, self.histories.get(timeline).filter(|of| !of.bases.is_empty())?))

@@ -1,13 +1,13 @@
-//! Replays a backup: applies the entries of its segments to a full backup with the members' own state machine,
-//! up to the target.
+//! Replays a backup: applies the entries of its segments to a full backup with the members' own
+//! state machine, up to the target.
 //!
-//! The caller fills a backend with the snapshot of the full backup ([`fill`]), opens a [`Replay`] over it, and
-//! passes it the segments of the [`Plan`] in order. Changes are committed in batches, so memory is bounded.
-//! Hashes that members recorded are compared on the way. [`Replay::finish`] succeeds only if the backend holds
-//! the state that was asked for.
+//! The caller fills a backend with the snapshot of the full backup ([`fill`]), opens a [`Replay`]
+//! over it, and passes it the segments of the [`Plan`] in order. Changes are committed in batches,
+//! so memory is bounded. The hashes that members recorded are compared as they occur.
+//! [`Replay::finish`] succeeds only if the backend holds the requested state.
 //!
-//! Anyone who can write to the object storage can forge a segment, so every entry is validated before it is
-//! applied.
+//! Write access to the object storage is enough to forge a segment, so every entry is validated
+//! before it is applied.
 
 mod seek;
 
@@ -43,7 +43,7 @@ const COMPACTION_BATCH: usize = 10_000;
 pub struct Rules {
     /// `--max-learners`.
     pub max_learners: usize,
-    /// Whether checkpoints of leases are stored whatever the version of the cluster is.
+    /// Whether lease checkpoints are stored regardless of the cluster version.
     pub store_checkpoints: bool,
 }
 
@@ -54,81 +54,43 @@ impl Default for Rules {
     }
 }
 
-/// Why a replay failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// The snapshot of the full backup cannot be opened.
     #[error("cannot open the snapshot of the full backup: {0}")]
     Open(#[from] OpenError),
     /// The segments do not determine the state that was asked for.
     #[error(transparent)]
     Target(#[from] PlanError),
-    /// The backend failed.
     #[error(transparent)]
     Storage(#[from] backend::Error),
-    /// The snapshot does not end at the entry in the name of the full backup.
     #[error(
         "the snapshot of the full backup ends at entry {found}, but its name has entry {expected}"
     )]
-    OtherBase {
-        /// The last entry in the snapshot.
-        found: RaftIndex,
-        /// The entry in the name.
-        expected: RaftIndex,
-    },
-    /// A segment belongs to another cluster.
+    OtherBase { found: RaftIndex, expected: RaftIndex },
     #[error("the segment belongs to cluster {found}, expected cluster {expected}")]
-    OtherCluster {
-        /// The cluster of the segment.
-        found: ClusterId,
-        /// The cluster of the timeline.
-        expected: ClusterId,
-    },
-    /// A segment begins after entries that are missing.
+    OtherCluster { found: ClusterId, expected: ClusterId },
     #[error("entries {from} to {to} are missing")]
-    Missing {
-        /// The first of them.
-        from: RaftIndex,
-        /// The last.
-        to: RaftIndex,
-    },
+    Missing { from: RaftIndex, to: RaftIndex },
     /// A segment does not continue from the last applied entry.
     #[error(
         "the segments are not contiguous: the previous one ends with {expected}, but the next \
          one follows {found}"
     )]
-    OtherEntry {
-        /// The last entry that was applied.
-        expected: Joint,
-        /// What the segment has in its place.
-        found: Joint,
-    },
-    /// An entry is not one that a member could have written.
+    OtherEntry { expected: Joint, found: Joint },
     #[error("entry {index} is corrupt: {what}")]
-    Entry {
-        /// The entry.
-        index: RaftIndex,
-        /// What is wrong with it.
-        what: String,
-    },
+    Entry { index: RaftIndex, what: String },
     /// The restored key space differs from that of the members.
     #[error(
         "hash mismatch after entry {index}: the restored data has hash {:08x}, but the cluster \
          recorded {:08x} at revision {}",
         found.hash, expected.hash, expected.revision
     )]
-    Hash {
-        /// The entry.
-        index: RaftIndex,
-        /// What was computed here.
-        found: HashKv,
-        /// What is in the segment.
-        expected: HashKv,
-    },
+    Hash { index: RaftIndex, found: HashKv, expected: HashKv },
 }
 
 impl ReplayError {
-    /// Returns whether the backup is at fault, and not this machine or the age of this program.
+    /// Returns whether the backup is corrupt, as opposed to a local failure or a release that is
+    /// too old.
     pub fn is_damage(&self) -> bool {
         match self {
             ReplayError::Storage(error) | ReplayError::Open(OpenError::Storage(error)) => {
@@ -145,9 +107,7 @@ impl ReplayError {
 pub struct Progress {
     /// The last entry that was applied.
     pub index: RaftIndex,
-    /// Its term.
     pub term: Term,
-    /// The current revision.
     pub revision: i64,
     /// The time of the last timestamp, or the target time once it is reached, in Unix milliseconds.
     pub time_ms: u64,
@@ -187,7 +147,6 @@ pub fn fill<S: backend::bbolt::Source>(
     backend.replace(&mut image::import(image).chain(v2))
 }
 
-/// A replay in progress.
 pub struct Replay {
     machine: StateMachine,
     shared: Shared,
@@ -249,7 +208,6 @@ impl Replay {
         Ok(replay)
     }
 
-    /// Returns how far the replay has come.
     pub fn progress(&self) -> Progress {
         self.progress
     }

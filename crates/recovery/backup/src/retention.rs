@@ -25,7 +25,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 /// interval is a jump of the clock or a shutdown.
 const INTERVAL_MAX_MS: u64 = 3 * DAY_MS;
 
-/// What is kept.
+/// The retention periods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keep {
     /// Every point in time of this many milliseconds can be restored.
@@ -108,11 +108,12 @@ pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec
     let timelines = || catalog.histories.iter().filter(|(timeline, _)| lineage.contains(timeline));
     let ages = Ages::of_lineage(catalog, &lineage, now_ms);
     let daily_ms = keep.days.saturating_mul(DAY_MS);
-    let newest_proofs = |among: &BTreeSet<History>| {
-        [false, true].map(|restored| newest_proof(catalog, among, restored, now_ms))
+    let newest_verifications = |among: &BTreeSet<History>| {
+        [false, true].map(|restored| newest_verification(catalog, among, restored, now_ms))
     };
-    // Verifying an older timeline says nothing about the own one.
-    let (of_own, of_all) = (newest_proofs(&BTreeSet::from([own])), newest_proofs(&lineage));
+    // The verification of an older timeline does not count for this one.
+    let (of_own, of_all) =
+        (newest_verifications(&BTreeSet::from([own])), newest_verifications(&lineage));
 
     let mut objects = Vec::new();
     // Timelines whose successor has a full backup from before the retention period.
@@ -142,12 +143,13 @@ pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec
 
         // The next leader compares its Raft log with the last segment.
         let end = contents.ends().pop().filter(|_| timeline == own);
-        // Not for ever, because verification may have been turned off.
-        let last_proof = verified[0]
+        // These segments do expire eventually, because verification may have been turned off.
+        let last_verification = verified[0]
             .filter(|proof| proofs.contains(proof) && ages.of(proof.time_ms) <= daily_ms);
         for segment in contents.segments.keys() {
             let is_needed = !is_replaced && anchor.is_none_or(|anchor| segment.last > anchor.index);
-            let is_verified = last_proof.is_some_and(|proof| segment.last > proof.base.index);
+            let is_verified =
+                last_verification.is_some_and(|proof| segment.last > proof.base.index);
             if !is_needed && !is_verified && end != Some(*segment) {
                 objects.push(Object::Segment(timeline, *segment));
             }
@@ -177,9 +179,9 @@ pub fn expired_markers(catalog: &Catalog, own: History) -> Vec<Marker> {
     unused.flat_map(|timeline| catalog.markers_of(timeline)).chain(failures).collect()
 }
 
-/// The latest verification in a lineage, or the latest test restore. One that is dated in the future says
-/// nothing about the present.
-pub(crate) fn newest_proof(
+/// Returns the latest verification in a lineage, or the latest test restore. Those that are dated
+/// in the future are ignored.
+pub(crate) fn newest_verification(
     catalog: &Catalog,
     lineage: &BTreeSet<History>,
     only_restores: bool,

@@ -14,12 +14,12 @@ mod writer;
 use std::fmt;
 
 use api::{
-    ids::{ClusterId, RaftIndex, Term},
+    ids::{RaftIndex, Term},
     raftpb::Entry,
 };
 use mvcc::HashKv;
 
-pub use reader::{Frames, Segment, SegmentError};
+pub use reader::{Segment, SegmentError};
 pub use secrets::without_secrets;
 pub use writer::Writer;
 
@@ -30,50 +30,42 @@ pub const SAMPLING_MS: u64 = 100;
 /// A clock that goes back by more than this starts a new timeline, so that a time occurs only once in each.
 pub const CLOCK_STEP_MS: u64 = 1_000;
 
-/// The first bytes of a segment.
 const MAGIC: &[u8; 8] = b"oxetcdbk";
-/// The version of the format after them.
 const VERSION: u32 = 1;
-/// Length of everything before the first frame.
+/// The number of bytes before the first frame.
 const HEADER_BYTES: usize = 48;
-/// A kind and a length stand before the content of a frame.
+/// Each frame starts with its kind and its length.
 const FRAME_HEADER_BYTES: usize = 5;
-/// Length of the checksum at the end.
 const CRC_BYTES: usize = 4;
 
-/// Kinds of frames.
 mod kind {
-    /// A raft entry.
     pub(super) const ENTRY: u8 = b'e';
-    /// A mark of time.
     pub(super) const MARK: u8 = b't';
-    /// A hash of the store.
     pub(super) const HASH: u8 = b'h';
-    /// The last frame.
     pub(super) const END: u8 = b'z';
 }
 
-/// An entry as others must find it to go on after it. Raft gives an index and a term to one entry only; the
-/// checksum tells clusters apart that began anew under their old id.
+/// Identifies the entry at which two segments, or a segment and a Raft log, must connect. An index
+/// and a term identify an entry within one cluster. The checksum distinguishes clusters that
+/// restarted empty under the same ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Joint {
-    /// The index of the entry.
     pub index: RaftIndex,
-    /// Its term; 0 if nobody knows it.
+    /// 0 if it is unknown.
     pub term: Term,
-    /// CRC-32C of its data, without secrets. `None` if nobody knows it: the log begins after the
+    /// The CRC-32C of the entry's data without secrets. It is `None` if the log begins after the
     /// entry.
     pub crc: Option<u32>,
 }
 
 impl Joint {
-    /// The joint that an entry is.
     pub fn of(entry: &Entry) -> Joint {
         let crc = Some(crc32c::crc32c(&without_secrets(&entry.data)));
         Joint { index: RaftIndex(entry.index), term: Term(entry.term), crc }
     }
 
-    /// Whether both can be the same entry: nothing that both know differs.
+    /// Returns whether both can be the same entry. Fields that are unknown on either side are not
+    /// compared.
     pub fn fits(&self, other: &Joint) -> bool {
         let crcs = self.crc.zip(other.crc);
         let is_known = self.term > Term(0) && other.term > Term(0);
@@ -103,34 +95,21 @@ pub struct Mark {
     pub precise: bool,
 }
 
-/// What a segment consists of.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Frame {
-    /// An entry that raft has committed.
     Entry(Entry),
-    /// A moment.
     Mark(Mark),
-    /// The hash that a member had at a revision which the entries before it have reached.
+    /// A member's hash of the key space, at a revision that the preceding entries have reached.
     Hash(HashKv),
 }
 
 impl Frame {
-    /// Returns the timestamp, if the frame is one.
     pub fn mark(&self) -> Option<Mark> {
         match self {
             Frame::Mark(mark) => Some(*mark),
             _ => None,
         }
     }
-}
-
-/// What a segment says of itself before its first frame.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Header {
-    /// The cluster whose entries it has.
-    pub cluster: ClusterId,
-    /// The entry before its first one.
-    pub before: Joint,
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 //! one writer: what two members of a cluster write about an entry is the same.
 //!
 //! Each listing is followed by the same steps: `join` decides which timeline is this cluster's, `line` finds
-//! missing segments, `confirm` reads new ones back and determines the restore point, `base` takes full backups,
+//! missing segments, `confirm` reads new ones back and determines the restore point, `full_backup` takes full backups,
 //! and `upkeep` merges, deletes and verifies. `safeguards` notices a backup that has vanished, has failed a
 //! verification or would lose its encryption.
 //!
@@ -24,11 +24,11 @@
 //! - Each kind of operation has its own requests, deadlines, pauses and error state, so none blocks or hides
 //!   another.
 
-mod base;
 mod calls;
 mod clock;
 mod confirm;
 mod event;
+mod full_backup;
 mod health;
 mod idle;
 mod join;
@@ -97,7 +97,7 @@ pub struct Shipper {
     /// A listing that is still being compared with the Raft log.
     review: Option<Review>,
     /// When the listing began that the restore point was last determined from.
-    looked_ms: u64,
+    point_listed_ms: u64,
     /// The timeline that this member writes.
     line: Option<Line>,
     /// Segments that are being uploaded.
@@ -118,8 +118,8 @@ pub struct Shipper {
     status: Status,
 }
 
-/// The last entries that a member uploads although it does not lead: those that it committed as the leader, or
-/// those that nobody else is known to upload when it stops.
+/// The last entries that a member uploads although it does not lead: those that it committed as the
+/// leader or, when it stops, those that no other member is known to upload.
 #[derive(Clone, Copy, Debug)]
 struct Drain {
     to: RaftIndex,
@@ -128,13 +128,13 @@ struct Drain {
 }
 
 impl Shipper {
-    /// A shipper that has not listed the backup yet. Until it has, the whole WAL is retained.
+    /// Creates a shipper. It retains the whole WAL until it has listed the backup.
     pub fn new(settings: Settings, cluster: ClusterId) -> Shipper {
         Shipper { settings, cluster, ..Shipper::default() }
     }
 
-    /// Sets what the member knows of its past: the last [`Status::history`] of this data directory, and the
-    /// clusters that this one was recovered from.
+    /// Sets the last [`Status::history`] of this data directory, and the clusters that this one was
+    /// recovered from.
     pub fn with_past(mut self, timeline: Option<History>, ancestors: Vec<ClusterId>) -> Shipper {
         self.status.history = timeline.filter(|timeline| timeline.cluster == self.cluster);
         self.identity.own.extend(self.status.history);
@@ -150,7 +150,7 @@ impl Shipper {
             Event::Idle(confirmed) => self.confirmed_idle(confirmed),
             Event::Done { number, answer } => {
                 if let Some(call) = self.calls.end(number) {
-                    self.answered(call, answer, now_ms, out);
+                    self.handle_response(call, answer, now_ms, out);
                 }
             }
             Event::Hash { index, hash } => {
@@ -228,7 +228,7 @@ impl Shipper {
             self.list_at_ms = self.list_at_ms.min(now_ms + self.follow_ms());
         }
         if state.leads && (!before.leads || before.term != state.term) {
-            // What this member knew of the end of the timeline is out of date.
+            // This member's knowledge of the end of the timeline is out of date.
             (self.drain, self.led_ms) = (None, 0);
             self.identity.doubts.clear();
             self.leave(now_ms);
@@ -347,7 +347,7 @@ impl Shipper {
         self.list_at_ms = self.list_at_ms.min(began_ms + self.settings.list_ms);
     }
 
-    fn answered(&mut self, call: Call, answer: Answer, now_ms: u64, out: &mut Vec<Request>) {
+    fn handle_response(&mut self, call: Call, answer: Answer, now_ms: u64, out: &mut Vec<Request>) {
         if let Call::Idle(marker) = call {
             if let (Some(marker), Answer::Done) = (marker, answer) {
                 self.marked_idle(marker, now_ms, out);
@@ -373,7 +373,7 @@ impl Shipper {
             }
             (Call::Compare { .. } | Call::Begin { .. }, Answer::Entries(_) | Answer::Gone) => {
                 self.review = None;
-                self.look_again(now_ms);
+                self.retry_review(now_ms);
             }
             (Call::Read, Answer::Entries(entries)) => self.cut(&entries, now_ms),
             (Call::Read, Answer::Gone) => self.gone(now_ms),

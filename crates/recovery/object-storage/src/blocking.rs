@@ -1,4 +1,4 @@
-//! Readers and writers for threads that wait.
+//! Adapts the asynchronous reader and writer to `std::io`.
 
 use std::io;
 
@@ -6,23 +6,21 @@ use tokio::{io::AsyncReadExt as _, runtime::Handle};
 
 use crate::{error::Error, reader::Reader, writer::Writer};
 
-/// A [`Reader`] as [`io::Read`], or a [`Writer`] as [`io::Write`], for work that has a thread of its own,
-/// such as [`crate::envelope`] on large objects. To be made in a runtime and used outside of it.
+/// Makes a [`Reader`] an [`io::Read`], or a [`Writer`] an [`io::Write`], for blocking work such as
+/// [`crate::envelope`] on large objects. It must be created inside a Tokio runtime, and used on a
+/// thread that may block.
 pub struct Blocking<T> {
     inner: T,
     runtime: Handle,
 }
 
 impl<T> Blocking<T> {
-    /// For use by a thread that may wait.
-    ///
     /// # Panics
-    /// Outside of a runtime.
+    /// If it is called outside a Tokio runtime.
     pub fn new(inner: T) -> Blocking<T> {
         Blocking { inner, runtime: Handle::current() }
     }
 
-    /// What is inside.
     pub fn into_inner(self) -> T {
         self.inner
     }

@@ -36,25 +36,22 @@ const SLOWEST_BYTES_PER_S: u64 = 256 << 10;
 /// The number of concurrent deletions.
 const DELETES_AT_ONCE: usize = 8;
 /// How often a write is tried when it conflicts with another one that never completes.
-const TURNS: u32 = 4;
+const CONFLICT_ATTEMPTS: u32 = 4;
 /// The largest object that is written twice to test for conditional writes.
 const PROBE_MAX_BYTES: usize = 1 << 20;
 
-/// The result of writing an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Put {
-    /// The object was stored.
     Created,
     /// Another object with this name was there, and nothing was written.
     Exists,
 }
 
-/// The result of deleting objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Deleted {
-    /// Names that are gone, those that were not there included.
+    /// The objects that were deleted or did not exist.
     pub gone: Vec<String>,
-    /// Names that object lock, a hold or a retention policy keeps.
+    /// The objects that object lock, a hold or a retention policy protects.
     pub locked: Vec<String>,
 }
 
@@ -70,7 +67,7 @@ struct Inner {
     store: Store,
     /// Whether the server supports conditional writes. Some S3-compatible servers reject the condition,
     /// and some ignore it.
-    keeps_conditions: OnceLock<bool>,
+    supports_conditions: OnceLock<bool>,
     /// Whether the server has demanded checksums on uploads.
     needs_checksums: AtomicBool,
 }
@@ -93,12 +90,12 @@ impl Bucket {
     pub fn open(url: &str, options: &Options) -> Result<Bucket, Error> {
         let place = Place::parse(url)?;
         let store = store::open(&place, options)?;
-        let keeps_conditions = match place.provider {
+        let supports_conditions = match place.provider {
             Provider::S3 => OnceLock::new(),
             _ => OnceLock::from(true),
         };
         let needs_checksums = AtomicBool::new(false);
-        Ok(Bucket { inner: Arc::new(Inner { place, store, keeps_conditions, needs_checksums }) })
+        Ok(Bucket { inner: Arc::new(Inner { place, store, supports_conditions, needs_checksums }) })
     }
 
     /// This machine's time minus the server's at its latest response, to about a second. There is none
@@ -141,7 +138,7 @@ impl Bucket {
         let request = || self.request(&attempt, GetOptions::default());
         let result = match request().await {
             // Another connection may work.
-            Err(error) if error.kind() == Kind::Timeout && !self.is_folder() => request().await,
+            Err(error) if error.kind() == Kind::Timeout && !self.is_directory() => request().await,
             result => result,
         };
         Ok(Reader::new(self.clone(), name.to_owned(), result?))
@@ -174,10 +171,10 @@ impl Bucket {
         let attempt = self.attempt("write", name);
         let path = self.path(&attempt, name)?;
         let limit = self.limit(body.len() as u64);
-        let keeps_conditions = &self.inner.keeps_conditions;
-        for turn in 0..TURNS {
+        let supports_conditions = &self.inner.supports_conditions;
+        for turn in 0..CONFLICT_ATTEMPTS {
             let mut mode = PutMode::Create;
-            if keeps_conditions.get() == Some(&false) {
+            if supports_conditions.get() == Some(&false) {
                 mode = PutMode::Overwrite;
                 if let Some(same) = self.is_same(name, &body).await? {
                     return Ok(if same { Put::Created } else { Put::Exists });
@@ -188,11 +185,11 @@ impl Bucket {
                 return Err(attempt.timed_out(limit));
             };
             let Err(error) = written else {
-                self.learn_conditions(&path, body).await;
+                self.probe_conditions(&path, body).await;
                 return Ok(Put::Created);
             };
             if refusal(&error).is_some_and(|refusal| refusal.lacks_conditions())
-                && keeps_conditions.set(false).is_ok()
+                && supports_conditions.set(false).is_ok()
             {
                 continue;
             }
@@ -210,7 +207,7 @@ impl Bucket {
     }
 
     async fn put_once(&self, path: &Path, body: &Bytes, mode: PutMode) -> object_store::Result<()> {
-        if self.is_folder() {
+        if self.is_directory() {
             let mut file =
                 self.start_upload(path, PutMultipartOptions::default(), body.clone()).await?;
             return file.complete().await;
@@ -230,7 +227,7 @@ impl Bucket {
         options: PutMultipartOptions,
         first: Bytes,
     ) -> object_store::Result<Parts> {
-        if self.is_folder() {
+        if self.is_directory() {
             let mut parts = Parts::new(Box::new(self.start_file(path).await?), self.limit(0));
             return parts.send(first).await.map(|()| parts);
         }
@@ -282,19 +279,19 @@ impl Bucket {
 
     /// Tests once whether the server supports conditional writes, by writing a new object again. That
     /// should fail, and is harmless if it does not.
-    async fn learn_conditions(&self, path: &Path, body: Bytes) {
-        let keeps_conditions = &self.inner.keeps_conditions;
-        if keeps_conditions.get().is_some() || body.len() > PROBE_MAX_BYTES {
+    async fn probe_conditions(&self, path: &Path, body: Bytes) {
+        let supports_conditions = &self.inner.supports_conditions;
+        if supports_conditions.get().is_some() || body.len() > PROBE_MAX_BYTES {
             return;
         }
         let again = self.put_once(path, &body, PutMode::Create);
         let learned = match unless_stalled(self.limit(0), again).await {
             Some(Ok(())) => false,
             Some(Err(error)) if is_taken(&error) => true,
-            // The next object will tell.
+            // The test is repeated with the next object.
             _ => return,
         };
-        keeps_conditions.get_or_init(|| learned);
+        supports_conditions.get_or_init(|| learned);
     }
 
     /// Whether the object has these contents, or `None` if it does not exist.
@@ -353,9 +350,9 @@ impl Bucket {
         &*self.inner.store.objects
     }
 
-    /// Whether the objects are files of this machine.
-    pub(crate) fn is_folder(&self) -> bool {
-        self.inner.place.provider == Provider::Folder
+    /// Whether the URL is `file://`.
+    pub(crate) fn is_directory(&self) -> bool {
+        self.inner.place.provider == Provider::Directory
     }
 
     /// The directory of a `file://` URL.
@@ -363,7 +360,7 @@ impl Bucket {
         std::path::Path::new("/").join(&self.inner.place.prefix)
     }
 
-    /// How long an operation that uploads so many bytes may go without progress. The size matters
+    /// Returns how long an operation that uploads `bytes` may go without progress. The size matters
     /// because progress cannot be seen once the data is in a buffer or a proxy.
     pub(crate) fn limit(&self, bytes: u64) -> Duration {
         self.inner.place.timeout + Duration::from_secs(bytes / SLOWEST_BYTES_PER_S)
@@ -373,7 +370,7 @@ impl Bucket {
         Attempt { verb, name, place: &self.inner.place }
     }
 
-    /// The library's path of an object or of a folder.
+    /// Returns the library's path of an object or a directory.
     pub(crate) fn path(&self, attempt: &Attempt<'_>, name: &str) -> Result<Path, Error> {
         let name = Path::parse(name).map_err(|error| {
             let why = format!("invalid object name ({error})");
@@ -393,7 +390,7 @@ pub(crate) async fn within<T>(
     result.map_err(|error| attempt.of(&error))
 }
 
-/// Whether an error says that the name is taken, or is being taken at this moment.
+/// Returns whether an error means that the object exists, or is being written concurrently.
 pub(crate) fn is_taken(error: &object_store::Error) -> bool {
     matches!(error, object_store::Error::AlreadyExists { .. })
         || refusal(error).is_some_and(|refusal| refusal.is_taken())

@@ -101,7 +101,7 @@ impl Staged {
         temporary.push(format!("#{}", u64::from_ne_bytes(number)));
         let mode = access.mode & 0o660;
         let file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
-        let _only_root_may = fchown(&file, access.owner, None);
+        let _fails_unless_root = fchown(&file, access.owner, None);
         Ok(Staged { file, temporary: temporary.into(), target })
     }
 
@@ -127,8 +127,8 @@ impl Drop for Staged {
 }
 
 impl Access {
-    /// What root writes, as with `sudo etcdctl backup verify`, goes to the owner of the backup, who
-    /// could not read it otherwise.
+    /// Files that root writes, as with `sudo etcdctl backup verify`, get the owner of the backup,
+    /// who could not read them otherwise.
     fn of(root: &Path) -> Access {
         const SETGID: u32 = 0o2000;
         let root = fs::metadata(root).ok();

@@ -1,4 +1,4 @@
-//! Errors that say what failed, why, and what to do.
+//! Errors for operators, each with the operation, the cause and advice.
 
 use std::{error::Error as _, time::Duration};
 
@@ -12,14 +12,11 @@ use crate::{
 /// The clock difference that Amazon and most other servers tolerate in signatures.
 const SKEW_MAX_S: i64 = 15 * 60;
 
-/// The category of an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// The URL, a file that it names, or an object name is not valid.
     Settings,
-    /// There is no such object.
     NotFound,
-    /// There is no such bucket.
     NoBucket,
     /// The credentials or the decryption key are missing or wrong.
     Keys,
@@ -35,13 +32,11 @@ pub enum Kind {
     Timeout,
     /// The provider cannot serve the request now.
     Busy,
-    /// There is no free space.
     Full,
     /// An object is corrupt or truncated.
-    Damaged,
-    /// An object has more bytes than it may have.
+    Corrupt,
+    /// An object exceeds a size limit.
     TooLarge,
-    /// Anything else.
     Other,
 }
 
@@ -54,7 +49,6 @@ pub struct Error {
 }
 
 impl Error {
-    /// The category of this error.
     pub fn kind(&self) -> Kind {
         self.kind
     }
@@ -71,7 +65,6 @@ pub(crate) struct Attempt<'a> {
     pub(crate) verb: &'static str,
     /// The name of the object, or a prefix.
     pub(crate) name: &'a str,
-    /// The bucket.
     pub(crate) place: &'a Place,
 }
 
@@ -128,14 +121,14 @@ impl Attempt<'_> {
 
     fn explain_refusal(&self, refusal: &Refusal) -> (Kind, String) {
         let bucket = &self.place.bucket;
-        let said = refusal.to_string();
+        let details = refusal.to_string();
         let keys = match self.place.provider {
             Provider::Google => "the service account key file",
             Provider::Azure => "the account key or SAS token",
             _ => "the access key ID and secret access key",
         };
         match refusal.code.as_str() {
-            _ if refusal.is_locked() => (Kind::Locked, format!("the object is locked ({said})")),
+            _ if refusal.is_locked() => (Kind::Locked, format!("the object is locked ({details})")),
             "RequestTimeTooSkewed" | "RequestExpired" => (Kind::Clock, clock(refusal)),
             "NoSuchBucket" | "ContainerNotFound" => {
                 let why = format!("bucket {bucket} does not exist; create it, or correct the URL");
@@ -151,10 +144,10 @@ impl Attempt<'_> {
                 if skewed {
                     return (Kind::Clock, clock(refusal));
                 }
-                (Kind::Keys, format!("the credentials are invalid; check {keys} ({said})"))
+                (Kind::Keys, format!("the credentials are invalid; check {keys} ({details})"))
             }
             "ExpiredToken" | "TokenRefreshRequired" => {
-                (Kind::Keys, format!("the credentials have expired; renew {keys} ({said})"))
+                (Kind::Keys, format!("the credentials have expired; renew {keys} ({details})"))
             }
             "PermanentRedirect"
             | "AuthorizationHeaderMalformed"
@@ -162,7 +155,9 @@ impl Attempt<'_> {
             | "IncorrectEndpoint" => (Kind::Settings, self.elsewhere(refusal)),
             "QuotaExceeded" | "XMinioStorageFull" | "InsufficientStorage" => (
                 Kind::Full,
-                format!("the object storage is full; free some space, or raise the quota ({said})"),
+                format!(
+                    "the object storage is full; free some space, or raise the quota ({details})"
+                ),
             ),
             _ => match refusal.status {
                 status if status.is_redirection() => (Kind::Settings, self.elsewhere(refusal)),
@@ -170,39 +165,40 @@ impl Attempt<'_> {
                 StatusCode::NOT_FOUND if self.verb == "list" => {
                     let why = format!(
                         "the server does not know bucket {bucket}; check its name, and that \
-                         endpoint= does not include it ({said})"
+                         endpoint= does not include it ({details})"
                     );
                     (Kind::NoBucket, why)
                 }
-                StatusCode::NOT_FOUND if self.verb == "write" => {
-                    (Kind::Other, format!("the server does not know the bucket or upload ({said})"))
-                }
+                StatusCode::NOT_FOUND if self.verb == "write" => (
+                    Kind::Other,
+                    format!("the server does not know the bucket or upload ({details})"),
+                ),
                 StatusCode::NOT_FOUND => (Kind::NotFound, "the object does not exist".to_owned()),
                 StatusCode::UNAUTHORIZED => {
-                    (Kind::Keys, format!("the credentials are invalid; check {keys} ({said})"))
+                    (Kind::Keys, format!("the credentials are invalid; check {keys} ({details})"))
                 }
                 StatusCode::FORBIDDEN => {
                     let why = format!(
-                        "access denied; grant the credentials permission to {} objects ({said})",
+                        "access denied; grant the credentials permission to {} objects ({details})",
                         self.verb
                     );
                     (Kind::Denied, why)
                 }
                 StatusCode::INSUFFICIENT_STORAGE => {
-                    (Kind::Full, format!("the object storage is full ({said})"))
+                    (Kind::Full, format!("the object storage is full ({details})"))
                 }
                 StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (
                     Kind::Busy,
                     format!(
                         "the server is throttling requests or unavailable; try again later \
-                         ({said})"
+                         ({details})"
                     ),
                 ),
                 status if status.is_server_error() => (
                     Kind::Busy,
-                    format!("the server reported an internal error; try again later ({said})"),
+                    format!("the server reported an internal error; try again later ({details})"),
                 ),
-                _ => (Kind::Other, format!("the server rejected the request ({said})")),
+                _ => (Kind::Other, format!("the server rejected the request ({details})")),
             },
         }
     }

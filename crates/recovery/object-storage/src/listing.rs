@@ -24,15 +24,14 @@ const REPEATED: &str = "the listing is incomplete, because the server repeats a 
 pub struct Object {
     /// Its name, without the URL's prefix.
     pub name: String,
-    /// Its size.
     pub bytes: u64,
     /// When it was written, in milliseconds since 1970, by the provider's clock.
     pub modified_ms: u64,
 }
 
 impl Bucket {
-    /// All objects whose names begin with `prefix`, sorted by name. The server is asked for everything
-    /// up to the last slash of the prefix.
+    /// Returns all objects whose names begin with `prefix`, sorted by name. The request to the
+    /// server covers everything up to the last slash of the prefix.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
         self.list_after(prefix, "").await
     }
@@ -41,17 +40,17 @@ impl Bucket {
     /// Google Cloud Storage, the earlier names cost no requests.
     pub async fn list_after(&self, prefix: &str, after: &str) -> Result<Vec<Object>, Error> {
         let attempt = self.attempt("list", prefix);
-        let folder = prefix.rsplit_once('/').map_or("", |(folder, _)| folder);
-        let (root, path) = (self.path(&attempt, "")?, self.path(&attempt, folder)?);
+        let parent = prefix.rsplit_once('/').map_or("", |(parent, _)| parent);
+        let (root, path) = (self.path(&attempt, "")?, self.path(&attempt, parent)?);
         let offset = match attempt.place.provider {
             Provider::S3 | Provider::Google if after > prefix => Some(self.path(&attempt, after)?),
             _ => None,
         };
         let listing = async {
-            if self.is_folder() {
-                let (root, folder) = (self.directory(), folder.to_owned());
+            if self.is_directory() {
+                let (root, parent) = (self.directory(), parent.to_owned());
                 let progress = Progress::current();
-                return blocking(move || files(&root, folder, &progress)).await;
+                return blocking(move || files(&root, parent, &progress)).await;
             }
             let listing = match &offset {
                 Some(offset) => self.objects().list_with_offset(Some(&path), offset),
@@ -75,21 +74,22 @@ impl Bucket {
         Ok(found)
     }
 
-    /// The sorted names of the directories directly below one, such as `["2024", "2025"]` below `years`.
-    /// It takes one request for a thousand of them, regardless of their contents.
-    pub async fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
-        let attempt = self.attempt("list", folder);
-        let path = self.path(&attempt, folder.trim_end_matches('/'))?;
+    /// Returns the sorted names of the directories directly below one, such as `["2024", "2025"]`
+    /// below `years`. It takes one request per thousand of them, regardless of their contents.
+    pub async fn directories(&self, parent: &str) -> Result<Vec<String>, Error> {
+        let attempt = self.attempt("list", parent);
+        let path = self.path(&attempt, parent.trim_end_matches('/'))?;
         let listing = async {
-            if self.is_folder() {
-                let directory = self.directory().join(folder.trim_matches('/'));
+            if self.is_directory() {
+                let directory = self.directory().join(parent.trim_matches('/'));
                 let progress = Progress::current();
                 let mut entries = blocking(move || entries(&directory, &progress)).await?;
                 entries.retain(|(_, metadata)| metadata.is_dir());
                 return Ok(entries.into_iter().map(|(name, _)| name).collect());
             }
-            let folders = self.objects().list_with_delimiter(Some(&path)).await?.common_prefixes;
-            Ok(folders.iter().filter_map(Path::filename).map(str::to_owned).collect())
+            let directories =
+                self.objects().list_with_delimiter(Some(&path)).await?.common_prefixes;
+            Ok(directories.iter().filter_map(Path::filename).map(str::to_owned).collect())
         };
         let mut names: Vec<String> = within(&attempt, self.limit(0), listing).await?;
         names.sort_unstable();
@@ -105,15 +105,15 @@ fn object(root: &Path, meta: &ObjectMeta) -> Option<Object> {
 
 /// Lists the files below a directory. The library's own listing is not used, because it skips the
 /// files that it cannot examine, and fails on foreign names.
-fn files(root: &File, folder: String, progress: &Progress) -> io::Result<Vec<Object>> {
+fn files(root: &File, parent: String, progress: &Progress) -> io::Result<Vec<Object>> {
     let mut found = Vec::new();
-    let mut folders = vec![folder.trim_matches('/').to_owned()];
-    while let Some(folder) = folders.pop() {
-        for (name, metadata) in entries(&root.join(&folder), progress)? {
+    let mut directories = vec![parent.trim_matches('/').to_owned()];
+    while let Some(parent) = directories.pop() {
+        for (name, metadata) in entries(&root.join(&parent), progress)? {
             let is_object = metadata.is_file() && !directory::is_temporary(&name);
-            let name = if folder.is_empty() { name } else { format!("{folder}/{name}") };
+            let name = if parent.is_empty() { name } else { format!("{parent}/{name}") };
             if metadata.is_dir() {
-                folders.push(name);
+                directories.push(name);
             } else if is_object {
                 let modified = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
                 let modified_ms = u64::try_from(modified.as_millis()).unwrap_or(u64::MAX);
@@ -124,7 +124,8 @@ fn files(root: &File, folder: String, progress: &Progress) -> io::Result<Vec<Obj
     Ok(found)
 }
 
-/// Lists one directory, following symbolic links. Whatever is deleted meanwhile is left out.
+/// Lists one directory, following symbolic links. Entries that are deleted concurrently are
+/// omitted.
 fn entries(directory: &File, progress: &Progress) -> io::Result<Vec<(String, fs::Metadata)>> {
     let mut found = Vec::new();
     for entry in if_found(fs::read_dir(directory))?.into_iter().flatten() {

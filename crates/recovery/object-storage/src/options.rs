@@ -1,19 +1,20 @@
-//! What a bucket is opened with beside its URL.
+//! The environment in which a bucket is opened.
 
 use std::{collections::HashMap, fmt};
 
-/// Where keys may be looked for. The default looks nowhere, so that a test which forgets to give keys
-/// gets an error, and never uses those of the machine that it runs on.
+/// The environment variables and services from which credentials may come. The default has none, so
+/// a test that forgets its credentials fails instead of using those of its machine.
 #[derive(Clone, Default)]
 pub struct Options {
     variables: HashMap<String, String>,
-    asks_machine: bool,
+    /// Whether the clouds' well-known addresses may be queried.
+    pub(crate) asks_machine: bool,
 }
 
 impl Options {
-    /// For programs that operators run: the variables of this process count (`AWS_*`, `GOOGLE_*`,
-    /// `AZURE_*`, `HOME`, `HTTPS_PROXY`), and with `credentials=instance` in the URL the first operation
-    /// asks the cloud's metadata address for keys.
+    /// Uses this process's environment (`AWS_*`, `GOOGLE_*`, `AZURE_*`, `HOME`, `HTTPS_PROXY`).
+    /// With `credentials=instance` in the URL, the first operation also queries the cloud's
+    /// metadata service.
     pub fn of_process() -> Options {
         let variables = std::env::vars_os();
         let texts = variables.filter_map(|(name, value)| {
@@ -22,7 +23,7 @@ impl Options {
         Options { variables: texts.collect(), asks_machine: true }
     }
 
-    /// Adds one variable.
+    /// Sets an environment variable.
     pub fn with(mut self, name: &str, value: &str) -> Options {
         self.variables.insert(name.to_owned(), value.to_owned());
         self
@@ -34,12 +35,7 @@ impl Options {
         Options { variables: HashMap::new(), asks_machine: true }
     }
 
-    /// Whether the clouds' well-known addresses may be used.
-    pub(crate) fn asks_machine(&self) -> bool {
-        self.asks_machine
-    }
-
-    /// A variable that is set to something.
+    /// Returns a variable, unless it is unset or empty.
     pub(crate) fn variable(&self, name: &str) -> Option<&str> {
         self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }

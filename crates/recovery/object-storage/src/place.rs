@@ -1,5 +1,5 @@
-//! The URL of a bucket: where the objects are, and how to get there. Keys never stand in it, and what is
-//! shown of it is the part before the question mark.
+//! Parses the URL of a bucket: the location of the objects, and the connection settings. The URL
+//! never contains credentials, and it is displayed without its parameters.
 
 use std::{borrow::Cow, fmt, path::PathBuf, time::Duration};
 
@@ -7,78 +7,69 @@ use url::Url;
 
 use crate::error::{Error, Kind};
 
-/// Whose protocol is spoken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Provider {
-    /// Amazon S3, and all who speak like it.
+    /// Amazon S3 and compatible servers.
     S3,
-    /// Google Cloud Storage.
     Google,
-    /// Azure Blob Storage.
     Azure,
-    /// A folder of this machine.
-    Folder,
+    /// A local or mounted directory.
+    Directory,
 }
 
-/// Where the keys come from, if the URL says so.
+/// The source of credentials that `credentials=` selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Given {
-    /// Variables of the environment.
     Environment,
-    /// A file.
     File,
-    /// A token that is exchanged for keys: IRSA, workload identity.
+    /// A token that is exchanged for credentials, as with IRSA and workload identity.
     WebIdentity,
-    /// An address that is told to the container: EKS pod identity, ECS.
+    /// The endpoint that EKS pod identity or ECS provides to a container.
     Container,
-    /// The metadata of the machine.
+    /// The instance metadata service.
     Instance,
-    /// Nowhere: requests are not signed.
+    /// Requests are not signed.
     Anonymous,
 }
 
-/// A URL, understood.
+/// A parsed bucket URL. docs/operate/object-storage.md describes the parameters.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
-    /// Whose protocol is spoken.
     pub(crate) provider: Provider,
-    /// The name of the bucket, which Azure calls a container; empty for a folder.
+    /// The bucket, which Azure calls a container. It is empty for a directory.
     pub(crate) bucket: String,
-    /// What stands before all names, without a slash at its ends; the whole path of a folder.
+    /// The prefix of all names, without leading or trailing slashes. For a directory, it is the
+    /// whole path.
     pub(crate) prefix: String,
-    /// The region.
     pub(crate) region: Option<String>,
-    /// The server, with its scheme.
+    /// The server's URL, including its scheme.
     pub(crate) endpoint: Option<String>,
-    /// Whether the bucket stands in the path, and not in the name of the host.
+    /// Whether the bucket is named in the path instead of in the host name.
     pub(crate) path_style: Option<bool>,
-    /// The authorities that sign the server's certificate.
+    /// The CA bundle that verifies the server.
     pub(crate) ca: Option<PathBuf>,
-    /// Whether any certificate will do.
     pub(crate) insecure_skip_verify: bool,
-    /// How the provider encrypts objects.
+    /// The kind of server-side encryption.
     pub(crate) sse: Option<String>,
-    /// The provider's key to do it with.
+    /// The key for server-side encryption.
     pub(crate) kms_key: Option<String>,
-    /// How long an operation may take, without the time for its bytes.
+    /// How long an operation may go without progress, not counting the allowance for its size.
     pub(crate) timeout: Duration,
-    /// Where the keys come from.
     pub(crate) credentials: Option<Given>,
-    /// The file that has them.
     pub(crate) credentials_file: Option<PathBuf>,
-    /// The part of Amazon's file that counts.
+    /// The section of Amazon's credentials file.
     pub(crate) profile: Option<String>,
-    /// The storage account of Azure.
+    /// The Azure storage account.
     pub(crate) account: Option<String>,
 }
 
-/// How long an operation may take if the URL says nothing.
+/// The default of `timeout=`.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 const S3: &[Provider] = &[Provider::S3];
 const SERVERS: &[Provider] = &[Provider::S3, Provider::Google, Provider::Azure];
 
-/// The settings behind the question mark, and whose they are.
+/// The URL parameters, and the providers that support each.
 const SETTINGS: &[(&str, &[Provider])] = &[
     ("region", S3),
     ("endpoint", SERVERS),
@@ -87,14 +78,14 @@ const SETTINGS: &[(&str, &[Provider])] = &[
     ("insecure-skip-verify", SERVERS),
     ("sse", S3),
     ("kms-key", S3),
-    ("timeout", &[Provider::S3, Provider::Google, Provider::Azure, Provider::Folder]),
+    ("timeout", &[Provider::S3, Provider::Google, Provider::Azure, Provider::Directory]),
     ("credentials", SERVERS),
     ("credentials-file", SERVERS),
     ("profile", S3),
     ("account", &[Provider::Azure]),
 ];
 
-/// What operators know under other names.
+/// The names that other tools use for the parameters. They are only suggested in errors.
 const ALIASES: &[(&str, &str)] = &[
     ("endpoint-ca", "ca"),
     ("force-path-style", "path-style"),
@@ -110,13 +101,12 @@ const ALIASES: &[(&str, &str)] = &[
     ("storage-account", "account"),
 ];
 
-/// Parts of names that belong to secrets.
+/// A parameter whose name contains one of these is taken to hold a secret.
 const SECRETS: [&str; 6] = ["access-key", "accesskey", "secret", "token", "password", "sas"];
 
 const FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIR";
 
 impl Place {
-    /// Understands a URL.
     pub(crate) fn parse(text: &str) -> Result<Place, Error> {
         let shown = without_secrets(text);
         let bad = |why: String| {
@@ -136,7 +126,7 @@ impl Place {
             "s3" => Provider::S3,
             "gs" => Provider::Google,
             "az" => Provider::Azure,
-            "file" => Provider::Folder,
+            "file" => Provider::Directory,
             other => return Err(bad(format!("unknown scheme {other}://; expected {FORMS}"))),
         };
         if !url.username().is_empty() || url.password().is_some() {
@@ -150,10 +140,10 @@ impl Place {
         let host = url.host_str().unwrap_or_default();
         let path = decode(url.path()).map_err(&bad)?;
         let (bucket, prefix) = match provider {
-            Provider::Folder if !host.is_empty() => {
+            Provider::Directory if !host.is_empty() => {
                 return Err(bad("a directory URL has three slashes: file:///DIR".to_owned()));
             }
-            Provider::Folder => (String::new(), path),
+            Provider::Directory => (String::new(), path),
             _ if host.is_empty() => {
                 return Err(bad(format!("the bucket name is missing; expected {FORMS}")));
             }
@@ -191,8 +181,9 @@ impl Place {
     }
 
     fn set(&mut self, name: &str, value: Cow<'_, str>) -> Result<(), String> {
-        let whose = SETTINGS.iter().find(|(known, _)| *known == name).map(|(_, whose)| *whose);
-        if !whose.is_some_and(|whose| whose.contains(&self.provider)) {
+        let providers =
+            SETTINGS.iter().find(|(known, _)| *known == name).map(|(_, providers)| *providers);
+        if !providers.is_some_and(|providers| providers.contains(&self.provider)) {
             return Err(self.unknown(name));
         }
         if value.is_empty() {
@@ -218,7 +209,7 @@ impl Place {
         Ok(())
     }
 
-    /// What to say of a setting that there is not: never its value.
+    /// Returns the error for an unknown parameter. It never includes the value.
     fn unknown(&self, name: &str) -> String {
         let lower = name.to_lowercase().replace('_', "-");
         if SECRETS.iter().any(|part| lower.contains(part)) {
@@ -232,17 +223,18 @@ impl Place {
                  or insecure-skip-verify=true to skip certificate verification"
                 .to_owned();
         }
-        let mine = || SETTINGS.iter().filter(|(_, whose)| whose.contains(&self.provider));
+        let supported =
+            || SETTINGS.iter().filter(|(_, providers)| providers.contains(&self.provider));
         let alias = ALIASES.iter().find(|(alias, _)| *alias == lower).map(|(_, name)| *name);
-        let alias = alias.filter(|alias| mine().any(|(name, _)| name == alias));
+        let alias = alias.filter(|alias| supported().any(|(name, _)| name == alias));
         let likeness = |known: &str| strsim::normalized_damerau_levenshtein(&lower, known);
         let near =
-            mine().map(|(known, _)| *known).max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
+            supported().map(|(known, _)| *known).max_by(|a, b| likeness(a).total_cmp(&likeness(b)));
         let near = alias.or(near.filter(|near| likeness(near) > 0.5));
         match near {
             Some(near) => format!("unknown parameter {name}; did you mean {near}?"),
             None => {
-                let all = mine().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+                let all = supported().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
                 format!("unknown parameter {name}; the valid parameters are: {all}")
             }
         }
@@ -255,15 +247,15 @@ impl fmt::Display for Place {
             Provider::S3 => "s3",
             Provider::Google => "gs",
             Provider::Azure => "az",
-            Provider::Folder => "file",
+            Provider::Directory => "file",
         };
         write!(f, "{scheme}://{}", self.bucket)?;
         if self.prefix.is_empty() { Ok(()) } else { write!(f, "/{}", self.prefix) }
     }
 }
 
-/// What may be shown of a URL that was not understood. Keys can have any letter, so that where something
-/// stands before an `@`, only the scheme is sure.
+/// Returns the part of an invalid URL that is safe to show. Credentials can contain any character,
+/// so only the scheme is shown if there is an `@`.
 fn without_secrets(text: &str) -> String {
     match text.split_once("://") {
         Some((scheme, _)) if text.contains('@') => format!("{scheme}://..."),
@@ -277,7 +269,7 @@ fn decode(path: &str) -> Result<String, String> {
     String::from_utf8(bytes).map_err(|_| "the path is not valid UTF-8".to_owned())
 }
 
-/// The server's address; with TLS, if nothing else is said.
+/// Validates `endpoint=`, whose scheme defaults to `https`.
 fn endpoint(value: &str) -> Result<String, String> {
     let full = if value.contains("://") { value.to_owned() } else { format!("https://{value}") };
     let usable = Url::parse(&full).ok().filter(|url| {

@@ -22,7 +22,7 @@ use crate::{
     store::PAUSES,
 };
 
-/// What is read of a file at once.
+/// The number of bytes that are read from a file at once.
 const FILE_CHUNK_BYTES: usize = 256 << 10;
 
 type Chunk = Result<Option<Bytes>, Error>;
@@ -30,10 +30,10 @@ type Waiting = Pin<Box<dyn Future<Output = (Chunks, Chunk)> + Send>>;
 
 /// An object that is being downloaded. It is read in chunks, or through [`AsyncRead`].
 pub struct Reader {
-    /// Gone while [`AsyncRead`] waits for a chunk.
+    /// `None` while [`AsyncRead`] waits for a chunk.
     chunks: Option<Chunks>,
     waiting: Option<Waiting>,
-    /// What [`AsyncRead`] has not taken yet.
+    /// The part of the last chunk that [`AsyncRead`] has not returned yet.
     rest: Bytes,
     bytes: u64,
 }
@@ -60,7 +60,7 @@ impl Reader {
         self.bytes
     }
 
-    /// The next bytes; nothing after the last. Not for use beside [`AsyncRead`].
+    /// Returns the next chunk, or `None` at the end. It must not be mixed with [`AsyncRead`].
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
         match &mut self.chunks {
             Some(chunks) => chunks.next().await,
@@ -84,7 +84,7 @@ impl Chunks {
             let is_transient =
                 matches!(error.kind(), Kind::Unreachable | Kind::Timeout | Kind::Busy);
             // Without an ETag, nothing shows that the rest belongs to the same version.
-            let can_resume = self.meta.e_tag.is_some() && !self.bucket.is_folder();
+            let can_resume = self.meta.e_tag.is_some() && !self.bucket.is_directory();
             if !is_transient || !can_resume || waited >= self.bucket.limit(0) {
                 return Err(error);
             }
@@ -165,7 +165,7 @@ impl AsyncRead for Reader {
     }
 }
 
-/// Larger pieces than the library's, which takes a thread for each 8 KiB.
+/// Streams a file in larger chunks than the library, which spawns a blocking task for every 8 KiB.
 fn of_file(file: File) -> BoxStream<'static, object_store::Result<Bytes>> {
     let file = Arc::new(file);
     let next = |file: Arc<File>| async move {

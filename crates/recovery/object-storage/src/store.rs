@@ -29,7 +29,6 @@ const RETRY_AGE_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// The library's handles for one bucket.
 pub(crate) struct Store {
-    /// The library's store.
     pub(crate) objects: Arc<dyn ObjectStore>,
     /// For S3, the same store with a checksum on each upload.
     pub(crate) checksummed: Option<Arc<dyn ObjectStore>>,
@@ -39,16 +38,15 @@ pub(crate) struct Store {
     pub(crate) root: Path,
 }
 
-/// Opens the store of a URL.
 pub(crate) fn open(place: &Place, options: &Options) -> Result<Store, Error> {
     let bad = |why: String| Error::new(Kind::Settings, format!("cannot use {place}: {why}"));
     let root = match place.provider {
-        Provider::Folder => Path::from_absolute_path(File::new("/").join(&place.prefix)),
+        Provider::Directory => Path::from_absolute_path(File::new("/").join(&place.prefix)),
         _ => Path::parse(&place.prefix),
     };
     let root = root.map_err(|error| bad(error.to_string()))?;
     match place.provider {
-        Provider::Folder => Ok(Store::new(LocalFileSystem::new().with_fsync(true), None, root)),
+        Provider::Directory => Ok(Store::new(LocalFileSystem::new().with_fsync(true), None, root)),
         Provider::S3 => amazon(place, options, root).map_err(bad),
         Provider::Google => google(place, options, root).map_err(bad),
         Provider::Azure => azure(place, options, root).map_err(bad),
@@ -72,7 +70,7 @@ fn retry() -> RetryConfig {
 
 /// Empty credentials for unsigned requests. Without any, the library would query the instance
 /// metadata service.
-fn never_asked<T>(none: T) -> Arc<StaticCredentialProvider<T>> {
+fn empty_credentials<T>(none: T) -> Arc<StaticCredentialProvider<T>> {
     Arc::new(StaticCredentialProvider::new(none))
 }
 
@@ -85,8 +83,8 @@ fn amazon(place: &Place, options: &Options, root: Path) -> Result<Store, String>
     let region = region.or(options.variable("AWS_DEFAULT_REGION")).unwrap_or("us-east-1");
     let given = place.endpoint.as_deref().or(options.variable("AWS_ENDPOINT_URL_S3"));
     let given = given.or(options.variable("AWS_ENDPOINT_URL"));
-    // Servers other than Amazon's seldom have a name for each bucket, and a name with dots fits no
-    // certificate.
+    // Servers other than Amazon's seldom have a host name for each bucket, and no wildcard
+    // certificate matches a bucket name with dots.
     let path_style = place.path_style.unwrap_or(given.is_some() || place.bucket.contains('.'));
     let tail = if region.starts_with("cn-") { ".cn" } else { "" };
     let server = match given {
@@ -117,7 +115,7 @@ fn amazon(place: &Place, options: &Options, root: Path) -> Result<Store, String>
         Some(Given::Anonymous) => {
             let (key_id, secret_key) = Default::default();
             let none = AwsCredential { key_id, secret_key, token: None };
-            builder.with_skip_signature(true).with_credentials(never_asked(none))
+            builder.with_skip_signature(true).with_credentials(empty_credentials(none))
         }
         _ => builder.with_credentials(Arc::new(AmazonKeys::find(place, region, options)?)),
     };
@@ -148,7 +146,7 @@ fn google(place: &Place, options: &Options, root: Path) -> Result<Store, String>
     builder = match place.credentials {
         Some(Given::Anonymous) => {
             let none = GcpCredential { bearer: String::new() };
-            builder.with_skip_signature(true).with_credentials(never_asked(none))
+            builder.with_skip_signature(true).with_credentials(empty_credentials(none))
         }
         _ => builder.with_credentials(Arc::new(GoogleKeys::find(place, options, &client)?)),
     };
@@ -190,7 +188,7 @@ fn azure(place: &Place, options: &Options, root: Path) -> Result<Store, String> 
     builder = match keys {
         None => {
             let none = AzureCredential::BearerToken(String::new());
-            builder.with_skip_signature(true).with_credentials(never_asked(none))
+            builder.with_skip_signature(true).with_credentials(empty_credentials(none))
         }
         Some(keys) => builder.with_credentials(Arc::new(keys)),
     };

@@ -194,7 +194,7 @@ impl Upload {
         })?;
         let mark = format!("{:032x}", u128::from_be_bytes(mark));
         let mut attributes = Attributes::new();
-        if !bucket.is_folder() {
+        if !bucket.is_directory() {
             attributes.insert(Attribute::Metadata(MARK.into()), mark.clone().into());
         }
         let path = bucket.path(&attempt, name)?;

@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use object_storage::{Bucket, Kind, Options, Put};
 
-/// Ends the server with the test.
+/// Kills the server when the test ends.
 struct Moto(Child);
 
 impl Drop for Moto {
@@ -22,7 +22,7 @@ impl Drop for Moto {
     }
 }
 
-/// A running `moto_server` with a bucket, and the address of it.
+/// Starts `moto_server` with one bucket, and returns that bucket's URL.
 fn moto() -> (Moto, String) {
     let address = test_ports::reserve().expect("a port");
     let child = Command::new("moto_server")
@@ -39,9 +39,9 @@ fn moto() -> (Moto, String) {
         std::thread::sleep(Duration::from_millis(100));
         let Ok(mut socket) = TcpStream::connect(address) else { continue };
         socket.write_all(request.as_bytes()).expect("it takes requests");
-        let mut answer = String::new();
-        socket.read_to_string(&mut answer).expect("it answers");
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let mut response = String::new();
+        socket.read_to_string(&mut response).expect("it responds");
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         return (moto, format!("s3://test/of/oxetcd?endpoint=http://{address}"));
     }
     panic!("moto_server does not listen at {address}");
@@ -50,7 +50,7 @@ fn moto() -> (Moto, String) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs S3"]
 async fn objects_are_stored_on_a_real_server() {
-    // Keys are always given: nothing is ever asked for them.
+    // Credentials are always set, so that no credential service is queried.
     let variable = |name: &str, other: &str| std::env::var(name).unwrap_or(other.to_owned());
     let options = Options::default()
         .with("AWS_ACCESS_KEY_ID", &variable("AWS_ACCESS_KEY_ID", "test"))
@@ -60,7 +60,7 @@ async fn objects_are_stored_on_a_real_server() {
         let (server, url) = moto();
         (Some(server), url)
     });
-    let bucket = Bucket::open(&url, &options).expect("the URL does");
+    let bucket = Bucket::open(&url, &options).expect("the URL is valid");
     let old = bucket.list("").await.expect("it lists");
     let old: Vec<String> = old.into_iter().map(|object| object.name).collect();
     bucket.delete(&old).await.expect("it deletes");
@@ -70,8 +70,8 @@ async fn objects_are_stored_on_a_real_server() {
         assert_eq!(bucket.put(&name, Bytes::from(name.clone())).await.unwrap(), Put::Created);
     }
     assert_eq!(bucket.list("v1/log/").await.unwrap().len(), 12);
-    // Some servers list folders for a while after everything in them was deleted.
-    assert!(bucket.folders("v1").await.unwrap().contains(&"log".to_owned()));
+    // Some servers still list a directory for a while after its objects were deleted.
+    assert!(bucket.directories("v1").await.unwrap().contains(&"log".to_owned()));
     assert_eq!(bucket.put("v1/log/0001", Bytes::from("other")).await.unwrap(), Put::Exists);
     assert_eq!(bucket.get("v1/log/0001").await.unwrap(), "v1/log/0001");
 
@@ -90,6 +90,6 @@ async fn objects_are_stored_on_a_real_server() {
     assert_eq!(bucket.list("").await.unwrap().len(), 1);
     assert_eq!(bucket.get("v1/log/0001").await.unwrap_err().kind(), Kind::NotFound);
     let elsewhere = url.replacen("s3://", "s3://no-", 1);
-    let elsewhere = Bucket::open(&elsewhere, &options).expect("the URL does");
+    let elsewhere = Bucket::open(&elsewhere, &options).expect("the URL is valid");
     assert_eq!(elsewhere.list("").await.unwrap_err().kind(), Kind::NoBucket);
 }

@@ -29,7 +29,7 @@ use object_storage::{
 };
 use tokio::{runtime::Runtime, task::JoinHandle};
 
-use crate::{Advance, Reporter, files};
+use crate::{Advance, Reporter};
 
 /// The number of parts of a segment that are read and decrypted ahead of the one being applied.
 const AHEAD: usize = 8;
@@ -39,9 +39,9 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 /// Why an object cannot be used.
 pub(crate) enum Fault {
-    /// It no longer exists, as after a merge. Others may have its entries.
+    /// The object no longer exists, as after a merge. Other objects may have its entries.
     Gone(String),
-    /// It is corrupt. Others may have its entries.
+    /// The object is corrupt. Other objects may have its entries.
     Corrupt(String),
     /// No other object would help.
     Fatal(Failure),
@@ -51,7 +51,7 @@ impl Fault {
     fn of_bucket(object: Object, error: &object_storage::Error) -> Fault {
         match error.kind() {
             Kind::NotFound => Fault::Gone(error.to_string()),
-            Kind::Damaged => Fault::Corrupt(format!("{object}: {error}")),
+            Kind::Corrupt => Fault::Corrupt(format!("{object}: {error}")),
             _ => Fault::Fatal(Failure::error(error)),
         }
     }
@@ -114,13 +114,13 @@ impl Fetch {
         }
     }
 
-    /// Returns whether a restore has found the backup corrupt or incomplete. Any other failure, such as a
-    /// full disk, a wrong key or an unreachable server, says nothing about the backup.
+    /// Returns whether a restore has found the backup corrupt or incomplete. Other failures, such
+    /// as a full disk, a wrong key or an unreachable server, do not count.
     pub fn has_found_damage(&self) -> bool {
         self.has_found_damage.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_damage(&self, is_damage: bool) {
+    pub(crate) fn note_corruption(&self, is_damage: bool) {
         self.has_found_damage.fetch_or(is_damage, Ordering::Relaxed);
     }
 
@@ -189,7 +189,7 @@ impl Fetch {
             Summed { source: Blocking::new(reader), sum: Context::new(&SHA256), progress };
         let mut opener = Opener::new(&self.keys, &mut source, SNAPSHOT_BYTES_MAX)
             .map_err(|error| Fault::of_bucket(name, &error))?;
-        let mut file = File::create(path).map_err(|error| files::io("create", path, &error))?;
+        let mut file = File::create(path).map_err(|error| file_error("create", path, &error))?;
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
             self.check_cancelled()?;
@@ -198,7 +198,7 @@ impl Fetch {
                 break;
             }
             let written = file.write_all(&buffer[..read]);
-            written.map_err(|error| files::io("write", path, &error))?;
+            written.map_err(|error| file_error("write", path, &error))?;
         }
         drop(opener);
         let sum = go_text::hex::encode(source.sum.finish().as_ref());
@@ -282,7 +282,7 @@ impl Fetch {
     }
 }
 
-/// Hashes what is read through it, and shows the progress.
+/// Hashes the data that is read through it, and reports the progress.
 struct Summed<R> {
     source: R,
     sum: Context,
@@ -296,4 +296,9 @@ impl<R: Read> Read for Summed<R> {
         (self.progress)(read as u64);
         Ok(read)
     }
+}
+
+/// Describes a failed file operation in Go's format.
+pub(crate) fn file_error(action: &str, path: &Path, error: &io::Error) -> Failure {
+    Failure::error(go_text::error::file(action, path, error))
 }

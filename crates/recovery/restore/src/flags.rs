@@ -18,32 +18,26 @@ use crate::{Fetch, Reporter, time};
 /// The reporter of a command, which writes to standard error.
 pub const REPORTER: Reporter = Reporter { begin: progress::begin, warn: progress::warn };
 
-/// `--from`.
 pub const FROM: Flag = Flag::new(
     "from",
     Kind::Text,
     "URL of the backup, in the same form as the server's --backup-url (required)",
 );
-/// `--encryption-key`.
 pub const KEY_FILE: Flag = Flag::new(
     "encryption-key",
     Kind::Text,
     "file containing the secret key that decrypts the backup",
 );
-/// `--timeline`.
 pub const TIMELINE: Flag =
     Flag::new("timeline", Kind::Text, "timeline to restore from, as listed by `backup ls`")
         .others(&["history"]);
-/// `--at`.
 pub const AT: Flag = Flag::new(
     "at",
     Kind::Text,
     "time to restore to, such as 2026-01-31T14:02:11Z, or 15m for 15 minutes ago",
 );
-/// `--revision`.
 pub const REVISION: Flag =
     Flag::new("revision", Kind::Int, "revision to restore to, instead of --at");
-/// `--index`.
 pub const INDEX: Flag = Flag::new(
     "index",
     Kind::Uint,

@@ -99,7 +99,7 @@ impl ReadTx for LayeredRead<'_> {
             if value != IN_SNAPSHOT {
                 return Ok(visit(key, value));
             }
-            // This passes the rows that a compaction has deleted.
+            // Skips the rows that a compaction has deleted.
             while let Some(row) = cursor.next()? {
                 if row.key == key {
                     return Ok(visit(key, row.value));
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn it_reads_like_a_copy_without_storing_the_values_again() {
+    fn a_layered_backend_reads_like_a_copy_without_storing_the_values_again() {
         let (model, directory) = (MemBackend::new(), tempfile::tempdir().unwrap());
         model.commit(&Vec::from_iter((1..=ROWS).map(put))).unwrap();
         let path = directory.path().join("db");

@@ -35,7 +35,6 @@ pub(crate) struct Record {
     pub(crate) cluster: String,
     /// The member that wrote the record.
     pub(crate) first: String,
-    /// Its `--bump-revision`.
     pub(crate) bump: u64,
     /// The members whose data dirs were completed.
     pub(crate) members: Vec<String>,

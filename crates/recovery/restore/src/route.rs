@@ -96,7 +96,7 @@ impl<'a> Route<'a> {
             let applied = self.fetch.segment((timeline, name), download, after, |part| {
                 let before = replay.progress().entries;
                 let now = replay.apply(part, observe);
-                self.fetch.note_damage(now.as_ref().is_err_and(ReplayError::is_damage));
+                self.fetch.note_corruption(now.as_ref().is_err_and(ReplayError::is_damage));
                 let now = now.map_err(|error| match error {
                     ReplayError::Target(error) => Failure::error(error),
                     error => Failure::error(format!("segment {name}: {error}")),
@@ -124,7 +124,7 @@ impl<'a> Route<'a> {
         before: Option<Point>,
         at: RaftIndex,
     ) -> Failure {
-        self.fetch.note_damage(true);
+        self.fetch.note_corruption(true);
         let later = contents.bases.keys().find(|base| base.index > at);
         let nearest =
             Nearest { before, after: later.map(|of| Point::of_base(self.plan.history, of)) };
@@ -147,7 +147,7 @@ impl<'a> Route<'a> {
             Fault::Fatal(failure) => return Err(failure),
             Fault::Gone(why) => why,
             Fault::Corrupt(why) => {
-                self.fetch.note_damage(true);
+                self.fetch.note_corruption(true);
                 self.corrupt.push(why.clone());
                 why
             }

@@ -19,7 +19,6 @@ const ATTEMPTS: usize = 3;
 
 /// The member that is being restored.
 pub struct NewMember<'a> {
-    /// Its name.
     pub name: &'a str,
     /// The flags that select its state.
     pub state: &'a str,

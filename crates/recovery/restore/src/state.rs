@@ -13,15 +13,18 @@ use go_flags::exit::Failure;
 use mvcc::{RangeQuery, Store};
 use tempfile::TempDir;
 
-use crate::{fetch::Fetch, files::io, layered::Layered, route::Route};
+use crate::{
+    fetch::{Fetch, file_error},
+    layered::Layered,
+    route::Route,
+};
 
 /// A restored state. It is exactly the state that was asked for.
 pub struct State {
-    /// The restore point that was reached, and what it took.
+    /// The restore point that was reached, and the replay's counters.
     pub progress: replay::Progress,
     /// Descriptions of the corrupt objects that others replaced.
     pub corrupt: Vec<String>,
-    /// The data.
     pub backend: Arc<dyn Backend>,
     /// The temporary directory. It is declared after the backend, which must be closed first.
     _directory: Option<TempDir>,
@@ -38,7 +41,8 @@ impl State {
         State::observed(fetch, plan, &mut |_| {})
     }
 
-    /// Does the same, and passes each change after the full backup to `observe`, once and in order.
+    /// Like [`State::temporary`], and passes each change after the full backup to `observe`, once
+    /// and in order.
     pub fn observed(
         fetch: &Fetch,
         plan: &Plan,
@@ -46,7 +50,8 @@ impl State {
     ) -> Result<State, Failure> {
         let private = fs::Permissions::from_mode(0o700);
         let directory = tempfile::Builder::new().prefix("backup-").permissions(private).tempdir();
-        let directory = directory.map_err(|error| io("mkdir", &std::env::temp_dir(), &error))?;
+        let directory =
+            directory.map_err(|error| file_error("mkdir", &std::env::temp_dir(), &error))?;
         let state = State::restore(fetch, plan, directory.path(), observe)?;
         Ok(State { _directory: Some(directory), ..state })
     }
@@ -61,7 +66,7 @@ impl State {
         let (db, store) = (directory.join("db"), directory.join("store"));
         let mut route = Route::new(fetch, plan);
         let info = route.snapshot(&db)?;
-        fs::create_dir(&store).map_err(|error| io("mkdir", &store, &error))?;
+        fs::create_dir(&store).map_err(|error| file_error("mkdir", &store, &error))?;
         let mut loading =
             (fetch.reporter.begin)("loading the full backup", fs::metadata(&db)?.len());
         // Its checksum was verified during the download.
@@ -70,21 +75,21 @@ impl State {
             fetch.check_cancelled()
         });
         let backend: Arc<dyn Backend> = Arc::new(layered.inspect_err(|error| {
-            fetch.note_damage(match error {
+            fetch.note_corruption(match error {
                 backend::Error::Image(error) => !matches!(error, backend::bbolt::Error::Io(_)),
                 error => error.is_damage(),
             });
         })??);
 
         let failed = |error: ReplayError| {
-            fetch.note_damage(error.is_damage());
+            fetch.note_corruption(error.is_damage());
             Failure::error(error)
         };
         let replay = Replay::open(backend.clone(), info.rules(), &route.plan);
         let mut replay = replay.map_err(failed)?;
         let hash = replay.hash().map_err(failed)?;
         if (hash.hash, hash.revision) != (info.hash_kv, info.revision) {
-            fetch.note_damage(true);
+            fetch.note_corruption(true);
             let (found, expected) = (hash.hash, info.hash_kv);
             let message = format!("the full backup has hash {found:08x}, expected {expected:08x}");
             return Err(Failure::error(message));

@@ -96,7 +96,7 @@ fn date(text: &str) -> Option<u64> {
     u64::try_from(moment::parse(&format!("{day}T{clock}{zone}"))? / 1_000_000).ok()
 }
 
-/// Writes an offset of the form `+01`, `+0100` or `+01:00` in the last of these.
+/// Converts an offset of the form `+01`, `+0100` or `+01:00` to the last of these.
 fn with_colon(offset: &str) -> Option<String> {
     let (hours, minutes) = offset.split_at_checked(3)?;
     let minutes = if minutes.is_empty() { "00" } else { minutes.trim_start_matches(':') };

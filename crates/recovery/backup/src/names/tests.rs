@@ -1,4 +1,4 @@
-//! Names say what they were made of, sort as it, and are the only ones that are read.
+//! Tests that object names have the documented format, sort correctly, and are parsed strictly.
 
 use proptest::prelude::*;
 
@@ -46,7 +46,7 @@ fn names_are_as_documented() {
 }
 
 #[test]
-fn other_names_are_passed_over() {
+fn other_names_are_ignored() {
     let good = Object::Segment(HISTORY, segment(11, 4096)).to_string();
     let bad = [
         String::new(),
@@ -62,7 +62,7 @@ fn other_names_are_passed_over() {
         format!("{good}-"),
         format!("{good}/db"),
         format!("{good}.tmp"),
-        // The last before the first, and an entry that there is not.
+        // A reversed range, and indexes that no entry can have.
         Object::Segment(HISTORY, segment(12, 11)).to_string(),
         Object::Segment(HISTORY, segment(0, 11)).to_string(),
         Object::Segment(HISTORY, segment(11, u64::MAX)).to_string(),
@@ -74,7 +74,7 @@ fn other_names_are_passed_over() {
 
 proptest! {
     #[test]
-    fn names_sort_as_what_they_name(a in (1..u64::MAX, 0u64..), b in (1..u64::MAX, 0u64..)) {
+    fn names_sort_in_the_order_of_their_values(a in (1..u64::MAX, 0u64..), b in (1..u64::MAX, 0u64..)) {
         let segment = |(first, more): (u64, u64)| segment(first, first.saturating_add(more).min(u64::MAX - 1));
         let (a, b) = (segment(a), segment(b));
         prop_assert_eq!(a.cmp(&b), a.to_string().cmp(&b.to_string()));
@@ -82,7 +82,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_read_or_passed_over(text in "(v1/)?[0-9a-f/-]{0,120}|.{0,60}") {
+    fn any_text_is_parsed_exactly_or_ignored(text in "(v1/)?[0-9a-f/-]{0,120}|.{0,60}") {
         if let Some(object) = Object::parse(&text) {
             prop_assert_eq!(object.to_string(), text);
         }

@@ -1,4 +1,4 @@
-//! Why a target cannot be restored, and what can be restored instead.
+//! The errors of planning a restore, with the nearest restore points as alternatives.
 
 use std::fmt;
 
@@ -10,7 +10,6 @@ use crate::names::{Base, History};
 /// A state that can be restored. Its timeline and index identify it exactly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Point {
-    /// The timeline.
     pub timeline: History,
     /// The last entry that the state contains.
     pub index: RaftIndex,
@@ -21,7 +20,6 @@ pub struct Point {
 }
 
 impl Point {
-    /// Returns the restore point of a full backup.
     pub fn of_base(timeline: History, base: &Base) -> Point {
         Point { timeline, index: base.index, revision: base.revision, time_ms: base.time_ms }
     }
@@ -55,10 +53,8 @@ impl fmt::Display for Nearest {
     }
 }
 
-/// Why a target cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {
-    /// The target is before the oldest full backup.
     #[error("it is before the earliest restore point")]
     TooEarly,
     /// Entries are missing at the target, or before the last entries.
@@ -67,7 +63,6 @@ pub enum Reason {
     /// The target is after the last entry or timestamp.
     #[error("the backup ends before it")]
     TooLate,
-    /// The target time has not come yet.
     #[error("that time is in the future (a time without a zone is read as UTC)")]
     Future,
     /// The entries around the target have no exact timestamps.
@@ -84,31 +79,19 @@ pub enum Reason {
     ClockJumped,
 }
 
-/// Why there is no plan for a target.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     /// There is no complete full backup, or none in the requested timeline.
     #[error("no backup found: there is no complete full backup to restore from")]
     Nothing,
-    /// The backup does not have the target.
     #[error("cannot restore {target}: {reason}. {nearest}")]
-    Unreachable {
-        /// The target.
-        target: Target,
-        /// Why the backup does not have it.
-        reason: Reason,
-        /// What it has instead.
-        nearest: Box<Nearest>,
-    },
-    /// Several timelines could be meant.
+    Unreachable { target: Target, reason: Reason, nearest: Box<Nearest> },
     #[error(
         "cannot restore {target}: it is ambiguous, because {why}. Select a timeline with one of:{}",
         .choices.iter().map(|choice| format!("\n  {choice}")).collect::<String>()
     )]
     Ambiguous {
-        /// The target.
         target: Target,
-        /// What makes it ambiguous.
         why: &'static str,
         /// A line for each timeline, with the flag that selects it.
         choices: Vec<String>,

@@ -12,10 +12,9 @@ const SKEW_MS: u64 = 60_000;
 const OVERLAP: &str = "several clusters wrote to this URL or the leader's clock went back, so that \
                        time occurs in several timelines";
 
-/// What an operator asks for.
+/// An operator's choice of the state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Selection {
-    /// The state.
     pub target: Target,
     /// The timeline, if one is named. Its timestamps are then taken as they are.
     pub timeline: Option<History>,
@@ -27,7 +26,7 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Selects a target in whichever timeline has it.
+    /// Selects a target without naming a timeline.
     pub fn new(target: Target, now_ms: u64) -> Selection {
         Selection { target, timeline: None, now_ms, live_revision: None }
     }
@@ -181,14 +180,7 @@ impl Catalog {
 
     /// Returns the timelines whose Raft log a timeline continues.
     fn same_log(&self, timeline: History) -> BTreeSet<History> {
-        let (mut found, mut open) = (BTreeSet::new(), vec![timeline]);
-        while let Some(timeline) = open.pop() {
-            let origins = self.origins(timeline).into_iter();
-            let continued = origins.filter(|origin| origin.kind == Kind::Continued);
-            let older = continued.filter_map(|origin| origin.predecessor);
-            open.extend(older.filter(|older| found.insert(*older)));
-        }
-        found
+        self.predecessors(vec![timeline], |kind| kind == Kind::Continued)
     }
 
     fn ambiguous(&self, target: Target, why: &'static str, of: BTreeSet<History>) -> PlanError {

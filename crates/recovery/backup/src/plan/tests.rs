@@ -1,4 +1,4 @@
-//! Plans against listings that are written down, and against a search that tries everything.
+//! Tests of restore plans on constructed listings, and against an exhaustive search.
 
 use api::ids::{ClusterId, RaftIndex, Term};
 use proptest::prelude::*;
@@ -15,7 +15,7 @@ fn history(start_ms: u64) -> History {
     History { start_ms, cluster: CLUSTER }
 }
 
-/// Entry N is acknowledged at N seconds and makes revision N.
+/// Entry N is acknowledged at N seconds and creates revision N.
 fn base(index: u64) -> Base {
     Base { index: RaftIndex(index), term: Term(1), revision: index as i64, time_ms: index * 1000 }
 }
@@ -31,7 +31,7 @@ fn segment(first: u64, last: u64) -> names::Segment {
     }
 }
 
-/// A history: its start, the entries of its bases, the first and last entries of its segments.
+/// A timeline: its start, the indexes of its full backups, and the index ranges of its segments.
 type Written<'a> = (u64, &'a [u64], &'a [(u64, u64)]);
 
 fn catalog(of: &[Written<'_>]) -> Catalog {
@@ -49,7 +49,7 @@ fn catalog(of: &[Written<'_>]) -> Catalog {
     Catalog::read(names.into_iter().map(|name| (name, 10)))
 }
 
-/// Base and segments, or the error.
+/// Formats a plan's full backup and segments, or its error.
 fn show(plan: Result<Plan, PlanError>) -> String {
     let plan = match plan {
         Ok(plan) => plan,
@@ -100,7 +100,7 @@ fn the_fewest_segments_are_read() {
 
 #[test]
 fn a_revision_is_replayed_to_even_if_a_later_full_backup_has_it() {
-    // The entries after 20 make no revision.
+    // The entries after 20 create no revision.
     let add_base = |catalog: &mut Catalog, timeline: u64, index: u64| {
         let contents = catalog.histories.entry(history(timeline)).or_default();
         contents.bases.insert(Base { revision: 20, ..base(index) }, 10);
@@ -252,7 +252,7 @@ proptest! {
 }
 
 #[test]
-fn a_base_counts_with_its_info() {
+fn a_full_backup_without_its_metadata_is_incomplete() {
     let image = Object::Image(history(1), base(10)).to_string();
     let catalog = Catalog::read([(image, 10)]);
     assert_eq!(catalog.plan(Target::Latest, None), Err(PlanError::Nothing));
@@ -260,9 +260,9 @@ fn a_base_counts_with_its_info() {
 }
 
 proptest! {
-    /// Nobody leads further, or as far with fewer segments.
+    /// No other chain reaches further, or as far with fewer segments.
     #[test]
-    fn chains_are_as_short_as_can_be(
+    fn chains_are_minimal(
         segments in proptest::collection::vec((1..30u64, 0..12u64), 0..14),
         from in 0..20u64,
         wanted in 0..45u64,
@@ -272,7 +272,7 @@ proptest! {
         let contents = &catalog.histories[&history(1)];
         let (chain, is_enough) =
             contents.chain(RaftIndex(from), |segment| segment.last.0 >= wanted);
-        // Every entry that can be reached, with the fewest segments to it.
+        // The smallest number of segments that reaches each entry.
         let mut fewest = vec![None; 64];
         fewest[from as usize] = Some(0);
         for count in 0..segments.len() {
@@ -293,7 +293,7 @@ proptest! {
             at = segment.last.0;
         }
         let reached = |least: u64| (least..64).filter_map(|at| fewest[at as usize]).min();
-        // A target at or before the beginning needs the segment that says so.
+        // A target at or before `from` still takes a segment, so its count is not compared.
         if wanted > from {
             prop_assert_eq!(is_enough, reached(wanted).is_some());
             if is_enough {

@@ -1,4 +1,4 @@
-//! A replay leads to the very store that a member had, at any place; what is wrong on the way is an error.
+//! Tests that a replay reproduces a member's backend at any entry, and rejects invalid segments.
 
 use api::{
     etcdserverpb::{
@@ -19,13 +19,13 @@ use crate::{
 
 const CLUSTER: ClusterId = ClusterId(7);
 
-/// A member, with copies of its store after each entry.
+/// A member, with a copy of its backend after each entry.
 struct Original {
     machine: StateMachine,
     backend: MemBackend,
     window: Window,
     entries: Vec<Entry>,
-    /// After how many entries: the store, and the revision.
+    /// The backend and the revision, by the number of applied entries.
     states: Vec<(MemBackend, i64)>,
 }
 
@@ -64,7 +64,7 @@ impl Original {
         Base { index, term, revision, time_ms: after as u64 * 1000 }
     }
 
-    /// Entries `from..to`, counted from 0, each with the second of its index.
+    /// Returns a segment of `entries[from..to]`. Entry N has the timestamp N seconds.
     fn segment(&self, from: usize, to: usize) -> Segment {
         let before =
             from.checked_sub(1).map_or(Joint::default(), |last| Joint::of(&self.entries[last]));
@@ -186,7 +186,7 @@ fn outcome(original: &Original, plan: &Plan, segments: &[Segment]) -> String {
 #[test]
 fn a_time_is_restored_exactly_or_refused() {
     let original = ten_puts();
-    // Entry 3 is from before a restart, and entry 4 was noted by a follower.
+    // Entry 3 is from before a restart, and entry 4 has only a follower's timestamp.
     let segments = scripted(&original, "100 e 101 5000 e 5001 e e 7000? 9000 e 9001", true);
     let at = |time_ms| plan(original.base(0), Target::Time(time_ms), &segments);
     for (time_ms, expected) in [
@@ -274,7 +274,7 @@ fn ten_puts() -> Original {
 
 proptest! {
     #[test]
-    fn any_state_comes_back(
+    fn any_state_is_reproduced(
         requests in proptest::collection::vec(request(), 1..50),
         base: prop::sample::Index,
         end: prop::sample::Index,
@@ -286,7 +286,7 @@ proptest! {
         let count = original.entries.len();
         let base = base.index(count);
         let end = base + end.index(count - base + 1);
-        // Segments that overlap by a few entries, from somewhere at or before the base.
+        // The segments start at or before the full backup, and overlap by a few entries.
         let mut places: Vec<usize> = cuts.iter().map(|(at, _)| at.index(count)).collect();
         places.extend([0, count]);
         places.sort_unstable();
@@ -301,7 +301,7 @@ proptest! {
             false => Target::Revision(revision),
         };
         let (backend, progress) = restored(&original, base, target, &segments).unwrap();
-        // The first state that has the revision; requests may have changed nothing since.
+        // A revision selects the first state that has it. Later requests may not have changed it.
         let first = (base..=end).find(|at| original.states[*at].1 >= revision).unwrap();
         let expected = if by_time { end } else { first };
         prop_assert_eq!(progress.index, RaftIndex(expected as u64));
@@ -311,7 +311,7 @@ proptest! {
 }
 
 #[test]
-fn hashes_on_the_way_are_compared() {
+fn recorded_hashes_are_compared() {
     let original = ten_puts();
     let noted = original.machine.shared().store().hash_kv(0).unwrap();
     let with = |hash: HashKv| {
@@ -324,7 +324,7 @@ fn hashes_on_the_way_are_compared() {
     assert_eq!(with(noted).unwrap(), 1);
     assert_eq!(with(original.machine.shared().store().hash_kv(3).unwrap()).unwrap(), 1);
     assert!(with(HashKv { revision: 3, ..noted }).is_err());
-    // Of another state: it says nothing about this one.
+    // The hash of another state is not compared.
     assert_eq!(with(HashKv { revision: 99, ..noted }).unwrap(), 0);
     assert_eq!(with(HashKv { compact_revision: 3, ..noted }).unwrap(), 0);
     let error = with(HashKv { hash: 5, ..noted }).unwrap_err();
@@ -335,7 +335,7 @@ fn hashes_on_the_way_are_compared() {
 }
 
 #[test]
-fn what_is_wrong_is_said() {
+fn invalid_segments_are_rejected_with_the_reason() {
     let original = ten_puts();
     let replay = |base, segments: &[Segment]| {
         let restored = restored(&original, base, Target::Latest, segments);
@@ -354,7 +354,7 @@ fn what_is_wrong_is_said() {
         ),
         "{joint}"
     );
-    // Also where they overlap.
+    // The mismatch is also found in overlapping segments.
     let joint = replay(0, &[original.segment(0, 5), other.segment(3, 9)]);
     assert!(
         joint.starts_with(

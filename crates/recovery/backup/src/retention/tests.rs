@@ -1,4 +1,4 @@
-//! What goes is never missed: all that could be restored of the days that are kept still can.
+//! Tests that retention keeps every restore point of the retention period.
 
 use api::ids::{ClusterId, RaftIndex, Term};
 use proptest::prelude::*;
@@ -17,7 +17,7 @@ fn history(start_ms: u64) -> History {
     History { start_ms, cluster: CLUSTER }
 }
 
-/// Entry N is of hour N.
+/// Entry N is written at hour N.
 fn base(index: u64) -> Base {
     let time_ms = index * HOUR_MS;
     Base { index: RaftIndex(index), term: Term(1), revision: index as i64, time_ms }
@@ -53,7 +53,7 @@ fn a_full_backup_that_is_listed_twice_is_not_abandoned() {
 }
 
 #[test]
-fn a_base_a_day_stays() {
+fn one_full_backup_per_day_is_kept() {
     let mut catalog = Catalog::default();
     let contents = catalog.histories.entry(history(1)).or_default();
     for day in 1..=40 {
@@ -68,7 +68,7 @@ fn a_base_a_day_stays() {
     let text = names(&gone);
     assert_eq!(text[..4], ["info 25", "image 25", "info 37", "image 37"]);
     let kept = |base: u64| !text.contains(&format!("info {base}"));
-    // Of days 36 to 38 the first, of 39 and 40 all.
+    // Days 36 to 38 keep their first full backup, and days 39 and 40 keep both.
     for (day, first, second) in [
         (35, false, false),
         (36, true, false),
@@ -80,7 +80,7 @@ fn a_base_a_day_stays() {
     }
     assert!(text.contains(&"info 725".to_owned()) && !text.contains(&"info 985".to_owned()));
     assert!(text.contains(&"914-937".to_owned()) && !text.contains(&"938-961".to_owned()));
-    // Another cluster's objects are not ours to delete.
+    // Another cluster's objects are never deleted.
     assert_eq!(
         expired(&catalog, History { start_ms: 2, cluster: ClusterId(8) }, 99 * DAY_MS, &keep),
         []
@@ -181,7 +181,7 @@ fn a_full_backup_from_the_future_does_not_begin_an_empty_retention_period() {
 
 proptest! {
     #[test]
-    fn what_is_kept_can_be_restored(
+    fn the_retention_period_stays_restorable(
         histories in proptest::collection::vec(
             (
                 proptest::collection::btree_set(1..200u64, 0..6),

@@ -1,4 +1,4 @@
-//! Reads a segment, and trusts nothing of it.
+//! Reads and validates a segment, which is untrusted input.
 
 use api::{
     ids::{ClusterId, RaftIndex, Term},
@@ -9,44 +9,31 @@ use mvcc::HashKv;
 use prost::Message;
 
 use super::{
-    CRC_BYTES, FRAME_HEADER_BYTES, Frame, HEADER_BYTES, Header, Joint, MAGIC, Mark, VERSION, kind,
+    CRC_BYTES, FRAME_HEADER_BYTES, Frame, HEADER_BYTES, Joint, MAGIC, Mark, VERSION, kind,
 };
 
-/// What is wrong with a segment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SegmentError {
-    /// It does not begin as one.
     #[error("not a backup segment")]
     NoSegment,
-    /// A later release wrote it.
     #[error("the segment has format version {0}, but this release supports version {VERSION}")]
     Version(u32),
-    /// Bytes are missing, were added or have changed.
     #[error(
-        "checksum mismatch (computed {found:08x}, stored {said:08x}): the segment is truncated \
+        "checksum mismatch (computed {found:08x}, stored {stored:08x}): the segment is truncated \
          or corrupt"
     )]
-    Checksum {
-        /// Computed.
-        found: u32,
-        /// As it stands at the end.
-        said: u32,
-    },
-    /// Its checksum is right, and yet something cannot be.
+    Checksum { found: u32, stored: u32 },
+    /// The checksum matches, but the frame at this offset is invalid.
     #[error("at byte {at}: {what}")]
-    Content {
-        /// Where the frame begins.
-        at: usize,
-        /// What is wrong.
-        what: String,
-    },
+    Content { at: usize, what: String },
 }
 
-/// A segment that has been checked from front to back.
+/// A completely validated segment.
 #[derive(Clone, Debug)]
 pub struct Segment {
-    header: Header,
-    /// The frames, without the last one.
+    cluster: ClusterId,
+    before: Joint,
+    /// The frames, without the end frame.
     frames: Bytes,
     last: Joint,
     entries: u64,
@@ -54,18 +41,18 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// Checks all of it. Entries share the memory of `bytes`.
+    /// Validates a segment. Its entries share the memory of `bytes`.
     pub fn read(bytes: Bytes) -> Result<Segment, SegmentError> {
-        let header = read_header(&bytes)?;
+        let (cluster, before) = read_header(&bytes)?;
         let (content, crc) = bytes.split_at(bytes.len() - CRC_BYTES);
-        let said = u32::from_le_bytes(crc.try_into().expect("it was split there"));
+        let stored = u32::from_le_bytes(crc.try_into().expect("it was split there"));
         let found = crc32c::crc32c(content);
-        if found != said {
-            return Err(SegmentError::Checksum { found, said });
+        if found != stored {
+            return Err(SegmentError::Checksum { found, stored });
         }
         let mut rest = bytes.slice(HEADER_BYTES..bytes.len() - CRC_BYTES);
         let whole = rest.clone();
-        let (mut last, mut entries, mut time_ms) = (header.before, 0, None);
+        let (mut last, mut entries, mut time_ms) = (before, 0, None);
         loop {
             let offset = whole.len() - rest.len();
             let wrong = |what| SegmentError::Content { at: HEADER_BYTES + offset, what };
@@ -82,7 +69,7 @@ impl Segment {
                 Read::Frame(Frame::Hash(_)) => {}
                 Read::End(count) if count == entries && entries > 0 && rest.is_empty() => {
                     let frames = whole.slice(..offset);
-                    return Ok(Segment { header, frames, last, entries, time_ms });
+                    return Ok(Segment { cluster, before, frames, last, entries, time_ms });
                 }
                 Read::End(count) => {
                     let after = rest.len();
@@ -96,59 +83,45 @@ impl Segment {
         }
     }
 
-    /// The cluster whose entries it has.
     pub fn cluster(&self) -> ClusterId {
-        self.header.cluster
+        self.cluster
     }
 
-    /// The entry before its first one.
+    /// Returns the entry before the first one.
     pub fn before(&self) -> Joint {
-        self.header.before
+        self.before
     }
 
-    /// Its first entry.
     pub fn first(&self) -> RaftIndex {
-        self.header.before.index.next()
+        self.before.index.next()
     }
 
-    /// Its last entry.
     pub fn last(&self) -> Joint {
         self.last
     }
 
-    /// How many entries it has; one at least.
+    /// Returns the number of entries, which is at least 1.
     pub fn entries(&self) -> u64 {
         self.entries
     }
 
-    /// The time of its last mark, in unix milliseconds.
+    /// Returns the time of the last timestamp, in Unix milliseconds.
     pub fn time_ms(&self) -> Option<u64> {
         self.time_ms
     }
 
-    /// Everything that is in it, in order.
-    pub fn frames(&self) -> Frames {
-        Frames(self.frames.clone())
-    }
-}
-
-/// The frames of a segment.
-#[derive(Clone, Debug)]
-pub struct Frames(Bytes);
-
-impl Iterator for Frames {
-    type Item = Frame;
-
-    fn next(&mut self) -> Option<Frame> {
-        // All of them were read once, and none of them ends the segment.
-        match read_frame(&mut self.0) {
+    pub fn frames(&self) -> impl Iterator<Item = Frame> + use<> {
+        let mut rest = self.frames.clone();
+        // `read` has validated the frames, so only their end can cause an error.
+        std::iter::from_fn(move || match read_frame(&mut rest) {
             Ok(Read::Frame(frame)) => Some(frame),
             _ => None,
-        }
+        })
     }
 }
 
-fn read_header(bytes: &Bytes) -> Result<Header, SegmentError> {
+/// Returns the cluster, and the entry before the first one.
+fn read_header(bytes: &Bytes) -> Result<(ClusterId, Joint), SegmentError> {
     let mut header = &bytes[..];
     if bytes.len() < HEADER_BYTES + CRC_BYTES || !header.starts_with(MAGIC) {
         return Err(SegmentError::NoSegment);
@@ -162,16 +135,16 @@ fn read_header(bytes: &Bytes) -> Result<Header, SegmentError> {
     let cluster = ClusterId(header.get_u64_le());
     let (index, term) = (RaftIndex(header.get_u64_le()), Term(header.get_u64_le()));
     let crc = header.get_u32_le();
-    Ok(Header { cluster, before: Joint { index, term, crc: has_crc.then_some(crc) } })
+    Ok((cluster, Joint { index, term, crc: has_crc.then_some(crc) }))
 }
 
 enum Read {
     Frame(Frame),
-    /// The last frame, with the count of entries.
+    /// The end frame, with the number of entries.
     End(u64),
 }
 
-/// Takes the next frame. Nothing is copied, so that no length that is said can make memory grow.
+/// Takes the next frame. Nothing is copied, so a forged length cannot cause an allocation.
 fn read_frame(rest: &mut Bytes) -> Result<Read, String> {
     if rest.len() < FRAME_HEADER_BYTES {
         return Err("the end frame is missing".to_owned());
@@ -200,7 +173,7 @@ fn read_frame(rest: &mut Bytes) -> Result<Read, String> {
     Ok(Read::Frame(frame))
 }
 
-/// Refuses an entry that is not the one after `last`.
+/// Fails unless `entry` directly follows `last`.
 fn follows(entry: &Entry, last: Joint) -> Result<(), String> {
     if last.index.0.checked_add(1) != Some(entry.index) {
         return Err(format!("entry {} does not follow {last}", entry.index));

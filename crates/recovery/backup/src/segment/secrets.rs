@@ -1,14 +1,14 @@
-//! What must not leave the member: the password and the token of a login.
+//! Removes passwords and tokens from entries before they are uploaded.
 
 use bytes::Bytes;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field};
 
-/// The field of `InternalRaftRequest` that has a login.
+/// The field number of `InternalRaftRequest.authenticate`.
 const AUTHENTICATE: u32 = 1012;
 
-/// The data of an entry without what a login holds. A login changes nothing in the store, so an entry
-/// without it has the same effect. Data without a login comes back as it is, and so does what is no message
-/// at all; nothing is decoded but the keys of fields.
+/// Returns an entry's data with any `authenticate` request emptied. A login changes nothing in the
+/// backend, so the entry keeps its effect. Other data, including invalid protobuf, is returned
+/// unchanged. Only the field keys are decoded.
 pub fn without_secrets(data: &Bytes) -> Bytes {
     let Some(logins) = find_logins(data) else { return data.clone() };
     if logins.is_empty() {
@@ -26,7 +26,8 @@ pub fn without_secrets(data: &Bytes) -> Bytes {
     clean.into()
 }
 
-/// Where logins begin and end; `None` if this is no message.
+/// Returns the byte ranges of the `authenticate` fields, or `None` if the data is not valid
+/// protobuf.
 fn find_logins(data: &Bytes) -> Option<Vec<(usize, usize)>> {
     let mut logins = Vec::new();
     let mut rest = &data[..];
@@ -34,7 +35,7 @@ fn find_logins(data: &Bytes) -> Option<Vec<(usize, usize)>> {
         let start = data.len() - rest.len();
         let (tag, wire) = decode_key(&mut rest).ok()?;
         if wire == WireType::LengthDelimited {
-            // Nearly all fields: no need to ask prost to pass over them.
+            // Nearly all fields have this type, so they are skipped without prost.
             let bytes = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
             rest = rest.get(bytes..)?;
         } else {

@@ -1,4 +1,4 @@
-//! What was written is read; what nobody wrote is refused; files of version 1 stay readable.
+//! Tests of the segment format: round trips, invalid input, and compatibility with version 1.
 
 use api::{
     etcdserverpb::{InternalAuthenticateRequest, InternalRaftRequest, PutRequest, RequestHeader},
@@ -34,7 +34,7 @@ fn login() -> InternalRaftRequest {
     }
 }
 
-/// One with everything that there is.
+/// Returns a segment with every kind of frame, and those frames.
 fn sample() -> (Bytes, Vec<Frame>) {
     let before = Joint { index: RaftIndex(4), term: Term(2), crc: Some(0x0102_0304) };
     let mut writer = Writer::new(CLUSTER, before);
@@ -58,7 +58,7 @@ fn sample() -> (Bytes, Vec<Frame>) {
 }
 
 #[test]
-fn what_was_written_is_read() {
+fn a_segment_survives_a_round_trip() {
     let (bytes, frames) = sample();
     let segment = Segment::read(bytes).unwrap();
     assert_eq!(segment.cluster(), CLUSTER);
@@ -69,8 +69,8 @@ fn what_was_written_is_read() {
     assert_eq!(segment.frames().collect::<Vec<_>>(), frames);
 }
 
-/// The file was written by the first release that had segments. Whoever changes the format gives it a new
-/// version, and both are read.
+/// The first release with segments wrote this file. A change of the format needs a new version, and
+/// this one must stay readable.
 #[test]
 fn version_1_is_read() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/segment-v1");
@@ -84,7 +84,7 @@ fn version_1_is_read() {
 }
 
 #[test]
-fn a_password_never_leaves() {
+fn passwords_and_tokens_are_not_written() {
     let mut writer = Writer::new(CLUSTER, Joint::default());
     let full = entry(1, 1, login().encode_to_vec());
     writer.entry(&full);
@@ -99,7 +99,7 @@ fn a_password_never_leaves() {
     };
     let expected = InternalRaftRequest { authenticate: Some(Default::default()), ..login() };
     assert_eq!(InternalRaftRequest::decode(clean.data.clone()).unwrap(), expected);
-    // Whoever has the whole entry in his log finds it equal to the one in the bucket.
+    // The original entry in a member's WAL must still match the one in the backup.
     assert_eq!((Joint::of(&full), Joint::of(&clean)), (end, end));
 }
 
@@ -112,7 +112,7 @@ fn other_entries_stay_as_they_are() {
 }
 
 #[test]
-fn what_is_wrong_is_said() {
+fn invalid_segments_are_rejected_with_the_reason() {
     let (bytes, _) = sample();
     let text = |bytes: Vec<u8>| Segment::read(bytes.into()).unwrap_err().to_string();
     let with = |at: usize, byte: u8| {
@@ -178,7 +178,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     #[test]
-    fn any_content_comes_back(first in 1..u64::MAX / 2, crc: Option<u32>, steps in steps()) {
+    fn any_frames_survive_a_round_trip(first in 1..u64::MAX / 2, crc: Option<u32>, steps in steps()) {
         let before = Joint { index: RaftIndex(first - 1), term: Term(1), crc };
         let mut writer = Writer::new(CLUSTER, before);
         let (mut index, mut term, mut time_ms, mut frames) = (first, 1, 0, Vec::new());
@@ -211,9 +211,10 @@ proptest! {
         prop_assert_eq!(segment.frames().collect::<Vec<_>>(), frames);
     }
 
-    /// A changed byte is found by the checksum; with a checksum that fits, everything is still safe.
+    /// The checksum detects a changed byte, and invalid content with a matching checksum causes no
+    /// panic.
     #[test]
-    fn no_bytes_are_dangerous(at: prop::sample::Index, byte: u8, cut: prop::sample::Index) {
+    fn corrupt_input_never_panics(at: prop::sample::Index, byte: u8, cut: prop::sample::Index) {
         let (bytes, _) = sample();
         let mut changed = bytes.to_vec();
         let at = at.index(changed.len());

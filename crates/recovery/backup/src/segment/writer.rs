@@ -12,7 +12,7 @@ use prost::Message;
 
 use super::{CRC_BYTES, HEADER_BYTES, Joint, MAGIC, Mark, VERSION, kind, without_secrets};
 
-/// What a frame adds to the data of an entry at most.
+/// The maximum size of an entry's frame, excluding the entry's data.
 const ENTRY_EXTRA_BYTES: usize = 36;
 
 /// A segment that is being written, in memory.
@@ -23,12 +23,12 @@ pub struct Writer {
     last: Joint,
     last_data: Range<usize>,
     entries: u64,
-    /// The time of the last mark; 0 before the first.
+    /// The time of the last timestamp, or 0 if there is none.
     time_ms: u64,
 }
 
 impl Writer {
-    /// Begins with the entry after `before`.
+    /// Starts a segment whose first entry follows `before`.
     pub fn new(cluster: ClusterId, before: Joint) -> Writer {
         let mut bytes = Vec::with_capacity(HEADER_BYTES);
         bytes.extend_from_slice(MAGIC);
@@ -43,15 +43,15 @@ impl Writer {
         Writer { bytes, last: before, last_data: 0..0, entries: 0, time_ms: 0 }
     }
 
-    /// Makes room for entries, so that nothing is moved while they are added.
+    /// Reserves capacity, so that adding these entries does not reallocate.
     pub fn reserve(&mut self, entries: &[Entry]) {
         self.bytes.reserve(entries.iter().map(|entry| entry.data.len() + ENTRY_EXTRA_BYTES).sum());
     }
 
-    /// Adds the next entry, without its secrets.
+    /// Appends an entry, without its secrets.
     ///
     /// # Panics
-    /// When it is not the next one, or larger than raft's entries can be (4 GiB).
+    /// If it does not follow the last one, or is larger than 4 GiB.
     pub fn entry(&mut self, entry: &Entry) {
         let (index, last) = (RaftIndex(entry.index), self.last);
         assert!(index == last.index.next(), "segment: entry {index} does not follow {last}");
@@ -63,12 +63,12 @@ impl Writer {
         let bytes = u32::try_from(entry.encoded_len()).expect("segment: entries are below 4 GiB");
         self.bytes.push(kind::ENTRY);
         self.bytes.extend_from_slice(&bytes.to_le_bytes());
-        entry.encode(&mut self.bytes).expect("a vector has room");
+        entry.encode(&mut self.bytes).expect("encoding into a vector cannot fail");
         // The data is the last field.
         self.last_data = self.bytes.len() - entry.data.len()..self.bytes.len();
     }
 
-    /// Marks a moment. Time never goes back: one that is before the last mark becomes that.
+    /// Appends a timestamp. One that is earlier than the previous timestamp is raised to it.
     pub fn mark(&mut self, mark: Mark) {
         self.time_ms = self.time_ms.max(mark.time_ms);
         let mut content = [0; 9];
@@ -77,7 +77,7 @@ impl Writer {
         self.frame(kind::MARK, &content);
     }
 
-    /// Notes the hash that the store has after the last entry.
+    /// Appends a hash of the key space as of the last entry.
     pub fn hash(&mut self, hash: HashKv) {
         let mut content = [0; 20];
         content[..8].copy_from_slice(&hash.revision.to_le_bytes());
@@ -86,31 +86,28 @@ impl Writer {
         self.frame(kind::HASH, &content);
     }
 
-    /// The last entry; before the first that which the segment begins after.
+    /// Returns the last entry, or the one before the segment if it is still empty.
     pub fn last(&self) -> Joint {
         let crc = (self.entries > 0).then(|| crc32c::crc32c(&self.bytes[self.last_data.clone()]));
         Joint { crc: crc.or(self.last.crc), ..self.last }
     }
 
-    /// Entries so far.
     pub fn entries(&self) -> u64 {
         self.entries
     }
 
-    /// The time of the last mark, in unix milliseconds; 0 before the first.
     pub fn time_ms(&self) -> u64 {
         self.time_ms
     }
 
-    /// Bytes so far.
     pub fn bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// The segment.
+    /// Returns the encoded segment.
     ///
     /// # Panics
-    /// When it has no entry.
+    /// If it has no entry.
     pub fn finish(mut self) -> Bytes {
         assert!(self.entries > 0, "segment: at least one entry is required");
         self.frame(kind::END, &self.entries.to_le_bytes());

@@ -15,20 +15,26 @@ use crate::{
 #[derive(Debug)]
 pub(super) enum Call {
     /// A listing of the names after `after`.
-    List { began_ms: u64, after: String },
+    List {
+        began_ms: u64,
+        after: String,
+    },
     /// Reads the entry that a segment ends with from the WAL.
-    Compare { timeline: History, end: Segment },
+    Compare {
+        timeline: History,
+        end: Segment,
+    },
     /// Reads the first entry of a new timeline from the WAL.
-    Begin { timeline: History, origins: Vec<Origin> },
+    Begin {
+        timeline: History,
+        origins: Vec<Origin>,
+    },
     /// Reads the entries of the next segment from the WAL.
     Read,
-    /// Uploads a segment.
     Put(Segment),
-    /// Uploads a marker.
     Mark,
     /// Uploads an idle marker, or deletes older ones.
     Idle(Option<Object>),
-    /// Takes a full backup.
     Base,
     /// Uploads these segments as one, from memory.
     Combine(Vec<Segment>),
@@ -38,9 +44,7 @@ pub(super) enum Call {
     Check(Vec<Segment>),
     /// Downloads these segments and uploads them as one.
     Merge(Vec<Segment>),
-    /// Verifies the backup.
     Verify,
-    /// Deletes the objects with these names.
     Delete(Vec<String>),
 }
 
@@ -78,12 +82,12 @@ impl Calls {
         out.push(Request { number: self.last, deadline_ms, work });
     }
 
-    /// The purpose of a response; `None` if it comes too late.
+    /// Removes and returns the purpose of a request. Returns `None` if its response is too late.
     pub(super) fn end(&mut self, number: u64) -> Option<Call> {
         self.open.remove(&number).map(|(call, _)| call)
     }
 
-    /// Gives up the requests whose deadline has passed.
+    /// Removes and returns the requests whose deadline has passed.
     pub(super) fn expired(&mut self, now_ms: u64) -> Vec<Call> {
         let late = self.open.extract_if(.., |_, (_, deadline_ms)| *deadline_ms <= now_ms);
         late.map(|(_, (call, _))| call).collect()
@@ -94,7 +98,6 @@ impl Calls {
         self.open.retain(|_, (call, _)| matches!(call, Call::List { .. }));
     }
 
-    /// Whether such a request is in flight.
     pub(super) fn any(&self, is: impl Fn(&Call) -> bool) -> bool {
         self.open.values().any(|(call, _)| is(call))
     }

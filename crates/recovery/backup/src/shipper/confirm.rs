@@ -51,7 +51,8 @@ impl Shipper {
         true
     }
 
-    /// The entry up to which a new leader relies on what its predecessors have read back.
+    /// Returns the entry up to which a new leader assumes that its predecessors have read the
+    /// segments back.
     pub(super) fn presumed(&self, timeline: History) -> RaftIndex {
         let outer = self.listing.layers(timeline).outer;
         let contents = self.listing.catalog.histories.get(&timeline);
@@ -64,7 +65,7 @@ impl Shipper {
         older.next().map_or(RaftIndex(0), |(segment, _)| segment.last)
     }
 
-    /// As many segments as one request should read.
+    /// Takes as many segments as one request should read.
     pub(super) fn batch<'a>(
         &self,
         segments: impl Iterator<Item = &'a (Segment, u64)>,
@@ -109,7 +110,7 @@ impl Shipper {
         self.settle(now_ms, out);
     }
 
-    /// Has the entries of a corrupt segment uploaded again.
+    /// Records a corrupt segment, and schedules its entries to be uploaded again.
     pub(super) fn found_corrupt(&mut self, segment: Segment, why: String, now_ms: u64) {
         let Some(line) = &mut self.line else { return };
         if !self.listing.found_corrupt(line.history, segment, &why) {
@@ -125,7 +126,7 @@ impl Shipper {
         self.determine_point(false);
     }
 
-    /// Why the corrupt segment that directly follows the restore point is corrupt.
+    /// Returns the reason if the segment that directly follows the restore point is corrupt.
     pub(super) fn blocking_corruption(&self) -> Option<&str> {
         let next = self.status.index.next();
         let mut corrupt = self.listing.corrupt.iter();
@@ -135,7 +136,7 @@ impl Shipper {
         blocks.map(|(_, why)| &why[..])
     }
 
-    /// Does everything that follows from a listing, or from segments that were read back since.
+    /// Starts the work that follows from a listing, or from segments that were read back since.
     pub(super) fn settle(&mut self, now_ms: u64, out: &mut Vec<Request>) {
         let Some(line) = &self.line else { return };
         let layers = self.listing.layers(line.history);
@@ -169,7 +170,7 @@ impl Shipper {
         if new.is_empty() && !self.calls.has(Aspect::Read) {
             self.errors.clear(Aspect::Read);
         }
-        self.keep_up(&layers, now_ms, out);
+        self.start_upkeep(&layers, now_ms, out);
     }
 
     pub(super) fn is_confirmed(&self, segment: &Segment) -> bool {
@@ -204,7 +205,8 @@ impl Shipper {
             .rev()
             .filter(is_own)
             .filter_map(|it| Some((*it, catalog.histories.get(it)?)));
-        // Only a leader reads segments back. Everyone else, also a former leader, relies on the listing.
+        // Only a leader reads segments back. Other members, including a former leader, rely on the
+        // listing.
         let line = self.line.as_ref().filter(|_| self.state.leads);
         let current = line.map(|line| line.history).zip(written.as_ref());
         let newest = current.into_iter().chain(listed).find(|(_, it)| !it.bases.is_empty());
@@ -228,7 +230,7 @@ impl Shipper {
         status.periods = periods.filter(|(from_ms, to_ms)| from_ms <= to_ms).collect();
         self.commits.forget_through(status.index.min(self.hold));
         if is_current {
-            self.looked_ms = self.listed_ms.unwrap_or(0);
+            self.point_listed_ms = self.listed_ms.unwrap_or(0);
         }
         self.note_verifications(timeline);
         self.note_restore_point(timeline);

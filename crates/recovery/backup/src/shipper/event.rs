@@ -1,4 +1,4 @@
-//! What a shipper hears and what it asks for.
+//! The events that a shipper receives, and the work that it requests.
 
 use api::{
     ids::{RaftIndex, Term},
@@ -13,36 +13,29 @@ use crate::{
     plan::Plan,
 };
 
-/// What a shipper is told.
+/// An input of the shipper.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// How the log is now. Ten times a second: it is the shipper's tick, too.
+    /// The current state of the Raft log. It is sent ten times per second, and is also the
+    /// shipper's tick.
     Log(LogState),
-    /// When entries were appended. Taken after the next [`Event::Log`]'s state was read, and sent before it.
+    /// The times at which entries were appended. They must be taken after the state of the next
+    /// [`Event::Log`] was read, and sent before it.
     Appended(Vec<crate::appends::Append>),
     /// A quorum has confirmed that the Raft log still ended at this entry at this time.
     Idle(crate::names::Idle),
-    /// What became of a request.
-    Done {
-        /// Its number.
-        number: u64,
-        /// What became of it.
-        answer: Answer,
-    },
-    /// The store had this hash at a revision that the entries up to `index` reach. Now and then: each
-    /// costs a look at the whole store, here and in a restore.
-    Hash {
-        /// The last entry.
-        index: RaftIndex,
-        /// The hash.
-        hash: HashKv,
-    },
+    /// The [`Request`] with this number has finished.
+    Done { number: u64, answer: Answer },
+    /// A hash of the key space, at a revision that the entries up to `index` reach. It is sent
+    /// rarely, because each one reads the whole key space, both here and in a restore.
+    Hash { index: RaftIndex, hash: HashKv },
     /// The current time by the clock of the object storage, in Unix milliseconds.
     StorageTime(u64),
     /// The fingerprint of the keys that later requests are encrypted for (0 for none), or why the key file
     /// cannot be read.
     Key(Result<u64, String>),
-    /// Why the backup would not outlast the member's container or machine; `None` if it would.
+    /// The reason why the backup would not outlast the member's container or machine, or `None` if
+    /// it would.
     Location(Option<String>),
     /// An operator allows this leader to continue an encrypted backup without encryption.
     AllowUnencrypted,
@@ -56,138 +49,109 @@ pub enum Event {
     Stop,
 }
 
-/// How the log of a member is at one moment.
+/// The state of a member's Raft log and WAL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogState {
-    /// The wall clock, in unix milliseconds. To be read before all else: what is committed by then must
-    /// be in `committed`.
+    /// The wall clock, in Unix milliseconds. It must be read first, so that `committed` includes
+    /// everything that was committed by this time.
     pub time_ms: u64,
-    /// The term.
     pub term: Term,
-    /// Whether this member leads, and has applied an entry of its term: then it knows of everything that
-    /// was ever committed. (Its lessor is the primary one from then on.)
+    /// Whether this member leads and has applied an entry of its term, so that it knows every
+    /// committed entry. Its lessor is the primary from then on.
     pub leads: bool,
-    /// The last entry of the log, committed or not.
+    /// The last entry of the Raft log, committed or not.
     pub last: RaftIndex,
-    /// The last entry that is known to be committed.
     pub committed: RaftIndex,
-    /// The last entry that is committed and can be read from the log on the disk.
+    /// The last committed entry that can be read from the WAL.
     pub readable: RaftIndex,
-    /// The first one that can still be read there, or an earlier one: [`Answer::Gone`] corrects it.
+    /// The first entry in the WAL, or an earlier one. [`Answer::Gone`] corrects it.
     pub first: RaftIndex,
-    /// The last entry that is applied.
     pub applied: RaftIndex,
-    /// The revision of the store after it, or an older one.
+    /// A lower bound for the revision after `applied`.
     pub revision: i64,
-    /// Bytes of the log on the disk.
+    /// The size of the WAL.
     pub log_bytes: u64,
-    /// The size of the backend.
     pub backend_bytes: u64,
 }
 
-/// Something that a shipper wants done.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// Goes with the answer.
+    /// Identifies the request in [`Event::Done`].
     pub number: u64,
-    /// After this moment (of the clock that [`super::Shipper::handle`] is given) the shipper has given it up,
-    /// and whoever does it should, too. A late answer is ignored.
+    /// The time, on the clock of [`super::Shipper::handle`], after which the shipper ignores the
+    /// result. The work should then be cancelled.
     pub deadline_ms: u64,
-    /// What to do.
     pub work: Work,
 }
 
-/// What there is to do. Names are below the prefix of the bucket's URL; the envelope (compression,
-/// encryption) belongs to whoever does it.
+/// An operation for the caller to execute. Each variant names its result. Object names are relative
+/// to the backup URL, and the caller compresses and encrypts the contents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Work {
-    /// Read committed entries from the log on the disk: [`Answer::Entries`].
+    /// Read the committed entries `from..=to` from the WAL: [`Answer::Entries`].
     Read {
-        /// The first one.
         from: RaftIndex,
-        /// The last one.
         to: RaftIndex,
-        /// Enough when their data has so many bytes, but at least one entry.
+        /// Reading stops once the data has this size, but not before the first entry.
         bytes_max: usize,
     },
-    /// List all names that sort after this one: [`Answer::Listing`].
-    List {
-        /// The name; empty for all.
-        after: String,
-    },
+    /// List all names that sort after `after`, which is empty for a complete listing:
+    /// [`Answer::Listing`].
+    List { after: String },
     /// Read stored segments, several at a time, and check them ([`crate::pack::merge`]): [`Answer::Done`] or
     /// [`Answer::Damaged`].
     Copy {
-        /// Their history.
         history: History,
-        /// The segments, in order.
         chain: Vec<Segment>,
-        /// The name to store them under, as one; `None` stores nothing.
+        /// If set, the segments are stored as one under this name.
         into: Option<Segment>,
     },
-    /// Prove that the newest state can be restored, and store a [`crate::names::Proof`]: [`Answer::Done`].
+    /// Verify that the plan can be restored, and store a [`crate::names::Proof`]: [`Answer::Done`].
     Verify(Box<Plan>),
     /// Store an object as it is, unless one with this name exists: [`Answer::Done`].
-    Store {
-        /// Its name.
-        name: String,
-        /// Its content.
-        bytes: Bytes,
-    },
+    Store { name: String, bytes: Bytes },
     /// Seal and store a segment ([`crate::pack::stored`]), unless one with this name exists: [`Answer::Stored`].
-    Put {
-        /// Its name.
-        name: String,
-        /// Its content.
-        bytes: Bytes,
-    },
+    Put { name: String, bytes: Bytes },
     /// Delete objects: [`Answer::Deleted`].
-    Delete {
-        /// Their names.
-        names: Vec<String>,
-    },
-    /// Make a base of this history: commit what waits for the store, take a view, store its image
+    Delete { names: Vec<String> },
+    /// Take a full backup: commit the window, open a read transaction, and store the snapshot
     /// ([`crate::names::Object::Image`]) and then its [`crate::info::Info`]: [`Answer::Base`].
     Base {
-        /// The timeline.
         history: History,
         /// What to subtract from the wall clock for the time of the full backup.
         clock_ahead_ms: i64,
     },
 }
 
-/// What became of a request.
+/// The result of a [`Request`].
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// Entries that follow each other, from the first one that was asked for on; fewer than were asked for
-    /// if they are many, and none if that one is not there yet.
+    /// Consecutive entries, starting with the first requested one. They may be fewer than
+    /// requested, and are empty if the first one is not in the WAL yet.
     Entries(Vec<Entry>),
-    /// The log does not have the first of these entries any more.
+    /// The WAL no longer has the first requested entry.
     Gone,
     /// Names and sizes, in any order.
     Listing(Vec<(String, u64)>),
-    /// This segment is not what was stored, and a sentence that says so.
+    /// This segment is corrupt. The text is the error message.
     Damaged(Segment, String),
-    /// The bucket says that it has the object.
+    /// The operation has succeeded.
     Done,
     /// The storage has accepted a segment, in this form.
     Stored(Bytes),
-    /// So many objects are still there because the bucket refuses to delete them: they are locked.
-    /// That is no failure. An object that was not there any more counts as deleted.
+    /// The deletion has finished. An object that did not exist counts as deleted.
     Deleted {
-        /// How many.
+        /// The number of locked objects that remain. They do not count as a failure.
         refused: usize,
     },
-    /// The base is stored.
     Base(Base),
-    /// It failed, for this reason.
     Failed(String),
 }
 
 impl From<PackError> for Answer {
     fn from(error: PackError) -> Answer {
         match error {
-            PackError::Damaged(segment, _) => Answer::Damaged(segment, error.to_string()),
+            PackError::Corrupt(segment, _) => Answer::Damaged(segment, error.to_string()),
             PackError::Io(error) => Answer::Failed(error.to_string()),
         }
     }

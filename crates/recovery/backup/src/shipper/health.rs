@@ -89,7 +89,7 @@ impl Errors {
     }
 }
 
-/// What the safeguards have found, and what operators have decided about it.
+/// The findings of the safeguards, and the operator's decisions about them.
 #[derive(Debug, Default)]
 pub(super) struct Safeguards {
     /// When this member found the backup gone, until a marker records that or the backup is back.

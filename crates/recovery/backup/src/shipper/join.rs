@@ -1,9 +1,10 @@
-//! Decides which timeline is this cluster's, by comparing the ends of the timelines with the Raft log.
+//! Decides which timeline is this cluster's, by comparing the ends of the timelines with the Raft
+//! log.
 //!
-//! The cluster ID is not enough: a member that restarts empty, a restored snapshot, a cloned machine and a second
-//! cluster with the same flags all have the same one. A leader never competes for a timeline. It keeps to the
-//! one that its own Raft log continues, and if there is none, it starts one whose markers say how it is related
-//! to the others ([`crate::lineage`]).
+//! The cluster ID is not enough: a member that restarts empty, a restored snapshot, a cloned
+//! machine and a second cluster with the same flags all have the same one. A leader never competes
+//! for a timeline. It writes the one that its own Raft log continues. If there is none, it starts a
+//! new one, whose markers record its relation to the others ([`crate::lineage`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +30,7 @@ const STALE_MS: u64 = 300;
 /// The pause before a comparison that could not be decided is repeated.
 const RETRY_MS: u64 = 500;
 
-/// What this member knows about whose timelines are whose.
+/// This member's knowledge of which timelines belong to its cluster.
 #[derive(Debug, Default)]
 pub(super) struct Identity {
     /// Timelines that were shown to hold this Raft log.
@@ -42,7 +43,7 @@ pub(super) struct Identity {
     pub(super) doubts: BTreeMap<History, (RaftIndex, u64)>,
     /// The clusters that this one was recovered from.
     pub(super) ancestors: Vec<ClusterId>,
-    /// What it has kept of each. Recoveries by earlier releases have no record.
+    /// The recovery point of each ancestor. Recoveries by earlier releases have no record.
     points: BTreeMap<ClusterId, RecoveryPoint>,
     /// The fingerprint of the encryption keys.
     pub(super) key: u64,
@@ -99,7 +100,7 @@ impl Shipper {
         self.find_encrypted();
         self.safeguards.is_behind = !is_decided;
         if !(is_clean && is_decided) && self.writes() {
-            self.look_again(now_ms);
+            self.retry_review(now_ms);
         }
         if self.line.is_none() {
             self.determine_point(true);
@@ -117,7 +118,7 @@ impl Shipper {
         }
     }
 
-    pub(super) fn look_again(&mut self, now_ms: u64) {
+    pub(super) fn retry_review(&mut self, now_ms: u64) {
         self.list_at_ms = self.list_at_ms.min(now_ms + RETRY_MS);
     }
 
@@ -226,7 +227,7 @@ impl Shipper {
         Verdict::Foreign
     }
 
-    /// Takes the entry of the Raft log at the index where a segment ends.
+    /// Compares the end of a segment with the Raft log's entry at that index.
     pub(super) fn compared(&mut self, timeline: History, end: Segment, entry: &Entry) {
         if !Joint::of(entry).fits(&joint_of(&end)) && !is_on(Mutant::HistoryJoinedUnproven) {
             self.identity.foreign.insert(timeline);
@@ -359,7 +360,7 @@ impl Shipper {
         let catalog = &self.listing.catalog;
         let mut older = catalog.tips();
         let is_alone = |cluster| older.iter().filter(|tip| tip.cluster == cluster).count() == 1;
-        // Which of several timelines a cluster was recovered from is for the operator to say.
+        // If an ancestor has several timelines, only the operator can choose the one to supersede.
         let is_recovered = |cluster| {
             self.identity.ancestors.contains(&cluster)
                 && is_alone(cluster)

@@ -251,12 +251,12 @@ impl Shipper {
         }
     }
 
-    /// Makes a segment of entries that were read.
+    /// Makes a segment of entries that were read from the WAL.
     pub(super) fn cut(&mut self, entries: &[Entry], now_ms: u64) {
         let Some(line) = &mut self.line else { return };
         line.cut_ms = now_ms;
         if entries.first().is_none_or(|first| first.index != line.next.index.0 + 1) {
-            // They were asked for before a listing showed where to go on.
+            // A listing has changed the position since these entries were requested.
             return;
         }
         let (next, mut term) = (line.next.index.0 + 1, line.next.term.0);
@@ -265,7 +265,7 @@ impl Shipper {
             entry.index == next + at as u64 && entry.term >= before
         });
         if !follows {
-            // Nothing that was agreed on looks so.
+            // Committed entries have consecutive indexes, and their terms never decrease.
             let error = format!("the Raft log is not contiguous at index {}", line.next);
             self.leave(now_ms);
             return self.failed(Call::Read, error, now_ms);
@@ -314,7 +314,8 @@ impl Shipper {
         self.puts.push(Put { name, bytes: writer.finish(), is_sent: false });
     }
 
-    /// The WAL no longer has the next entry. Unless another member has uploaded it, a new timeline starts.
+    /// Handles a WAL that no longer has the next entry. Unless another member has uploaded it, a
+    /// new timeline starts.
     pub(super) fn gone(&mut self, now_ms: u64) {
         let index = self.line.as_ref().map(Line::next).unwrap_or_default();
         self.purged(index);

@@ -1,4 +1,4 @@
-//! What the member knows of the objects in the backup.
+//! The member's cached listing of the backup.
 
 use std::{
     cmp::Reverse,

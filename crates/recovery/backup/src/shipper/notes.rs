@@ -1,9 +1,10 @@
-//! What a member remembers about entries that are not in the backup yet: when they were appended,
-//! and which revision they reached. The timestamps of a segment are made from these notes.
+//! Remembers when the entries that are not in the backup yet were appended, and which revisions
+//! they reached. The timestamps of a segment are made from these notes.
 //!
-//! Any member knows that a write was sent before the member appended its entry. Only the leader that created
-//! the entry also knows that the write was not acknowledged earlier, so only its timestamps are exact. Notes
-//! are kept in memory: after a restart, entries that were not uploaded have no timestamps.
+//! Any member knows that a write was sent before the member appended its entry. Only the leader
+//! that created the entry also knows that the write was not acknowledged earlier, so only its
+//! timestamps are exact. Notes are kept in memory: after a restart, entries that were not uploaded
+//! have no timestamps.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -26,13 +27,12 @@ const SAMPLES_MAX: usize = 36_000;
 /// The error that an exact timestamp may have.
 const ERROR_MS: u64 = TOLERANCE_MS / 2;
 
-/// The notes of one member.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     /// When the entries of the Raft log were appended, in the order of their indexes.
     stamps: VecDeque<Stamp>,
-    /// Appends whose clock readings the next [`Notes::note`] has yet to judge.
-    unjudged: Vec<Append>,
+    /// Appends whose times the next [`Notes::note`] checks for plausibility.
+    unchecked: Vec<Append>,
     /// The terms in which this member was the leader.
     led: BTreeSet<Term>,
     /// The term and the wall clock at the last [`Notes::note`].
@@ -85,7 +85,7 @@ impl Timestamps {
 impl Notes {
     /// Takes the appends since the last call.
     pub(super) fn appended(&mut self, appends: Vec<Append>) {
-        self.unjudged.extend(appends);
+        self.unchecked.extend(appends);
     }
 
     /// Sets whether the wall clock is known to be wrong. Entries get no timestamps while it is.
@@ -104,12 +104,12 @@ impl Notes {
         if state.leads {
             self.led.insert(state.term);
         }
-        // A reading far outside of the two samples around it comes from a jump that nobody else has seen.
+        // A time far outside the two samples around it comes from a brief clock jump between them.
         let previous_ms = self.time_ms.replace(state.time_ms).unwrap_or(0);
         let plausible = previous_ms.min(state.time_ms).saturating_sub(CLOCK_STEP_MS)
             ..=previous_ms.max(state.time_ms).saturating_add(CLOCK_STEP_MS);
         let was_wrong = std::mem::replace(&mut self.was_clock_wrong, self.is_clock_wrong);
-        for append in std::mem::take(&mut self.unjudged) {
+        for append in std::mem::take(&mut self.unchecked) {
             self.truncate(append.first);
             if !was_wrong && !self.is_clock_wrong && plausible.contains(&append.time_ms) {
                 let Append { first, last, term, time_ms } = append;

@@ -6,7 +6,6 @@ use super::{Aspect, Doing, Problem, Shipper, Status};
 use crate::{lineage::Kind, names::History};
 
 impl Shipper {
-    /// The state of the backup.
     pub fn status(&self) -> Status {
         let behind_ms = self.behind_ms();
         Status {
@@ -34,7 +33,8 @@ impl Shipper {
         }
     }
 
-    /// Entries that were committed after the last look do not count as long as the next look is not overdue.
+    /// Returns the lag. Entries that were committed after the last listing count only once the next
+    /// listing is overdue.
     fn behind_ms(&self) -> u64 {
         let since_ms = self.commits.after(self.status.index);
         let Some(since_ms) = since_ms.filter(|_| self.state.committed > self.status.index) else {
@@ -42,8 +42,8 @@ impl Shipper {
         };
         let settings = &self.settings;
         let interval_ms = if self.state.leads { settings.list_ms } else { settings.follow_ms };
-        let is_overdue = self.tick_ms > self.looked_ms + interval_ms + settings.list_ms / 2;
-        if is_overdue { self.tick_ms } else { self.looked_ms }.saturating_sub(since_ms)
+        let is_overdue = self.tick_ms > self.point_listed_ms + interval_ms + settings.list_ms / 2;
+        if is_overdue { self.tick_ms } else { self.point_listed_ms }.saturating_sub(since_ms)
     }
 
     fn problems(&self, behind_ms: u64) -> Vec<Problem> {

@@ -1,7 +1,9 @@
-//! Finds what is wrong with a backup although every request succeeds: it has vanished, somebody's test restore
-//! has failed, its directory is not durable, or this member would continue it without encryption.
+//! Detects problems that cause no failed request: the backup has vanished, a test restore elsewhere
+//! has failed, the backup's directory is not durable, or this member would continue it without
+//! encryption.
 //!
-//! The first two are recorded as markers in the backup, so that all members report them, also after a restart.
+//! The first two are recorded as markers in the backup, so that all members report them, even after
+//! a restart.
 
 use super::{Aspect, Problem, Settings, Shipper, health::Safeguards};
 use crate::{lineage::Fact, names::History, plan::Moment};
@@ -60,7 +62,7 @@ impl Shipper {
             self.safeguards.acknowledged_ms.max(self.open_vanishing());
     }
 
-    /// Takes the timeline that has the restore point.
+    /// Updates the safeguards for the timeline that has the restore point.
     pub(super) fn note_restore_point(&mut self, timeline: Option<History>) {
         let (catalog, guards) = (&self.listing.catalog, &mut self.safeguards);
         if std::mem::replace(&mut guards.has_point, timeline.is_some()) != timeline.is_some() {
@@ -108,9 +110,9 @@ impl Shipper {
         self.tick_ms.saturating_sub(self.safeguards.steady_since_ms)
     }
 
-    /// Looks for an encrypted timeline that a new one without encryption would follow. A cluster that has no
-    /// timeline of its own may have been restored from any of the others. The timeline is remembered, because
-    /// its disappearance is no consent.
+    /// Looks for an encrypted timeline that a new one without encryption would follow. A cluster
+    /// that has no timeline of its own may have been restored from any of the others. The timeline
+    /// is remembered, because its disappearance does not permit unencrypted uploads.
     pub(super) fn find_encrypted(&mut self) {
         let catalog = &self.listing.catalog;
         let (own, others): (Vec<_>, Vec<_>) =
@@ -136,7 +138,7 @@ impl Shipper {
         self.safeguards.encrypted.is_none() || self.safeguards.allows_unencrypted
     }
 
-    /// Why the last verification failed, whoever ran it.
+    /// Returns why the last verification failed, even if another member or a tool ran it.
     pub(super) fn verify_error(&self) -> Option<String> {
         let recorded = || {
             let time = Moment(self.safeguards.failed_ms?);

@@ -43,9 +43,7 @@ pub struct Settings {
     /// The time until a new timeline is verified, and until a failed verification is retried: late enough to
     /// include segments, and soon enough for the operator who has just set it up.
     pub verify_first_ms: u64,
-    /// How segments are merged.
     pub merge: crate::merge::Policy,
-    /// What is kept.
     pub keep: crate::retention::Keep,
 }
 

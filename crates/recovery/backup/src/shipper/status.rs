@@ -12,7 +12,6 @@ use crate::names::History;
 /// nothing can be restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// What the shipper is doing.
     pub doing: Doing,
     /// The timeline of this cluster.
     pub history: Option<History>,
@@ -43,7 +42,8 @@ pub struct Status {
     /// The periods of this cluster's timelines that can be restored, oldest first, each from its first to
     /// its last Unix millisecond.
     pub periods: Vec<(u64, u64)>,
-    /// When anybody last verified the backup by a test restore, in Unix milliseconds; 0 if never.
+    /// When a member or a tool last verified the backup by a test restore, in Unix milliseconds; 0
+    /// if never.
     pub restored_ms: u64,
     /// When it was last verified by a test restore or by checksums.
     pub checked_ms: u64,
@@ -51,7 +51,7 @@ pub struct Status {
     pub verify_error: String,
     /// How far the member's clock is ahead of the storage's; 0 if they agree or cannot be compared.
     pub clock_ahead_ms: i64,
-    /// Everything that is wrong, most serious first. The backup is healthy if this is empty.
+    /// All current problems, most serious first. The backup is healthy if this is empty.
     pub problems: Vec<Problem>,
     /// Segments uploaded.
     pub segments: u64,
@@ -97,12 +97,9 @@ pub enum Doing {
     Overflowing,
 }
 
-/// Something that is wrong with the backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// What it concerns.
     pub aspect: Aspect,
-    /// What is wrong, and why.
     pub message: String,
 }
 
@@ -112,55 +109,34 @@ impl Problem {
     }
 }
 
-/// A condition of the backup or a kind of operation, each with its own error state. Most serious first.
+/// A condition of the backup or a kind of operation, each with its own error state. The most
+/// serious come first, and `texts` describes each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Aspect {
-    /// The directory of the backup will not outlast the member's container or machine.
     Location,
-    /// The backup is encrypted, and this member has no key.
     Unencrypted,
-    /// There is no restore point.
     Unrestorable,
-    /// A backup that existed is gone.
     Vanished,
-    /// A corrupt segment keeps a restore from reaching the latest state.
     Corrupt,
-    /// The prefix has a timeline that this cluster does not continue.
     Conflict,
-    /// The restore point is too old.
     Lag,
-    /// The WAL has outgrown its limit.
     WalLimit,
-    /// The member's clock disagrees with the storage's.
     Clock,
-    /// Reading the encryption key.
     Key,
-    /// Listing objects.
     List,
-    /// Reading the WAL.
     Wal,
-    /// Uploading the markers of a timeline.
     Marker,
-    /// Uploading segments.
     Segment,
-    /// Reading new segments back.
     Read,
-    /// Taking a full backup.
     FullBackup,
-    /// Verifying the backup.
     Verify,
-    /// Combining the newest segments.
     Combine,
-    /// Merging older segments.
     Merge,
-    /// Reading merged segments back.
     Check,
-    /// Deleting objects.
     Delete,
 }
 
 impl Aspect {
-    /// All aspects.
     pub const ALL: [Aspect; 21] = {
         use Aspect::*;
         [
@@ -193,7 +169,7 @@ impl Aspect {
         self.texts().0
     }
 
-    /// What the operator should do.
+    /// Returns the advice for the operator.
     pub fn remedy(self) -> &'static str {
         self.texts().2
     }

@@ -1,5 +1,5 @@
-//! Shippers against a bucket in memory. The simulator has whole clusters, and a bucket that fails in every
-//! way.
+//! A test harness that runs a shipper against in-memory object storage. The simulator tests whole
+//! clusters with more kinds of faults.
 
 mod cost;
 mod health;
@@ -27,10 +27,10 @@ use crate::{
 const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
 const CLUSTER: ClusterId = ClusterId(7);
-/// The wall clock is ahead of the monotonic one by this.
+/// The offset of the wall clock from the monotonic clock.
 const CLOCK_MS: u64 = 1_766_500_000_000;
 
-/// A member with its log and a bucket. Everything is answered at once, unless it is held back.
+/// A member with its Raft log and a bucket. Requests finish immediately unless they stall.
 struct Bench {
     shipper: Shipper,
     log: Vec<Entry>,
@@ -39,13 +39,13 @@ struct Bench {
     leads: bool,
     bucket: BTreeMap<String, Bytes>,
     now_ms: u64,
-    /// What the bucket does not do.
+    /// Selects the requests that fail.
     refuses: fn(&Work) -> bool,
-    /// What it never responds to.
+    /// Selects the requests that never finish.
     stalls: fn(&Work) -> bool,
-    /// What it says to have done.
+    /// Selects the requests that report success without having their full effect.
     lies: fn(&Work) -> bool,
-    /// What was asked for, a letter each.
+    /// One letter for each request so far.
     asked: String,
     traffic: Traffic,
     /// The content of new entries.
@@ -94,7 +94,7 @@ impl Bench {
         }
     }
 
-    /// Another member with the same log and bucket.
+    /// Returns another member with the same Raft log and bucket, in the next term.
     fn another(&self, settings: Settings) -> Bench {
         Bench {
             log: self.log.clone(),
@@ -108,7 +108,7 @@ impl Bench {
     fn commit(&mut self, count: usize) {
         let (first, term) = (RaftIndex(self.log.len() as u64 + 1), Term(self.term));
         let (last, time_ms) = (RaftIndex(first.0 + count as u64 - 1), self.wall_ms());
-        self.tell(Event::Appended(vec![crate::appends::Append { first, last, term, time_ms }]));
+        self.send(Event::Appended(vec![crate::appends::Append { first, last, term, time_ms }]));
         for _ in 0..count {
             let index = self.log.len() as u64 + 1;
             let data = self.data.clone();
@@ -176,16 +176,16 @@ impl Bench {
         while self.now_ms < end {
             self.now_ms += self.tick_ms;
             let state = self.state();
-            self.tell(Event::Log(state));
+            self.send(Event::Log(state));
         }
     }
 
-    fn tell(&mut self, event: Event) {
+    fn send(&mut self, event: Event) {
         let mut requests = Vec::new();
         self.shipper.handle(event, self.now_ms, &mut requests);
         while let Some(request) = requests.pop() {
             let stalls = (self.stalls)(&request.work);
-            let Some(answer) = self.answer_unless(stalls, request.work) else { continue };
+            let Some(answer) = self.execute_unless(stalls, request.work) else { continue };
             if self.has_clock {
                 let time = Event::StorageTime(CLOCK_MS + self.now_ms);
                 self.shipper.handle(time, self.now_ms, &mut requests);
@@ -195,7 +195,7 @@ impl Bench {
         }
     }
 
-    fn answer_unless(&mut self, stalls: bool, work: Work) -> Option<Answer> {
+    fn execute_unless(&mut self, stalls: bool, work: Work) -> Option<Answer> {
         self.asked.push(match &work {
             Work::Read { .. } => 'r',
             Work::List { .. } => 'l',
@@ -206,10 +206,10 @@ impl Bench {
             Work::Delete { .. } => 'd',
             Work::Base { .. } => 'b',
         });
-        (!stalls).then(|| self.answer(work))
+        (!stalls).then(|| self.execute(work))
     }
 
-    fn answer(&mut self, work: Work) -> Answer {
+    fn execute(&mut self, work: Work) -> Answer {
         if (self.refuses)(&work) {
             return Answer::Failed("not today".to_owned());
         }
@@ -311,7 +311,7 @@ impl Bench {
         segments
     }
 
-    /// The last entry that a restore would have, and the history.
+    /// Returns the last entry that a restore would reach, and the start time of its timeline.
     fn end(&self) -> (u64, u64) {
         let plan = self.catalog().plan(Target::Latest, self.shipper.status().history).unwrap();
         assert!(plan.is_reached, "{plan:?}");

@@ -1,8 +1,9 @@
-//! The leader's background work: merging, deleting and verifying. Each has one request in flight at most, and
-//! none waits for another.
+//! The leader's background work: merging, deleting and verifying. Each has at most one request in
+//! flight, and none waits for another.
 //!
-//! A merge takes three steps that are each derived from a listing, so that a new leader continues at any of them:
-//! the parts are stored as one segment, that segment is read back, and the parts that it covers are deleted.
+//! A merge has three steps: the parts are stored as one segment, that segment is read back, and the
+//! parts that it covers are deleted. Each step is derived from a listing, so that a new leader can
+//! continue at any of them.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -65,7 +66,7 @@ impl Upkeep {
 
 impl Shipper {
     /// Starts the background work that is due.
-    pub(super) fn keep_up(&mut self, layers: &Layers, now_ms: u64, out: &mut Vec<Request>) {
+    pub(super) fn start_upkeep(&mut self, layers: &Layers, now_ms: u64, out: &mut Vec<Request>) {
         let Some(line) = self.line.as_ref().filter(|_| self.state.leads && !self.is_stopping)
         else {
             return;
@@ -147,7 +148,7 @@ impl Shipper {
         }
     }
 
-    /// The segments whose entries are safe elsewhere.
+    /// Returns the segments whose entries are safe elsewhere.
     fn redundant(&self, timeline: History, layers: &Layers) -> VecDeque<String> {
         let Some(line) = &self.line else { return VecDeque::new() };
         let covered = layers.covered.iter().filter(|(_, by)| {
@@ -230,10 +231,11 @@ impl Shipper {
             return;
         }
         let (own, time_ms) = (BTreeSet::from([timeline]), self.state.time_ms + TOLERANCE_MS);
-        let (since_ms, wait_ms) = match retention::newest_proof(catalog, &own, false, time_ms) {
-            Some(proof) => (proof.time_ms, every_ms),
-            None => (timeline.start_ms, self.settings.verify_first_ms.min(every_ms)),
-        };
+        let (since_ms, wait_ms) =
+            match retention::newest_verification(catalog, &own, false, time_ms) {
+                Some(proof) => (proof.time_ms, every_ms),
+                None => (timeline.start_ms, self.settings.verify_first_ms.min(every_ms)),
+            };
         if self.state.time_ms.abs_diff(since_ms) < wait_ms {
             return;
         }
@@ -265,7 +267,7 @@ impl Shipper {
         let time_ms = self.state.time_ms.max(self.time_ms()) + TOLERANCE_MS;
         let [checked_ms, restored_ms] = [false, true].map(|only_restores| {
             let proof =
-                retention::newest_proof(&self.listing.catalog, &own, only_restores, time_ms);
+                retention::newest_verification(&self.listing.catalog, &own, only_restores, time_ms);
             proof.map_or(0, |proof| proof.time_ms)
         });
         if checked_ms > self.status.checked_ms {

@@ -64,7 +64,7 @@ pub(crate) struct AmazonKeys {
 }
 
 impl AmazonKeys {
-    /// Selects the source without sending a request. The error says what can be set.
+    /// Selects the source without sending a request. The error lists the settings to try.
     pub(crate) fn find(
         place: &Place,
         region: &str,
@@ -188,10 +188,7 @@ impl Service {
             Service::Container { url } => {
                 format!("failed to get credentials from the container endpoint {url}: {why}")
             }
-            Service::Instance { url } => format!(
-                "no credentials are configured, and the instance metadata service at {url} \
-                 provided none ({why}); {ADVICE}"
-            ),
+            Service::Instance { url } => return super::no_instance_credentials(url, why, ADVICE),
         })
     }
 }
@@ -307,7 +304,7 @@ fn web_identity(sts: &str, [token_file, role, session]: [Option<&str>; 3]) -> Op
 
 fn container(options: &Options) -> Option<Service> {
     let relative = options.variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
-    let url = match relative.filter(|_| options.asks_machine()) {
+    let url = match relative.filter(|_| options.asks_machine) {
         Some(path) => format!("{CONTAINERS}{path}"),
         None => options.variable("AWS_CONTAINER_CREDENTIALS_FULL_URI")?.to_owned(),
     };

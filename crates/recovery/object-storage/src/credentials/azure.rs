@@ -12,7 +12,7 @@ use object_store::{
     },
 };
 
-use super::{Fresh, Issuer, Renewed, for_header, no_keys, read_file, reason, token};
+use super::{Fresh, Issuer, Renewed, for_header, no_keys, read_file, reason};
 use crate::{
     options::Options,
     place::{Given, Place},
@@ -31,7 +31,7 @@ const ADVICE: &str = "set AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, or add c
 enum Source {
     /// A variable that holds a key, a SAS token or a connection string.
     Variable(&'static str),
-    /// A file that holds one of the same.
+    /// A file that holds any of these.
     File(PathBuf),
     /// Microsoft Entra ID, which issues tokens in exchange for another token or a secret.
     Directory(AzureCredentialProvider),
@@ -49,7 +49,7 @@ pub(crate) struct AzureKeys {
 }
 
 impl AzureKeys {
-    /// Selects the source without sending a request. The error says what can be set.
+    /// Selects the source without sending a request. The error lists the settings to try.
     pub(crate) fn find(place: &Place, options: &Options) -> Result<AzureKeys, String> {
         const VARIABLES: [&str; 4] = [
             "AZURE_STORAGE_KEY",
@@ -133,8 +133,8 @@ impl AzureKeys {
             Source::Instance { url } => {
                 let mut query =
                     "api-version=2018-02-01&resource=https%3A%2F%2Fstorage.azure.com".to_owned();
-                // A machine with several identities must say which one it wants. Together with
-                // a secret or a token file, the variable names an application instead.
+                // On a machine with several identities, the variable selects one. Together with a
+                // secret or a token file, it names an application instead.
                 let of_application = ["AZURE_CLIENT_SECRET", "AZURE_FEDERATED_TOKEN_FILE"]
                     .iter()
                     .any(|name| self.options.variable(name).is_some());
@@ -146,13 +146,7 @@ impl AzureKeys {
                 }
                 let url = format!("{url}/metadata/identity/oauth2/token");
                 let request = Request::get(format!("{url}?{query}")).header("metadata", "true");
-                let response = Issuer::local()?.request(request, String::new()).await;
-                let (token, time) = response.and_then(|body| token(&body)).map_err(|failure| {
-                    Failure::Keys(format!(
-                        "no credentials are configured, and the instance metadata service \
-                             at {url} provided none ({failure}); {ADVICE}"
-                    ))
-                })?;
+                let (token, time) = Issuer::instance_token(request, &url, ADVICE).await?;
                 Ok(Fresh::lasting(AzureCredential::BearerToken(token), time))
             }
         }

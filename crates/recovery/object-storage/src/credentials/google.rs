@@ -14,9 +14,7 @@ use object_store::{
 };
 use parking_lot::Mutex;
 
-use super::{
-    Fresh, Issuer, Renewed, external_account, for_header, json, no_keys, read_file, token,
-};
+use super::{Fresh, Issuer, Renewed, external_account, for_header, json, no_keys, read_file};
 use crate::{
     options::Options,
     place::{Given, Place},
@@ -44,7 +42,7 @@ pub(crate) struct GoogleKeys {
 }
 
 impl GoogleKeys {
-    /// Selects the source without sending a request. The error says what can be set.
+    /// Selects the source without sending a request. The error lists the settings to try.
     pub(crate) fn find(
         place: &Place,
         options: &Options,
@@ -93,13 +91,7 @@ impl GoogleKeys {
                 let path = "computeMetadata/v1/instance/service-accounts/default/token";
                 let request =
                     Request::get(format!("{url}/{path}")).header("metadata-flavor", "Google");
-                let response = Issuer::local()?.request(request, String::new()).await;
-                let (bearer, time) = response.and_then(|body| token(&body)).map_err(|failure| {
-                    Failure::Keys(format!(
-                        "no credentials are configured, and the instance metadata service \
-                             at {url} provided none ({failure}); {ADVICE}"
-                    ))
-                })?;
+                let (bearer, time) = Issuer::instance_token(request, url, ADVICE).await?;
                 Ok(Fresh::lasting(GcpCredential { bearer }, time))
             }
         }

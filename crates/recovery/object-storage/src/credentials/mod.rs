@@ -62,9 +62,9 @@ const OF_MACHINE: &str =
     "to use the identity of a cloud instance, set credentials=instance in the URL";
 
 /// Whether the cloud's usual metadata address may be queried. That is never the default, because
-/// outside a cloud anyone may have that address.
+/// outside a cloud any host may have that address.
 fn asks_metadata(place: &Place, options: &Options) -> bool {
-    options.asks_machine() && matches!(place.credentials, Some(Given::Instance))
+    options.asks_machine && matches!(place.credentials, Some(Given::Instance))
 }
 
 /// Credentials with their lifetime.
@@ -90,7 +90,7 @@ impl<T> Fresh<T> {
 
     /// Credentials that expire after `time`.
     fn lasting(keys: T, time: Duration) -> Fresh<T> {
-        // Longer than any provider gives; a wrong number must not overflow.
+        // No provider grants more than a day, and an invalid lifetime must not overflow.
         let time = time.min(Duration::from_secs(24 * 3600));
         let now = Instant::now();
         let renew = now + time.saturating_sub(RENEW_BEFORE).max(time / 2);
@@ -137,6 +137,13 @@ impl<T> Renewed<T> {
             }
         }
     }
+}
+
+fn no_instance_credentials(url: &str, why: impl fmt::Display, advice: &str) -> Failure {
+    Failure::Keys(format!(
+        "no credentials are configured, and the instance metadata service at {url} provided none \
+         ({why}); {advice}"
+    ))
 }
 
 /// Wraps a failure to get credentials for the library.
@@ -217,11 +224,23 @@ impl Issuer {
         self.send(head.body(body.into()).map_err(invalid)?).await
     }
 
+    /// Requests an access token from an instance metadata service. A failure names `url` and gives `advice`.
+    async fn instance_token(
+        request: http::request::Builder,
+        url: &str,
+        advice: &str,
+    ) -> Result<(String, Duration), Failure> {
+        let response = Issuer::local()?.request(request, String::new()).await;
+        response
+            .and_then(|body| token(&body))
+            .map_err(|why| no_instance_credentials(url, why, advice))
+    }
+
     async fn send(&self, request: HttpRequest) -> Result<Bytes, Failure> {
         let start = Instant::now();
         for pause in RETRY_PAUSES {
             match self.send_once(request.clone()).await {
-                Err(failure) if may_pass(&failure) && start.elapsed() < RETRY_FOR => {
+                Err(failure) if is_retryable(&failure) && start.elapsed() < RETRY_FOR => {
                     tokio::time::sleep(pause).await;
                 }
                 result => return result,
@@ -255,7 +274,7 @@ impl HttpConnector for Issuer {
 
 /// Whether a request for credentials is worth a retry. Azure's metadata service responds with 404 or
 /// 410 while it is being updated, and Amazon's STS reports transient failures with status 400.
-fn may_pass(failure: &Failure) -> bool {
+fn is_retryable(failure: &Failure) -> bool {
     failure.is_transient()
         || matches!(failure, Failure::Refused(refusal)
             if matches!(refusal.status, StatusCode::NOT_FOUND | StatusCode::GONE)

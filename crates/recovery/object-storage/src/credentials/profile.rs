@@ -1,11 +1,12 @@
-//! Amazon's file of shared credentials: sections in brackets, names and values.
+//! Parses Amazon's shared credentials file, which is in INI format.
 
 use std::collections::HashMap;
 
-/// One section, by lower-case names.
+/// The settings of one section, with lowercase names.
 pub(super) type Profile = HashMap<String, String>;
 
-/// The section of this name. In `~/.aws/config` all but the default's are called `profile NAME`.
+/// Returns the section named `wanted`. In `~/.aws/config`, all sections except the default one are
+/// named `profile NAME`.
 pub(super) fn find(text: &str, wanted: &str) -> Option<Profile> {
     let mut found = None;
     let mut inside = false;

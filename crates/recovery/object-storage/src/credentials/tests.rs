@@ -1,4 +1,4 @@
-//! Where keys come from, with all who give them played by a server of the test.
+//! Tests of the sources of credentials. A local test server plays every credential service.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 fn amazon(settings: &str, options: &Options) -> Result<AmazonKeys, String> {
-    let place = Place::parse(&format!("s3://b{settings}")).expect("the URL does");
+    let place = Place::parse(&format!("s3://b{settings}")).expect("the URL is valid");
     AmazonKeys::find(&place, "eu-1", options)
 }
 
@@ -28,8 +28,8 @@ async fn keys(
     Ok((keys.key_id.clone(), keys.secret_key.clone(), keys.token.clone()))
 }
 
-fn file(folder: &tempfile::TempDir, name: &str, text: &str) -> String {
-    let path = folder.path().join(name);
+fn file(directory: &tempfile::TempDir, name: &str, text: &str) -> String {
+    let path = directory.path().join(name);
     std::fs::write(&path, text).expect("a file");
     path.display().to_string()
 }
@@ -48,10 +48,10 @@ const OF_STS: &str = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdent
 
 #[tokio::test]
 async fn variables_come_before_files() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let text = "[default]\naws_access_key_id=f\naws_secret_access_key=g\n[o]\naws_access_key_id=h\n\
                 aws_secret_access_key=i\naws_session_token=j\n";
-    let path = file(&folder, "credentials", text);
+    let path = file(&directory, "credentials", text);
     let of_file = Options::default().with("AWS_SHARED_CREDENTIALS_FILE", &path);
     let both = of_file.clone().with("AWS_ACCESS_KEY_ID", "a").with("AWS_SECRET_ACCESS_KEY", "b\n");
     assert_eq!(keys("", &both).await, Ok(three("a", "b", None)));
@@ -64,18 +64,18 @@ async fn variables_come_before_files() {
 
 #[tokio::test(start_paused = true)]
 async fn files_are_read_again() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let text = |id| format!("[default]\naws_access_key_id={id}\naws_secret_access_key=g\n");
-    let path = file(&folder, "credentials", &text("one"));
+    let path = file(&directory, "credentials", &text("one"));
     let keys = amazon(&format!("?credentials-file={path}"), &Options::default()).unwrap();
     let id = async || keys.get_credential().await.unwrap().key_id.clone();
     assert_eq!(id().await, "one");
-    file(&folder, "credentials", &text("two"));
+    file(&directory, "credentials", &text("two"));
     assert_eq!(id().await, "one");
     tokio::time::advance(FILE_INTERVAL).await;
     assert_eq!(id().await, "two");
-    // Half of a file that is just being written changes nothing.
-    file(&folder, "credentials", "[defau");
+    // A partially written file leaves the old credentials in use.
+    file(&directory, "credentials", "[defau");
     tokio::time::advance(FILE_INTERVAL).await;
     assert_eq!(id().await, "two");
 }
@@ -83,8 +83,8 @@ async fn files_are_read_again() {
 #[tokio::test]
 async fn a_web_identity_is_exchanged() {
     let server = Server::start().await;
-    let folder = tempfile::tempdir().unwrap();
-    let token = file(&folder, "token", "\u{feff} a.b-c \r\n");
+    let directory = tempfile::tempdir().unwrap();
+    let token = file(&directory, "token", "\u{feff} a.b-c \r\n");
     let options = Options::default()
         .with("AWS_WEB_IDENTITY_TOKEN_FILE", &token)
         .with("AWS_ROLE_ARN", "arn:aws:iam::1:role/r")
@@ -102,11 +102,11 @@ async fn a_web_identity_is_exchanged() {
 async fn a_profile_with_a_byte_order_mark_can_name_a_web_identity() {
     let server = Server::start().await;
     server.page("POST /?Action=AssumeRoleWithWebIdentity", OF_STS);
-    let folder = tempfile::tempdir().unwrap();
-    let token = file(&folder, "token", "a.b-c");
+    let directory = tempfile::tempdir().unwrap();
+    let token = file(&directory, "token", "a.b-c");
     let text = format!("\u{feff}[default]\nrole_arn=r\nweb_identity_token_file={token}\n");
     let options = Options::default()
-        .with("AWS_SHARED_CREDENTIALS_FILE", &file(&folder, "credentials", &text))
+        .with("AWS_SHARED_CREDENTIALS_FILE", &file(&directory, "credentials", &text))
         .with("AWS_ENDPOINT_URL_STS", &format!("http://{}", server.address()));
     let keys = amazon("", &options).unwrap();
     for _ in 0..2 {
@@ -138,12 +138,12 @@ async fn temporary_credentials_are_renewed_and_outlast_a_failed_renewal() {
 }
 
 #[tokio::test]
-async fn containers_are_told_whom_to_ask() {
+async fn the_container_endpoint_and_token_come_from_variables() {
     let server = Server::start().await;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let options = Options::default()
         .with("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("http://{}/v1/keys", server.address()))
-        .with("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &file(&folder, "token", "hush\n"));
+        .with("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &file(&directory, "token", "hush\n"));
     server.page("GET /v1/keys", OF_MACHINE);
     assert_eq!(keys("", &options).await, Ok(three("id", "secret", Some("t"))));
     assert_eq!(server.last_header("authorization").unwrap(), "hush");
@@ -157,7 +157,7 @@ async fn containers_are_told_whom_to_ask() {
 }
 
 #[tokio::test]
-async fn metadata_are_asked_when_an_operation_runs_and_there_is_nothing_else() {
+async fn the_metadata_service_is_queried_only_by_an_operation() {
     let server = Server::start().await;
     let address = format!("http://{}", server.address());
     let options = Options::default().with("AWS_EC2_METADATA_SERVICE_ENDPOINT", &address);
@@ -179,7 +179,7 @@ async fn metadata_are_asked_when_an_operation_runs_and_there_is_nothing_else() {
 }
 
 #[test]
-fn without_leave_nobody_is_asked() {
+fn no_credential_service_is_used_unless_configured() {
     let none = Options::default();
     let refusal = amazon("", &none).unwrap_err();
     assert!(
@@ -195,7 +195,7 @@ fn without_leave_nobody_is_asked() {
 }
 
 #[tokio::test]
-async fn keys_that_no_header_can_have_are_refused() {
+async fn credentials_that_are_invalid_in_a_header_are_rejected() {
     let options =
         Options::default().with("AWS_ACCESS_KEY_ID", "a").with("AWS_SECRET_ACCESS_KEY", "b");
     let refusal = keys("", &options.with("AWS_SESSION_TOKEN", "t\u{7}u")).await.unwrap_err();
@@ -203,7 +203,7 @@ async fn keys_that_no_header_can_have_are_refused() {
 }
 
 #[tokio::test]
-async fn google_and_azure_give_tokens_to_machines() {
+async fn google_and_azure_tokens_come_from_the_metadata_service() {
     let server = Server::start().await;
     let address = server.address().to_string();
     let client = Client::new(&Trust::default(), false).unwrap();
@@ -256,9 +256,9 @@ async fn a_google_external_account_is_exchanged_for_a_token() {
     server.page("GET /subject", r#"{"value":"a.b-c"}"#);
     server.page("POST /token", r#"{"access_token":"federated","expires_in":3600}"#);
     server.page("POST /sa", r#"{"accessToken":"sa","expireTime":"2100-01-01T00:00:00Z"}"#);
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let bearer = async |account: &Value| {
-        let path = file(&folder, "account.json", &account.to_string());
+        let path = file(&directory, "account.json", &account.to_string());
         let options = Options::default().with("GOOGLE_APPLICATION_CREDENTIALS", &path);
         let place = Place::parse("gs://b?credentials=environment").unwrap();
         let client = Client::new(&Trust::default(), false).unwrap();
@@ -273,7 +273,7 @@ async fn a_google_external_account_is_exchanged_for_a_token() {
     });
     let format = serde_json::json!({"type": "json", "subject_token_field_name": "value"});
     for source in [
-        serde_json::json!({"file": file(&folder, "token", "a.b-c\n")}),
+        serde_json::json!({"file": file(&directory, "token", "a.b-c\n")}),
         serde_json::json!({"url": format!("{url}/subject"), "format": format}),
     ] {
         account["credential_source"] = source;
@@ -310,9 +310,9 @@ async fn every_source_retries_transient_failures_only() {
     const TOKEN: &str = r#"{"access_token":"t","expires_in":3599}"#;
     const ROLES: &str = "GET /latest/meta-data/iam/security-credentials/";
     let check = async |url: &str, variables: &[(&str, &str)], request: &'static str, response| {
-        let (server, folder) = (Server::start().await, tempfile::tempdir().unwrap());
+        let (server, directory) = (Server::start().await, tempfile::tempdir().unwrap());
         let host = server.address().to_string();
-        let token = file(&folder, "token", "a.b-c");
+        let token = file(&directory, "token", "a.b-c");
         let account = serde_json::json!({
             "type": "external_account",
             "audience": "//pool",
@@ -320,7 +320,7 @@ async fn every_source_retries_transient_failures_only() {
             "token_url": format!("http://{host}/token"),
             "credential_source": {"file": token},
         });
-        let account = file(&folder, "account.json", &account.to_string());
+        let account = file(&directory, "account.json", &account.to_string());
         let options = variables.iter().fold(Options::default(), |options, (name, value)| {
             let value = value.replace("HOST", &host).replace("TOKEN", &token);
             options.with(name, &value.replace("ACCOUNT", &account))
@@ -333,9 +333,9 @@ async fn every_source_retries_transient_failures_only() {
         server.page(&format!("{ROLES}role"), OF_MACHINE);
         server.fail(ROLES, Fault::Text("role"));
 
-        server.fail(request, Fault::Answer(403, "AccessDenied", "no"));
+        server.fail(request, Fault::Error(403, "AccessDenied", "no"));
         assert_eq!(bucket.list("").await.unwrap_err().kind(), crate::Kind::Keys, "{request}");
-        server.fail(request, Fault::Answer(503, "Unavailable", "later"));
+        server.fail(request, Fault::Error(503, "Unavailable", "later"));
         server.fail(request, Fault::CutBefore);
         assert_eq!(bucket.list("").await.expect(request), []);
     };
@@ -375,14 +375,14 @@ fn aws_ca_bundle_is_the_default_ca_of_s3() {
 }
 
 #[test]
-fn files_that_are_none_are_refused() {
+fn devices_and_missing_files_are_rejected() {
     assert!(read_file(&PathBuf::from("/dev/zero")).is_err());
     assert!(read_file(&PathBuf::from("/nowhere")).is_err());
 }
 
-/// Opening sends nothing, whatever it finds.
+/// Opening a bucket sends no request, so this contacts no metadata service.
 #[test]
-fn metadata_are_no_source_of_keys_by_default() {
+fn the_metadata_service_is_not_a_default_source() {
     let options = Options::of_empty_process();
     for url in ["s3://b", "gs://b", "az://b?account=a"] {
         let refusal = crate::Bucket::open(url, &options).unwrap_err().to_string();

@@ -29,7 +29,6 @@ const SMALL_ORDER: [&str; 5] = [
 pub struct Keys {
     /// Public keys. The secret key of any one of them decrypts an object.
     pub(super) recipients: Vec<Recipient>,
-    /// Secret keys.
     pub(super) identities: Vec<Identity>,
 }
 

@@ -45,7 +45,7 @@ pub fn open(keys: &Keys, data: impl AsRef<[u8]>, limit: u64) -> Result<Vec<u8>, 
 }
 
 fn corrupt(why: &str) -> Error {
-    Error::new(Kind::Damaged, format!("the object is corrupt: {why}"))
+    Error::new(Kind::Corrupt, format!("the object is corrupt: {why}"))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ fn other_keys() -> Keys {
 }
 
 fn data(bytes: usize) -> Vec<u8> {
-    // Does not compress, so that the payload has as many pieces.
+    // The data is incompressible, so that its size determines the number of encrypted chunks.
     let mut state = 1u64;
     let next = |state: &mut u64| {
         *state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
@@ -25,7 +25,7 @@ fn data(bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_sealed_opens() {
+fn sealed_data_survives_a_round_trip() {
     for bytes in [0, 1, 65_500, 65_536, 200_000] {
         for keys in [Keys::default(), keys()] {
             let data = data(bytes);
@@ -42,7 +42,7 @@ fn what_is_sealed_opens() {
 
 /// Written by `age -r` 1.3.1 for two recipients, from the output of `zstd`.
 #[test]
-fn files_of_the_tools_open() {
+fn files_from_the_age_and_zstd_tools_open() {
     let file = include_bytes!("testdata/of_tools.zst.age");
     for keys in [keys(), other_keys()] {
         assert_eq!(open(&keys, file, 1000).unwrap(), b"written by the tools\n");
@@ -50,7 +50,7 @@ fn files_of_the_tools_open() {
 }
 
 #[test]
-fn wrong_keys_are_named() {
+fn a_missing_or_wrong_key_is_reported() {
     let sealed = seal(&keys(), "secret");
     let error = open(&Keys::default(), &sealed, 100).unwrap_err();
     assert_eq!(error.kind(), Kind::Keys);
@@ -60,7 +60,7 @@ fn wrong_keys_are_named() {
 }
 
 #[test]
-fn every_cut_and_every_change_is_found() {
+fn every_truncation_and_every_change_is_detected() {
     let data = data(140_000);
     for keys in [Keys::default(), keys()] {
         let sealed = seal(&keys, &data);
@@ -69,19 +69,19 @@ fn every_cut_and_every_change_is_found() {
         let cuts = (0..300).chain(whole_pieces).chain([sealed.len() / 2, sealed.len() - 1]);
         for end in cuts.filter(|end| *end < sealed.len()) {
             let error = open(&keys, &sealed[..end], u64::MAX).unwrap_err();
-            assert!([Kind::Damaged, Kind::Keys].contains(&error.kind()), "{end}: {error}");
+            assert!([Kind::Corrupt, Kind::Keys].contains(&error.kind()), "{end}: {error}");
         }
         for at in (0..400).chain([sealed.len() / 2, sealed.len() - 1]) {
             let mut changed = sealed.clone();
             changed[at] ^= 1;
-            // A bit in zstd's header may mean nothing to the content.
+            // Some bits of zstd's header do not affect the content.
             assert!(!open(&keys, &changed, u64::MAX).is_ok_and(|opened| opened != data), "{at}");
         }
     }
 }
 
 #[test]
-fn pieces_that_are_missing_at_the_end_are_found() {
+fn missing_final_chunks_are_detected() {
     let sealed = seal(&keys(), data(200_000));
     let begin = sealed.windows(5).position(|part| part == b"\n--- ").unwrap() + 49;
     let cut = &sealed[..begin + 16 + 2 * (65_536 + 16)];
@@ -119,7 +119,7 @@ fn payloads_around_a_chunk_boundary_open_and_take_no_trailing_data() {
         let mut sealed = seal(&keys(), data(bytes));
         assert!(open(&keys(), &sealed, u64::MAX).unwrap() == data(bytes));
         sealed.push(0);
-        assert_eq!(open(&keys(), &sealed, u64::MAX).unwrap_err().kind(), Kind::Damaged);
+        assert_eq!(open(&keys(), &sealed, u64::MAX).unwrap_err().kind(), Kind::Corrupt);
     }
 }
 
@@ -150,7 +150,7 @@ fn an_error_of_the_source_is_not_taken_for_corruption() {
 
 proptest! {
     #[test]
-    fn nothing_that_is_read_panics(
+    fn arbitrary_input_never_panics(
         mut noise: Vec<u8>,
         begin in prop::sample::select(vec!["", "age-encryption.org/v1\n-> X25519 ", "\u{28}"]),
     ) {

@@ -1,4 +1,4 @@
-//! What URLs mean, and what is said of wrong ones.
+//! Tests of URL parsing and its errors.
 
 use super::*;
 
@@ -14,9 +14,9 @@ fn urls_name_bucket_prefix_and_settings() {
     assert_eq!(place.endpoint.as_deref(), Some("https://minio:9000"));
     assert_eq!((place.path_style, place.timeout), (Some(true), Duration::from_secs(60)));
     assert_eq!(place.to_string(), "s3://b/etcd/main");
-    let folder = Place::parse("file:///var/my%20backups").unwrap();
+    let directory = Place::parse("file:///var/my%20backups").unwrap();
     assert_eq!(
-        (folder.prefix.as_str(), folder.to_string().as_str()),
+        (directory.prefix.as_str(), directory.to_string().as_str()),
         ("var/my backups", "file:///var/my backups")
     );
 }

@@ -1,4 +1,4 @@
-//! The ways in which a request can fail.
+//! The failures of a request, and the parsing of error responses.
 
 use std::{borrow::Cow, error::Error as _};
 
@@ -30,7 +30,7 @@ pub(crate) enum Failure {
     /// The server reported success, but its response cannot be used.
     #[error("{0}")]
     Invalid(String),
-    /// There are no credentials. The text says what to do.
+    /// Credentials are not available. The text includes advice.
     #[error("{0}")]
     Keys(String),
 }
@@ -55,7 +55,7 @@ impl Failure {
 }
 
 /// The kind decides whether the library retries. Every request of this crate may be sent twice,
-/// because a writer checks afterwards whose object is there.
+/// because a writer checks afterwards whether the stored object is its own.
 impl From<Failure> for HttpError {
     fn from(failure: Failure) -> HttpError {
         let kind =
@@ -75,13 +75,12 @@ fn is_transient(status: StatusCode) -> bool {
 #[derive(Debug, thiserror::Error)]
 #[error("{status}{}{code}{}{message}", if code.is_empty() { "" } else { ", " }, if message.is_empty() { "" } else { ": " })]
 pub(crate) struct Refusal {
-    /// The status.
     pub(crate) status: StatusCode,
     /// The error code, such as `NoSuchBucket`; may be empty.
     pub(crate) code: String,
     /// The error message; may be empty.
     pub(crate) message: String,
-    /// Where the bucket is, if the response says so.
+    /// The bucket's region, if the response names it.
     pub(crate) region: Option<String>,
     /// By how many seconds this machine's clock is ahead of the server's.
     pub(crate) ahead_s: Option<i64>,
@@ -104,7 +103,6 @@ impl Refusal {
         Refusal::new(head.status, &head.headers, &String::from_utf8_lossy(&text))
     }
 
-    /// Parses the parts of a response.
     pub(crate) fn new(status: StatusCode, headers: &HeaderMap, text: &str) -> Refusal {
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let code = element(text, "Code").or_else(|| header("x-ms-error-code").map(Cow::from));
@@ -175,7 +173,7 @@ impl Refusal {
     }
 }
 
-/// The text of the first element of this name.
+/// Returns the text of the first XML element with this name.
 fn element<'a>(text: &'a str, name: &str) -> Option<Cow<'a, str>> {
     let (_, rest) = text.split_once(&format!("<{name}>"))?;
     let (inner, _) = rest.split_once("</")?;
@@ -186,7 +184,7 @@ fn element<'a>(text: &'a str, name: &str) -> Option<Cow<'a, str>> {
     Some(Cow::from(plain.iter().fold(inner.to_owned(), |text, (from, to)| text.replace(from, to))))
 }
 
-/// Reduces whatever the server sent to one short line.
+/// Reduces a text from the server to one short line.
 fn printable(text: &str) -> String {
     const LETTERS_MAX: usize = 300;
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -198,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_are_read_from_the_answer() {
+    fn the_code_and_message_are_read_from_the_response() {
         let text = "<?xml version=\"1.0\"?><Error><Code>NoSuchBucket</Code><Message>The \
                     bucket &lt;b&gt;\n does not exist</Message></Error>";
         let refusal = Refusal::new(StatusCode::NOT_FOUND, &HeaderMap::new(), text);
@@ -211,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn locks_are_told_apart() {
+    fn locked_objects_are_distinguished_from_denied_access() {
         let locked = |code: &str, message: &str| {
             let text = format!("<Code>{code}</Code><Message>{message}</Message>");
             Refusal::new(StatusCode::FORBIDDEN, &HeaderMap::new(), &text).is_locked()

@@ -4,7 +4,7 @@
 //! Every error response becomes a [`Failure`] here, so that errors are explained in one place. All
 //! responses other than objects have a size limit.
 
-mod answer;
+mod body;
 mod clock;
 mod failure;
 mod page;
@@ -118,7 +118,7 @@ impl Client {
         *self.inner.clock.lock()
     }
 
-    /// From now on, an upload in parts to S3 is completed on the condition that its name is free.
+    /// Makes later S3 multipart uploads complete only if the object does not exist.
     pub(crate) fn guard_completion(&self) {
         self.inner.guards_completion.store(true, Ordering::Relaxed);
     }
@@ -138,7 +138,7 @@ impl Client {
                 self.inner.guards_completion.store(false, Ordering::Relaxed);
                 self.exchange(plain).await
             }
-            answer => answer,
+            result => result,
         }
     }
 
@@ -151,7 +151,7 @@ impl Client {
         if let Some(clock) = ServerClock::of(&head.headers) {
             *self.inner.clock.lock() = Some(clock);
         }
-        let body = answer::Answer::new(body, connection);
+        let body = body::ResponseBody::new(body, connection);
         if !head.status.is_success() {
             return Err(Failure::Refused(Refusal::read(&head, body).await));
         }

@@ -18,7 +18,7 @@ use crate::{progress::Progress, requests::Failure};
 /// The number of bytes of an upload that a connection is given at once.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The other end of connections.
+/// The server that a connection leads to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Origin {
     scheme: tls::Scheme,
@@ -27,7 +27,7 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// Of an absolute address, with the value of the header `host`.
+    /// Returns the origin of an absolute URI, and the value of its `Host` header.
     pub(super) fn of(uri: &Uri) -> Result<(Origin, HeaderValue), Failure> {
         let (scheme, usual) = match uri.scheme() {
             Some(scheme) if *scheme == Scheme::HTTPS => (tls::Scheme::Tls, 443),
@@ -42,14 +42,14 @@ impl Origin {
     }
 }
 
-/// Opens connections and keeps them.
+/// Opens and reuses connections.
 pub(super) struct Pool {
     connector: tls::Connector,
     proxy: Option<tls::Proxy>,
     idle: http_stack::base::Pool<Origin>,
 }
 
-/// A connection with an answer under way.
+/// A connection whose response is still being read.
 pub(super) type Busy = http_stack::base::Busy<Origin>;
 
 impl From<hyper::Error> for Failure {
@@ -63,7 +63,7 @@ impl Pool {
         Pool { connector, proxy, idle: http_stack::base::Pool::default() }
     }
 
-    /// Sends a request over a connection that is kept, or over a new one.
+    /// Sends a request over an idle connection, or over a new one.
     pub(super) async fn send(
         &self,
         origin: &Origin,

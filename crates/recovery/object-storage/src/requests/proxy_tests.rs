@@ -11,11 +11,12 @@ use crate::{
     tests::{options, server::Server},
 };
 
-/// The proxy speaks TLS for a server that does not: there is no way around it.
+/// The test proxy terminates TLS for a server without it, so a request that bypassed the proxy
+/// would fail.
 #[tokio::test]
 async fn requests_go_through_the_tunnel_with_the_right_password() {
-    let (server, folder) = (Server::start().await, tempfile::tempdir().unwrap());
-    let files = tls::self_signed::open(folder.path(), &["127.0.0.1".to_owned()], 1).unwrap();
+    let (server, directory) = (Server::start().await, tempfile::tempdir().unwrap());
+    let files = tls::self_signed::open(directory.path(), &["127.0.0.1".to_owned()], 1).unwrap();
     let acceptor = tls::Acceptor::tls(tls::ServerOptions::new(files.cert, files.key)).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (proxy, behind) = (listener.local_addr().unwrap(), server.address());

@@ -1,10 +1,11 @@
-//! Google Cloud Storage, whose protocol for objects is that of S3 but for keys and conditions.
+//! Tests of Google Cloud Storage, whose protocol differs from that of S3 in credentials and
+//! conditions.
 
 use super::*;
 use crate::{Kind, Put};
 
 #[tokio::test]
-async fn a_service_account_does_it_all() {
+async fn all_operations_work_with_a_service_account() {
     let server = Server::start().await;
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/testdata/service_account.json");
     let options = Options::default().with("GOOGLE_APPLICATION_CREDENTIALS", file);
@@ -24,7 +25,7 @@ async fn a_service_account_does_it_all() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_no_key_is_named() {
+async fn an_invalid_key_file_is_reported() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
     let url = format!("gs://b?endpoint=http://127.0.0.1:1&credentials-file={file}");
     let bucket = Bucket::open(&url, &Options::default()).unwrap();

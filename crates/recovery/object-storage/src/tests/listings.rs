@@ -14,7 +14,7 @@ fn open(server: &Server, scheme: &str) -> Bucket {
 }
 
 /// A page with objects and directories, which is the last one if `next` is empty.
-fn page(scheme: &str, objects: &[&str], folders: &[&str], next: &str) -> String {
+fn page(scheme: &str, objects: &[&str], directories: &[&str], next: &str) -> String {
     let each = |names: &[&str], entry: &str| -> String {
         names.iter().map(|name| entry.replace("NAME", name)).collect()
     };
@@ -22,8 +22,8 @@ fn page(scheme: &str, objects: &[&str], folders: &[&str], next: &str) -> String 
         let object = "<Blob><Name>NAME</Name><Properties><Content-Length>1</Content-Length>\
                       <Last-Modified>Wed, 23 Dec 2026 10:00:00 GMT</Last-Modified>\
                       <Content-Type>t</Content-Type></Properties></Blob>\n";
-        let entries =
-            each(objects, object) + &each(folders, "<BlobPrefix><Name>NAME</Name></BlobPrefix>");
+        let entries = each(objects, object)
+            + &each(directories, "<BlobPrefix><Name>NAME</Name></BlobPrefix>");
         return format!(
             "\u{feff}<?xml version=\"1.0\"?><EnumerationResults ContainerName=\"b\">\
              <Blobs>{entries}</Blobs><NextMarker>{next}</NextMarker></EnumerationResults>"
@@ -32,7 +32,7 @@ fn page(scheme: &str, objects: &[&str], folders: &[&str], next: &str) -> String 
     let object = "<Contents><Key>NAME</Key><Size>1</Size>\
                   <LastModified>2026-12-23T10:00:00Z</LastModified></Contents>\n";
     let entries = each(objects, object)
-        + &each(folders, "<CommonPrefixes><Prefix>NAME</Prefix></CommonPrefixes>");
+        + &each(directories, "<CommonPrefixes><Prefix>NAME</Prefix></CommonPrefixes>");
     format!(
         "<?xml version=\"1.0\"?>\n<ListBucketResult xmlns=\"s3\"><IsTruncated>{}</IsTruncated>\
          <NextContinuationToken>{next}</NextContinuationToken>{entries}</ListBucketResult>",
@@ -45,7 +45,7 @@ async fn assert_fails(scheme: &str, response: &str, why: &str) {
     let server = Server::start().await;
     server.page("GET", response);
     let bucket = open(&server, scheme);
-    let errors = [bucket.list("").await.map(drop), bucket.folders("").await.map(drop)];
+    let errors = [bucket.list("").await.map(drop), bucket.directories("").await.map(drop)];
     for error in errors.map(|result| result.expect_err(response).to_string()) {
         assert!(error.contains(why), "{scheme}, {response}: {error}");
     }
@@ -126,7 +126,7 @@ async fn empty_pages_count_as_progress() {
         delay();
         assert_eq!(names(&bucket.list("").await.unwrap()), ["a"]);
         delay();
-        assert_eq!(bucket.folders("").await.unwrap(), ["d"]);
+        assert_eq!(bucket.directories("").await.unwrap(), ["d"]);
     }
 }
 
@@ -138,7 +138,7 @@ async fn foreign_names_are_left_out() {
         server.page("GET", &page(scheme, &objects, &["p//", "p/d/", "p/./"], ""));
         let bucket = open(&server, scheme);
         assert_eq!(names(&bucket.list("").await.unwrap()), ["a", "b&c"]);
-        assert_eq!(bucket.folders("").await.unwrap(), ["d"]);
+        assert_eq!(bucket.directories("").await.unwrap(), ["d"]);
     }
 }
 
@@ -154,7 +154,7 @@ async fn a_directory_leaves_out_foreign_names_but_not_files_that_cannot_be_exami
     }
     std::os::unix::fs::symlink("missing", v1.join("dangling")).unwrap();
     assert_eq!(names(&bucket.list("v1/").await.unwrap()), ["v1/d/a"]);
-    assert_eq!(bucket.folders("v1").await.unwrap(), ["d"]);
+    assert_eq!(bucket.directories("v1").await.unwrap(), ["d"]);
     // Unlike a missing permission, a link to itself is an error for root too.
     std::os::unix::fs::symlink("loop", v1.join("loop")).unwrap();
     assert!(bucket.list("v1/").await.is_err());

@@ -1,9 +1,9 @@
-//! Buckets over folders, and over a server that does as it is told.
+//! Tests of buckets in directories, and on a test server with injected faults.
 
-mod folders;
+mod directories;
+mod errors;
 mod google;
 mod listings;
-mod refusals;
 mod s3;
 pub(crate) mod server;
 mod transfers;
@@ -15,22 +15,22 @@ use bytes::Bytes;
 use crate::{Bucket, Options};
 use server::Server;
 
-/// Keys that the server takes.
+/// Returns credentials that the test server accepts.
 pub(crate) fn options() -> Options {
     Options::default().with("AWS_ACCESS_KEY_ID", "id").with("AWS_SECRET_ACCESS_KEY", "secret")
 }
 
-/// A bucket on the server, with more settings for its URL.
+/// Opens a bucket on the test server. `settings` is appended to the URL.
 fn bucket(server: &Server, settings: &str) -> Bucket {
     let url = format!("s3://b/etcd?endpoint=http://{}{settings}", server.address());
-    Bucket::open(&url, &options()).expect("the URL does")
+    Bucket::open(&url, &options()).expect("the URL is valid")
 }
 
 fn names(objects: &[crate::Object]) -> Vec<&str> {
     objects.iter().map(|object| object.name.as_str()).collect()
 }
 
-/// Bytes that differ from one place to the next.
+/// Returns data in which a misplaced chunk is detectable.
 fn pattern(bytes: usize) -> Bytes {
     (0..bytes).map(|at| (at / 251 + at) as u8).collect()
 }

@@ -1,4 +1,4 @@
-//! Operations on S3, with the faults that a network and a busy server have.
+//! Tests of S3 operations with network and server faults.
 
 use tokio::io::AsyncReadExt as _;
 
@@ -23,10 +23,10 @@ async fn objects_are_written_once_and_read_listed_deleted() {
 }
 
 #[tokio::test]
-async fn an_answer_that_was_lost_is_no_other_object() {
+async fn a_retry_after_a_lost_response_counts_as_created() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
-    for fault in [Fault::CutAfter, Fault::CutBefore, Fault::Answer(503, "SlowDown", "slower")] {
+    for fault in [Fault::CutAfter, Fault::CutBefore, Fault::Error(503, "SlowDown", "slower")] {
         server.fail("PUT", fault.clone());
         let name = format!("{fault:?}").replace(['(', ')', '"', ',', ' '], "");
         assert_eq!(bucket.put(&name, pattern(3000)).await.unwrap(), Put::Created, "{fault:?}");
@@ -35,17 +35,17 @@ async fn an_answer_that_was_lost_is_no_other_object() {
 }
 
 #[tokio::test]
-async fn a_conflict_with_nobody_is_tried_again() {
+async fn a_conflict_without_an_existing_object_is_retried() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
-    server.fail("PUT", Fault::Answer(409, "ConditionalRequestConflict", "others write"));
+    server.fail("PUT", Fault::Error(409, "ConditionalRequestConflict", "others write"));
     assert_eq!(bucket.put("a", Bytes::from("a")).await.unwrap(), Put::Created);
-    server.fail("PUT", Fault::Answer(409, "ConditionalRequestConflict", "others write"));
+    server.fail("PUT", Fault::Error(409, "ConditionalRequestConflict", "others write"));
     assert_eq!(bucket.put("a", Bytes::from("b")).await.unwrap(), Put::Exists);
 }
 
 #[tokio::test]
-async fn a_server_without_conditions_does() {
+async fn a_server_without_conditional_writes_works() {
     let server = Server::start().await;
     server.forget_conditions();
     let bucket = bucket(&server, "");
@@ -58,7 +58,7 @@ async fn a_server_without_conditions_does() {
 }
 
 #[tokio::test]
-async fn a_server_that_ignores_conditions_is_found_out() {
+async fn a_server_that_ignores_conditions_is_detected() {
     let server = Server::start().await;
     server.ignore_conditions();
     let bucket = bucket(&server, "");
@@ -69,11 +69,11 @@ async fn a_server_that_ignores_conditions_is_found_out() {
 }
 
 #[tokio::test]
-async fn large_objects_go_in_parts_and_appear_whole() {
+async fn large_objects_are_uploaded_in_parts_and_appear_atomically() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
     let data = pattern((11 << 20) + 7);
-    server.fail("PUT", Fault::Answer(500, "InternalError", "sorry"));
+    server.fail("PUT", Fault::Error(500, "InternalError", "sorry"));
     server.fail("POST /b/etcd/db?uploadId", Fault::CutAfter);
     let mut writer = bucket.write("db").await;
     for chunk in data.chunks(1_000_003) {
@@ -87,14 +87,14 @@ async fn large_objects_go_in_parts_and_appear_whole() {
     second.write(&data[1..]).await.unwrap();
     assert_eq!(second.finish().await.unwrap(), Put::Exists);
     assert!(bucket.get("db").await.unwrap() == data);
-    // What was sent for nothing is deleted.
+    // The parts of the rejected upload are deleted.
     while server.seen().1 > 0 {
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test]
-async fn reading_goes_on_where_a_connection_was_cut() {
+async fn an_interrupted_download_is_resumed() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
     server.put("etcd/a", pattern(1 << 20));
@@ -108,15 +108,15 @@ async fn reading_goes_on_where_a_connection_was_cut() {
 }
 
 #[tokio::test]
-async fn locked_objects_are_told_apart() {
+async fn locked_objects_are_reported_separately() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
     let text = "Access Denied because object protected by object lock.";
-    server.fail("DELETE /b/etcd/a", Fault::Answer(403, "AccessDenied", text));
+    server.fail("DELETE /b/etcd/a", Fault::Error(403, "AccessDenied", text));
     let names = ["a".to_owned(), "b".to_owned()];
     let deleted = bucket.delete(&names).await.unwrap();
     assert_eq!(deleted, Deleted { gone: vec!["b".to_owned()], locked: vec!["a".to_owned()] });
-    server.fail("DELETE /b/etcd/a", Fault::Answer(403, "AccessDenied", "Access Denied"));
+    server.fail("DELETE /b/etcd/a", Fault::Error(403, "AccessDenied", "Access Denied"));
     assert_eq!(bucket.delete(&names).await.unwrap_err().kind(), Kind::Denied);
 }
 
@@ -154,7 +154,7 @@ async fn a_first_upload_in_parts_starts_again_with_checksums() {
 async fn an_unrelated_rejection_does_not_turn_checksums_on() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
-    server.fail("PUT", Fault::Answer(400, "InvalidRequest", "the real reason"));
+    server.fail("PUT", Fault::Error(400, "InvalidRequest", "the real reason"));
     let error = bucket.put("a", Bytes::from("a")).await.unwrap_err();
     assert!(error.to_string().contains("the real reason"), "{error}");
     assert_eq!(bucket.put("a", Bytes::from("a")).await.unwrap(), Put::Created);
@@ -164,7 +164,7 @@ async fn an_unrelated_rejection_does_not_turn_checksums_on() {
 async fn an_upload_with_a_failed_part_cannot_be_finished() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
-    server.fail("PUT", Fault::Answer(403, "AccessDenied", "no"));
+    server.fail("PUT", Fault::Error(403, "AccessDenied", "no"));
     let mut writer = bucket.write("db").await;
     assert_eq!(writer.write(&pattern(6 << 20)).await.unwrap_err().kind(), Kind::Denied);
     assert!(writer.finish().await.is_err());

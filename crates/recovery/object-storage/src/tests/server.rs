@@ -1,4 +1,4 @@
-//! A small S3 in memory, on a port of this machine, that fails when it is told to.
+//! A small in-memory S3 server on a loopback port, with fault injection.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
@@ -26,26 +26,26 @@ use tokio::{net::TcpListener, task::JoinSet};
 
 use super::skip;
 
-/// What happens to a request.
+/// A fault that affects one request.
 #[derive(Clone, Debug)]
 pub(crate) enum Fault {
-    /// It is answered with this status, code and sentence.
-    Answer(u16, &'static str, &'static str),
-    /// It is answered with this text.
+    /// The response has this status, error code and message.
+    Error(u16, &'static str, &'static str),
+    /// The response is this text, with status 200.
     Text(&'static str),
-    /// It is answered by a server whose clock shows this date.
+    /// The response has this `Date` header.
     Date(&'static str),
-    /// It is never answered.
+    /// There is no response.
     Hang,
-    /// The connection is cut before anything is done.
+    /// The connection closes before the request is executed.
     CutBefore,
-    /// The connection is cut when everything is done.
+    /// The connection closes after the request is executed.
     CutAfter,
-    /// The body ends after so many bytes.
+    /// The body ends after this many bytes.
     CutBody(usize),
-    /// The body stalls after so many bytes.
+    /// The body stalls after this many bytes.
     StallBody(usize),
-    /// The connection is cut after this much real time, before anything is done.
+    /// The connection closes after this much real time, before the request is executed.
     CutLate(Duration),
     /// The clock advances by this much, and then the response is this text.
     SlowText(Duration, String),
@@ -64,21 +64,13 @@ struct State {
     knows_no_conditions: bool,
     ignores_conditions: bool,
     omits_etags: bool,
-    checksums: Checksums,
+    /// Whether uploads need checksums, as on Amazon S3 with a default Object Lock retention. Otherwise they
+    /// are rejected, as by some compatible servers.
+    requires_checksums: bool,
     /// The last request with its body.
     last: Option<(http::request::Parts, Bytes)>,
-    /// Answers to requests that are none of S3.
+    /// Fixed responses, by the prefix of the request line.
     pages: HashMap<String, String>,
-}
-
-/// How the server treats checksums on uploads.
-#[derive(Clone, Copy, Default, PartialEq)]
-pub(crate) enum Checksums {
-    /// It does not support them, like some S3-compatible servers.
-    #[default]
-    Rejected,
-    /// It demands them, like Amazon S3 with a default Object Lock retention.
-    Required,
 }
 
 #[derive(Clone, Default)]
@@ -95,7 +87,7 @@ struct Upload {
     parts: BTreeMap<usize, Bytes>,
 }
 
-/// The server; ends when it is dropped.
+/// The server, which stops when it is dropped.
 pub(crate) struct Server {
     address: SocketAddr,
     state: Arc<Mutex<State>>,
@@ -114,7 +106,7 @@ impl Server {
             while let Ok((socket, _)) = listener.accept().await {
                 let state = shared.clone();
                 connections.spawn(async move {
-                    let service = service_fn(|request| answer(state.clone(), request));
+                    let service = service_fn(|request| respond(state.clone(), request));
                     let io = TokioIo::new(socket);
                     drop(http1::Builder::new().serve_connection(io, service).await);
                 });
@@ -127,48 +119,45 @@ impl Server {
         self.address
     }
 
-    /// The next request that begins so (`PUT /b/x`) fails.
+    /// Injects a fault into the next request whose line starts with `begin`, such as `PUT /b/x`.
     pub(crate) fn fail(&self, begin: &'static str, fault: Fault) {
         self.state.lock().faults.push_back((begin, fault));
     }
 
-    /// From now on, conditions are answered with 501.
+    /// Makes the server reject conditional writes with status 501.
     pub(crate) fn forget_conditions(&self) {
         self.state.lock().knows_no_conditions = true;
     }
 
-    /// From now on, conditions are taken no notice of.
+    /// Makes the server ignore the conditions of writes.
     pub(crate) fn ignore_conditions(&self) {
         self.state.lock().ignores_conditions = true;
     }
 
-    /// From now on, downloads have no ETag.
     pub(crate) fn omit_etags(&self) {
         self.state.lock().omits_etags = true;
     }
 
-    /// From now on, the bucket has a default Object Lock retention.
+    /// Gives the bucket a default Object Lock retention.
     pub(crate) fn require_checksums(&self) {
-        self.state.lock().checksums = Checksums::Required;
+        self.state.lock().requires_checksums = true;
     }
 
-    /// A header of the last request.
     pub(crate) fn last_header(&self, name: &str) -> Option<String> {
         let value = self.state.lock().last.as_ref()?.0.headers.get(name)?.clone();
         Some(value.to_str().ok()?.to_owned())
     }
 
-    /// The body of the last request.
     pub(crate) fn last_body(&self) -> String {
         String::from_utf8_lossy(&self.state.lock().last.as_ref().expect("a request").1).into_owned()
     }
 
-    /// What a request that begins so is answered with.
+    /// Sets the response to all requests whose line starts with `begin`.
     pub(crate) fn page(&self, begin: &str, text: &str) {
         self.state.lock().pages.insert(begin.to_owned(), text.to_owned());
     }
 
-    /// All requests so far: method, path and query; and how many uploads have neither end.
+    /// Returns the lines of all requests so far, and the number of unfinished multipart uploads.
     pub(crate) fn seen(&self) -> (Vec<String>, usize) {
         let state = self.state.lock();
         (state.requests.clone(), state.uploads.len())
@@ -179,9 +168,9 @@ impl Server {
     }
 }
 
-type Answer = Result<Response<BoxBody<Bytes, Infallible>>, io::Error>;
+type Served = Result<Response<BoxBody<Bytes, Infallible>>, io::Error>;
 
-async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer {
+async fn respond(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Served {
     let (head, mut incoming) = request.into_parts();
     let line = format!("{} {}", head.method, head.uri);
     let fault = {
@@ -202,7 +191,7 @@ async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer 
     state.lock().last = Some((head.clone(), body.clone()));
     let cut = || io::Error::other("cut");
     match fault {
-        Some(Fault::Answer(status, code, message)) => {
+        Some(Fault::Error(status, code, message)) => {
             return Ok(refuse(status, code, message).map(BoxBody::new));
         }
         Some(Fault::Text(text)) => return Ok(reply(200, text).map(BoxBody::new)),
@@ -223,16 +212,16 @@ async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer 
         }
         _ => {}
     }
-    let answer = state.lock().serve(&line, &head, body);
+    let response = state.lock().serve(&line, &head, body);
     match fault {
         Some(Fault::CutAfter) => Err(cut()),
         Some(Fault::Date(date)) => {
-            let (mut head, body) = answer.into_parts();
+            let (mut head, body) = response.into_parts();
             head.headers.insert("date", http::HeaderValue::from_static(date));
             Ok(Response::from_parts(head, body.boxed()))
         }
         Some(Fault::CutBody(bytes)) => {
-            let (mut head, body) = answer.into_parts();
+            let (mut head, body) = response.into_parts();
             let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
             head.headers.insert("content-length", body.len().into());
             // The mapping hides the body's length, which hyper would otherwise compare with the header.
@@ -240,14 +229,14 @@ async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Answer 
             Ok(Response::from_parts(head, short.boxed()))
         }
         Some(Fault::StallBody(bytes)) => {
-            let (mut head, body) = answer.into_parts();
+            let (mut head, body) = response.into_parts();
             let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
             head.headers.insert("content-length", body.len().into());
             let frames =
                 stream::iter([Ok(Frame::data(body.slice(..bytes)))]).chain(stream::pending());
             Ok(Response::from_parts(head, BoxBody::new(StreamBody::new(frames))))
         }
-        _ => Ok(answer.map(BoxBody::new)),
+        _ => Ok(response.map(BoxBody::new)),
     }
 }
 
@@ -273,7 +262,7 @@ impl State {
             return reply(200, page.1.clone());
         }
         let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
-        // Keys of Amazon, or a signed token of Google.
+        // Accepts the test's Amazon credentials, or a signed Google token.
         let keys = header("authorization").unwrap_or_default();
         if !keys.contains("Credential=id/") && !keys.starts_with("Bearer ey") {
             return refuse(403, "InvalidAccessKeyId", "unknown");
@@ -292,9 +281,9 @@ impl State {
         }
         let checksum = header("x-amz-checksum-sha256");
         let has_checksums = checksum.or(header("x-amz-checksum-algorithm")).is_some();
-        match self.checksums {
-            Checksums::Rejected if has_checksums => return refuse(400, "InvalidArgument", "no"),
-            Checksums::Required if head.method == Method::PUT && !has_checksums => {
+        match self.requires_checksums {
+            false if has_checksums => return refuse(400, "InvalidArgument", "no"),
+            true if head.method == Method::PUT && !has_checksums => {
                 let text = "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object \
                             requests with Object Lock parameters";
                 return refuse(400, "InvalidRequest", text);
@@ -359,7 +348,7 @@ impl State {
         }
     }
 
-    /// Two names a page.
+    /// Lists two names per page.
     fn list(&self, query: &HashMap<&str, &str>) -> Response<Full<Bytes>> {
         let prefix = query.get("prefix").copied().unwrap_or_default().replace("%2F", "/");
         let after = query.get("continuation-token").or(query.get("start-after"));

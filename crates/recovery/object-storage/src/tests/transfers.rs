@@ -38,7 +38,7 @@ async fn a_download_is_resumed_any_number_of_times() {
 async fn a_download_outlasts_the_retries_of_one_request() {
     let server = Server::start().await;
     let (mut reader, mut all) = download(&server, Fault::CutBody(1000)).await;
-    (0..5).for_each(|_| server.fail("GET", Fault::Answer(503, "SlowDown", "later")));
+    (0..5).for_each(|_| server.fail("GET", Fault::Error(503, "SlowDown", "later")));
     reader.read_to_end(&mut all).await.unwrap();
     assert!(all == pattern(BYTES));
 }

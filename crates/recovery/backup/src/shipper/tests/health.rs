@@ -93,7 +93,7 @@ fn an_emptied_bucket_is_reported_and_filled_again() {
 }
 
 #[test]
-fn a_follower_shows_no_lag_until_nobody_uploads() {
+fn a_follower_reports_lag_only_when_uploads_stop() {
     for idle_ms in [0, 4000, 6000, 20_000] {
         let mut leader = healthy();
         let mut follower = Bench { leads: false, term: 2, ..leader.another(Settings::default()) };
@@ -115,7 +115,7 @@ fn a_wrong_clock_is_reported_and_deletes_nothing() {
         let mut bench = Bench { has_clock, ..Bench::new(settings) };
         for _ in 0..3 {
             bench.load(5000);
-            bench.tell(Event::MakeBase { accept: false });
+            bench.send(Event::MakeBase { accept: false });
         }
         let before = bench.catalog().histories.pop_first().unwrap();
         bench.ahead_ms = 365 * DAY_MS as i64;

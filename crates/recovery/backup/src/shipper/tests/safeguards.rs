@@ -5,7 +5,7 @@ use crate::lineage::{Fact, Marker};
 
 fn running(key: u64) -> Bench {
     let mut bench = Bench::new(Settings::default());
-    bench.tell(Event::Key(Ok(key)));
+    bench.send(Event::Key(Ok(key)));
     bench.load(15_000);
     bench
 }
@@ -35,7 +35,7 @@ fn a_vanished_backup_is_reported_by_all_members_until_it_is_acknowledged() {
         let mut next = peer(&bench, true);
         next.run(MINUTE_MS);
         assert_eq!((next.problems(), next.shipper.status().is_settled), (vec!["vanished"], true));
-        next.tell(Event::MakeBase { accept: false });
+        next.send(Event::MakeBase { accept: false });
         next.run(2000);
         assert!(!next.shipper.status().is_settled);
         next.run(MINUTE_MS);
@@ -51,12 +51,12 @@ fn a_vanished_backup_is_reported_by_all_members_until_it_is_acknowledged() {
 fn a_timeline_that_has_expired_has_not_vanished() {
     let mut bench = running(0);
     let old = bench.shipper.status().backed_up.unwrap();
-    bench.tell(Event::Key(Ok(5)));
+    bench.send(Event::Key(Ok(5)));
     bench.load(15_000);
     bench.bucket.retain(|name, _| !name.starts_with(&old.prefix()));
     let mut late = Bench { leads: false, ..bench.another(Settings::default()) };
     late.shipper = Shipper::new(Settings::default(), CLUSTER).with_backed_up(Some(old));
-    late.tell(Event::Key(Ok(5)));
+    late.send(Event::Key(Ok(5)));
     late.run(2000);
     assert_eq!((late.problems(), late.shipper.status().lost), (vec![], 0));
 }
@@ -93,12 +93,12 @@ fn an_encrypted_backup_continues_unencrypted_only_with_consent() {
         let shipper = Shipper::new(Settings::default(), ClusterId(cluster));
         bench.shipper = shipper.with_past(None, ancestors);
         bench.load(MINUTE_MS);
-        bench.tell(Event::MakeBase { accept: true });
+        bench.send(Event::MakeBase { accept: true });
         bench.load(MINUTE_MS);
         assert_eq!((bench.problems()[0], &bench.bucket), ("unencrypted", &encrypted.bucket));
 
-        bench.tell(Event::AllowUnencrypted);
-        bench.tell(Event::MakeBase { accept: false });
+        bench.send(Event::AllowUnencrypted);
+        bench.send(Event::MakeBase { accept: false });
         bench.load(15_000);
         assert_eq!((bench.problems(), bench.catalog().histories.len()), (vec![], 2));
     }
@@ -107,15 +107,15 @@ fn an_encrypted_backup_continues_unencrypted_only_with_consent() {
     for keeps_older in [false, true] {
         let mut first = running(0);
         let older = if keeps_older { first.bucket.clone() } else { BTreeMap::new() };
-        first.tell(Event::Key(Ok(5)));
+        first.send(Event::Key(Ok(5)));
         first.load(15_000);
         let mut bench = peer(&first, true);
         bench.bucket = older.clone();
         bench.load(2 * MINUTE_MS);
         assert_eq!((bench.problems()[0], &bench.bucket), ("unencrypted", &older));
 
-        bench.tell(Event::AllowUnencrypted);
-        bench.tell(Event::MakeBase { accept: false });
+        bench.send(Event::AllowUnencrypted);
+        bench.send(Event::MakeBase { accept: false });
         bench.load(15_000);
         assert_eq!((bench.problems(), bench.shipper.status().encrypted), (vec![], None));
     }

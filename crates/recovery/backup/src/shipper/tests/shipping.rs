@@ -1,9 +1,9 @@
-//! Entries reach the bucket, whatever happens to it and to the leader.
+//! Tests that committed entries are uploaded despite storage failures and leader changes.
 
 use super::*;
 
 #[test]
-fn what_is_committed_is_in_the_bucket_within_a_second() {
+fn committed_entries_are_uploaded_within_a_second() {
     let merge = Policy { count: 100, ..Policy::default() };
     let mut bench = Bench::new(Settings { merge, ..Settings::default() });
     bench.commit(3);
@@ -18,14 +18,14 @@ fn what_is_committed_is_in_the_bucket_within_a_second() {
     }
     bench.run(10_000);
     assert_eq!(bench.shipper.status().entries_behind, 0);
-    // Nothing new costs nothing but listings.
+    // Without writes, the only requests are listings.
     bench.asked.clear();
     bench.run(60_000);
     assert_eq!(bench.asked, "ll");
 }
 
 #[test]
-fn moments_are_marked() {
+fn an_idle_period_has_an_exact_timestamp() {
     let mut bench = Bench::new(Settings::default());
     bench.commit(1);
     bench.run(1000);
@@ -36,7 +36,7 @@ fn moments_are_marked() {
     bench.commit(1);
     bench.run(2000);
     let catalog = bench.catalog();
-    // Within the minute in which nothing happened the answer is the state before it.
+    // A time during the idle minute restores the state before it.
     let plan = catalog.plan(Target::Time(CLOCK_MS + 30_000), None).unwrap();
     let segment = bench.segments(&plan).pop().unwrap();
     let mut at = segment.before().index.0;
@@ -59,7 +59,7 @@ fn the_log_is_held_until_a_listing_shows_its_entries() {
     assert_eq!(bench.shipper.hold(), Some(RaftIndex(0)));
     bench.commit(5);
     bench.run(1500);
-    // The bucket says that it has the next ones, and has not.
+    // The storage acknowledges the next segments, but drops them.
     bench.lies = |work| matches!(work, Work::Put { .. });
     bench.commit(5);
     bench.run(2500);
@@ -72,7 +72,7 @@ fn the_log_is_held_until_a_listing_shows_its_entries() {
 }
 
 #[test]
-fn who_leads_next_goes_on() {
+fn the_next_leader_continues_the_timeline() {
     let mut old = Bench::new(quick());
     old.commit(5);
     old.run(1000);
@@ -85,8 +85,8 @@ fn who_leads_next_goes_on() {
     assert_eq!(new.end(), (16, 1100));
     assert_eq!(new.shipper.status().histories, 0);
 
-    // One whose log is of another life of the cluster does not, and neither does one whose log begins
-    // later.
+    // A leader with a different Raft log starts a new timeline, and so does one whose WAL begins
+    // too late.
     let mut restored = Bench::new(quick());
     restored.bucket = new.bucket.clone();
     restored.commit(12);
@@ -107,7 +107,7 @@ fn who_leads_next_goes_on() {
 }
 
 #[test]
-fn a_follower_looks_on_and_holds_its_log() {
+fn a_follower_uploads_nothing_and_retains_its_wal() {
     let mut leader = Bench::new(quick());
     leader.commit(5);
     leader.run(1000);
@@ -128,7 +128,7 @@ fn a_follower_looks_on_and_holds_its_log() {
 }
 
 #[test]
-fn a_bucket_that_fails_is_asked_less_and_less() {
+fn retries_back_off_while_the_storage_fails() {
     let mut bench = Bench::new(Settings::default());
     bench.commit(5);
     bench.run(1000);
@@ -160,7 +160,7 @@ fn small_segments_are_merged() {
     assert!(segments(&bench) <= 5, "{:?}", bench.catalog());
     assert_eq!(bench.end().0, 201);
     assert_eq!(bench.shipper.status().failures, 0);
-    // A bucket with object lock deletes nothing, and that is no failure.
+    // Object lock prevents all deletions, which does not count as a failure.
     bench.lies = |work| matches!(work, Work::Delete { .. });
     for _ in 0..20 {
         bench.commit(2);
@@ -172,7 +172,7 @@ fn small_segments_are_merged() {
 }
 
 #[test]
-fn entries_that_are_gone_begin_a_new_history() {
+fn purged_entries_start_a_new_timeline() {
     let mut bench = Bench::new(quick());
     bench.commit(5);
     bench.run(1000);
@@ -181,7 +181,7 @@ fn entries_that_are_gone_begin_a_new_history() {
     bench.run(1000);
     let mut state = bench.state();
     state.log_bytes = u64::MAX;
-    bench.tell(Event::Log(state));
+    bench.send(Event::Log(state));
     assert_eq!(bench.shipper.hold(), None);
     assert_eq!(bench.shipper.status().doing, Doing::Overflowing);
     bench.first = 40;
@@ -192,7 +192,7 @@ fn entries_that_are_gone_begin_a_new_history() {
 }
 
 #[test]
-fn late_answers_do_not_count() {
+fn late_responses_are_ignored() {
     let settings = Settings { base_ms: 2000, ..quick() };
     let mut shipper = Shipper::new(settings, CLUSTER);
     let bench = Bench::new(quick());
@@ -224,7 +224,7 @@ fn a_large_backend_gets_more_time_for_its_full_backup() {
 }
 
 #[test]
-fn who_stops_ships_the_rest_at_once() {
+fn a_stopping_leader_uploads_the_remaining_entries_immediately() {
     let mut bench = Bench::new(Settings::default());
     bench.commit(5);
     bench.run(2000);
@@ -232,8 +232,8 @@ fn who_stops_ships_the_rest_at_once() {
     bench.run(600);
     bench.commit(1);
     let state = bench.state();
-    bench.tell(Event::Stop);
-    bench.tell(Event::Log(state));
+    bench.send(Event::Stop);
+    bench.send(Event::Log(state));
     assert_eq!((bench.end().0, bench.shipper.is_drained()), (7, true));
 }
 
@@ -248,21 +248,21 @@ fn a_leader_that_hands_over_uploads_what_it_has_committed() {
     (bench.leads, bench.term) = (false, 3);
     bench.run(100);
     assert_eq!(bench.end().0, 8);
-    // The rest is the next leader's, unless this member stops before that one has uploaded anything.
+    // The next leader uploads the rest, unless this member stops before it has uploaded anything.
     bench.commit(2);
     bench.run(2 * MINUTE_MS);
     assert_eq!(bench.end().0, 8);
-    bench.tell(Event::Stop);
+    bench.send(Event::Stop);
     assert_eq!((bench.end().0, bench.shipper.is_drained()), (10, true));
 }
 
 #[test]
-fn a_base_is_made_on_demand_and_when_the_log_has_grown() {
+fn a_full_backup_is_taken_on_demand_and_when_the_log_has_grown() {
     let settings = Settings { base_after_bytes: 10_000, base_every_ms: 600_000, ..quick() };
     let mut bench = Bench::new(settings);
     bench.commit(1);
     bench.run(2000);
-    bench.tell(Event::MakeBase { accept: false });
+    bench.send(Event::MakeBase { accept: false });
     bench.run(1000);
     assert_eq!(bench.shipper.status().bases, 2);
     for _ in 0..10 {
@@ -275,8 +275,8 @@ fn a_base_is_made_on_demand_and_when_the_log_has_grown() {
 }
 
 #[test]
-fn behind_a_gap_that_was_filled_nothing_is_written_again() {
-    // Three entries a segment: 6 to 11 are two, which the bucket does not keep.
+fn segments_after_a_filled_gap_are_not_uploaded_again() {
+    // Each segment has three entries. The storage drops the two with entries 6 to 11.
     let mut bench = Bench::new(Settings { segment_bytes: 300, ..quick() });
     bench.commit(5);
     bench.run(3000);
@@ -286,11 +286,11 @@ fn behind_a_gap_that_was_filled_nothing_is_written_again() {
     bench.lies = |_| false;
     bench.commit(60);
     bench.run(300);
-    // The gap is filled, and then nothing more can be read for some time.
+    // The gap is filled, and then reading the later entries fails for some time.
     bench.refuses = |work| matches!(work, Work::Read { from, .. } if from.0 == 12);
     bench.run(8000);
     assert_eq!((bench.end().0, bench.shipper.hold()), (71, Some(RaftIndex(71))));
-    // The log lets go of all that it may.
+    // The WAL is purged as far as the shipper allows.
     bench.first = 71;
     bench.refuses = |_| false;
     bench.commit(1);
@@ -301,7 +301,7 @@ fn behind_a_gap_that_was_filled_nothing_is_written_again() {
 }
 
 #[test]
-fn after_an_hour_without_a_bucket_the_chain_is_whole() {
+fn an_outage_of_an_hour_leaves_no_gap() {
     let mut bench = Bench::new(Settings { segment_bytes: 10_000, ..Settings::default() });
     bench.commit(5);
     bench.run(20_000);
@@ -310,7 +310,7 @@ fn after_an_hour_without_a_bucket_the_chain_is_whole() {
     for _ in 0..3600 {
         bench.commit(1);
         bench.run(1000);
-        // The log lets go of all that it may.
+        // The WAL is purged as far as the shipper allows.
         bench.first = bench.shipper.hold().unwrap().0;
     }
     let status = bench.shipper.status();
@@ -320,7 +320,7 @@ fn after_an_hour_without_a_bucket_the_chain_is_whole() {
     bench.run(60_000);
     let status = bench.shipper.status();
     assert_eq!((bench.end(), status.bases, status.behind_ms), ((3605, 1100), 1, 0));
-    // A second in the middle of that hour has its mark.
+    // A time in the middle of the outage has its timestamp.
     let wanted_ms = gone_ms + 1_800_000;
     let plan = bench.catalog().plan(Target::Time(wanted_ms), None).unwrap();
     let frames = bench.segments(&plan).into_iter().flat_map(|segment| segment.frames());

@@ -60,7 +60,7 @@ fn an_empty_restart_is_reported_and_keeps_the_old_data_until_it_is_accepted() {
     assert_eq!(objects_of(&empty, timeline(&old)), old.bucket.len());
     assert_eq!((empty.catalog().heads().len(), empty.problems()), (2, vec!["conflict"]));
 
-    empty.tell(Event::MakeBase { accept: true });
+    empty.send(Event::MakeBase { accept: true });
     empty.run(2000);
     assert_eq!((empty.catalog().heads(), empty.problems()), (vec![timeline(&empty)], vec![]));
     age(&mut empty, 40);
@@ -111,7 +111,7 @@ fn a_twin_that_is_accepted_over_a_running_cluster_does_not_hide_it() {
     let mut a = running();
     let mut b = stranger(&a, 3);
     side_by_side(&mut a, &mut b, 5000);
-    b.tell(Event::MakeBase { accept: true });
+    b.send(Event::MakeBase { accept: true });
     a.bucket = b.bucket.clone();
     side_by_side(&mut a, &mut b, 55_000);
     assert_eq!(a.catalog().heads(), [timeline(&b), timeline(&a)]);
@@ -178,10 +178,10 @@ fn a_recovered_cluster_continues_the_backup_and_lets_it_expire() {
 fn a_new_key_starts_a_timeline_with_its_own_full_backup() {
     let mut bench = running();
     let old = timeline(&bench);
-    bench.tell(Event::Key(Ok(0)));
-    bench.tell(Event::Key(Err("no such file".to_owned())));
+    bench.send(Event::Key(Ok(0)));
+    bench.send(Event::Key(Err("no such file".to_owned())));
     assert_eq!((timeline(&bench), bench.problems()), (old, vec!["key"]));
-    bench.tell(Event::Key(Ok(5)));
+    bench.send(Event::Key(Ok(5)));
     bench.load(2000);
     assert_eq!(bench.catalog().origins(timeline(&bench)), [Origin::of(Kind::Continued, old)]);
     assert_eq!((bench.catalog().heads(), bench.problems()), (vec![timeline(&bench)], vec![]));

@@ -1,4 +1,4 @@
-//! What the shipper records about time: idle markers, and clocks that go back.
+//! Tests of idle markers, and of clocks that go back.
 
 use super::*;
 use crate::names::Idle;
@@ -8,7 +8,7 @@ fn idle(bench: &mut Bench, seconds: u64) {
     for _ in 0..seconds {
         bench.run(1000);
         let index = RaftIndex(bench.log.len() as u64);
-        bench.tell(Event::Idle(Idle { index, time_ms: bench.wall_ms() }));
+        bench.send(Event::Idle(Idle { index, time_ms: bench.wall_ms() }));
     }
 }
 
@@ -29,7 +29,7 @@ fn an_idle_cluster_keeps_one_marker_that_is_at_most_a_minute_old() {
     assert!(bench.catalog().plan(Target::Time(marker.time_ms), None).unwrap().is_reached);
 
     idle(&mut bench, 1);
-    bench.tell(Event::Stop);
+    bench.send(Event::Stop);
     assert_eq!(markers(&bench), [Idle { time_ms: bench.wall_ms(), ..marker }]);
 }
 

@@ -54,7 +54,7 @@ fn parts_stay_while_their_merge_is_corrupt() {
 }
 
 #[test]
-fn proofs_keep_their_interval_across_leaders() {
+fn verifications_keep_their_interval_across_leaders() {
     let settings = Settings { verify_every_ms: 60 * MINUTE_MS, ..Settings::default() };
     let mut old = Bench::new(settings.clone());
     old.commit(5);
@@ -70,7 +70,7 @@ fn proofs_keep_their_interval_across_leaders() {
 }
 
 #[test]
-fn a_failed_proof_is_shown_and_followed_by_a_base() {
+fn a_failed_verification_is_reported_and_followed_by_a_full_backup() {
     let mut bench = Bench::new(Settings::default());
     bench.refuses = |work| matches!(work, Work::Verify(_));
     bench.commit(5);
@@ -84,7 +84,7 @@ fn a_failed_proof_is_shown_and_followed_by_a_base() {
 }
 
 #[test]
-fn retention_spares_the_last_proven_state() {
+fn retention_keeps_the_last_verified_state() {
     let mut bench = Bench::new(Settings {
         keep: crate::retention::Keep { moments_ms: MINUTE_MS, days: 1 },
         base_every_ms: MINUTE_MS,
@@ -94,8 +94,8 @@ fn retention_spares_the_last_proven_state() {
     });
     bench.load(10 * MINUTE_MS);
     let plan = |ms| bench.catalog().plan(Target::Time(CLOCK_MS + ms), None);
-    let (proven, later) = (plan(90_000).unwrap(), plan(4 * MINUTE_MS).unwrap());
-    assert!(proven.is_reached && later.is_reached && later.base == proven.base);
+    let (verified, later) = (plan(90_000).unwrap(), plan(4 * MINUTE_MS).unwrap());
+    assert!(verified.is_reached && later.is_reached && later.base == verified.base);
     assert!(plan(30_000).is_err());
     assert_eq!(bench.shipper.status().lost, 0);
 }
@@ -155,7 +155,7 @@ fn a_corrupt_merge_of_an_earlier_leader_is_deleted() {
     let mut old = Bench::new(Settings::default());
     old.load(MINUTE_MS);
     // The next leader relies on this one for the segments before the last full backup.
-    old.tell(Event::MakeBase { accept: false });
+    old.send(Event::MakeBase { accept: false });
     old.load(15_000);
     let timeline = old.shipper.status().history.unwrap();
     let outer = old.shipper.listing.layers(timeline).outer;
@@ -173,7 +173,7 @@ fn verifying_an_older_timeline_does_not_clear_a_failed_verification() {
     bench.refuses = |work| matches!(work, Work::Verify(_));
     bench.load(15_000);
     let old = bench.catalog().plan(Target::Latest, None).unwrap();
-    bench.tell(Event::Key(Ok(5)));
+    bench.send(Event::Key(Ok(5)));
     bench.load(15_000);
     bench.run(12 * MINUTE_MS);
     let proof = Proof { time_ms: bench.wall_ms(), base: old.base, is_restored: true };

@@ -1,33 +1,49 @@
-//! What operators read when something is wrong.
+//! Tests of the error messages that operators see.
 
 use super::{server::Fault, *};
 use crate::Kind;
 
 #[tokio::test]
-async fn errors_say_what_where_why_and_what_to_do() {
+async fn errors_name_the_operation_the_object_and_a_remedy() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
-    let answer = Fault::Answer;
+    let error_response = Fault::Error;
     let cases = [
         (
-            answer(403, "InvalidAccessKeyId", "no"),
+            error_response(403, "InvalidAccessKeyId", "no"),
             Kind::Keys,
             "check the access key ID and secret access key",
         ),
-        (answer(403, "SignatureDoesNotMatch", "no"), Kind::Keys, "the credentials are invalid"),
-        (answer(400, "ExpiredToken", "old"), Kind::Keys, "the credentials have expired"),
         (
-            answer(403, "AccessDenied", "no"),
+            error_response(403, "SignatureDoesNotMatch", "no"),
+            Kind::Keys,
+            "the credentials are invalid",
+        ),
+        (error_response(400, "ExpiredToken", "old"), Kind::Keys, "the credentials have expired"),
+        (
+            error_response(403, "AccessDenied", "no"),
             Kind::Denied,
             "grant the credentials permission to read",
         ),
-        (answer(404, "NoSuchBucket", "none"), Kind::NoBucket, "bucket b does not exist; create it"),
-        (answer(404, "NoSuchKey", "none"), Kind::NotFound, "the object does not exist"),
-        (answer(403, "RequestTimeTooSkewed", "no"), Kind::Clock, "keep it synchronized with NTP"),
-        (answer(301, "PermanentRedirect", "no"), Kind::Settings, "check region= and endpoint="),
-        (answer(507, "QuotaExceeded", "full"), Kind::Full, "the object storage is full"),
         (
-            answer(418, "Teapot", "tea"),
+            error_response(404, "NoSuchBucket", "none"),
+            Kind::NoBucket,
+            "bucket b does not exist; create it",
+        ),
+        (error_response(404, "NoSuchKey", "none"), Kind::NotFound, "the object does not exist"),
+        (
+            error_response(403, "RequestTimeTooSkewed", "no"),
+            Kind::Clock,
+            "keep it synchronized with NTP",
+        ),
+        (
+            error_response(301, "PermanentRedirect", "no"),
+            Kind::Settings,
+            "check region= and endpoint=",
+        ),
+        (error_response(507, "QuotaExceeded", "full"), Kind::Full, "the object storage is full"),
+        (
+            error_response(418, "Teapot", "tea"),
             Kind::Other,
             "the server rejected the request (418 I'm a teapot, Teapot",
         ),
@@ -43,11 +59,11 @@ async fn errors_say_what_where_why_and_what_to_do() {
 }
 
 #[tokio::test]
-async fn a_busy_server_is_tried_again_and_then_named() {
+async fn a_busy_server_is_retried_and_then_reported() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
     for _ in 0..5 {
-        server.fail("GET", Fault::Answer(503, "SlowDown", "Please reduce your request rate."));
+        server.fail("GET", Fault::Error(503, "SlowDown", "Please reduce your request rate."));
     }
     let error = bucket.list("").await.unwrap_err();
     assert_eq!(error.kind(), Kind::Busy);
@@ -57,7 +73,7 @@ async fn a_busy_server_is_tried_again_and_then_named() {
 }
 
 #[tokio::test]
-async fn a_server_that_hangs_is_given_up() {
+async fn a_stalled_request_times_out() {
     let server = Server::start().await;
     let bucket = bucket(&server, "&timeout=300ms");
     for verb in ["GET", "GET", "PUT", "DELETE"] {
@@ -73,7 +89,7 @@ async fn a_server_that_hangs_is_given_up() {
 }
 
 #[tokio::test]
-async fn nobody_at_the_address_is_named() {
+async fn a_refused_connection_is_reported() {
     let address = test_ports::reserve().unwrap();
     let url = format!("s3://b?endpoint=http://{address}");
     let bucket = Bucket::open(&url, &options()).unwrap();
@@ -84,7 +100,7 @@ async fn nobody_at_the_address_is_named() {
 }
 
 #[tokio::test]
-async fn a_server_without_tls_is_named() {
+async fn a_server_without_tls_is_reported() {
     let server = Server::start().await;
     let url = format!("s3://b?endpoint=https://{}", server.address());
     let bucket = Bucket::open(&url, &options()).unwrap();
@@ -93,7 +109,7 @@ async fn a_server_without_tls_is_named() {
 }
 
 #[tokio::test]
-async fn a_connection_that_is_always_cut_is_named() {
+async fn repeatedly_interrupted_connections_are_reported() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
     for _ in 0..5 {
@@ -106,7 +122,7 @@ async fn a_connection_that_is_always_cut_is_named() {
 }
 
 #[tokio::test]
-async fn answers_that_make_no_sense_are_errors() {
+async fn malformed_responses_are_errors() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
     for page in ["", "<html>", "<html></html>", "\u{0}"] {
@@ -120,9 +136,9 @@ async fn a_listing_that_is_not_found_is_not_empty() {
     let server = Server::start().await;
     let bucket = bucket(&server, "");
     for _ in 0..2 {
-        server.fail("GET", Fault::Answer(404, "NoSuchKey", "none"));
+        server.fail("GET", Fault::Error(404, "NoSuchKey", "none"));
     }
-    for error in [bucket.folders("v1").await.unwrap_err(), bucket.list("").await.unwrap_err()] {
+    for error in [bucket.directories("v1").await.unwrap_err(), bucket.list("").await.unwrap_err()] {
         assert_eq!(error.kind(), Kind::NoBucket);
         assert!(error.to_string().contains("endpoint= does not include it"), "{error}");
     }

@@ -12,20 +12,19 @@ use object_store::client::{HttpError, HttpErrorKind};
 use super::{Failure, pool::Busy};
 use crate::progress::Progress;
 
-/// A body that is being received.
-pub(super) struct Answer {
+pub(super) struct ResponseBody {
     body: Incoming,
     connection: Option<Busy>,
 }
 
-impl Answer {
-    pub(super) fn new(body: Incoming, connection: Busy) -> Answer {
-        let mut answer = Answer { body, connection: Some(connection) };
-        answer.rest_at_end(false);
-        answer
+impl ResponseBody {
+    pub(super) fn new(body: Incoming, connection: Busy) -> ResponseBody {
+        let mut response = ResponseBody { body, connection: Some(connection) };
+        response.release_at_end(false);
+        response
     }
 
-    fn rest_at_end(&mut self, has_ended: bool) {
+    fn release_at_end(&mut self, has_ended: bool) {
         if (has_ended || self.body.is_end_stream())
             && let Some(connection) = self.connection.take()
         {
@@ -34,7 +33,7 @@ impl Answer {
     }
 }
 
-impl Body for Answer {
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = HttpError;
 
@@ -50,7 +49,7 @@ impl Body for Answer {
             Some(Ok(frame)) => Some(frame),
         };
         Progress::current().report();
-        self.rest_at_end(frame.is_none());
+        self.release_at_end(frame.is_none());
         Poll::Ready(frame.map(Ok))
     }
 
@@ -58,7 +57,7 @@ impl Body for Answer {
         self.body.is_end_stream()
     }
 
-    /// Nothing is known: readers reserve what a server promises.
+    /// Hides the announced size, because readers would allocate whatever a server claims.
     fn size_hint(&self) -> SizeHint {
         SizeHint::default()
     }

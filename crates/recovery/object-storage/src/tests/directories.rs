@@ -1,4 +1,4 @@
-//! Buckets that are folders.
+//! Tests of `file://` URLs.
 
 use std::{
     fs,
@@ -11,25 +11,25 @@ use tempfile::TempDir;
 use super::*;
 use crate::{Blocking, Deleted, Kind, Put};
 
-fn folder() -> (TempDir, Bucket) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let url = format!("file://{}/in/side", folder.path().display());
-    let bucket = Bucket::open(&url, &Options::default()).expect("the URL does");
-    (folder, bucket)
+fn directory() -> (TempDir, Bucket) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let url = format!("file://{}/in/side", directory.path().display());
+    let bucket = Bucket::open(&url, &Options::default()).expect("the URL is valid");
+    (directory, bucket)
 }
 
 #[tokio::test]
 async fn objects_are_written_once_and_read_listed_deleted() {
-    let (_folder, bucket) = folder();
+    let (_directory, bucket) = directory();
     assert_eq!(bucket.list("").await.unwrap(), []);
-    assert_eq!(bucket.folders("v1").await.unwrap(), Vec::<String>::new());
+    assert_eq!(bucket.directories("v1").await.unwrap(), Vec::<String>::new());
     for name in ["v1/b/2", "v1/b/1", "v1/a", "v1/b-other/3"] {
         assert_eq!(bucket.put(name, Bytes::from(name)).await.unwrap(), Put::Created);
     }
     assert_eq!(names(&bucket.list("v1/b/").await.unwrap()), ["v1/b/1", "v1/b/2"]);
     assert_eq!(names(&bucket.list("v1/b").await.unwrap()), ["v1/b-other/3", "v1/b/1", "v1/b/2"]);
     assert_eq!(bucket.list("v1/").await.unwrap().len(), 4);
-    assert_eq!(bucket.folders("v1").await.unwrap(), ["b", "b-other"]);
+    assert_eq!(bucket.directories("v1").await.unwrap(), ["b", "b-other"]);
     assert_eq!(names(&bucket.list_after("v1/", "v1/b/1").await.unwrap()), ["v1/b/2"]);
     let objects = bucket.list("v1/a").await.unwrap();
     assert_eq!(objects[0].bytes, 4);
@@ -48,8 +48,8 @@ async fn objects_are_written_once_and_read_listed_deleted() {
 }
 
 #[tokio::test]
-async fn large_objects_appear_when_they_are_whole() {
-    let (folder, bucket) = folder();
+async fn large_objects_appear_only_when_complete() {
+    let (directory, bucket) = directory();
     let data = pattern(11 << 20);
     let mut writer = bucket.write("v1/db").await;
     for chunk in data.chunks(700_001) {
@@ -67,7 +67,7 @@ async fn large_objects_appear_when_they_are_whole() {
     let mut dropped = bucket.write("v1/other").await;
     dropped.write(&data).await.unwrap();
     drop(dropped);
-    let files = || std::fs::read_dir(folder.path().join("in/side/v1")).unwrap().count();
+    let files = || std::fs::read_dir(directory.path().join("in/side/v1")).unwrap().count();
     while files() > 1 {
         tokio::task::yield_now().await;
     }
@@ -75,7 +75,7 @@ async fn large_objects_appear_when_they_are_whole() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn threads_read_and_write_through_the_envelope() {
-    let (_folder, bucket) = folder();
+    let (_directory, bucket) = directory();
     let data = pattern(3 << 20);
     let keys = crate::envelope::Keys::default();
     let mut writer = Blocking::new(bucket.write("db").await);
@@ -98,34 +98,34 @@ async fn threads_read_and_write_through_the_envelope() {
 }
 
 #[tokio::test]
-async fn strange_names_and_folders_without_rights_are_errors() {
-    let (folder, bucket) = folder();
+async fn invalid_names_and_unusable_directories_are_errors() {
+    let (directory, bucket) = directory();
     for name in ["../x", "a//b", "a/./b"] {
         let error = bucket.put(name, Bytes::new()).await.unwrap_err();
         assert_eq!(error.kind(), Kind::Settings, "{error}");
     }
-    std::fs::write(folder.path().join("in"), "a file").unwrap();
+    std::fs::write(directory.path().join("in"), "a file").unwrap();
     let error = bucket.put("x", Bytes::new()).await.unwrap_err();
     assert!(error.to_string().ends_with("not a directory"), "{error}");
 }
 
 #[tokio::test]
 async fn files_and_directories_are_private_to_their_owner() {
-    let (folder, bucket) = folder();
+    let (directory, bucket) = directory();
     bucket.put("v1/small", Bytes::from("a")).await.unwrap();
     let mut writer = bucket.write("v1/base/large").await;
     writer.write(&pattern(6 << 20)).await.unwrap();
     writer.finish().await.unwrap();
     let mode =
-        |name| fs::metadata(folder.path().join("in/side").join(name)).unwrap().mode() & 0o777;
+        |name| fs::metadata(directory.path().join("in/side").join(name)).unwrap().mode() & 0o777;
     assert_eq!(["", "v1", "v1/base"].map(mode), [0o700; 3]);
     assert_eq!(["v1/small", "v1/base/large"].map(mode), [0o600; 2]);
 }
 
 #[tokio::test]
 async fn a_directory_with_the_setgid_bit_is_shared_with_its_group() {
-    let (folder, bucket) = folder();
-    let root = folder.path().join("in/side");
+    let (directory, bucket) = directory();
+    let root = directory.path().join("in/side");
     fs::create_dir_all(&root).unwrap();
     let mode = |name| fs::metadata(root.join(name)).unwrap().mode() & 0o777;
     let allowed_by_umask = mode("");
@@ -136,9 +136,9 @@ async fn a_directory_with_the_setgid_bit_is_shared_with_its_group() {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn what_root_writes_belongs_to_the_owner_of_the_backup() {
-    let (folder, bucket) = folder();
-    let root = folder.path().join("in/side");
+async fn files_that_root_writes_belong_to_the_owner_of_the_backup() {
+    let (directory, bucket) = directory();
+    let root = directory.path().join("in/side");
     fs::create_dir_all(&root).unwrap();
     std::os::unix::fs::chown(&root, Some(12345), None).unwrap();
     bucket.put("v1/a", Bytes::from("a")).await.unwrap();
