@@ -5,15 +5,14 @@
 
 use crate::{
     args::{Verb, compare::CapacityArgs},
-    compare::{
-        members::Members,
-        workloads::{self, Layout},
+    compare::workloads,
+    launch::{
+        Program,
+        members::{Layout, Members},
     },
-    launch::Program,
     load::record::Outcome,
-    plot::cells::number,
     probe::Costs,
-    report::STEADY_SECONDS,
+    report::{STEADY_SECONDS, table},
     verbs::kubernetes::trials::{Trial, Trials},
 };
 use anyhow::{Result, ensure};
@@ -44,12 +43,18 @@ pub(crate) async fn run(args: &CapacityArgs) -> Result<()> {
     let programs = Program::both(args.oxetcd.as_deref(), args.etcd.as_deref(), &args.host)?;
     let (unit, factor) =
         if args.nodes.is_some() { ("Nodes", RENEWAL_SECONDS) } else { ("Requests/s", 1.0) };
-    println!(
-        "| Server | {unit} held for {} s | Lowest that failed | p50, ms | p99, ms | Watch p99, ms \
-         | Cores of the members | Cores of the generator | Mean private memory, MiB |\n|---|{}",
-        args.duration.as_secs_f64(),
-        "--:|".repeat(8)
-    );
+    let held = format!("{unit} held for {} s", args.duration.as_secs_f64());
+    let columns = [
+        &held,
+        "Lowest that failed",
+        "p50, ms",
+        "p99, ms",
+        "Watch p99, ms",
+        "Cores of the members",
+        "Cores of the generator",
+        "Mean private memory, MiB",
+    ];
+    print!("{}", table::header("Server", &columns, table::RIGHT));
     for program in &programs {
         let capacity = measure(program, args).await?;
         let failed = capacity.lowest_failed.map(|rate| rate * factor);
@@ -66,8 +71,8 @@ pub(crate) async fn run(args: &CapacityArgs) -> Result<()> {
             ],
             None => [None, failed, None, None, None, None, None, None],
         };
-        let cells = cells.map(|cell| cell.map_or("none".to_owned(), number));
-        println!("| {} | {} |", program.name, cells.join(" | "));
+        let cells = cells.map(|cell| cell.map_or("none".to_owned(), table::with_commas));
+        print!("{}", table::row(&program.name, &cells));
     }
     Ok(())
 }

@@ -19,7 +19,6 @@ mod launch;
 mod load;
 mod plot;
 mod probe;
-mod progress;
 mod report;
 mod runtime;
 mod scale;
@@ -53,7 +52,8 @@ pub fn main(args: Vec<OsString>) -> ExitCode {
         }
     });
     match outcome.and_then(|outcome| outcome) {
-        Ok(code) => code,
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("bench: {error:#}");
             ExitCode::FAILURE
@@ -61,38 +61,29 @@ pub fn main(args: Vec<OsString>) -> ExitCode {
     }
 }
 
-async fn run(command: Command) -> Result<ExitCode> {
+/// Runs a subcommand, and returns whether all its measurements succeeded.
+async fn run(command: Command) -> Result<bool> {
     match command {
         Command::Verb(verb) => {
             let report = verbs::run(&verb).await?;
             report.outcome.answered()?;
             report::emit(&report, &report::text::report(&report), verb.load().json.as_deref())?;
-            let worked = report.failure().is_none();
-            Ok(if worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+            Ok(report.failure().is_none())
         }
-        Command::Mvcc(command) => verbs::mvcc::run(&command).map(|()| ExitCode::SUCCESS),
-        Command::Plot(args) => plot::run(&args).map(|()| ExitCode::SUCCESS),
-        Command::Page(args) => plot::page::run(&args).map(|()| ExitCode::SUCCESS),
-        Command::Idle(args) => single::idle::run(&args).await.map(|()| ExitCode::SUCCESS),
-        Command::Restart(args) => single::restart::run(&args).await.map(|()| ExitCode::SUCCESS),
-        Command::Capacity(args) => capacity::run(&args).await.map(|()| ExitCode::SUCCESS),
-        Command::Scale(args) => {
-            let worked = scale::run(&args).await?;
-            Ok(if worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-        }
-        Command::Isolation(args) => {
-            let worked = isolation::run(&args).await?;
-            Ok(if worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-        }
-        Command::Compare(args) => {
-            let worked = compare::run(&args).await?;
-            Ok(if worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-        }
+        Command::Mvcc(command) => verbs::mvcc::run(&command).map(|()| true),
+        Command::Plot(args) => plot::run(&args).map(|()| true),
+        Command::Page(args) => plot::page::run(&args).map(|()| true),
+        Command::Idle(args) => single::idle::run(&args).await.map(|()| true),
+        Command::Restart(args) => single::restart::run(&args).await.map(|()| true),
+        Command::Capacity(args) => capacity::run(&args).await.map(|()| true),
+        Command::Scale(args) => scale::run(&args).await,
+        Command::Isolation(args) => isolation::run(&args).await,
+        Command::Compare(args) => compare::run(&args).await,
     }
 }
 
 /// Returns when the process is told to end, so that what it started is ended in order.
-async fn interrupted() -> Result<ExitCode> {
+async fn interrupted() -> Result<bool> {
     let mut terminate =
         signal(SignalKind::terminate()).context("failed to install the SIGTERM handler")?;
     let mut interrupt =

@@ -28,7 +28,7 @@ async fn is_quiet() -> bool {
     let Some(before) = procfs::machine_time() else { return true };
     sleep(LOOK).await;
     let Some(after) = procfs::machine_time() else { return true };
-    after.busy_since(before).as_secs_f64() < QUIET_CORES * LOOK.as_secs_f64()
+    after.saturating_sub(before).as_secs_f64() < QUIET_CORES * LOOK.as_secs_f64()
 }
 
 #[cfg(test)]

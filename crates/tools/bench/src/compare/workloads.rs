@@ -1,6 +1,9 @@
 //! The named workloads. A load is kept as the command line that runs it by hand.
 
-use crate::args::{Cli, Command, Verb};
+use crate::{
+    args::{Cli, Command, Verb},
+    launch::members::Layout,
+};
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser as _;
 
@@ -31,17 +34,6 @@ pub(crate) enum Kind {
     },
     /// Clients over mutual TLS that come back after a restart.
     Reconnect,
-}
-
-/// The servers of a load, as the words before its command choose them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Layout {
-    /// Whether there are three members instead of one.
-    pub(crate) cluster: bool,
-    /// Whether the first connection goes to a follower instead of the leader.
-    pub(crate) follower: bool,
-    /// Whether clients and peers use mutual TLS.
-    pub(crate) tls: bool,
 }
 
 /// The workloads that are closest to a real cluster.

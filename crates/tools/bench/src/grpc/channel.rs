@@ -2,6 +2,7 @@
 
 use crate::grpc::{
     endpoint::Endpoint,
+    frame::framed,
     method::{Heads, Method},
     status::{self, Failure},
     target::Target,
@@ -51,12 +52,12 @@ pub(crate) struct Channel {
 impl Channel {
     /// Connects to a member. Must be called within a `LocalSet`.
     pub(crate) async fn connect(target: &Target) -> Result<Self> {
-        let (endpoint, scheme) = (target.endpoint(), target.scheme());
+        let (endpoint, scheme) = (&target.endpoint, target.scheme);
         let authority = &endpoint.authority;
         let name = if scheme == tls::Scheme::Tls { "https" } else { "http" };
-        let heads = Heads::new(name, authority, target.token())
+        let heads = Heads::new(name, authority, target.token.as_ref())
             .with_context(|| format!("invalid endpoint {authority:?}"))?;
-        let connected = target.connector().connect(scheme, &endpoint.host, endpoint.port);
+        let connected = target.connector.connect(scheme, &endpoint.host, endpoint.port);
         let stream = timeout(CONNECT_TIMEOUT, connected)
             .await
             .with_context(|| {
@@ -90,6 +91,15 @@ impl Channel {
         let (response, mut body) = self.sender.send_request(self.heads.of(method), false)?;
         body.send_data(framed, true)?;
         read_answer(response, keep).await
+    }
+
+    /// Calls `method` with `request`, and discards the response.
+    pub(crate) async fn call(
+        &mut self,
+        method: Method,
+        request: &impl prost::Message,
+    ) -> Result<(), Failure> {
+        self.unary(method, framed(request), Keep::Nothing).await.map(drop)
     }
 
     /// Opens a call of `method` whose messages are yet to be sent.

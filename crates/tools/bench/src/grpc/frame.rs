@@ -1,5 +1,6 @@
 //! Requests as gRPC frames them.
 
+use api::etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 
@@ -14,4 +15,9 @@ pub(crate) fn framed(message: &impl Message) -> Bytes {
     let mut out = BytesMut::new();
     encode(message, &mut out);
     out.freeze()
+}
+
+/// Returns the framed request that creates a watcher.
+pub(crate) fn watch_request(create: WatchCreateRequest) -> Bytes {
+    framed(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })
 }

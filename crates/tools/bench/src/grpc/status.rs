@@ -22,6 +22,11 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// Returns the failure for an invalid or missing message on a watch stream.
+    pub(crate) fn watch(reason: impl std::fmt::Display) -> Self {
+        Self::Transport(format!("watch: {reason}"))
+    }
+
     /// The name under which failures of this kind are counted.
     pub(crate) fn code_name(&self) -> &'static str {
         match self {

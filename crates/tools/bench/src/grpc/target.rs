@@ -5,55 +5,32 @@ use crate::{
     grpc::{
         channel::{Channel, Keep},
         endpoint::Endpoint,
-        frame,
+        frame::framed,
         method::Method,
     },
 };
 use anyhow::{Context as _, Result};
 use api::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
-use bytes::BytesMut;
+
 use client::endpoint::Security;
 use http::HeaderValue;
 use prost::Message as _;
+use tls::Scheme;
 
-/// A member to connect to.
 #[derive(Clone)]
 pub(crate) struct Target {
-    /// Its address.
-    endpoint: Endpoint,
-    /// Opens the connections.
-    connector: tls::Connector,
-    /// Whether connections are encrypted.
-    encrypted: bool,
-    /// Sent with every request.
-    token: Option<HeaderValue>,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) scheme: Scheme,
+    pub(super) connector: tls::Connector,
+    /// The auth token, which is sent with every request.
+    pub(super) token: Option<HeaderValue>,
 }
 
 impl Target {
     /// A member without TLS and authentication.
     pub(crate) fn plain(endpoint: Endpoint) -> Self {
         let connector = tls::Connector::plain(&tls::ClientOptions::default());
-        Self { endpoint, connector, encrypted: false, token: None }
-    }
-
-    /// Returns the member's address.
-    pub(crate) fn endpoint(&self) -> &Endpoint {
-        &self.endpoint
-    }
-
-    /// Returns the connector that opens connections to the member.
-    pub(crate) fn connector(&self) -> &tls::Connector {
-        &self.connector
-    }
-
-    /// Returns the auth token, if a user has logged in.
-    pub(crate) fn token(&self) -> Option<&HeaderValue> {
-        self.token.as_ref()
-    }
-
-    /// Returns whether connections are encrypted.
-    pub(crate) fn scheme(&self) -> tls::Scheme {
-        if self.encrypted { tls::Scheme::Tls } else { tls::Scheme::Plain }
+        Self { endpoint, connector, scheme: Scheme::Plain, token: None }
     }
 }
 
@@ -83,18 +60,17 @@ pub(crate) async fn open(endpoints: &[Endpoint], security: &SecurityArgs) -> Res
     let target = |endpoint: &Endpoint| Target {
         endpoint: endpoint.clone(),
         connector: connector.clone(),
-        encrypted: is_encrypted(endpoint),
+        scheme: if is_encrypted(endpoint) { Scheme::Tls } else { Scheme::Plain },
         token: None,
     };
     let mut targets: Vec<Target> = endpoints.iter().map(target).collect();
     if let (Some(user), Some(first)) = (&security.user, targets.first()) {
         let login =
             AuthenticateRequest { name: user.name.clone(), password: user.password.clone() };
-        let mut message = BytesMut::new();
-        frame::encode(&login, &mut message);
+
         let mut channel = Channel::connect(first).await?;
         let answer = channel
-            .unary(Method::Authenticate, message.freeze(), Keep::Message)
+            .unary(Method::Authenticate, framed(&login), Keep::Message)
             .await
             .with_context(|| format!("failed to authenticate as {:?}", user.name))?;
         let answer = AuthenticateResponse::decode(answer.message)
@@ -121,7 +97,7 @@ mod tests {
                 SecurityArgs { insecure_skip_tls_verify: wished, ..SecurityArgs::default() };
             let targets =
                 block_on(open(&endpoints, &security)).expect("runtime").expect("no files");
-            let found: Vec<_> = targets.iter().map(|target| target.encrypted).collect();
+            let found: Vec<_> = targets.iter().map(|target| target.scheme == Scheme::Tls).collect();
             assert_eq!(found, [&encrypted[..], &[false, true]].concat());
         }
     }

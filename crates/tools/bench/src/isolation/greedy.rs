@@ -1,7 +1,7 @@
 //! The greedy clients. Each repeats one request as fast as the server responds.
 
 use std::{
-    os::fd::AsRawFd as _,
+    fmt,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -10,14 +10,12 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use api::etcdserverpb::{
-    Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
+    Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
     compare::{CompareResult, CompareTarget, TargetUnion},
     range_request::{SortOrder, SortTarget},
     request_op::Request as Op,
-    watch_request::RequestUnion,
 };
-use bytes::{Bytes, BytesMut};
-use prost::Message;
+use bytes::Bytes;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpSocket, TcpStream},
@@ -27,7 +25,7 @@ use tokio::{
 use crate::grpc::{
     channel::{Channel, Keep},
     endpoint::Endpoint,
-    frame,
+    frame::{framed, watch_request},
     method::Method,
 };
 
@@ -49,7 +47,7 @@ pub(super) enum Greedy {
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     pub(super) done: AtomicU64,
-    pub(super) failed: AtomicU64,
+    failed: AtomicU64,
 }
 
 impl Counts {
@@ -58,10 +56,10 @@ impl Counts {
     }
 }
 
-pub(super) fn framed(message: &impl Message) -> Bytes {
-    let mut framed = BytesMut::new();
-    frame::encode(message, &mut framed);
-    framed.freeze()
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} / {}", self.done.load(Relaxed), self.failed.load(Relaxed))
+    }
 }
 
 /// Returns a put of a random value, which the backend cannot compress.
@@ -249,8 +247,7 @@ impl Load<'_> {
         let (response, mut body) = sender.send_request(head, false)?;
         let create =
             WatchCreateRequest { key: "w/".into(), range_end: "w0".into(), ..Default::default() };
-        let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        body.send_data(framed(&request), false)?;
+        body.send_data(watch_request(create), false)?;
         self.tasks.spawn_local(async move { drop(connection.await) });
         let response = response.await.context("the server closed a watcher's stream")?;
         self.tasks.spawn_local(async move {
@@ -266,14 +263,7 @@ impl Load<'_> {
 async fn narrow_socket(endpoint: &Endpoint) -> Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.set_recv_buffer_size(16 << 10)?;
-    let segment: libc::c_int = 1400;
-    // SAFETY: the descriptor is open, and the pointer and the length describe `segment`.
-    let result = unsafe {
-        let (value, length) =
-            ((&raw const segment).cast(), size_of_val(&segment) as libc::socklen_t);
-        libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_MAXSEG, value, length)
-    };
-    ensure!(result == 0, "failed to set the segment size: {}", std::io::Error::last_os_error());
+    socket2::SockRef::from(&socket).set_tcp_mss(1400).context("failed to set the segment size")?;
     socket.connect(endpoint.authority.parse()?).await.context("failed to connect a watcher")
 }
 

@@ -14,24 +14,21 @@ use std::{
 use anyhow::{Context as _, Result, anyhow};
 use api::etcdserverpb::{RangeRequest, TxnRequest, request_op::Request as Op};
 use bytes::Bytes;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
 };
 
 use self::{
-    greedy::{Counts, Greedy, framed, op, put},
+    greedy::{Counts, Greedy, op, put},
     modest::{Seen, percentile},
 };
 use crate::{
     args::compare::IsolationArgs,
-    grpc::{
-        channel::{Channel, Keep},
-        method::Method,
-    },
-    launch::{Home, Ports, Program, Server},
-    probe::procfs,
+    grpc::{channel::Keep, frame::framed, method::Method},
+    launch::{Program, Server},
+    report::table,
 };
 
 /// The pause after a request that failed.
@@ -48,15 +45,11 @@ const CPU_AT_ONCE: usize = 200;
 /// A running server with its keys.
 struct Member {
     server: Server,
-    _home: Home,
 }
 
 impl Member {
     async fn start(program: &Program, args: &IsolationArgs, keys: usize) -> Result<Member> {
-        let home = Home::create(&args.host)?;
-        let mut server = Server::start(&program.with_room(), &home, Ports::free()?)?;
-        server.ready(&home).await?;
-        let member = Member { server, _home: home };
+        let member = Member { server: Server::start(&program.with_room(), &args.host).await? };
         let txn = |number: usize| {
             let keys = number * 100..keys.min(number * 100 + 100);
             let success = keys.map(|key| op(Op::RequestPut(put(format!("k/{key:08}"), 256))));
@@ -68,7 +61,7 @@ impl Member {
 
     /// Sends every request, with `at_once` of them in flight.
     async fn send(&self, method: Method, requests: Vec<Bytes>, at_once: usize) -> Result<()> {
-        let channel = Channel::plain(self.server.endpoint().clone()).await?;
+        let channel = self.server.connect().await?;
         let mut tasks = JoinSet::new();
         for some in requests.chunks(requests.len().div_ceil(at_once).max(1)) {
             let (mut channel, some) = (channel.clone(), some.to_vec());
@@ -103,7 +96,7 @@ impl Member {
         greedy: Option<Greedy>,
         args: &IsolationArgs,
     ) -> Result<(Seen, Arc<Counts>, u64)> {
-        let (endpoint, counts) = (self.server.endpoint(), Arc::new(Counts::default()));
+        let (endpoint, counts) = (&self.server.endpoint, Arc::new(Counts::default()));
         let mut tasks = JoinSet::new();
         if let Some(greedy) = greedy {
             tasks = greedy.start(endpoint, args.watchers, &counts).await?;
@@ -114,7 +107,7 @@ impl Member {
         let seen = modest::start(endpoint.clone(), duration, counts.clone());
         let (began, mut memory_kib) = (Instant::now(), 0);
         while began.elapsed() < duration {
-            let memory = procfs::memory(self.server.pid()).unwrap_or_default();
+            let memory = self.server.memory().unwrap_or_default();
             memory_kib = memory_kib.max(memory.rss_anon_kib);
             sleep(Duration::from_millis(50)).await;
         }
@@ -126,7 +119,7 @@ impl Member {
     /// to another, because some clients get only a few.
     async fn throughput(&self, greedy: Greedy, args: &IsolationArgs) -> Result<f64> {
         let counts = Arc::new(Counts::default());
-        let mut tasks = greedy.start(self.server.endpoint(), 0, &counts).await?;
+        let mut tasks = greedy.start(&self.server.endpoint, 0, &counts).await?;
         let next_response = async || {
             let (before, began) = (counts.done.load(Relaxed), Instant::now());
             while counts.done.load(Relaxed) == before && began.elapsed() < SETTLE_MAX {
@@ -144,21 +137,17 @@ impl Member {
 
     /// Returns the server's CPU time for each of these requests, in microseconds.
     async fn cpu_per_operation(&self, method: Method, requests: Vec<Bytes>) -> Result<f64> {
-        let cpu =
-            || procfs::cpu_time(self.server.pid()).context("failed to read the server's CPU time");
-        let (before, count) = (cpu()?, requests.len());
+        let (before, count) = (self.server.cpu_time()?, requests.len());
         self.send(method, requests, CPU_AT_ONCE).await?;
         // The backend and the audit log are written behind the responses.
         sleep(WARM_UP).await;
-        Ok(cpu()?.since(before).as_secs_f64() * 1e6 / count as f64)
+        Ok((self.server.cpu_time()? - before).as_secs_f64() * 1e6 / count as f64)
     }
 }
 
 /// Measures the requested tables. Returns whether the member with limited memory served throughout.
 pub(crate) async fn run(args: &IsolationArgs) -> Result<bool> {
-    let files = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })
-        .context("failed to raise the limit on open files")?;
+    test_ports::raise_open_files().context("failed to raise the limit on open files")?;
     let program = |name, path: &Option<std::path::PathBuf>| {
         path.as_deref().map(|path| Program::new(name, path, &args.host)).transpose()
     };
@@ -180,8 +169,9 @@ pub(crate) async fn run(args: &IsolationArgs) -> Result<bool> {
     Ok(survived)
 }
 
-fn table(title: &str, columns: &[&str]) {
-    println!("\n{title}\n\n| {} |\n|{}", columns.join(" | "), "---|".repeat(columns.len()));
+/// Prints the title and the header of a table. The first column names the rows.
+fn print_header(title: &str, columns: &[&str]) {
+    print!("\n{title}\n\n{}", table::header(columns[0], &columns[1..], table::LEFT));
 }
 
 fn ms(sorted: &[Duration], percent: usize) -> String {
@@ -189,7 +179,7 @@ fn ms(sorted: &[Duration], percent: usize) -> String {
 }
 
 async fn latency(program: &Program, args: &IsolationArgs) -> Result<()> {
-    table(
+    print_header(
         &format!("The modest client's latency in ms with {} ({})", program.name, program.version()),
         &[
             "greedy client",
@@ -208,23 +198,22 @@ async fn latency(program: &Program, args: &IsolationArgs) -> Result<()> {
             member = Member::start(program, args, args.keys).await?;
         }
         let (Seen { puts, gets, passed, failed }, counts, _) = member.contest(greedy, args).await?;
-        println!(
-            "| {} | {} | {} | {} | {} | {failed} | {} | {} / {} |",
-            greedy.map_or("none", Greedy::name),
+        let cells = [
             ms(&puts, 50),
             ms(&puts, 99),
             ms(&puts, 100),
             ms(&gets, 99),
-            percentile(&passed, 99),
-            counts.done.load(Relaxed),
-            counts.failed.load(Relaxed),
-        );
+            failed.to_string(),
+            percentile(&passed, 99).to_string(),
+            counts.to_string(),
+        ];
+        print!("{}", table::row(greedy.map_or("none", Greedy::name), &cells));
     }
     Ok(())
 }
 
 async fn alone(oxetcd: &Program, baseline: Option<&Program>, args: &IsolationArgs) -> Result<()> {
-    table(
+    print_header(
         "Requests per second of the greedy client alone",
         &["greedy client", "oxetcd", "baseline", "ratio"],
     );
@@ -238,20 +227,18 @@ async fn alone(oxetcd: &Program, baseline: Option<&Program>, args: &IsolationArg
             rates.push(member.throughput(greedy, args).await?);
             member.settle().await;
         }
-        let compared =
-            rates.get(1).map(|base| format!("{base:.1} | {:.0} %", 100.0 * rates[0] / base));
-        println!(
-            "| {} | {:.1} | {} |",
-            greedy.name(),
-            rates[0],
-            compared.as_deref().unwrap_or("- | -")
-        );
+        let cells = [
+            format!("{:.1}", rates[0]),
+            rates.get(1).map_or("-".into(), |base| format!("{base:.1}")),
+            rates.get(1).map_or("-".into(), |base| format!("{:.0} %", 100.0 * rates[0] / base)),
+        ];
+        print!("{}", table::row(greedy.name(), &cells));
     }
     Ok(())
 }
 
 async fn memory(oxetcd: &Program, args: &IsolationArgs) -> Result<bool> {
-    table(
+    print_header(
         &format!("oxetcd with its data limited to {} bytes", args.memory_limit),
         &[
             "greedy client",
@@ -268,15 +255,15 @@ async fn memory(oxetcd: &Program, args: &IsolationArgs) -> Result<bool> {
     for greedy in Greedy::BUSY.into_iter().chain(Greedy::HOARDING) {
         let (seen, counts, memory) = member.contest(Some(greedy), args).await?;
         let serves = member.settle().await;
-        println!(
-            "| {} | {} | {memory} | {} | {} | {} / {} |",
-            greedy.name(),
-            if serves { "serves" } else { "DOWN" },
+        let state = if serves { "serves" } else { "DOWN" };
+        let cells = [
+            state.into(),
+            memory.to_string(),
             ms(&seen.puts, 99),
-            seen.failed,
-            counts.done.load(Relaxed),
-            counts.failed.load(Relaxed),
-        );
+            seen.failed.to_string(),
+            counts.to_string(),
+        ];
+        print!("{}", table::row(greedy.name(), &cells));
         survived &= serves && seen.failed == 0;
         if !serves {
             member = Member::start(&program, args, args.keys).await?;
@@ -286,7 +273,7 @@ async fn memory(oxetcd: &Program, args: &IsolationArgs) -> Result<bool> {
 }
 
 async fn cpu(oxetcd: &Program, baseline: Option<&Program>, args: &IsolationArgs) -> Result<()> {
-    table(
+    print_header(
         &format!("CPU time per operation in µs, the lowest of {CPU_ROUNDS} alternating rounds"),
         &["server", "put", "get", "compared with the row above"],
     );
@@ -316,7 +303,8 @@ async fn cpu(oxetcd: &Program, baseline: Option<&Program>, args: &IsolationArgs)
                 100.0 * (get / get_above - 1.0)
             )
         });
-        println!("| {name} | {put:.1} | {get:.1} | {} |", change.as_deref().unwrap_or("-"));
+        let cells = [format!("{put:.1}"), format!("{get:.1}"), change.unwrap_or("-".into())];
+        print!("{}", table::row(name, &cells));
     }
     Ok(())
 }

@@ -10,11 +10,12 @@ use anyhow::{Context as _, Result};
 use api::etcdserverpb::RangeRequest;
 use tokio::{sync::oneshot, task::JoinSet, time::timeout};
 
-use super::greedy::{Counts, framed, put};
+use super::greedy::{Counts, put};
 use crate::{
     grpc::{
         channel::{Channel, Keep},
         endpoint::Endpoint,
+        frame::framed,
         method::Method,
     },
     runtime,

@@ -42,7 +42,7 @@ impl Limit {
 /// Gives out the starts of one load.
 #[derive(Debug)]
 pub(crate) struct Pacer {
-    begun: Instant,
+    pub(crate) begun: Instant,
     limit: Limit,
     open: Option<(Schedule, Timer)>,
     issued: Cell<u64>,
@@ -59,11 +59,6 @@ impl Pacer {
             None => None,
         };
         Ok(Self { begun: Instant::now(), limit, open, issued: Cell::new(0) })
-    }
-
-    /// When the load began.
-    pub(crate) fn begun(&self) -> Instant {
-        self.begun
     }
 
     /// Waits for the next start and returns when it was meant to be: the point to count latency
@@ -158,7 +153,7 @@ mod tests {
             }
             assert_eq!(starts.len(), 50);
             for (slot, start) in starts.iter().enumerate() {
-                assert_eq!(*start - pacer.begun(), Duration::from_millis(slot as u64));
+                assert_eq!(*start - pacer.begun, Duration::from_millis(slot as u64));
             }
         })
         .expect("runtime");

@@ -6,6 +6,7 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
+    fmt,
     time::{Duration, Instant},
 };
 
@@ -110,12 +111,19 @@ pub(crate) struct ErrorCount {
     pub(crate) count: u64,
 }
 
+impl fmt::Display for ErrorCount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} x {}: {}", self.count, self.code, self.text)
+    }
+}
+
 /// The record of one load.
 #[derive(Clone, Debug)]
 pub(crate) struct Recorder {
     begun: Instant,
     last: Instant,
-    latencies: Latencies,
+    /// The latencies of the successful operations.
+    pub(crate) latencies: Latencies,
     series: BTreeMap<&'static str, Latencies>,
     counters: BTreeMap<&'static str, u64>,
     errors: BTreeMap<Failure, u64>,
@@ -123,7 +131,8 @@ pub(crate) struct Recorder {
     present: (u64, Latencies),
     seconds: Vec<Second>,
     answer_bytes: u64,
-    finished: u64,
+    /// The number of operations that have succeeded or failed.
+    pub(crate) finished: u64,
 }
 
 impl Recorder {
@@ -194,19 +203,9 @@ impl Recorder {
         *self.counters.entry(name).or_default() += by;
     }
 
-    /// Operations that came to an end, well or not.
-    pub(crate) fn finished(&self) -> u64 {
-        self.finished
-    }
-
     /// Operations that failed.
     pub(crate) fn error_count(&self) -> u64 {
         self.errors.values().sum()
-    }
-
-    /// Latencies of the operations that went well.
-    pub(crate) fn latencies(&self) -> &Latencies {
-        &self.latencies
     }
 
     /// The record in figures.
@@ -250,10 +249,11 @@ impl Outcome {
         if self.ops > 0 {
             return Ok(());
         }
-        let why = self.errors.iter().max_by_key(|error| error.count).map_or_else(
-            || "the duration was too short".to_owned(),
-            |error| format!("{} x {}: {}", error.count, error.code, error.text),
-        );
+        let why = self
+            .errors
+            .iter()
+            .max_by_key(|error| error.count)
+            .map_or_else(|| "the duration was too short".to_owned(), ErrorCount::to_string);
         bail!("no request succeeded, so nothing was measured: {why}")
     }
 }
@@ -346,7 +346,7 @@ mod tests {
         assert_eq!(outcome.answer_bytes_per_op, 30.0);
         assert_eq!(outcome.series["put"].count, 1);
         assert_eq!(outcome.counters["conflicts"], 2);
-        assert_eq!(recorder.finished(), 6);
+        assert_eq!(recorder.finished, 6);
         let errors: Vec<_> =
             outcome.errors.iter().map(|e| (e.code.as_str(), e.text.as_str(), e.count)).collect();
         assert_eq!(errors, [("Unavailable", "no leader", 2), ("Transport", "reset", 1)]);

@@ -2,12 +2,17 @@
 
 use crate::{
     grpc::status::Failure,
-    load::{fleet::Fleet, pace::Pacer, record::Recorder},
-    progress::Progress,
+    load::{
+        fleet::Fleet,
+        pace::{Limit, Pacer},
+        record::{Outcome, Recorder, Summary},
+    },
+    report::text::micros,
 };
 use anyhow::Result;
 use std::{
     cell::RefCell,
+    io::{IsTerminal as _, stderr},
     rc::Rc,
     time::{Duration, Instant},
 };
@@ -26,10 +31,19 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// A load that begins now.
-    pub(crate) fn new(pacer: Pacer) -> Rc<Self> {
-        let recorder = RefCell::new(Recorder::new(pacer.begun()));
-        Rc::new(Self { pacer, recorder })
+    /// Begins a run. With a `rate` in requests per second, it is an open loop.
+    pub(crate) fn begin(limit: Limit, rate: Option<f64>) -> Result<Rc<Self>> {
+        let pacer = Pacer::begin(limit, rate)?;
+        let recorder = RefCell::new(Recorder::new(pacer.begun));
+        Ok(Rc::new(Self { pacer, recorder }))
+    }
+
+    pub(crate) fn outcome(&self) -> Outcome {
+        self.recorder.borrow().outcome()
+    }
+
+    pub(crate) fn latency(&self) -> Summary {
+        self.recorder.borrow().latencies.summary()
     }
 
     /// Keeps an operation that was answered just now.
@@ -47,7 +61,9 @@ impl Run {
 pub(crate) trait Load {
     /// Does what must be there before requests are measured. Called once. No single step of it may
     /// take longer than `stall`.
-    async fn prepare(&mut self, fleet: &Fleet, stall: Duration) -> Result<()>;
+    async fn prepare(&mut self, _fleet: &Fleet, _stall: Duration) -> Result<()> {
+        Ok(())
+    }
 
     /// Starts the clients of one run. Called for the warm-up and for the measurement.
     fn spawn(&mut self, fleet: &Fleet, run: &Rc<Run>, clients: &mut JoinSet<()>);
@@ -59,7 +75,7 @@ pub(crate) async fn drive(
     fleet: &Fleet,
     run: &Rc<Run>,
     stall: Duration,
-    mut progress: Progress,
+    label: &str,
 ) {
     let mut clients = JoinSet::new();
     load.spawn(fleet, run, &mut clients);
@@ -67,6 +83,7 @@ pub(crate) async fn drive(
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     tick.tick().await;
     let mut advanced = (0, Instant::now());
+    let (shows_progress, mut shown) = (stderr().is_terminal(), 0);
     loop {
         tokio::select! {
             ended = clients.join_next() => match ended {
@@ -76,9 +93,11 @@ pub(crate) async fn drive(
             },
             _ = tick.tick() => {
                 let recorder = run.recorder.borrow();
-                progress.line(run.pacer.begun().elapsed(), &recorder);
-                if recorder.finished() != advanced.0 {
-                    advanced = (recorder.finished(), Instant::now());
+                if shows_progress {
+                    shown = print_progress(label, run, shown);
+                }
+                if recorder.finished != advanced.0 {
+                    advanced = (recorder.finished, Instant::now());
                 } else if advanced.1.elapsed() >= stall {
                     drop(recorder);
                     run.failed(Failure::Transport(format!("no request completed for {stall:?}")));
@@ -88,4 +107,20 @@ pub(crate) async fn drive(
         }
     }
     clients.shutdown().await;
+}
+
+/// Prints the progress line of one second. `shown` is the number of operations at the previous
+/// line, and the current number is returned.
+fn print_progress(label: &str, run: &Run, shown: u64) -> u64 {
+    let latency = run.latency();
+    eprintln!(
+        "{label} {:>4} s  {:>8} ops/s  p50 {}  p99 {}  max {}  errors {}",
+        run.pacer.begun.elapsed().as_secs(),
+        latency.count - shown,
+        micros(latency.p50_us),
+        micros(latency.p99_us),
+        micros(latency.max_us),
+        run.recorder.borrow().error_count(),
+    );
+    latency.count
 }

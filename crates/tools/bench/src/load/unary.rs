@@ -8,7 +8,7 @@ use crate::{
     },
     load::{fleet::Fleet, record::Recorder, run::Load, run::Run},
 };
-use anyhow::Result;
+
 use bytes::{Bytes, BytesMut};
 use std::{cell::RefCell, rc::Rc, time::Duration};
 use tokio::task::JoinSet;
@@ -65,10 +65,6 @@ impl UnaryLoad {
 }
 
 impl Load for UnaryLoad {
-    async fn prepare(&mut self, _fleet: &Fleet, _stall: Duration) -> Result<()> {
-        Ok(())
-    }
-
     fn spawn(&mut self, fleet: &Fleet, run: &Rc<Run>, clients: &mut JoinSet<()>) {
         for index in 0..self.clients {
             let channel = fleet.channel(index);

@@ -1,12 +1,11 @@
 //! The headline of the performance page: the `kubernetes` workload at each of its rates.
 
-use super::{
-    cells::{cell, number},
-    svg::{Axis, Chart, Line, Mark},
-};
-use crate::{
-    compare::{run::Comparison, table::Row},
-    report::{KUBERNETES, reached},
+use super::svg::{Axis, Chart, Line, Mark};
+use crate::report::{
+    KUBERNETES,
+    comparison::{Comparison, Row},
+    reached,
+    table::{self, cell, with_commas},
 };
 use std::fmt::Write as _;
 
@@ -46,8 +45,7 @@ impl Step<'_> {
     }
 
     fn median(&self, figure: &str, server: &str) -> Option<f64> {
-        let at = self.comparison.servers.iter().position(|name| name == server)?;
-        Some(self.row(figure)?.cells.get(at)?.as_ref()?.median)
+        self.comparison.median(self.workload, figure, server)
     }
 }
 
@@ -71,16 +69,11 @@ pub(super) fn steps(comparisons: &[Comparison]) -> Vec<Step<'_>> {
 pub(super) fn section(steps: &[Step]) -> String {
     let Some(first) = steps.first() else { return String::new() };
     let rates: Vec<_> = steps.iter().map(|step| rate(step.rate)).collect();
-    let mut out = format!(
-        "\nEach cell shows {} (ratio).\n\n\
-         | Requests/s offered | {} |\n|---|{}\n",
-        first.comparison.servers.join(" / "),
-        rates.join(" | "),
-        "---|".repeat(steps.len()),
-    );
+    let mut out = super::legend(first.comparison);
+    out += &table::header("Requests/s offered", &rates, table::LEFT);
     for (label, figure, factor) in ROWS {
         let cells: Vec<_> = steps.iter().map(|step| cell(step.row(figure), factor)).collect();
-        let _ = writeln!(out, "| {label} | {} |", cells.join(" | "));
+        out += &table::row(label, &cells);
     }
     for step in steps {
         for server in &step.comparison.servers {
@@ -94,26 +87,29 @@ pub(super) fn section(steps: &[Step]) -> String {
             }
         }
     }
-    out += "\n| Round | Seconds | Write p99, ms | Slowest request, ms | Backend commits \
-            | Compactions | Raft snapshots | WAL rotations |\n|---|--:|--:|--:|--:|--:|--:|--:|\n";
+    let columns = [
+        "Seconds",
+        "Write p99, ms",
+        "Slowest request, ms",
+        "Backend commits",
+        "Compactions",
+        "Raft snapshots",
+        "WAL rotations",
+    ];
+    out += "\n";
+    out += &table::header("Round", &columns, table::RIGHT);
     for step in steps {
         for run in step.comparison.runs.iter().filter(|run| run.workload == step.workload) {
             let Some(report) = &run.report else { continue };
             let millis =
-                |name| run.figures.get(name).map_or("-".into(), |us| number(us.value / 1e3));
+                |name| run.figures.get(name).map_or("-".into(), |us| with_commas(us.value / 1e3));
             let times =
-                [number(report.outcome.seconds), millis("write p99, us"), millis("max, us")];
+                [with_commas(report.outcome.seconds), millis("write p99, us"), millis("max, us")];
             let counts = report
                 .costs
                 .periodic_work()
                 .map(|(_, count)| count.map_or("-".into(), |count| count.to_string()));
-            let _ = writeln!(
-                out,
-                "| {} | {} | {} |",
-                run.place(),
-                times.join(" | "),
-                counts.join(" | ")
-            );
+            out += &table::row(&run.place(), &[&times[..], &counts].concat());
         }
     }
     out
@@ -134,7 +130,7 @@ pub(super) fn bars(steps: &[Step]) -> Option<String> {
 }
 
 fn rate(rate: f64) -> String {
-    number(rate).trim_end_matches(".0").to_owned()
+    with_commas(rate).trim_end_matches(".0").to_owned()
 }
 
 /// Returns each series with its chart of latency against load.
@@ -174,9 +170,12 @@ pub(super) fn charts(steps: &[Step]) -> Vec<(&'static str, Chart)> {
 mod tests {
     use super::*;
     use crate::{
-        compare::{run::RunResult, table},
         load::record::Recorder,
-        report::{Report, figures::Figures},
+        report::{
+            Report,
+            comparison::{RunResult, medians},
+            figures::Figures,
+        },
     };
     use std::time::{Duration, Instant};
 
@@ -211,7 +210,7 @@ mod tests {
             run("b", 50.0, 50.0, 4),
         ];
         let comparisons = [Comparison {
-            medians: table::medians(&servers, &runs),
+            medians: medians(&servers, &runs),
             servers,
             cores: 1,
             machine: String::new(),

@@ -1,12 +1,16 @@
 //! Plots of finished runs: latency over time, throughput against clients, latency against load.
 
 mod bars;
-pub(crate) mod cells;
+
 mod kubernetes;
 pub(crate) mod page;
 mod svg;
 
-use crate::{args::page::PlotArgs, compare::run::Comparison, load::record::Second, report::Report};
+use crate::{
+    args::page::PlotArgs,
+    load::record::Second,
+    report::{Report, comparison::Comparison},
+};
 use anyhow::{Context as _, Result, bail};
 use std::{
     collections::BTreeMap,
@@ -37,7 +41,7 @@ pub(crate) fn run(args: &PlotArgs) -> Result<()> {
 }
 
 /// Draws what a comparison has to show; the files written.
-pub(crate) fn of_comparison(comparison: &Comparison, dir: &Path) -> Result<Vec<PathBuf>> {
+fn of_comparison(comparison: &Comparison, dir: &Path) -> Result<Vec<PathBuf>> {
     fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     let mut written = Vec::new();
     let mut done: Vec<&str> = Vec::new();
@@ -76,6 +80,11 @@ pub(crate) fn of_comparison(comparison: &Comparison, dir: &Path) -> Result<Vec<P
     Ok(written)
 }
 
+/// Returns the sentence that explains the cells of a table.
+fn legend(comparison: &Comparison) -> String {
+    format!("\nEach cell shows {} (ratio).\n\n", comparison.servers.join(" / "))
+}
+
 fn write(path: &Path, chart: &Chart) -> Result<()> {
     fs::write(path, chart.draw()).with_context(|| format!("failed to write {}", path.display()))
 }
@@ -112,15 +121,9 @@ fn against_clients(comparison: &Comparison) -> Vec<(String, Vec<Line>)> {
         if size.parse() != Ok(report.clients) {
             continue;
         }
-        let median = comparison
-            .medians
-            .iter()
-            .find(|row| row.workload == run.workload && row.figure == "ops/s");
-        let at = comparison.servers.iter().position(|server| *server == run.server);
-        let cell = median.zip(at).and_then(|(row, at)| row.cells.get(at).copied().flatten());
-        if let Some(cell) = cell {
+        if let Some(median) = comparison.median(&run.workload, "ops/s", &run.server) {
             let line = families.entry(family).or_default().entry(&run.server).or_default();
-            line.insert(report.clients, cell.median);
+            line.insert(report.clients, median);
         }
     }
     let lines = |servers: BTreeMap<&str, BTreeMap<usize, f64>>| -> Vec<Line> {

@@ -1,9 +1,12 @@
 //! Generates the tables of the performance page, between two marks, and its charts.
 
-use super::{cells::cell, kubernetes};
+use super::kubernetes;
 use crate::{
     args::page::PageArgs,
-    compare::{run::Comparison, table::Row},
+    report::{
+        comparison::{Comparison, workloads},
+        table::{self, cell},
+    },
 };
 use anyhow::{Context as _, Result, ensure};
 use std::{fmt::Write as _, fs};
@@ -81,11 +84,11 @@ fn generated(comparisons: &[Comparison]) -> String {
     let mut out = kubernetes::section(&steps);
     let (mut loads, mut others) = (Vec::new(), String::new());
     for comparison in comparisons {
-        for workload in names(comparison) {
+        for workload in workloads(&comparison.runs) {
             if comparison.row(workload, THROUGHPUT).is_none() {
                 let _ = writeln!(others, "\n| {workload} | |\n|---|---|");
                 for row in comparison.medians.iter().filter(|row| row.workload == workload) {
-                    let _ = writeln!(others, "| {} | {} |", row.figure, cell(Some(row), 1.0));
+                    others += &table::row(&row.figure, &[cell(Some(row), 1.0)]);
                 }
             } else if !steps.iter().any(|step| step.workload == workload) {
                 loads.push((comparison, workload));
@@ -94,22 +97,18 @@ fn generated(comparisons: &[Comparison]) -> String {
     }
     let (background, plain): (Vec<_>, Vec<_>) =
         loads.into_iter().partition(|(comparison, name)| comparison.row(name, SLOWDOWN).is_some());
-    out += &table(LOAD, &plain);
-    out += &table(BACKGROUND, &background);
+    out += &load_table(LOAD, &plain);
+    out += &load_table(BACKGROUND, &background);
     out + &others + &conditions(comparisons) + "\n"
 }
 
-fn table(columns: Columns, loads: &[(&Comparison, &str)]) -> String {
+fn load_table(columns: Columns, loads: &[(&Comparison, &str)]) -> String {
     let Some((first, _)) = loads.first() else { return String::new() };
-    let mut out = format!(
-        "\nEach cell shows {} (ratio).\n\n| Workload | {} |\n|---|{}\n",
-        first.servers.join(" / "),
-        columns.map(|(label, ..)| label).join(" | "),
-        "---|".repeat(columns.len())
-    );
+    let mut out = super::legend(first);
+    out += &table::header("Workload", &columns.map(|(label, ..)| label), table::LEFT);
     for (comparison, workload) in loads {
         let cells = columns.map(|(_, name, factor)| cell(comparison.row(workload, name), factor));
-        let _ = writeln!(out, "| {workload} | {} |", cells.join(" | "));
+        out += &table::row(workload, &cells);
     }
     out
 }
@@ -124,39 +123,20 @@ fn conditions(comparisons: &[Comparison]) -> String {
             out += "- Rounds were too short for a steady state, or lacked some periodic work.\n";
         }
         out.extend(comparison.notes().iter().map(|note| format!("- Note: {note}.\n")));
-        for workload in names(comparison) {
-            let rows = comparison.medians.iter().filter(|row| row.workload == workload);
-            out.extend(noise(comparison, workload, rows).iter().map(|line| format!("- {line}\n")));
+        for workload in workloads(&comparison.runs) {
+            out.extend(noise(comparison, workload).iter().map(|line| format!("- {line}\n")));
         }
     }
     out
 }
 
-/// The workloads of a comparison in the order they ran.
-fn names(comparison: &Comparison) -> Vec<&str> {
-    let mut names: Vec<&str> = Vec::new();
-    for run in &comparison.runs {
-        if !names.contains(&run.workload.as_str()) {
-            names.push(&run.workload);
-        }
-    }
-    names
-}
-
 /// What casts doubt on a workload's figures.
-fn noise<'a>(
-    comparison: &Comparison,
-    workload: &str,
-    rows: impl Iterator<Item = &'a Row>,
-) -> Vec<String> {
+fn noise(comparison: &Comparison, workload: &str) -> Vec<String> {
     let mut lines = Vec::new();
-    for row in rows {
-        for (server, cell) in comparison.servers.iter().zip(&row.cells) {
-            let Some(cell) = cell else { continue };
-            if row.figure == "other cores (noise)" && cell.median > DISTURBED_CORES {
-                let busy = cell.median;
-                lines.push(format!("{workload}, {server}: other processes used {busy:.2} cores"));
-            }
+    for server in &comparison.servers {
+        let busy = comparison.median(workload, "other cores (noise)", server);
+        if let Some(busy) = busy.filter(|busy| *busy > DISTURBED_CORES) {
+            lines.push(format!("{workload}, {server}: other processes used {busy:.2} cores"));
         }
     }
     for run in comparison.runs.iter().filter(|run| run.workload == workload) {

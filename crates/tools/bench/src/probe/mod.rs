@@ -22,7 +22,7 @@ use crate::{
 };
 use api::etcdserverpb::{StatusRequest, StatusResponse};
 use disk::Disks;
-use procfs::{CpuTime, MachineTime, Memory};
+use procfs::Memory;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub(crate) struct Probe {
     targets: Vec<Target>,
     disks: Option<Disks>,
     /// An endpoint of the first member without TLS.
-    metrics: Option<Endpoint>,
+    pub(crate) metrics: Option<Endpoint>,
 }
 
 /// Asks a member whether it is the leader or a follower.
@@ -61,9 +61,9 @@ pub(crate) async fn role(target: &Target) -> Role {
 /// One reading.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reading {
-    server_cpu: Option<CpuTime>,
-    client_cpu: Option<CpuTime>,
-    machine: Option<MachineTime>,
+    server_cpu: Option<Duration>,
+    client_cpu: Option<Duration>,
+    machine: Option<Duration>,
     write_bytes: Option<u64>,
     disk_bytes: Option<u64>,
     disk_shared: bool,
@@ -77,14 +77,9 @@ pub(crate) struct Reading {
 impl Probe {
     /// Probes the processes `pids`, and the members at `targets`.
     pub(crate) fn new(pids: &[u32], targets: &[Target]) -> Self {
-        let plain = targets.first().filter(|first| first.scheme() == tls::Scheme::Plain);
-        let metrics = plain.map(|first| first.endpoint().clone());
+        let plain = targets.first().filter(|first| first.scheme == tls::Scheme::Plain);
+        let metrics = plain.map(|first| first.endpoint.clone());
         Self { pids: pids.to_vec(), targets: targets.to_vec(), disks: Disks::of(pids), metrics }
-    }
-
-    /// Reads the metrics from `endpoint` instead, if one is given.
-    pub(crate) fn with_metrics_at(self, endpoint: Option<Endpoint>) -> Self {
-        Self { metrics: endpoint.or(self.metrics), ..self }
     }
 
     /// Runs `work`, and returns the mean of the private memory during it in KiB. A single reading
@@ -149,7 +144,7 @@ impl Probe {
     fn processes(&self) -> Reading {
         let threads: Option<_> = self.pids.iter().map(|pid| Threads::read(*pid)).collect();
         Reading {
-            server_cpu: self.sum(|pid| procfs::cpu_time(pid).map(|time| time.0)).map(CpuTime),
+            server_cpu: self.sum(procfs::cpu_time),
             memory: self.memory(),
             client_cpu: procfs::cpu_time(std::process::id()),
             machine: procfs::machine_time(),
@@ -256,9 +251,9 @@ pub(crate) fn costs(
 ) -> Costs {
     let ops = ops as f64;
     let seconds = elapsed.as_secs_f64();
-    let server = before.server_cpu.zip(after.server_cpu).map(|(a, b)| b.since(a));
-    let client = before.client_cpu.zip(after.client_cpu).map(|(a, b)| b.since(a));
-    let machine = before.machine.zip(after.machine).map(|(a, b)| b.busy_since(a));
+    let server = before.server_cpu.zip(after.server_cpu).map(|(a, b)| b.saturating_sub(a));
+    let client = before.client_cpu.zip(after.client_cpu).map(|(a, b)| b.saturating_sub(a));
+    let machine = before.machine.zip(after.machine).map(|(a, b)| b.saturating_sub(a));
     let ours = server.unwrap_or_default() + client.unwrap_or_default();
     let written = before.write_bytes.zip(after.write_bytes).map(|(a, b)| b.saturating_sub(a));
     let on_disk = before.disk_bytes.zip(after.disk_bytes).map(|(a, b)| b.saturating_sub(a));
@@ -305,9 +300,9 @@ mod tests {
 
     fn reading(server: u64, client: u64, busy: u64, written: u64, syncs: f64) -> Reading {
         Reading {
-            server_cpu: Some(CpuTime(Duration::from_millis(server))),
-            client_cpu: Some(CpuTime(Duration::from_millis(client))),
-            machine: Some(MachineTime { busy: Duration::from_millis(busy) }),
+            server_cpu: Some(Duration::from_millis(server)),
+            client_cpu: Some(Duration::from_millis(client)),
+            machine: Some(Duration::from_millis(busy)),
             write_bytes: Some(written),
             disk_bytes: Some(2 * written),
             metrics: Some(DiskMetrics {

@@ -6,31 +6,6 @@ use std::{fs, time::Duration};
 /// Linux has no higher process ID, and a much higher one would wrap around in the ID of a clock.
 const PID_MAX: libc::pid_t = 1 << 22;
 
-/// Processor time of a process, user and system, its ended threads included.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct CpuTime(pub(crate) Duration);
-
-impl CpuTime {
-    /// Time since an earlier reading.
-    pub(crate) fn since(self, earlier: Self) -> Duration {
-        self.0.saturating_sub(earlier.0)
-    }
-}
-
-/// Processor time that the machine spent on anything.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MachineTime {
-    /// All but idle and waiting for disks; stolen time counts as busy.
-    pub(crate) busy: Duration,
-}
-
-impl MachineTime {
-    /// Busy time since an earlier reading.
-    pub(crate) fn busy_since(self, earlier: Self) -> Duration {
-        self.busy.saturating_sub(earlier.busy)
-    }
-}
-
 /// Memory of a process in KiB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Memory {
@@ -56,7 +31,7 @@ impl std::ops::Add for Memory {
 
 /// Returns the CPU time of process `pid` from its clock. The ticks of `/proc/PID/stat` are too coarse
 /// for a server under a light load.
-pub(crate) fn cpu_time(pid: u32) -> Option<CpuTime> {
+pub(crate) fn cpu_time(pid: u32) -> Option<Duration> {
     let pid = libc::pid_t::try_from(pid).ok().filter(|pid| (1..=PID_MAX).contains(pid))?;
     let mut clock = 0;
     // SAFETY: zeros are a valid `timespec`, and both calls only write to the variables given to them.
@@ -66,7 +41,7 @@ pub(crate) fn cpu_time(pid: u32) -> Option<CpuTime> {
             && libc::clock_gettime(clock, &raw mut time) == 0;
         read.then_some(time)?
     };
-    Some(CpuTime(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?)))
+    Some(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
 }
 
 /// Bytes process `pid` sent to the block layer; needs the rights of its owner.
@@ -90,18 +65,13 @@ pub(crate) fn reset_peak(pid: u32) -> bool {
 }
 
 /// Processor time of the machine.
-pub(crate) fn machine_time() -> Option<MachineTime> {
+pub(crate) fn machine_time() -> Option<Duration> {
     let ticks = parse_busy_ticks(&fs::read_to_string("/proc/stat").ok()?)?;
-    Some(MachineTime { busy: of_ticks(ticks) })
+    Some(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
 fn read(pid: u32, file: &str) -> Option<String> {
     fs::read_to_string(format!("/proc/{pid}/{file}")).ok()
-}
-
-fn of_ticks(ticks: u64) -> Duration {
-    let per_second = rustix::param::clock_ticks_per_second();
-    Duration::from_secs_f64(ticks as f64 / per_second as f64)
 }
 
 fn parse_io(io: &str, name: &str) -> Option<u64> {
@@ -159,7 +129,7 @@ mod tests {
         let pid = std::process::id();
         assert!(cpu_time(pid).is_some());
         assert!(memory(pid).is_some_and(|memory| memory.rss_kib > 0));
-        assert!(machine_time().is_some_and(|time| time.busy > Duration::ZERO));
+        assert!(machine_time().is_some_and(|time| time > Duration::ZERO));
         assert_eq!(cpu_time(u32::MAX), None);
     }
 }

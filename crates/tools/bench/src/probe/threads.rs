@@ -93,7 +93,7 @@ impl Threads {
                 Some((id, parse(&read("status")?, &read("schedstat")?)?))
             })
             .collect();
-        let cpu = procfs::cpu_time(pid)?.0;
+        let cpu = procfs::cpu_time(pid)?;
         (!by_id.is_empty()).then_some(Self { cpu, by_id })
     }
 

@@ -9,6 +9,7 @@ use crate::{
     report::Report,
 };
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// Which of two values of a figure is the better one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,12 +51,20 @@ impl Figures {
         }
     }
 
-    /// Appends the memory of a server.
+    /// Appends a time in milliseconds, for which lower is better.
+    pub(crate) fn push_ms(&mut self, name: &str, time: Duration) {
+        self.push(name, time.as_secs_f64() * 1e3, Better::Lower);
+    }
+
+    /// Appends a size in MiB, for which lower is better.
+    pub(crate) fn push_mib(&mut self, name: &str, kib: u64) {
+        self.push(name, kib as f64 / 1024.0, Better::Lower);
+    }
+
     pub(crate) fn push_memory(&mut self, memory: &Memory) {
-        let mib = |kib: u64| kib as f64 / 1024.0;
-        self.push("RSS, MiB", mib(memory.rss_kib), Better::Lower);
-        self.push("private memory, MiB", mib(memory.rss_anon_kib), Better::Lower);
-        self.push("RSS peak, MiB", mib(memory.peak_rss_kib), Better::Lower);
+        self.push_mib("RSS, MiB", memory.rss_kib);
+        self.push_mib("private memory, MiB", memory.rss_anon_kib);
+        self.push_mib("RSS peak, MiB", memory.peak_rss_kib);
     }
 
     /// Appends the CPU time and context switches of each kind of thread, for each role.

@@ -1,6 +1,8 @@
 //! What a load is reported as: one value that is printed, written as JSON, and compared.
 
+pub(crate) mod comparison;
 pub(crate) mod figures;
+pub(crate) mod table;
 pub(crate) mod text;
 
 use crate::{

@@ -55,7 +55,7 @@ fn outcome_lines(out: &mut String, outcome: &Outcome) {
         out.push_str("  errors       none\n");
     }
     for error in &outcome.errors {
-        let _ = writeln!(out, "  errors       {} x {}: {}", error.count, error.code, error.text);
+        let _ = writeln!(out, "  errors       {error}");
     }
 }
 

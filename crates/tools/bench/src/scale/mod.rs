@@ -1,9 +1,12 @@
 //! `scale`: one store that grows from size to size, and what it costs at each.
 
 mod store;
-mod table;
 
-use crate::{args::compare::ScaleArgs, compare::run::RunResult, launch::Program, report::emit};
+use crate::{
+    args::compare::ScaleArgs,
+    launch::Program,
+    report::{comparison::RunResult, emit, table},
+};
 use anyhow::{Result, ensure};
 use store::Store;
 
@@ -28,6 +31,6 @@ pub(crate) async fn run(args: &ScaleArgs) -> Result<bool> {
         }
     }
     let names: Vec<_> = servers.iter().map(|server| server.name.clone()).collect();
-    emit(&runs, &table::text(&names, &args.keys, &runs), args.json.as_deref())?;
+    emit(&runs, &table::scale(&names, &args.keys, &runs), args.json.as_deref())?;
     Ok(runs.iter().all(|run| run.error.is_none()))
 }

@@ -3,22 +3,15 @@
 use crate::{
     args::compare::ScaleArgs,
     compare::workloads,
-    grpc::{
-        channel::{Channel, Keep},
-        frame,
-        method::Method,
-        stream,
-        target::Target,
-    },
-    launch::{Home, Ports, Program, Server},
-    load::{payload::KeySpace, record::Outcome, unary::UnaryLoad},
-    probe::procfs,
+    grpc::{frame::framed, method::Method, stream},
+    launch::{Program, Server},
+    load::{fill::Filling, payload::KeySpace, record::Outcome},
     report::figures::{Better, Figures},
-    verbs::{self, Filling, beside, txn},
+    verbs::{self, beside, txn},
 };
 use anyhow::{Context as _, Result, bail, ensure};
 use api::etcdserverpb::{CompactionRequest, RangeRequest};
-use bytes::BytesMut;
+
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
@@ -50,8 +43,7 @@ pub(super) struct Store<'a> {
     args: &'a ScaleArgs,
     program: Program,
     server: Server,
-    home: Home,
-    ports: Ports,
+
     space: KeySpace,
     keys: u64,
     value_bytes: usize,
@@ -63,12 +55,10 @@ impl<'a> Store<'a> {
     /// Starts an empty server.
     pub(super) async fn start(program: &Program, args: &'a ScaleArgs) -> Result<Self> {
         let space = KeySpace::new(PREFIX, KEY_BYTES, args.keys.last().copied().unwrap_or(0))?;
-        let (program, home) = (program.with(&FLAGS), Home::create(&args.host)?);
-        let ports = Ports::free()?;
-        let mut server = Server::start(&program, &home, ports)?;
-        server.ready(&home).await?;
+        let program = program.with(&FLAGS);
+        let server = Server::start(&program, &args.host).await?;
         let (value_bytes, empty_bytes) = (args.values.values(0).next().len(), private(&server)?);
-        Ok(Self { args, program, server, home, ports, space, keys: 0, value_bytes, empty_bytes })
+        Ok(Self { args, program, server, space, keys: 0, value_bytes, empty_bytes })
     }
 
     /// Grows to `keys` and adds the figures of that size.
@@ -87,7 +77,7 @@ impl<'a> Store<'a> {
             first.fill(self.args.keys[0], &mut Figures::default()).await?;
             first.restart(&mut Figures::default()).await?;
             // Some machines drop pages that were not used for seconds.
-            self.home.warm()?;
+            self.server.dir.warm()?;
             for (name, verb) in [("get", "range"), ("put", "put")] {
                 self.load_in_turn(&first, (name, verb), figures).await?;
             }
@@ -95,28 +85,23 @@ impl<'a> Store<'a> {
         Ok(())
     }
 
-    fn target(&self) -> Target {
-        Target::plain(self.server.endpoint().clone())
-    }
-
     async fn compact(&self) -> Result<()> {
-        let revision = beside::revision(&[self.target()], &self.space).await?;
+        let revision = beside::revision(&self.server.target(), &self.space).await?;
         let request = CompactionRequest { revision, physical: true };
-        let mut channel = Channel::connect(&self.target()).await?;
-        beside::call(&mut channel, Method::Compact, &request, Keep::Nothing).await?;
-        Ok(())
+        let mut channel = self.server.connect().await?;
+        beside::call(&mut channel, Method::Compact, &request).await
     }
 
     async fn fill(&mut self, keys: u64, figures: &mut Figures) -> Result<()> {
         let (begun, added) = (Instant::now(), keys - self.keys);
-        let filling = Filling { targets: &[self.target()], connections: 4, stall: STALL };
+        let filling = Filling { targets: &[self.server.target()], connections: 4, stall: STALL };
         let most = (TXN_BYTES_MAX / self.value_bytes.max(1)).clamp(1, TXN_OPS_MAX) as u64;
         for (ops, clients, end) in [(most, 16, keys.saturating_sub(SINGLE_PUTS)), (1, 128, keys)] {
             let count = end.saturating_sub(self.keys) / ops;
             if count > 0 {
                 let values = self.args.values.values(self.keys);
                 let puts = txn::Puts::filling(self.space.clone(), values, ops);
-                filling.run(UnaryLoad::new(puts.starting_at(self.keys), clients), count).await?;
+                filling.run(puts.starting_at(self.keys), clients, count).await?;
                 self.keys += count * ops;
             }
         }
@@ -129,19 +114,15 @@ impl<'a> Store<'a> {
         self.server.kill()?;
         let dying = killed.elapsed();
         // Not before the kill: the server would get time to put its files in order.
-        self.home.warm()?;
-        let started = Instant::now();
-        self.server = Server::start(&self.program, &self.home, self.ports)?;
-        self.server.ready(&self.home).await?;
-        let took = dying + started.elapsed();
-        figures.push("kill -9 to read, ms", took.as_secs_f64() * 1e3, Better::Lower);
+        self.server.dir.warm()?;
+        figures.push_ms("kill -9 to read, ms", dying + self.server.restart().await?);
         sleep(self.args.rest).await;
         let private = private(&self.server)?;
         for (name, value) in [
             ("private memory, MiB", private / MIB),
             ("private bytes a key", (private - self.empty_bytes) / self.keys as f64),
-            ("store on disk, MiB", self.home.store_bytes()? as f64 / MIB),
-            ("with the log, MiB", self.home.data_bytes()? as f64 / MIB),
+            ("store on disk, MiB", self.server.dir.backend_bytes()? as f64 / MIB),
+            ("with the log, MiB", self.server.dir.data_bytes()? as f64 / MIB),
         ] {
             figures.push(name, value, Better::Lower);
         }
@@ -151,13 +132,12 @@ impl<'a> Store<'a> {
     /// Lists all keys by `RangeStream`. A server without that method gets no figures.
     async fn list(&self, figures: &mut Figures) -> Result<()> {
         let (key, range_end) = (self.space.key(0), self.space.key(self.keys));
-        let mut message = BytesMut::new();
-        frame::encode(&RangeRequest { key, range_end, ..RangeRequest::default() }, &mut message);
+        let request = framed(&RangeRequest { key, range_end, ..RangeRequest::default() });
         let idle = private(&self.server)?;
-        let mut channel = Channel::connect(&self.target()).await?;
+        let mut channel = self.server.connect().await?;
         let begun = Instant::now();
         let (mut sender, mut receiver) = stream::open(&mut channel, Method::RangeStream).await?;
-        sender.send(message.freeze())?;
+        sender.send(request)?;
         sender.close()?;
         let (mut first, mut last, mut peak, mut bytes) = (None, begun, idle, 0);
         loop {
@@ -179,13 +159,9 @@ impl<'a> Store<'a> {
             bytes >= least,
             "the list returned {bytes} bytes, but the keys and values take at least {least}"
         );
-        for (name, value) in [
-            ("list: first answer, ms", (first.unwrap_or(last) - begun).as_secs_f64() * 1e3),
-            ("list: last answer, ms", (last - begun).as_secs_f64() * 1e3),
-            ("list: peak above idle, MiB", (peak - idle) / MIB),
-        ] {
-            figures.push(name, value, Better::Lower);
-        }
+        figures.push_ms("list: first answer, ms", first.unwrap_or(last) - begun);
+        figures.push_ms("list: last answer, ms", last - begun);
+        figures.push("list: peak above idle, MiB", (peak - idle) / MIB, Better::Lower);
         Ok(())
     }
 
@@ -226,8 +202,7 @@ impl<'a> Store<'a> {
 
     /// Reads the microseconds of processor time that the server has used.
     fn cpu_us(&self) -> Result<f64> {
-        let time = procfs::cpu_time(self.server.pid()).context("failed to read the CPU time")?;
-        Ok(time.0.as_secs_f64() * 1e6)
+        Ok(self.server.cpu_time()?.as_secs_f64() * 1e6)
     }
 
     /// Runs a verb on keys drawn from all.
@@ -242,11 +217,11 @@ impl<'a> Store<'a> {
             self.keys
         ))?;
         let load = verb.load_mut();
-        load.endpoints = vec![self.server.endpoint().clone()];
+        load.endpoints = vec![self.server.endpoint.clone()];
         (load.warmup, load.duration) = (Duration::ZERO, Some(duration));
         let report = verbs::run(&verb).await?;
         if let Some(error) = report.outcome.errors.first() {
-            bail!("{} x {}: {}", error.count, error.code, error.text);
+            bail!("{error}");
         }
         Ok(report.outcome)
     }
@@ -254,7 +229,5 @@ impl<'a> Store<'a> {
 
 /// Reads the bytes of a server's private memory.
 fn private(server: &Server) -> Result<f64> {
-    let memory =
-        procfs::memory(server.pid()).context("failed to read the server's memory usage")?;
-    Ok(memory.rss_anon_kib as f64 * 1024.0)
+    Ok(server.memory()?.rss_anon_kib as f64 * 1024.0)
 }

@@ -2,19 +2,13 @@
 
 use crate::{
     args::compare::{HostArgs, IdleArgs},
-    grpc::{
-        channel::{Channel, Keep},
-        endpoint::Endpoint,
-        frame::framed,
-        method::Method,
-        target::Target,
-    },
-    launch::{Home, Ports, Program, Server},
+    grpc::{channel::Keep, frame::framed, method::Method},
+    launch::{Program, Server},
     load::payload::{KeySpace, Values},
-    probe::procfs,
     report::{
         emit,
         figures::{Better, Figures},
+        table,
     },
 };
 use anyhow::{Context as _, Result};
@@ -23,47 +17,43 @@ use bytes::Bytes;
 use std::time::Duration;
 
 /// Keys of a small use, each put once and read once.
-pub(crate) const USED_KEYS: u64 = 1000;
+const USED_KEYS: u64 = 1000;
 /// Bytes of such a key.
 const KEY_BYTES: usize = 16;
 /// Bytes of such a value.
-pub(crate) const VALUE_BYTES: usize = 256;
+const VALUE_BYTES: usize = 256;
 
 /// Runs the verb.
 pub(crate) async fn run(args: &IdleArgs) -> Result<()> {
     let program = Program::new("server", &args.server, &args.host)?;
     let figures = measure(&program, &args.host, args.rest).await?;
-    emit(&figures, &super::lines("idle", &figures), args.json.as_deref())
+    emit(&figures, &table::single("idle", &figures), args.json.as_deref())
 }
 
 /// Starts `program`, lets it rest, reads its figures, uses it a little, lets it rest as long again.
 pub(crate) async fn measure(program: &Program, host: &HostArgs, rest: Duration) -> Result<Figures> {
-    let home = Home::create(host)?;
-    let mut server = Server::start(program, &home, Ports::free()?)?;
-    let started = server.ready(&home).await?;
-    let before = procfs::cpu_time(server.pid()).context("failed to read the server's CPU time")?;
-    tokio::time::sleep(rest).await;
-    let after = procfs::cpu_time(server.pid()).context("failed to read the server's CPU time")?;
-    let memory =
-        procfs::memory(server.pid()).context("failed to read the server's memory usage")?;
-    use_a_little(server.endpoint()).await.context("failed to write and read the test keys")?;
-    tokio::time::sleep(rest).await;
-    let used = procfs::memory(server.pid()).context("failed to read the server's memory usage")?;
-    server.stop().await?;
-
+    let mut server = Server::spawn(program, host)?;
     let mut figures = Figures::default();
-    figures.push("first start to read, ms", started.as_secs_f64() * 1e3, Better::Lower);
-    let cpu = after.since(before).as_secs_f64() * 1e3 / rest.as_secs_f64().max(1e-3);
+    figures.push_ms("first start to read, ms", server.ready().await?);
+
+    let before = server.cpu_time()?;
+    tokio::time::sleep(rest).await;
+    let cpu = (server.cpu_time()? - before).as_secs_f64() * 1e3 / rest.as_secs_f64().max(1e-3);
     figures.push("CPU at rest, ms/s", cpu, Better::Lower);
-    figures.push_memory(&memory);
-    figures.push("RSS after use, MiB", used.rss_kib as f64 / 1024.0, Better::Lower);
-    figures.push("private after use, MiB", used.rss_anon_kib as f64 / 1024.0, Better::Lower);
+    figures.push_memory(&server.memory()?);
+
+    use_a_little(&server).await.context("failed to write and read the test keys")?;
+    tokio::time::sleep(rest).await;
+    let used = server.memory()?;
+    figures.push_mib("RSS after use, MiB", used.rss_kib);
+    figures.push_mib("private after use, MiB", used.rss_anon_kib);
+    server.stop().await?;
     Ok(figures)
 }
 
 /// One client puts some keys, reads them one by one, and lists them; then it goes.
-async fn use_a_little(endpoint: &Endpoint) -> Result<()> {
-    let mut channel = Channel::connect(&Target::plain(endpoint.clone())).await?;
+async fn use_a_little(server: &Server) -> Result<()> {
+    let mut channel = server.connect().await?;
     for (method, message) in requests()? {
         channel.unary(method, message, Keep::Nothing).await?;
     }

@@ -11,24 +11,23 @@ use crate::{
     args::load::{Beside, LoadArgs},
     grpc::{
         channel::{Channel, Keep},
-        frame,
+        frame::framed,
         method::Method,
-        status::Failure,
         target::Target,
     },
     load::{
+        fill::Filling,
         payload::{KeySpace, Values},
-        unary::UnaryLoad,
     },
     runtime,
-    verbs::{Filling, lease::Numbered, range::bounds, txn},
+    verbs::{lease::Grants, range::bounds, txn},
 };
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use api::etcdserverpb::{
     CompactionRequest, DefragmentRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     RangeRequest, RangeResponse, SnapshotRequest,
 };
-use bytes::{Bytes, BytesMut};
+
 use executor::priority;
 use prost::Message;
 use std::{
@@ -97,14 +96,15 @@ impl Disturbance {
         };
         let keys = args.beside_keys.div_ceil(rounds).max(FILL_OPS);
         let space = KeySpace::new(PREFIX, KEY_BYTES, keys)?;
-        let from = revision(targets, &space).await? + 1;
+        let first = targets.first().context("at least one endpoint is required")?;
+        let from = revision(first, &space).await? + 1;
         let rounds = if kind == Beside::Leases { 0 } else { rounds };
         for round in 0..rounds {
             let values = Values::new(args.beside_val_size, round);
             let puts = txn::Puts::filling(space.clone(), values, FILL_OPS);
             let filling = Filling { targets, connections: FILL_CONNECTIONS, stall: FILL_STALL };
             let count = space.len().div_ceil(FILL_OPS);
-            filling.run(UnaryLoad::new(puts, FILL_CLIENTS), count).await?;
+            filling.run(puts, FILL_CLIENTS, count).await?;
         }
         let (watchers, leases, ttl) = (args.beside_watchers, args.beside_keys, args.beside_ttl);
         Ok(Self { kind, space, targets: targets.to_vec(), from, watchers, leases, ttl })
@@ -117,7 +117,7 @@ impl Disturbance {
         }
         let targets = &self.targets;
         let filling = Filling { targets, connections: FILL_CONNECTIONS, stall: FILL_STALL };
-        filling.run(UnaryLoad::new(Numbered::new(self.ttl), GRANT_CLIENTS), self.leases).await
+        filling.run(Grants::numbered(self.ttl), GRANT_CLIENTS, self.leases).await
     }
 
     /// Begins.
@@ -136,57 +136,48 @@ impl Disturbance {
 
     /// Does it until it is done, or told to stop; how often it was done.
     async fn run(self, stop: &AtomicBool) -> Result<u64> {
-        let target = self.targets.first().context("at least one endpoint is required")?;
-        let mut done = 0;
+        let target = &self.targets[0];
         match self.kind {
-            Beside::Lists => return self.list(stop).await,
+            Beside::Lists => self.list(stop).await,
             Beside::CatchUp => {
-                return catch_up::run(target, &self.space, self.from, self.watchers, stop).await;
+                catch_up::run(target, &self.space, self.from, self.watchers, stop).await
             }
-            Beside::Leases => return self.await_expiry(stop).await,
+            Beside::Leases => self.await_expiry(stop).await,
             Beside::Compaction => {
-                let revision = revision(&self.targets, &self.space).await?;
-                let mut channel = Channel::connect(target).await?;
-                let compaction = CompactionRequest { revision, physical: true };
-                call(&mut channel, Method::Compact, &compaction, Keep::Nothing).await?;
-                done += 1;
+                let revision = revision(target, &self.space).await?;
+                let request = CompactionRequest { revision, physical: true };
+                call(&mut Channel::connect(target).await?, Method::Compact, &request).await?;
+                Ok(1)
             }
             Beside::Snapshot => {
+                let mut done = 0;
                 while !stop.load(Ordering::Relaxed) {
-                    let mut channel = Channel::connect(target).await?;
                     let request = SnapshotRequest::default();
-                    call(&mut channel, Method::Snapshot, &request, Keep::Nothing).await?;
+                    call(&mut Channel::connect(target).await?, Method::Snapshot, &request).await?;
                     done += 1;
                 }
+                Ok(done)
             }
             Beside::Defrag => {
-                let mut channel = Channel::connect(target).await?;
                 let request = DefragmentRequest::default();
-                call(&mut channel, Method::Defragment, &request, Keep::Nothing).await?;
-                done += 1;
+                call(&mut Channel::connect(target).await?, Method::Defragment, &request).await?;
+                Ok(1)
             }
         }
-        Ok(done)
     }
 
     /// Looks at each lease in turn until it is gone; how many are.
     async fn await_expiry(&self, stop: &AtomicBool) -> Result<u64> {
-        let mut channel =
-            Channel::connect(self.targets.first().context("at least one endpoint is required")?)
-                .await?;
+        let mut channel = Channel::connect(&self.targets[0]).await?;
         // The last ones granted go last, though not in the order of their numbers.
         let looked_at = [self.leases / 2, self.leases].into_iter().filter(|id| *id > 0);
         let mut gone = 0;
         for id in looked_at {
             let request = LeaseTimeToLiveRequest { id: id as i64, keys: false };
             while !stop.load(Ordering::Relaxed) {
-                let answer =
-                    call(&mut channel, Method::LeaseTimeToLive, &request, Keep::Message).await?;
-                if LeaseTimeToLiveResponse::decode(answer)
-                    .context("failed to decode a response")?
-                    .ttl
-                    < 0
-                {
+                let response: LeaseTimeToLiveResponse =
+                    query(&mut channel, Method::LeaseTimeToLive, &request).await?;
+                if response.ttl < 0 {
                     gone = id;
                     break;
                 }
@@ -208,7 +199,7 @@ impl Disturbance {
             listers.spawn_local(async move {
                 let mut done = 0;
                 while !stopping.load(Ordering::Relaxed) {
-                    call(&mut channel, Method::Range, &range, Keep::Nothing).await?;
+                    call(&mut channel, Method::Range, &range).await?;
                     done += 1;
                 }
                 anyhow::Ok(done)
@@ -244,28 +235,30 @@ impl Disturbing {
     }
 }
 
-/// The revision of the store now.
-pub(crate) async fn revision(targets: &[Target], space: &KeySpace) -> Result<i64> {
-    let mut channel =
-        Channel::connect(targets.first().context("at least one endpoint is required")?).await?;
+/// Returns the current revision of the key space.
+pub(crate) async fn revision(target: &Target, space: &KeySpace) -> Result<i64> {
+    let mut channel = Channel::connect(target).await?;
     let range = RangeRequest { key: space.key(0), ..RangeRequest::default() };
-    let answer = call(&mut channel, Method::Range, &range, Keep::Message).await?;
-    let header = RangeResponse::decode(answer).context("failed to decode a response")?.header;
-    Ok(header.context("the response has no header")?.revision)
+    let response: RangeResponse = query(&mut channel, Method::Range, &range).await?;
+    Ok(response.header.context("the response has no header")?.revision)
 }
 
-/// One call of `method`.
+/// Calls `method` and discards the response. An error names the method.
 pub(crate) async fn call(
     channel: &mut Channel,
     method: Method,
     request: &impl Message,
-    keep: Keep,
-) -> Result<Bytes> {
-    let mut message = BytesMut::new();
-    frame::encode(request, &mut message);
-    match channel.unary(method, message.freeze(), keep).await {
-        Ok(answer) => Ok(answer.message),
-        Err(failure @ Failure::Status { .. }) => bail!("{}: {failure}", method.path()),
-        Err(failure) => Err(failure).with_context(|| method.path().to_owned()),
-    }
+) -> Result<()> {
+    channel.call(method, request).await.context(method.path())
+}
+
+/// Calls `method` and decodes the response.
+async fn query<M: Message + Default>(
+    channel: &mut Channel,
+    method: Method,
+    request: &impl Message,
+) -> Result<M> {
+    let reply =
+        channel.unary(method, framed(request), Keep::Message).await.context(method.path())?;
+    M::decode(reply.message).context("failed to decode a response")
 }

@@ -19,49 +19,34 @@ use anyhow::{Context as _, Result};
 use api::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
 };
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use prost::Message as _;
 use std::{rc::Rc, time::Duration};
 use tokio::{task::JoinSet, time::timeout};
 
-/// Grants of leases whose ids the server chooses.
+/// Lease grants.
 #[derive(Debug)]
 pub(crate) struct Grants {
     ttl: i64,
+    /// The last lease ID, or `None` if the server chooses the IDs.
+    last_id: Option<i64>,
 }
 
 impl Grants {
-    /// The grants of a command line.
-    pub(crate) fn new(args: &LeaseArgs) -> Self {
-        Self { ttl: args.ttl }
+    pub(crate) fn new(ttl: i64) -> Self {
+        Self { ttl, last_id: None }
+    }
+
+    /// Returns grants with the IDs 1, 2, 3 and so on.
+    pub(crate) fn numbered(ttl: i64) -> Self {
+        Self { ttl, last_id: Some(0) }
     }
 }
 
 impl Requests for Grants {
     fn next(&mut self, message: &mut BytesMut) -> Call {
-        frame::encode(&LeaseGrantRequest { ttl: self.ttl, id: 0 }, message);
-        Call { method: Method::LeaseGrant, ticket: 0 }
-    }
-}
-
-/// Grants of leases with the ids 1, 2, ...
-#[derive(Debug)]
-pub(crate) struct Numbered {
-    ttl: i64,
-    last: i64,
-}
-
-impl Numbered {
-    /// Leases that live for `ttl` seconds.
-    pub(crate) fn new(ttl: i64) -> Self {
-        Self { ttl, last: 0 }
-    }
-}
-
-impl Requests for Numbered {
-    fn next(&mut self, message: &mut BytesMut) -> Call {
-        self.last += 1;
-        frame::encode(&LeaseGrantRequest { ttl: self.ttl, id: self.last }, message);
+        self.last_id = self.last_id.map(|id| id + 1);
+        frame::encode(&LeaseGrantRequest { ttl: self.ttl, id: self.last_id.unwrap_or(0) }, message);
         Call { method: Method::LeaseGrant, ticket: 0 }
     }
 }
@@ -84,10 +69,9 @@ impl KeepAliveLoad {
 impl Load for KeepAliveLoad {
     async fn prepare(&mut self, fleet: &Fleet, stall: Duration) -> Result<()> {
         for index in 0..self.clients {
-            let mut message = BytesMut::new();
-            frame::encode(&LeaseGrantRequest { ttl: self.ttl, id: 0 }, &mut message);
+            let request = frame::framed(&LeaseGrantRequest { ttl: self.ttl, id: 0 });
             let mut channel = fleet.channel(index);
-            let grant = channel.unary(Method::LeaseGrant, message.freeze(), Keep::Message);
+            let grant = channel.unary(Method::LeaseGrant, request, Keep::Message);
             let answer = timeout(stall, grant).await.context("timed out granting a lease")?;
             let answer = answer.context("failed to grant a lease")?;
             self.leases.push(LeaseGrantResponse::decode(answer.message)?.id);
@@ -109,9 +93,7 @@ impl Load for KeepAliveLoad {
 
 /// Renews `lease` until the load is over.
 async fn keep_alive(mut channel: Channel, lease: i64, run: &Run) -> Result<(), Failure> {
-    let mut framed = BytesMut::new();
-    frame::encode(&LeaseKeepAliveRequest { id: lease }, &mut framed);
-    let framed: Bytes = framed.freeze();
+    let framed = frame::framed(&LeaseKeepAliveRequest { id: lease });
     let (mut sender, mut receiver) = stream::open(&mut channel, Method::LeaseKeepAlive).await?;
     while let Some(start) = run.pacer.next_start().await {
         sender.send(framed.clone())?;

@@ -16,26 +16,22 @@ use crate::{
         Verb,
         load::{LoadArgs, PutArgs},
     },
-    grpc::{
-        endpoint::Endpoint,
-        method::Method,
-        target::{self, Target},
-    },
+    grpc::{endpoint::Endpoint, method::Method, target},
     load::{
+        fill::Filling,
         fleet::Fleet,
-        pace::{Limit, Pacer},
+        pace::Limit,
         payload::{KeySpace, Values},
         record::ratio,
         run::{Load, Run, drive},
-        unary::UnaryLoad,
+        unary::{Requests, UnaryLoad},
     },
     probe::{Probe, costs},
-    progress::Progress,
     report::Report,
 };
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result};
 use executor::priority;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Clients that fill a key space.
 const FILL_CLIENTS: usize = 128;
@@ -57,15 +53,10 @@ pub(crate) async fn run(verb: &Verb) -> Result<Report> {
             measure(name, load, kubernetes::ControlPlane::new(args).await?).await
         }
         Verb::Put(args) => measure(name, load, unary(put::Puts::new(args)?, load)).await,
-        Verb::Range(args) => {
-            let ranges = range::Ranges::new(args, Method::Range)?;
-            if args.fill {
-                fill(&args.put).await?;
-            }
-            measure(name, load, unary(ranges, load)).await
-        }
-        Verb::RangeStream(args) => {
-            let ranges = range::Ranges::new(args, Method::RangeStream)?;
+        Verb::Range(args) | Verb::RangeStream(args) => {
+            let method =
+                if let Verb::Range(_) = verb { Method::Range } else { Method::RangeStream };
+            let ranges = range::Ranges::new(args, method)?;
             if args.fill {
                 fill(&args.put).await?;
             }
@@ -88,12 +79,14 @@ pub(crate) async fn run(verb: &Verb) -> Result<Report> {
         }
         Verb::WatchGet(args) => measure(name, load, watch_get::CatchUps::new(args)?).await,
         Verb::Stm(args) => measure(name, load, stm::StmLoad::new(args)?).await,
-        Verb::LeaseGrant(args) => measure(name, load, unary(lease::Grants::new(args), load)).await,
+        Verb::LeaseGrant(args) => {
+            measure(name, load, unary(lease::Grants::new(args.ttl), load)).await
+        }
         Verb::LeaseKeepalive(args) => measure(name, load, lease::KeepAliveLoad::new(args)).await,
     }
 }
 
-fn unary<R: crate::load::unary::Requests + 'static>(requests: R, load: &LoadArgs) -> UnaryLoad {
+fn unary(requests: impl Requests + 'static, load: &LoadArgs) -> UnaryLoad {
     UnaryLoad::new(requests, load.clients)
 }
 
@@ -106,8 +99,8 @@ async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Rep
         .with_context(|| format!("failed to prepare {name}"))?;
     if !args.warmup.is_zero() {
         let limit = Limit::of_duration(args.warmup);
-        let run = Run::new(Pacer::begin(limit, args.rate)?);
-        drive(&mut load, &fleet, &run, args.stall(), Progress::new("warm-up")).await;
+        let run = Run::begin(limit, args.rate)?;
+        drive(&mut load, &fleet, &run, args.stall(), "warm-up").await;
     }
     let disturbance = match args.beside {
         None => None,
@@ -117,38 +110,37 @@ async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Rep
     let quiet = match &disturbance {
         None => None,
         Some(_) => {
-            let run = Run::new(Pacer::begin(args.limit(), args.rate)?);
-            drive(&mut load, &fleet, &run, args.stall(), Progress::new("quiet")).await;
-            let latency = run.recorder.borrow().latencies().summary();
-            Some(latency)
+            let run = Run::begin(args.limit(), args.rate)?;
+            drive(&mut load, &fleet, &run, args.stall(), "quiet").await;
+            Some(run.latency())
         }
     };
     if let Some(disturbance) = &disturbance {
         disturbance.arm().await.context("failed to prepare the background activity")?;
     }
-    let probe =
-        Probe::new(&args.server_pid, &targets).with_metrics_at(args.metrics_endpoint.clone());
+    let mut probe = Probe::new(&args.server_pid, &targets);
+    probe.metrics = args.metrics_endpoint.clone().or(probe.metrics);
     let before = probe.before().await;
     let begun = Instant::now();
-    let run = Run::new(Pacer::begin(args.limit(), args.rate)?);
+    let run = Run::begin(args.limit(), args.rate)?;
     let disturbing = disturbance.map(beside::Disturbance::begin).transpose()?;
     // Requests after the end of a background activity would dilute its effect on the percentiles.
     let mut active = None;
     let note_active = async {
         if let Some(disturbing) = &disturbing {
             disturbing.finished().await;
-            active = Some(run.recorder.borrow().latencies().summary());
+            active = Some(run.latency());
         }
         std::future::pending().await
     };
-    let driven = drive(&mut load, &fleet, &run, args.stall(), Progress::new(name));
+    let driven = drive(&mut load, &fleet, &run, args.stall(), name);
     let mean_private_kib = tokio::select! {
         mean = probe.mean_private_kib(driven) => mean,
         never = note_active => never,
     };
     let elapsed = begun.elapsed();
     let after = probe.after().await;
-    let mut outcome = run.recorder.borrow().outcome();
+    let mut outcome = run.outcome();
     if let Some(quiet) = quiet {
         let slower = ratio(outcome.latency.p99_us, quiet.p99_us);
         outcome.ratios.insert("p99 / quiet p99".to_owned(), slower);
@@ -197,36 +189,5 @@ async fn put_all(puts: put::Puts, args: &LoadArgs) -> Result<()> {
     let targets = target::open(&args.endpoints, &args.security).await?;
     let filling =
         Filling { targets: &targets, connections: args.connections, stall: args.stall_timeout };
-    filling.run(UnaryLoad::new(puts, FILL_CLIENTS), total).await
-}
-
-/// Where and how a server is filled before it is measured.
-#[derive(Clone, Copy)]
-pub(crate) struct Filling<'a> {
-    /// The server.
-    pub(crate) targets: &'a [Target],
-    /// Connections.
-    pub(crate) connections: usize,
-    /// How long nothing may finish.
-    pub(crate) stall: Duration,
-}
-
-impl Filling<'_> {
-    /// Runs `total` requests of `load`; an error is fatal.
-    pub(crate) async fn run(self, mut load: impl Load, total: u64) -> Result<()> {
-        ensure!(total > 0, "there are no keys to write");
-        let fleet = Fleet::connect(self.targets, self.connections).await?;
-        let run = Run::new(Pacer::begin(Limit::of_total(total), None)?);
-        drive(&mut load, &fleet, &run, self.stall, Progress::new("fill")).await;
-        let outcome = run.recorder.borrow().outcome();
-        match outcome.errors.first() {
-            None => Ok(()),
-            Some(error) => bail!(
-                "failed to write the initial keys: {} x {}: {}",
-                error.count,
-                error.code,
-                error.text
-            ),
-        }
-    }
+    filling.run(puts, FILL_CLIENTS, total).await
 }

@@ -8,8 +8,8 @@ use crate::{
     report::{
         emit,
         figures::{Better, Figures},
+        table,
     },
-    single,
 };
 use anyhow::{Context as _, Result, ensure};
 use api::{
@@ -51,7 +51,7 @@ pub(crate) fn run(command: &MvccCommand) -> Result<()> {
     let memory = procfs::memory(std::process::id())
         .context("failed to read the memory usage of this process")?;
     figures.push_memory(&memory);
-    emit(&figures, &single::lines(name, &figures), args.json.as_deref())
+    emit(&figures, &table::single(name, &figures), args.json.as_deref())
 }
 
 struct Bench<'a> {
@@ -69,56 +69,41 @@ impl Bench<'_> {
     fn put(&mut self, figures: &mut Figures) -> Result<()> {
         let mut picker = self.args.keys.picker(self.args.seed);
         let mut values = self.args.values.values(self.args.seed);
-        let window = Window::new();
-        self.timed(
-            "put",
-            figures,
-            |bench, ops| {
-                let mut txn = bench.store.write(ops);
-                for _ in 0..bench.args.txn_ops {
-                    txn.put(bench.space.key(picker.pick()), values.next(), LeaseId(0));
-                }
-                drop(txn.end());
-                Ok(())
-            },
-            &window,
-        )
+
+        self.timed("put", figures, |bench, ops| {
+            let mut txn = bench.store.write(ops);
+            for _ in 0..bench.args.txn_ops {
+                txn.put(bench.space.key(picker.pick()), values.next(), LeaseId(0));
+            }
+            drop(txn.end());
+            Ok(())
+        })
     }
 
     fn delete(&mut self, figures: &mut Figures) -> Result<()> {
         let mut picker = self.args.keys.picker(self.args.seed);
-        let window = Window::new();
-        self.timed(
-            "delete",
-            figures,
-            |bench, ops| {
-                let mut txn = bench.store.write(ops);
-                for _ in 0..bench.args.txn_ops {
-                    let key = bench.space.key(picker.pick());
-                    txn.delete_range(&KeyRange::new(key, Bytes::new()));
-                }
-                drop(txn.end());
-                Ok(())
-            },
-            &window,
-        )
+
+        self.timed("delete", figures, |bench, ops| {
+            let mut txn = bench.store.write(ops);
+            for _ in 0..bench.args.txn_ops {
+                let key = bench.space.key(picker.pick());
+                txn.delete_range(&KeyRange::new(key, Bytes::new()));
+            }
+            drop(txn.end());
+            Ok(())
+        })
     }
 
     fn range(&mut self, figures: &mut Figures) -> Result<()> {
         let mut picker = self.args.keys.picker(self.args.seed);
-        let window = Window::new();
-        self.timed(
-            "range",
-            figures,
-            |bench, _ops| {
-                for _ in 0..bench.args.txn_ops {
-                    let key = bench.space.key(picker.pick());
-                    bench.store.range(&RangeQuery::new(KeyRange::new(key, Bytes::new())))?;
-                }
-                Ok(())
-            },
-            &window,
-        )
+
+        self.timed("range", figures, |bench, _ops| {
+            for _ in 0..bench.args.txn_ops {
+                let key = bench.space.key(picker.pick());
+                bench.store.range(&RangeQuery::new(KeyRange::new(key, Bytes::new())))?;
+            }
+            Ok(())
+        })
     }
 
     /// Runs `step` until all operations are done, commits as often as asked, adds the figures.
@@ -127,8 +112,8 @@ impl Bench<'_> {
         name: &str,
         figures: &mut Figures,
         mut step: impl FnMut(&mut Self, &mut Vec<backend::Op>) -> Result<()>,
-        window: &Window,
     ) -> Result<()> {
+        let window = &Window::new();
         let pid = std::process::id();
         let cpu = procfs::cpu_time(pid).context("failed to read the CPU time of this process")?;
         let begun = Instant::now();
@@ -149,8 +134,8 @@ impl Bench<'_> {
         }
         self.commit(window)?;
         let seconds = begun.elapsed().as_secs_f64();
-        let cpu = procfs::cpu_time(pid).map_or(0.0, |now| now.since(cpu).as_secs_f64());
-        let latency = recorder.latencies().summary();
+        let cpu = procfs::cpu_time(pid).map_or(0.0, |now| (now - cpu).as_secs_f64());
+        let latency = recorder.latencies.summary();
         let total = self.args.total as f64;
         figures.push(&format!("{name}, ops/s"), total / seconds, Better::Higher);
         figures.push(&format!("{name} p50 of a transaction, us"), latency.p50_us, Better::Lower);

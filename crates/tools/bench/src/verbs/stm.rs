@@ -8,7 +8,7 @@ use crate::{
     args::load::{Isolation, StmArgs},
     grpc::{
         channel::{Channel, Keep},
-        frame,
+        frame::framed,
         method::Method,
         status::Failure,
     },
@@ -17,17 +17,16 @@ use crate::{
         payload::{KeyPicker, KeySpace, Order, Values},
         run::{Load, Run},
     },
+    verbs::txn::{put, unchanged},
 };
 use anyhow::{Result, ensure};
 use api::etcdserverpb::{
-    Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
-    compare::{CompareResult, CompareTarget, TargetUnion},
-    request_op::Request,
+    Compare, RangeRequest, RangeResponse, TxnRequest, TxnResponse, compare::CompareResult,
 };
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use prost::Message;
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
-use std::{cell::RefCell, rc::Rc, time::Duration};
+use std::{cell::RefCell, rc::Rc};
 use tokio::task::JoinSet;
 
 /// Software transactions.
@@ -77,10 +76,6 @@ impl StmLoad {
 }
 
 impl Load for StmLoad {
-    async fn prepare(&mut self, _fleet: &Fleet, _stall: Duration) -> Result<()> {
-        Ok(())
-    }
-
     fn spawn(&mut self, fleet: &Fleet, run: &Rc<Run>, clients: &mut JoinSet<()>) {
         for index in 0..self.clients {
             let (mut channel, run) = (fleet.channel(index), Rc::clone(run));
@@ -169,33 +164,21 @@ async fn read(
 
 /// The `Txn` that commits.
 fn commit(isolation: Isolation, keys: &[Bytes], seen: &Seen, value: Option<&Bytes>) -> TxnRequest {
-    let compare = |key: &Bytes, result: CompareResult, revision: i64| Compare {
-        result: result.into(),
-        target: CompareTarget::Mod.into(),
-        key: key.clone(),
-        target_union: Some(TargetUnion::ModRevision(revision)),
-        ..Compare::default()
-    };
     let mut compares = Vec::new();
     if isolation != Isolation::ReadCommitted {
         let reads = keys.iter().zip(&seen.changed);
-        compares.extend(reads.map(|(key, changed)| compare(key, CompareResult::Equal, *changed)));
+        compares.extend(reads.map(|(key, changed)| unchanged(key.clone(), *changed)));
     }
     if isolation == Isolation::SerializableSnapshot && value.is_some() {
-        compares.extend(keys.iter().map(|key| compare(key, CompareResult::Less, seen.first + 1)));
+        compares.extend(keys.iter().map(|key| Compare {
+            result: CompareResult::Less.into(),
+            ..unchanged(key.clone(), seen.first + 1)
+        }));
     }
-    let put = |key: &Bytes, value: &Bytes| {
-        let put = PutRequest { key: key.clone(), value: value.clone(), ..PutRequest::default() };
-        RequestOp { request: Some(Request::RequestPut(put)) }
-    };
-    let success = value.map(|value| keys.iter().map(|key| put(key, value)).collect());
-    TxnRequest { compare: compares, success: success.unwrap_or_default(), failure: Vec::new() }
-}
 
-fn framed(message: &impl Message) -> Bytes {
-    let mut framed = BytesMut::new();
-    frame::encode(message, &mut framed);
-    framed.freeze()
+    let success =
+        value.map(|value| keys.iter().map(|key| put(key.clone(), value.clone())).collect());
+    TxnRequest { compare: compares, success: success.unwrap_or_default(), failure: Vec::new() }
 }
 
 fn broken(error: &dyn std::fmt::Display) -> Failure {

@@ -4,7 +4,7 @@ use crate::{
     args::load::{PutArgs, TxnMixedArgs, TxnPutArgs},
     grpc::{channel::Keep, frame, method::Method, status::Failure},
     load::{
-        payload::{KeyPicker, KeySpace, Values},
+        payload::{KeyPicker, KeySpace, Order, Values},
         record::Recorder,
         unary::{Call, Requests},
     },
@@ -21,7 +21,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 
-fn put(key: Bytes, value: Bytes) -> RequestOp {
+pub(super) fn put(key: Bytes, value: Bytes) -> RequestOp {
     put_with_lease(key, value, 0)
 }
 
@@ -79,8 +79,13 @@ impl Puts {
     /// Transactions that put every key of `space` in order, `ops` at a time.
     pub(crate) fn filling(space: KeySpace, values: Values, ops: u64) -> Self {
         let groups = space.len().div_ceil(ops);
-        let order = crate::load::payload::Order::Sequential;
-        Self { picker: KeyPicker::new(order, groups, 0).spaced(ops), space, values, ops }
+
+        Self {
+            picker: KeyPicker::new(Order::Sequential, groups, 0).spaced(ops),
+            space,
+            values,
+            ops,
+        }
     }
 
     /// Begins a fill at key `first`.

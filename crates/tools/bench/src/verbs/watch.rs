@@ -22,10 +22,8 @@ use crate::{
     },
 };
 use anyhow::{Context as _, Result, ensure};
-use api::etcdserverpb::{
-    PutRequest, WatchCreateRequest, WatchRequest, WatchResponse, watch_request::RequestUnion,
-};
-use bytes::{Bytes, BytesMut};
+use api::etcdserverpb::{PutRequest, WatchCreateRequest, WatchResponse};
+use bytes::Bytes;
 use prost::Message as _;
 use std::{
     cell::{Cell, RefCell},
@@ -145,14 +143,20 @@ pub(super) async fn watch(
     receiver: &mut Receiver,
     create: WatchCreateRequest,
 ) -> Result<()> {
-    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let mut framed = BytesMut::new();
-    frame::encode(&request, &mut framed);
-    sender.send(framed.freeze()).context("failed to send a watch request")?;
+    sender.send(frame::watch_request(create)).context("failed to send a watch request")?;
     let message = receiver.next().await.context("failed to create a watcher")?;
     let answer = WatchResponse::decode(message.context("the watch stream was closed")?)?;
     ensure!(answer.created && !answer.canceled, "watch refused: {}", answer.cancel_reason);
     Ok(())
+}
+
+/// Decodes a watch response, and fails if the watcher was canceled.
+pub(super) fn decode(message: Bytes) -> Result<WatchResponse, Failure> {
+    let response = WatchResponse::decode(message).map_err(Failure::watch)?;
+    if response.canceled {
+        return Err(Failure::watch(format!("canceled: {}", response.cancel_reason)));
+    }
+    Ok(response)
 }
 
 /// Reads the events of one stream for as long as it lives. `_sender` keeps it open.
@@ -206,17 +210,14 @@ impl Deliveries {
     /// Records the events of one message.
     fn take(&self, message: Bytes) -> Result<(), Failure> {
         let now = Instant::now();
-        let broken = |what: String| Failure::Transport(format!("watch: {what}"));
+
         let mut bytes = message.len() + http_stack::grpc::PREFIX_BYTES;
-        let answer = WatchResponse::decode(message).map_err(|error| broken(error.to_string()))?;
-        if answer.canceled {
-            return Err(broken(format!("canceled: {}", answer.cancel_reason)));
-        }
+        let answer = decode(message)?;
         for event in answer.events {
-            let kv = event.kv.ok_or_else(|| broken("event without a key".into()))?;
-            let kv = kv.decode().map_err(|error| broken(error.to_string()))?;
+            let kv = event.kv.ok_or_else(|| Failure::watch("event without a key"))?;
+            let kv = kv.decode().map_err(Failure::watch)?;
             let stamp = stamp_of(&kv.value).ok_or_else(|| {
-                broken("received a value that this benchmark did not write".into())
+                Failure::watch("received a value that this benchmark did not write")
             })?;
             self.delivered.set(self.delivered.get() + 1);
             if let Some(run) = &*self.run.borrow() {
@@ -297,19 +298,14 @@ impl Putter {
             value: feed.values.stamped(self.deliveries.stamp(start)),
             ..PutRequest::default()
         };
-        let mut framed = BytesMut::new();
-        frame::encode(&put, &mut framed);
-        framed.freeze()
+        frame::framed(&put)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        load::pace::{Limit, Pacer},
-        runtime::block_on,
-    };
+    use crate::{load::pace::Limit, runtime::block_on};
     use api::{kv::KeyValue, mvccpb};
 
     fn event(value: Bytes) -> mvccpb::Event {
@@ -321,7 +317,7 @@ mod tests {
     fn events_are_timed_by_their_stamps() {
         block_on(async {
             let deliveries = Deliveries::new();
-            let run = Run::new(Pacer::begin(Limit::of_total(1), None).expect("closed"));
+            let run = Run::begin(Limit::of_total(1), None).expect("a closed loop needs no timer");
             deliveries.attach(Rc::clone(&run));
             let stamp = deliveries.stamp(Instant::now());
             let value = Values::new(16, 1).stamped(stamp);
@@ -333,7 +329,7 @@ mod tests {
             std::thread::sleep(Duration::from_millis(5));
             deliveries.take(answer.encode_to_vec().into()).expect("read");
             assert!(deliveries.complete().await);
-            let outcome = run.recorder.borrow().outcome();
+            let outcome = run.outcome();
             assert_eq!(outcome.ops, 2);
             assert!(outcome.latency.min_us >= 4_900.0, "{:?}", outcome.latency);
         })

@@ -8,7 +8,7 @@ use crate::{
     args::load::WatchGetArgs,
     grpc::{
         channel::{Channel, Keep},
-        frame,
+        frame::{framed, watch_request},
         method::Method,
         status::Failure,
         stream,
@@ -20,11 +20,8 @@ use crate::{
     },
 };
 use anyhow::{Context as _, Result, ensure};
-use api::etcdserverpb::{
-    PutRequest, PutResponse, RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse,
-    watch_request::RequestUnion,
-};
-use bytes::{Bytes, BytesMut};
+use api::etcdserverpb::{PutRequest, PutResponse, RangeRequest, WatchCreateRequest};
+use bytes::Bytes;
 use prost::Message;
 use std::{
     rc::Rc,
@@ -96,37 +93,24 @@ impl Load for CatchUps {
     }
 }
 
-fn framed(message: &impl Message) -> Bytes {
-    let mut framed = BytesMut::new();
-    frame::encode(message, &mut framed);
-    framed.freeze()
-}
-
 /// Opens watcher after watcher, each of which catches up.
 async fn watch(mut channel: Channel, from: i64, events: u64, run: &Run) -> Result<(), Failure> {
-    let broken = |what: String| Failure::Transport(format!("watch: {what}"));
     let create = WatchCreateRequest {
         key: Bytes::from_static(KEY),
         start_revision: from,
         ..WatchCreateRequest::default()
     };
-    let message =
-        framed(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
+    let message = watch_request(create);
     while let Some(start) = run.pacer.next_start().await {
         let (mut sender, mut receiver) = stream::open(&mut channel, Method::Watch).await?;
         sender.send(message.clone())?;
         let (mut seen, mut bytes) = (0, 0);
         while seen < events {
             let Some(message) = receiver.next().await? else {
-                return Err(broken("the stream was closed".into()));
+                return Err(Failure::watch("the stream was closed"));
             };
             bytes += message.len() + http_stack::grpc::PREFIX_BYTES;
-            let answer =
-                WatchResponse::decode(message).map_err(|error| broken(error.to_string()))?;
-            if answer.canceled {
-                return Err(broken(format!("canceled: {}", answer.cancel_reason)));
-            }
-            seen += answer.events.len() as u64;
+            seen += super::watch::decode(message)?.events.len() as u64;
         }
         sender.close()?;
         run.done(start, bytes);

@@ -7,10 +7,8 @@ use crate::{
     load::payload::KeySpace,
 };
 use anyhow::{Context as _, Result, bail};
-use api::etcdserverpb::{
-    WatchCreateRequest, WatchRequest, WatchResponse, watch_request::RequestUnion,
-};
-use bytes::BytesMut;
+use api::etcdserverpb::{WatchCreateRequest, WatchResponse};
+
 use prost::Message as _;
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -41,7 +39,9 @@ pub(super) async fn run(
             let own = (number..watchers).step_by(STREAMS as usize);
             let mut wanted = 0;
             for watcher in own {
-                sender.send(create(space.key(watcher % space.len()), from))?;
+                let key = space.key(watcher % space.len());
+                let create = WatchCreateRequest { key, start_revision: from, ..Default::default() };
+                sender.send(frame::watch_request(create))?;
                 wanted += REVISIONS;
             }
             streams.push((sender, receiver, wanted));
@@ -67,13 +67,4 @@ pub(super) async fn run(
         }
     }
     Ok(done)
-}
-
-/// A request to watch `key` from a revision on, framed.
-fn create(key: bytes::Bytes, start_revision: i64) -> bytes::Bytes {
-    let create = WatchCreateRequest { key, start_revision, ..WatchCreateRequest::default() };
-    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    let mut framed = BytesMut::new();
-    frame::encode(&request, &mut framed);
-    framed.freeze()
 }

@@ -69,23 +69,25 @@ impl Deliveries {
 /// Checks a message to a watcher whose `last` event had that revision, and returns the revisions of
 /// its events.
 pub(super) fn revisions(message: Bytes, last: &mut i64) -> Result<Vec<i64>, Failure> {
-    let broken = |what: String| Failure::Transport(format!("watch: {what}"));
-    let response = WatchResponse::decode(message).map_err(|error| broken(error.to_string()))?;
+    let response = WatchResponse::decode(message).map_err(Failure::watch)?;
     if response.canceled {
-        return Err(broken(match response.compact_revision {
+        return Err(Failure::watch(match response.compact_revision {
             0 => format!("canceled: {}", response.cancel_reason),
             revision => format!("canceled by the compaction of revision {revision}"),
         }));
     }
     let mut revisions = Vec::with_capacity(response.events.len());
     for event in response.events {
-        let kv = event.kv.ok_or_else(|| broken("an event has no key".into()))?;
-        let kv = kv.decode().map_err(|error| broken(error.to_string()))?;
+        let kv = event.kv.ok_or_else(|| Failure::watch("an event has no key"))?;
+        let kv = kv.decode().map_err(Failure::watch)?;
         if kv.mod_revision <= *last {
-            return Err(broken(format!("revision {} arrived after {last}", kv.mod_revision)));
+            return Err(Failure::watch(format!(
+                "revision {} arrived after {last}",
+                kv.mod_revision
+            )));
         }
         if kv.version != 1 && event.prev_kv.is_none() {
-            return Err(broken(format!("revision {} has no prev_kv", kv.mod_revision)));
+            return Err(Failure::watch(format!("revision {} has no prev_kv", kv.mod_revision)));
         }
         *last = kv.mod_revision;
         revisions.push(kv.mod_revision);

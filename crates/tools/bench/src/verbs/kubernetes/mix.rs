@@ -117,7 +117,8 @@ pub(super) struct Mix {
     value_bytes: [usize; RESOURCES.len()],
     created: u64,
     lease: i64,
-    revision: i64,
+    /// The highest revision of any write so far.
+    pub(super) revision: i64,
     pods: Pods,
     rng: SmallRng,
 }
@@ -171,11 +172,6 @@ impl Mix {
         let mut mix = Self { actions: vec![(Action::Update(LEASES), 1)], ..Self::new(seed) };
         mix.value_bytes[PODS] = mix.pods.next().len();
         mix
-    }
-
-    /// Returns the highest revision that a write has had.
-    pub(super) fn revision(&self) -> i64 {
-        self.revision
     }
 
     /// Returns the resource and the number of objects of each transaction that creates the initial

@@ -113,7 +113,7 @@ impl ControlPlane {
     async fn fill(&self, mut channel: Channel, stall: Duration) -> Result<()> {
         let (key, end) = mix::bounds("");
         let clear = TxnRequest { success: vec![txn::delete(key, end)], ..TxnRequest::default() };
-        timeout(stall, channel.unary(Method::Txn, framed(&clear), Keep::Nothing)).await??;
+        timeout(stall, channel.call(Method::Txn, &clear)).await??;
         let grant = self.state.borrow_mut().mix.request(Action::Grant);
         let creates = Mix::initial(self.args.initial_pods)
             .map(|(resource, count)| self.state.borrow_mut().mix.create(resource, count));
@@ -155,7 +155,7 @@ impl ControlPlane {
             key,
             range_end,
             // A member that is behind must not send the initial objects.
-            start_revision: self.state.borrow().mix.revision() + 1,
+            start_revision: self.state.borrow().mix.revision + 1,
             progress_notify: true,
             prev_kv: true,
             ..WatchCreateRequest::default()
@@ -270,15 +270,15 @@ async fn compact(mut channel: Channel, interval: Duration, state: &RefCell<State
     let (mut compacted, kept) = (0, (interval / 2).min(Duration::from_secs(5)));
     loop {
         sleep(interval - kept).await;
-        let earlier = state.borrow().mix.revision();
+        let earlier = state.borrow().mix.revision;
         sleep(kept).await;
         let oldest = state.borrow().deliveries.oldest();
         let revision = oldest.map_or(earlier, |oldest| earlier.min(oldest - 1));
         if revision <= compacted {
             continue;
         }
-        let request = framed(&CompactionRequest { revision, physical: true });
-        if let Err(failure) = channel.unary(Method::Compact, request, Keep::Nothing).await {
+        let request = CompactionRequest { revision, physical: true };
+        if let Err(failure) = channel.call(Method::Compact, &request).await {
             return failure;
         }
         compacted = revision;

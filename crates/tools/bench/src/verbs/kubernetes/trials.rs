@@ -9,18 +9,16 @@ use crate::{
     args::kubernetes::KubernetesArgs,
     grpc::{
         channel::{Channel, Keep},
-        frame::framed,
         method::Method,
         status::Failure,
     },
     load::{
         fleet::Fleet,
-        pace::{Limit, Pacer},
+        pace::Limit,
         record::Outcome,
         run::{Run, drive},
     },
     probe::{Costs, Probe, costs},
-    progress::Progress,
 };
 use anyhow::{Context as _, Result};
 use api::etcdserverpb::CompactionRequest;
@@ -103,9 +101,9 @@ impl Trials {
             create(self.fleet.channel(index), Rc::clone(&plane.state), PODS, 1).await?;
             // The compactions of abandoned trials must not pile up. etcd refuses this request if the
             // revision is already compacted, but only after the earlier compactions have finished.
-            let barrier = framed(&CompactionRequest { revision: 1, physical: true });
+            let barrier = CompactionRequest { revision: 1, physical: true };
             let mut channel = self.fleet.channel(index);
-            let call = channel.unary(Method::Compact, barrier, Keep::Nothing);
+            let call = channel.call(Method::Compact, &barrier);
             let _refused = timeout(RECOVERY_TIMEOUT, call).await;
         }
         plane.state.borrow_mut().deliveries = Deliveries::new(plane.targets.len());
@@ -116,20 +114,20 @@ impl Trials {
     /// Runs a trial, which has held its rate if the outcome has no errors. It is abandoned as soon
     /// as more requests are late than the whole trial allows.
     pub(crate) async fn run(&mut self, trial: Trial) -> Result<(Outcome, Costs)> {
-        let revision = self.plane.state.borrow().mix.revision();
+        let revision = self.plane.state.borrow().mix.revision;
         self.recover().await.context("the cluster did not recover")?;
         let (plane, mut channel) = (&mut self.plane, self.fleet.channel(0));
         // With this many clients, a request waits for a client only if others are already late.
         plane.args.load.clients = (2.0 * trial.rate * LATENCY_LIMIT.as_secs_f64()).ceil() as usize;
         let probe = Probe::new(&plane.args.load.server_pid, &plane.targets);
         let before = probe.before().await;
-        let run = Run::new(Pacer::begin(Limit::of_duration(trial.duration), Some(trial.rate))?);
+        let run = Run::begin(Limit::of_duration(trial.duration), Some(trial.rate))?;
         let allowed = (trial.rate * trial.duration.as_secs_f64() * trial.late_share) as u64;
         let (state, watched) = (Rc::clone(&plane.state), Rc::clone(&run));
         plane.background.spawn_local(async move {
-            let request = framed(&CompactionRequest { revision, physical: false });
+            let request = CompactionRequest { revision, physical: false };
             if trial.compacts
-                && let Err(failure) = channel.unary(Method::Compact, request, Keep::Nothing).await
+                && let Err(failure) = channel.call(Method::Compact, &request).await
             {
                 state.borrow_mut().fail(failure);
             }
@@ -141,20 +139,20 @@ impl Trials {
             }
         });
         let stall = plane.args.load.stall();
-        let driven = drive(plane, &self.fleet, &run, stall, Progress::new("capacity"));
+        let driven = drive(plane, &self.fleet, &run, stall, "capacity");
         let mean_private_kib = probe.mean_private_kib(driven).await;
-        let elapsed = run.pacer.begun().elapsed();
+        let elapsed = run.pacer.begun.elapsed();
         if let Some(failure) = too_late(&run, allowed).or_else(|| deferred_work(&run)) {
             run.failed(failure);
         }
-        let outcome = run.recorder.borrow().outcome();
+        let outcome = run.outcome();
         let costs = costs(&before, &probe.after().await, outcome.ops, elapsed, None);
         Ok((outcome, Costs { mean_private_kib, ..costs }))
     }
 }
 
 fn too_late(run: &Run, allowed: u64) -> Option<Failure> {
-    let late = run.recorder.borrow().latencies().count_above(LATENCY_LIMIT);
+    let late = run.recorder.borrow().latencies.count_above(LATENCY_LIMIT);
     (late > allowed).then(|| {
         Failure::Transport(format!("more than {allowed} requests took over {LATENCY_LIMIT:?}"))
     })
@@ -162,7 +160,7 @@ fn too_late(run: &Run, allowed: u64) -> Option<Failure> {
 
 /// Fails a server that kept its latency low by falling behind with watch events or compactions.
 fn deferred_work(run: &Run) -> Option<Failure> {
-    let outcome = run.recorder.borrow().outcome();
+    let outcome = run.outcome();
     let text = if outcome.series.get("watch").is_some_and(|watch| watch.p99_us > 1e6) {
         "the p99 of watch events was above 1s"
     } else if outcome.seconds.round() >= 120.0 && !outcome.counters.contains_key("compactions") {

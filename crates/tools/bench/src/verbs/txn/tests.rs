@@ -1,21 +1,16 @@
 //! Transactions as they are sent, and what is learnt from their answers.
 
 use super::*;
-use crate::{
-    args::{Cli, Command, Verb},
-    load::payload::Order,
-};
+use crate::{args::Verb, compare::workloads::verb};
 use api::{
     etcdserverpb::{RangeResponse, ResponseHeader, ResponseOp},
     kv::KeyValue,
 };
-use clap::Parser as _;
+
 use std::time::Instant;
 
 fn updates(line: &str) -> Updates {
-    let cli = Cli::try_parse_from(line.split(' ')).expect("parses");
-    let Command::Verb(verb) = cli.command else { panic!("a load") };
-    let Verb::TxnK8s(args) = *verb else { panic!("txn-k8s") };
+    let Verb::TxnK8s(args) = verb(line).expect("parses") else { panic!("txn-k8s") };
     Updates::new(&args).expect("valid")
 }
 
@@ -37,7 +32,7 @@ fn expected_revision(txn: &TxnRequest) -> i64 {
 
 #[test]
 fn an_update_follows_the_revisions_it_sees() {
-    let mut updates = updates("bench txn-k8s --key-space-size 1");
+    let mut updates = updates("txn-k8s --key-space-size 1");
     let mut recorder = Recorder::new(Instant::now());
     let (call, txn) = sent(&mut updates);
     assert_eq!(expected_revision(&txn), 0);
@@ -62,7 +57,7 @@ fn an_update_follows_the_revisions_it_sees() {
 
 #[test]
 fn an_answer_that_is_none_is_a_failure() {
-    let mut updates = updates("bench txn-k8s --key-space-size 1");
+    let mut updates = updates("txn-k8s --key-space-size 1");
     let mut recorder = Recorder::new(Instant::now());
     let lost = TxnResponse::default().encode_to_vec();
     for answer in [Bytes::from_static(&[0xff]), lost.into()] {
@@ -113,10 +108,8 @@ fn a_fill_goes_on_from_any_key() {
 
 #[test]
 fn sequential_transactions_put_each_key_once() {
-    let line = "bench txn-put --sequential --txn-ops 3 --key-size 2 --key-space-size 20";
-    let cli = Cli::try_parse_from(line.split(' ')).expect("parses");
-    let Command::Verb(verb) = cli.command else { panic!("a load") };
-    let Verb::TxnPut(args) = *verb else { panic!("txn-put") };
+    let line = "txn-put --sequential --txn-ops 3 --key-size 2 --key-space-size 20";
+    let Verb::TxnPut(args) = verb(line).expect("parses") else { panic!("txn-put") };
     let mut puts = Puts::new(&args).expect("valid");
     let keys: Vec<_> = (0..2).flat_map(|_| keys_put(&sent(&mut puts).1)).collect();
     assert_eq!(keys, ["00", "01", "02", "03", "04", "05"]);

@@ -1,31 +1,32 @@
-//! Servers that this process starts: on ports and in folders of their own, ended by their id.
+//! Starts, probes and stops the servers that `compare`, `capacity`, `scale`, `isolation`, `idle` and
+//! `restart` measure. Each server has its own ports and a temporary directory.
 //!
-//! Invariant: a server never outlives its [`Server`] value, nor this process: dropping kills it, and
-//! the kernel kills it should this process die without dropping.
+//! A server never outlives its [`Server`] value or this process: dropping the value kills it, and so
+//! does the kernel if this process dies first.
+
+mod dir;
+pub(crate) mod members;
+pub(crate) mod mutual_tls;
 
 use crate::{
     args::compare::HostArgs,
-    grpc::{
-        channel::{Channel, Keep},
-        endpoint::Endpoint,
-        frame::framed,
-        method::Method,
-        target::Target,
-    },
+    grpc::{channel::Channel, endpoint::Endpoint, method::Method, target::Target},
     load::timer::Timer,
+    probe::procfs::{self, Memory},
 };
 use anyhow::{Context as _, Result, bail, ensure};
 use api::etcdserverpb::{PutRequest, RangeRequest};
 use bytes::Bytes;
 use client::endpoint::Security;
+use dir::ServerDir;
+use rustix::process::{self, Pid, Resource, Rlimit, Signal};
 use std::{
-    fs::{self, File},
+    fs::File,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
-use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 /// How long a server may take to answer its first read.
@@ -40,8 +41,6 @@ const WRITE_INTERVAL: Duration = Duration::from_micros(500);
 const KEY: Bytes = Bytes::from_static(b"oxetcd-bench/ready");
 /// How long one attempt may take.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Lines of a server's log that an error shows.
-const LOG_TAIL_LINES: usize = 20;
 
 /// A binary to start.
 #[derive(Clone, Debug)]
@@ -101,122 +100,6 @@ impl Program {
     }
 }
 
-/// A folder for one server's data and log, removed in the end.
-#[derive(Debug)]
-pub(crate) struct Home {
-    dir: TempDir,
-    /// The folder around the write-ahead log, if that is kept apart.
-    wal: Option<TempDir>,
-}
-
-impl Home {
-    /// A new folder under `host.dir`.
-    pub(crate) fn create(host: &HostArgs) -> Result<Self> {
-        let within = |dir: &Path| {
-            ensure!(
-                host.allow_tmpfs || !is_in_memory(dir)?,
-                "{} is on an in-memory file system, where fsync costs nothing; choose another \
-                 --dir, or use --allow-tmpfs",
-                dir.display()
-            );
-            let made = tempfile::Builder::new().prefix("oxetcd-bench-").tempdir_in(dir);
-            made.with_context(|| format!("failed to create a directory in {}", dir.display()))
-        };
-        Ok(Self { dir: within(&host.dir)?, wal: host.wal_dir.as_deref().map(within).transpose()? })
-    }
-
-    /// The folders that the server keeps its data in.
-    fn folders(&self) -> impl Iterator<Item = PathBuf> {
-        self.wal.iter().map(|wal| wal.path().to_owned()).chain([self.data()])
-    }
-
-    fn data(&self) -> PathBuf {
-        self.dir.path().join("data")
-    }
-
-    fn log(&self) -> PathBuf {
-        self.dir.path().join("log")
-    }
-
-    /// Has the kernel drop what it caches of the data folder's files.
-    pub(crate) fn drop_cached(&self) -> Result<()> {
-        let forget = |file: File| {
-            // What is not written back cannot be dropped.
-            file.sync_all()?;
-            Ok(rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?)
-        };
-        self.folders()
-            .try_for_each(|dir| each_file(&dir, forget))
-            .context("failed to drop the page cache")
-    }
-
-    /// Reads the files into the page cache: some virtual machines drop from it with memory to spare.
-    pub(crate) fn warm(&self) -> Result<()> {
-        let read = |mut file: File| std::io::copy(&mut file, &mut std::io::sink()).map(drop);
-        self.folders()
-            .try_for_each(|dir| each_file(&dir, read))
-            .context("failed to read the data directory")
-    }
-
-    /// Bytes of all files of the server, its write-ahead log included.
-    pub(crate) fn data_bytes(&self) -> Result<u64> {
-        self.folders()
-            .map(|dir| {
-                bytes_below(&dir).context("failed to measure the size of the data directory")
-            })
-            .sum()
-    }
-
-    /// Bytes of the store and the files beside it.
-    pub(crate) fn store_bytes(&self) -> Result<u64> {
-        bytes_below(&self.data().join("member/snap"))
-            .context("failed to measure the size of the backend")
-    }
-
-    fn log_tail(&self) -> String {
-        let log = fs::read(self.log()).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log);
-        let lines: Vec<_> = log.lines().collect();
-        lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
-    }
-}
-
-/// Does `work` on each file below `dir`. A running server may remove some meanwhile.
-fn each_file(dir: &Path, work: fn(File) -> std::io::Result<()>) -> std::io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        let done =
-            if path.is_dir() { each_file(&path, work) } else { File::open(path).and_then(work) };
-        if done.as_ref().is_err_and(|error| error.kind() != std::io::ErrorKind::NotFound) {
-            return done;
-        }
-    }
-    Ok(())
-}
-
-/// Sums up the blocks of the files below `dir`. A running server may remove some meanwhile.
-fn bytes_below(dir: &Path) -> std::io::Result<u64> {
-    use std::os::unix::fs::MetadataExt as _;
-    let mut bytes = 0;
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        bytes += match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => bytes_below(&entry.path())?,
-            Ok(metadata) => metadata.blocks() * 512,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => 0,
-            Err(error) => return Err(error),
-        };
-    }
-    Ok(bytes)
-}
-
-fn is_in_memory(dir: &Path) -> Result<bool> {
-    const TMPFS_MAGIC: i64 = 0x0102_1994;
-    const RAMFS_MAGIC: i64 = 0x8584_58f6;
-    let fs = rustix::fs::statfs(dir).with_context(|| format!("stat {}", dir.display()))?;
-    Ok([TMPFS_MAGIC, RAMFS_MAGIC].contains(&(fs.f_type as i64)))
-}
-
 /// The client and peer ports of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ports {
@@ -226,20 +109,10 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    /// The port of clients.
-    pub(crate) fn client(self) -> u16 {
-        self.client
-    }
-
     /// Reserves two ports, which stay a server's own across its restarts.
     pub(crate) fn free() -> Result<Self> {
         let port = || anyhow::Ok(test_ports::reserve().context("failed to reserve a port")?.port());
         Ok(Self { client: port()?, peer: port()?, peer_scheme: "http" })
-    }
-
-    /// Returns the same ports, with TLS on that of the peers.
-    pub(crate) fn with_peer_tls(self) -> Self {
-        Self { peer_scheme: "https", ..self }
     }
 }
 
@@ -263,36 +136,47 @@ fn flags(data: &Path, ports: &[Ports], index: usize) -> Vec<String> {
     ]
 }
 
-/// A server that runs.
 #[derive(Debug)]
 pub(crate) struct Server {
+    /// Kept for restarts.
+    command: Command,
     child: Child,
-    endpoint: Endpoint,
     started: Instant,
+    /// The client endpoint without TLS.
+    pub(crate) endpoint: Endpoint,
+    pub(crate) dir: ServerDir,
 }
 
 impl Server {
-    /// Starts `program` in `home`; [`Server::ready`] says when it serves.
-    pub(crate) fn start(program: &Program, home: &Home, ports: Ports) -> Result<Self> {
-        Self::start_member(program, home, &[ports], 0)
+    /// Starts a single member with an empty data directory, and waits until it serves.
+    pub(crate) async fn start(program: &Program, host: &HostArgs) -> Result<Self> {
+        let mut server = Self::spawn(program, host)?;
+        server.ready().await?;
+        Ok(server)
     }
 
-    /// Starts the `index`-th member of a cluster at `ports`.
-    pub(crate) fn start_member(
+    /// Starts a single member with an empty data directory, without waiting for it.
+    pub(crate) fn spawn(program: &Program, host: &HostArgs) -> Result<Self> {
+        Self::spawn_member(program, host, &[Ports::free()?], 0)
+    }
+
+    /// Starts member `index` of the cluster at `ports`, without waiting for it.
+    pub(crate) fn spawn_member(
         program: &Program,
-        home: &Home,
+        host: &HostArgs,
         ports: &[Ports],
         index: usize,
     ) -> Result<Self> {
+        let dir = ServerDir::create(host)?;
         let log = File::options()
             .create(true)
             .append(true)
-            .open(home.log())
+            .open(dir.log())
             .context("failed to open the server log")?;
         let mut command = Command::new(&program.path);
         command
             .arg0("etcd")
-            .args(flags(&home.data(), ports, index))
+            .args(flags(&dir.data(), ports, index))
             .args(&program.args)
             .stdin(Stdio::null())
             .stdout(
@@ -300,8 +184,8 @@ impl Server {
                     .context("failed to duplicate the file descriptor of the server log")?,
             )
             .stderr(log);
-        if let Some(folder) = &home.wal {
-            command.arg("--wal-dir").arg(folder.path().join("wal"));
+        if let Some(parent) = &dir.wal {
+            command.arg("--wal-dir").arg(parent.path().join("wal"));
         }
         // Settings of our own environment are not the server's.
         for (name, _) in std::env::vars_os() {
@@ -314,24 +198,25 @@ impl Server {
         unsafe {
             command.pre_exec(move || {
                 if data_max.is_some() {
-                    let limit = rustix::process::Rlimit { current: data_max, maximum: data_max };
-                    rustix::process::setrlimit(rustix::process::Resource::Data, limit)?;
+                    let limit = Rlimit { current: data_max, maximum: data_max };
+                    process::setrlimit(Resource::Data, limit)?;
                 }
-                let kill = Some(rustix::process::Signal::KILL);
-                Ok(rustix::process::set_parent_process_death_signal(kill)?)
+                Ok(process::set_parent_process_death_signal(Some(Signal::KILL))?)
             });
         }
         let started = Instant::now();
-        let child = command
-            .spawn()
-            .with_context(|| format!("failed to start {}", program.path.display()))?;
+        let child = spawn(&mut command)?;
         let port = ports[index].client;
         let (host, authority) = ("127.0.0.1".to_owned(), format!("127.0.0.1:{port}"));
-        Ok(Self {
-            child,
-            endpoint: Endpoint { authority, host, port, security: Security::Plain },
-            started,
-        })
+        let endpoint = Endpoint { authority, host, port, security: Security::Plain };
+        Ok(Self { command, child, started, endpoint, dir })
+    }
+
+    /// Starts the server again after [`Server::kill`]. Returns the time until it serves.
+    pub(crate) async fn restart(&mut self) -> Result<Duration> {
+        self.started = Instant::now();
+        self.child = spawn(&mut self.command)?;
+        self.ready().await
     }
 
     /// Its process.
@@ -344,38 +229,51 @@ impl Server {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Its client endpoint.
-    pub(crate) fn endpoint(&self) -> &Endpoint {
-        &self.endpoint
+    pub(crate) fn target(&self) -> Target {
+        Target::plain(self.endpoint.clone())
+    }
+
+    pub(crate) async fn connect(&self) -> Result<Channel> {
+        Channel::connect(&self.target()).await
+    }
+
+    pub(crate) fn cpu_time(&self) -> Result<Duration> {
+        procfs::cpu_time(self.pid()).context("failed to read the server's CPU time")
+    }
+
+    pub(crate) fn memory(&self) -> Result<Memory> {
+        procfs::memory(self.pid()).context("failed to read the server's memory usage")
     }
 
     /// Waits for the answer to a linearizable read; returns the time since the start.
-    pub(crate) async fn ready(&mut self, home: &Home) -> Result<Duration> {
-        self.first_success(home, ATTEMPT_INTERVAL, read_once).await
+    pub(crate) async fn ready(&mut self) -> Result<Duration> {
+        self.first_success(ATTEMPT_INTERVAL, read_once).await
     }
 
     /// Waits until a put succeeds; returns the time since the start.
-    pub(crate) async fn first_write(&mut self, home: &Home) -> Result<Duration> {
-        self.first_success(home, WRITE_INTERVAL, write_once).await
+    pub(crate) async fn first_write(&mut self) -> Result<Duration> {
+        self.first_success(WRITE_INTERVAL, write_once).await
     }
 
     async fn first_success(
         &mut self,
-        home: &Home,
         interval: Duration,
         attempt: impl AsyncFn(&Target) -> Result<Channel>,
     ) -> Result<Duration> {
-        let target = Target::plain(self.endpoint.clone());
+        let target = self.target();
         let timer = Timer::start().context("failed to create a timer")?;
         loop {
             if let Ok(Ok(_)) = timeout(ATTEMPT_TIMEOUT, attempt(&target)).await {
                 return Ok(self.started.elapsed());
             }
             if let Some(status) = self.child.try_wait().context("failed to wait for the server")? {
-                bail!("the server exited with {status}:\n{}", home.log_tail());
+                bail!("the server exited with {status}:\n{}", self.dir.log_tail());
             }
             if self.started.elapsed() > START_TIMEOUT {
-                bail!("the server did not respond within {START_TIMEOUT:?}:\n{}", home.log_tail());
+                bail!(
+                    "the server did not respond within {START_TIMEOUT:?}:\n{}",
+                    self.dir.log_tail()
+                );
             }
             timer.wait_until(Instant::now() + interval).await;
         }
@@ -383,9 +281,7 @@ impl Server {
 
     /// Ends the server as an operator would: SIGTERM, then patience.
     pub(crate) async fn stop(mut self) -> Result<()> {
-        let pid = i32::try_from(self.child.id()).ok().and_then(rustix::process::Pid::from_raw);
-        let pid = pid.expect("a child has a positive id");
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).context("stop")?;
+        process::kill_process(Pid::from_child(&self.child), Signal::TERM).context("stop")?;
         let begun = Instant::now();
         while begun.elapsed() < STOP_TIMEOUT {
             if self.child.try_wait().context("failed to wait for the server")?.is_some() {
@@ -412,18 +308,21 @@ impl Drop for Server {
     }
 }
 
+fn spawn(command: &mut Command) -> Result<Child> {
+    let child = command.spawn();
+    child.with_context(|| format!("failed to start {}", command.get_program().display()))
+}
+
 /// Connects, and makes one linearizable read of a key that need not exist.
 pub(crate) async fn read_once(target: &Target) -> Result<Channel> {
     let mut channel = Channel::connect(target).await?;
-    let request = framed(&RangeRequest { key: KEY, ..RangeRequest::default() });
-    channel.unary(Method::Range, request, Keep::Nothing).await?;
+    channel.call(Method::Range, &RangeRequest { key: KEY, ..RangeRequest::default() }).await?;
     Ok(channel)
 }
 
 async fn write_once(target: &Target) -> Result<Channel> {
     let mut channel = Channel::connect(target).await?;
-    let request = framed(&PutRequest { key: KEY, ..PutRequest::default() });
-    channel.unary(Method::Put, request, Keep::Nothing).await?;
+    channel.call(Method::Put, &PutRequest { key: KEY, ..PutRequest::default() }).await?;
     Ok(channel)
 }
 
@@ -447,12 +346,6 @@ mod tests {
     }
 
     #[test]
-    fn the_proc_file_system_is_not_in_memory_and_missing_folders_are_errors() {
-        assert!(!is_in_memory(Path::new("/proc")).expect("stat"));
-        assert!(is_in_memory(Path::new("/nowhere/at/all")).is_err());
-    }
-
-    #[test]
     fn a_server_that_ends_is_reported_with_its_log() {
         let host = HostArgs {
             dir: std::env::temp_dir(),
@@ -461,11 +354,10 @@ mod tests {
             server_args: vec![],
         };
         let program = Program::new("false", Path::new("/bin/false"), &host).expect("exists");
-        let home = Home::create(&host).expect("folder");
+
         let error = crate::runtime::block_on(async {
-            let ports = Ports::free().expect("loopback");
-            let mut server = Server::start(&program, &home, ports).expect("starts");
-            server.ready(&home).await.expect_err("it ended")
+            let mut server = Server::spawn(&program, &host).expect("starts");
+            server.ready().await.expect_err("the server exits")
         })
         .expect("runtime");
         assert!(error.to_string().contains("exited with exit status: 1"), "{error}");

@@ -1,5 +1,5 @@
-//! Mutual TLS between the load generator and the members that it starts, and among them, as
-//! Kubernetes has it.
+//! Mutual TLS between the load generator and the members that it starts, and between the members, as
+//! in a Kubernetes cluster.
 
 use std::{fs, path::PathBuf};
 
@@ -16,26 +16,24 @@ use crate::{
 pub(crate) struct MutualTls {
     cert: PathBuf,
     key: PathBuf,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl MutualTls {
-    /// Creates the certificate.
     pub(crate) fn new() -> Result<Self> {
-        let folder =
-            tempfile::tempdir().context("failed to create a directory for certificates")?;
-        let (cert, key) = (folder.path().join("cert.pem"), folder.path().join("key.pem"));
+        let dir = tempfile::tempdir().context("failed to create a directory for certificates")?;
+        let (cert, key) = (dir.path().join("cert.pem"), dir.path().join("key.pem"));
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         fs::write(&cert, made.cert.pem())?;
         fs::write(&key, made.signing_key.serialize_pem())?;
-        Ok(Self { cert, key, _folder: folder })
+        Ok(Self { cert, key, _dir: dir })
     }
 
-    /// Makes a server listen on a new port with TLS, and returns that endpoint. The plain port stays,
-    /// for the wait until the server is ready.
+    /// Makes a server listen on a new port with TLS, and returns that endpoint. The plain port stays
+    /// open for the readiness check and the metrics.
     pub(crate) fn serve(&self, program: &mut Program, ports: Ports) -> Result<Endpoint> {
         let url = format!("https://{}", test_ports::reserve().context("failed to reserve a port")?);
-        let plain = ports.client();
+        let plain = ports.client;
         program.args.push(format!("--listen-client-urls=http://127.0.0.1:{plain},{url}"));
         program.args.extend(self.flags(""));
         Endpoint::parse(&url).map_err(|why| anyhow!("{why}"))

@@ -1,14 +1,93 @@
-//! Medians over the rounds, side by side.
+//! The results of running workloads on several servers, and their medians over the rounds.
 
-use crate::{
-    compare::run::RunResult,
-    report::figures::{Better, Figure},
+use super::{
+    Report,
+    figures::{Better, Figure, Figures},
 };
 use serde::{Deserialize, Serialize};
-use std::fmt::Write as _;
+use std::collections::BTreeSet;
 
 /// A difference below this share is called none even when the rounds agree better than that.
 const NOTABLE_SHARE: f64 = 0.05;
+
+/// One workload on one server in one round.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RunResult {
+    /// The workload.
+    pub(crate) workload: String,
+    /// The server's name.
+    pub(crate) server: String,
+    /// The round, from 0.
+    pub(crate) round: usize,
+    /// What was measured; empty when the run failed.
+    pub(crate) figures: Figures,
+    /// The full report of a load.
+    pub(crate) report: Option<Report>,
+    /// Why the run failed.
+    pub(crate) error: Option<String>,
+}
+
+impl RunResult {
+    /// A run that has no figures yet.
+    pub(crate) fn new(workload: &str, server: &str, round: usize) -> Self {
+        let (workload, server) = (workload.to_owned(), server.to_owned());
+        Self { workload, server, round, figures: Figures::default(), report: None, error: None }
+    }
+
+    /// Names the run in a message.
+    pub(crate) fn place(&self) -> String {
+        format!("{} on {}, round {}", self.workload, self.server, self.round + 1)
+    }
+
+    /// Returns a line for each kind of error, and one if the run did not reach its rate.
+    pub(crate) fn problems(&self) -> String {
+        let place = self.place();
+        let errors = self.report.iter().flat_map(|report| &report.outcome.errors);
+        let refused = errors.map(|error| format!("request errors: {place}: {error}\n"));
+        let failed = self.error.iter().map(|error| format!("FAILED: {place}: {error}\n"));
+        let shortfall = self.report.as_ref().and_then(Report::shortfall);
+        let notes = shortfall.map(|note| format!("note: {place}: {note}\n"));
+        refused.chain(failed).chain(notes).collect()
+    }
+}
+
+/// A whole comparison.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Comparison {
+    /// Names of the servers; ratios are the first's figure over the last's.
+    pub(crate) servers: Vec<String>,
+    /// Cores of the machine.
+    pub(crate) cores: usize,
+    /// The processor, the kernel and the file system of the data directories.
+    pub(crate) machine: String,
+    /// Versions of the servers, as they say themselves.
+    pub(crate) versions: Vec<String>,
+    /// Rounds of every workload.
+    pub(crate) rounds: usize,
+    /// Measured seconds of a load.
+    pub(crate) seconds: f64,
+    /// All runs.
+    pub(crate) runs: Vec<RunResult>,
+    /// Medians over the rounds.
+    pub(crate) medians: Vec<Row>,
+}
+
+impl Comparison {
+    /// Returns the medians of one figure of one workload.
+    pub(crate) fn row(&self, workload: &str, figure: &str) -> Option<&Row> {
+        self.medians.iter().find(|row| row.workload == workload && row.figure == figure)
+    }
+
+    pub(crate) fn median(&self, workload: &str, figure: &str, server: &str) -> Option<f64> {
+        let at = self.servers.iter().position(|name| name == server)?;
+        Some(self.row(workload, figure)?.cells.get(at)?.as_ref()?.median)
+    }
+
+    /// Returns the caveats that apply to its figures, each once.
+    pub(crate) fn notes(&self) -> BTreeSet<&'static str> {
+        self.runs.iter().filter_map(|run| run.report.as_ref()?.costs.disk_caveat()).collect()
+    }
+}
 
 /// One figure of one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -56,43 +135,37 @@ impl Cell {
     }
 }
 
-/// The rows of all workloads, both in the order of the runs.
+/// Returns the names of the workloads in the order in which they first ran.
+pub(crate) fn workloads(runs: &[RunResult]) -> Vec<&str> {
+    let mut names = Vec::new();
+    for run in runs {
+        if !names.contains(&run.workload.as_str()) {
+            names.push(run.workload.as_str());
+        }
+    }
+    names
+}
+
+/// Returns a row for each figure, grouped by workload, in the order of the runs.
 pub(crate) fn medians(servers: &[String], runs: &[RunResult]) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
-    for run in runs {
-        for figure in &run.figures.0 {
-            let known =
-                rows.iter().any(|row| row.workload == run.workload && row.figure == figure.name);
-            if !known {
-                rows.push(row(servers, runs, &run.workload, figure));
+    for workload in workloads(runs) {
+        let of_workload = runs.iter().filter(|run| run.workload == workload);
+        for figure in of_workload.flat_map(|run| &run.figures.0) {
+            if !rows.iter().any(|row| row.workload == workload && row.figure == figure.name) {
+                rows.push(row(servers, runs, workload, figure));
             }
         }
     }
-    // A figure that only a later run has must not part its workload's rows.
-    let mut order: Vec<&str> = Vec::new();
-    for run in runs {
-        if !order.contains(&run.workload.as_str()) {
-            order.push(&run.workload);
-        }
-    }
-    rows.sort_by_key(|row| order.iter().position(|name| *name == row.workload));
     rows
 }
 
 fn row(servers: &[String], runs: &[RunResult], workload: &str, figure: &Figure) -> Row {
-    let cells: Vec<_> = servers
-        .iter()
-        .map(|server| {
-            let of_server =
-                runs.iter().filter(|run| run.workload == workload && run.server == *server);
-            Cell::of(
-                of_server
-                    .filter_map(|run| run.figures.get(&figure.name))
-                    .map(|figure| figure.value)
-                    .collect(),
-            )
-        })
-        .collect();
+    let cell = |server: &String| {
+        let runs = runs.iter().filter(|run| run.workload == workload && run.server == *server);
+        Cell::of(runs.filter_map(|run| Some(run.figures.get(&figure.name)?.value)).collect())
+    };
+    let cells: Vec<_> = servers.iter().map(cell).collect();
     let ratio = match cells[..] {
         [Some(first), Some(last)] if last.median != 0.0 => Some(first.median / last.median),
         _ => None,
@@ -108,7 +181,7 @@ fn row(servers: &[String], runs: &[RunResult], workload: &str, figure: &Figure) 
 
 impl Row {
     /// What the ratio says: nothing when the rounds of the two servers overlap.
-    fn verdict(&self) -> &'static str {
+    pub(super) fn verdict(&self) -> &'static str {
         let (Some(ratio), [Some(first), Some(last)]) = (self.ratio, &self.cells[..]) else {
             return "";
         };
@@ -120,68 +193,16 @@ impl Row {
     }
 }
 
-/// The table as text. The spread is the distance between the rounds' extremes as a share of the median.
-pub(crate) fn text(servers: &[String], rows: &[Row]) -> String {
-    let width = rows.iter().map(|row| row.figure.len()).fold(28, usize::max);
-    let mut out = format!("{:<16} {:<width$}", "workload", "metric (median of rounds)");
-    for server in servers {
-        let _ = write!(out, " {server:>12} {:>6}", "spread");
-    }
-    if servers.len() == 2 {
-        let _ = write!(out, " {:>7}", "ratio");
-    }
-    out.push('\n');
-    let mut last = "";
-    for row in rows {
-        let name = if row.workload == last { "" } else { &row.workload };
-        if !name.is_empty() && !last.is_empty() {
-            out.push('\n');
-        }
-        last = &row.workload;
-        let _ = write!(out, "{name:<16} {:<width$}", row.figure);
-        for cell in &row.cells {
-            let _ = match cell {
-                Some(cell) => {
-                    write!(out, " {:>12} {:>5.0}%", number(cell.median), cell.spread() * 100.0)
-                }
-                None => write!(out, " {:>12} {:>6}", "-", ""),
-            };
-        }
-        if let Some(ratio) = row.ratio {
-            let _ = write!(out, " {ratio:>6.2}x {}", row.verdict());
-        }
-        out.truncate(out.trim_end_matches(' ').len());
-        out.push('\n');
-    }
-    out
-}
-
-/// A number with as many decimals as its size deserves.
-pub(crate) fn number(value: f64) -> String {
-    match value.abs() {
-        size if size >= 100.0 => format!("{value:.0}"),
-        size if size >= 1.0 => format!("{value:.1}"),
-        _ => format!("{value:.3}"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::figures::Figures;
+    use crate::report::table;
 
     fn run(workload: &str, server: &str, round: usize, ops: f64, p99: f64) -> RunResult {
         let mut figures = Figures::default();
         figures.push("ops/s", ops, Better::Higher);
         figures.push("p99, us", p99, Better::Lower);
-        RunResult {
-            workload: workload.into(),
-            server: server.into(),
-            round,
-            figures,
-            report: None,
-            error: None,
-        }
+        RunResult { figures, ..RunResult::new(workload, server, round) }
     }
 
     fn servers() -> Vec<String> {
@@ -211,7 +232,7 @@ mod tests {
         assert_eq!(rows[0].ratio, Some(201.0 / 101.0));
         assert_eq!(rows[0].verdict(), "better");
         assert_eq!(rows[1].verdict(), "WORSE");
-        let text = text(&servers(), &rows);
+        let text = table::comparison(&servers(), &rows);
         assert!(text.contains("1.99x better"), "{text}");
         assert!(text.contains("1.96x WORSE"), "{text}");
     }
@@ -235,13 +256,6 @@ mod tests {
         assert_eq!(rows[0].cells[1], None);
         assert_eq!(rows[0].ratio, None);
         assert_eq!(rows[2].workload, "get");
-        assert!(text(&servers(), &rows).contains(" - "));
-    }
-
-    #[test]
-    fn numbers_keep_three_digits_or_so() {
-        assert_eq!(number(12345.6), "12346");
-        assert_eq!(number(12.34), "12.3");
-        assert_eq!(number(0.5), "0.500");
+        assert!(table::comparison(&servers(), &rows).contains(" - "));
     }
 }

@@ -1,10 +1,9 @@
-//! The workload `tls-reconnect`: all clients of a server come back at once after its restart.
+//! The workload `tls-reconnect`: all clients reconnect at once after a server restarts.
 
-use super::mutual_tls::MutualTls;
 use crate::{
     args::compare::HostArgs,
     grpc::target,
-    launch::{Home, Ports, Program, Server, read_once},
+    launch::{Ports, Program, Server, mutual_tls::MutualTls, read_once},
     probe::procfs,
     report::figures::{Better, Figures},
 };
@@ -16,27 +15,26 @@ use std::{
 };
 use tokio::{task::JoinSet, time::timeout};
 
-/// How long no further client may be served.
+/// The run fails if no further client is served for this long.
 const STALL: Duration = Duration::from_secs(60);
 
-/// Kills a server and starts it again. Once it serves, each client makes a connection, a full handshake
-/// and a linearizable read, and stays connected. A client that fails, fails the run.
+/// Kills and restarts a server. Once it serves, each client connects with a full handshake, makes a
+/// linearizable read, and stays connected. The run fails if any client fails.
 pub(crate) async fn measure(program: &Program, host: &HostArgs, clients: usize) -> Result<Figures> {
     ensure!(clients > 0, "--reconnect-clients must be greater than zero");
     test_ports::raise_open_files().context("failed to raise the open file limit")?;
-    let (home, ports, tls) = (Home::create(host)?, Ports::free()?, MutualTls::new()?);
+    let (ports, tls) = (Ports::free()?, MutualTls::new()?);
     let mut program = program.clone();
     let endpoint = tls.serve(&mut program, ports)?;
     let target = target::open(&[endpoint], &tls.security()).await?.remove(0);
-    let mut server = Server::start(&program, &home, ports)?;
-    server.ready(&home).await?;
+    let mut server = Server::spawn_member(&program, host, &[ports], 0)?;
+    server.ready().await?;
 
     let killed = Instant::now();
     server.kill()?;
-    server = Server::start(&program, &home, ports)?;
-    server.ready(&home).await?;
-    let cpu = |pid| procfs::cpu_time(pid).context("failed to read the CPU time");
-    let (serving, theirs, ours) = (Instant::now(), cpu(server.pid())?, cpu(std::process::id())?);
+    server.restart().await?;
+    let own_cpu = || procfs::cpu_time(std::process::id()).context("failed to read the CPU time");
+    let (serving, theirs, ours) = (Instant::now(), server.cpu_time()?, own_cpu()?);
     let (mut tasks, outcomes) = (JoinSet::new(), Rc::new(RefCell::new(Vec::new())));
     for _ in 0..clients {
         let (target, outcomes) = (target.clone(), Rc::clone(&outcomes));
@@ -56,14 +54,12 @@ pub(crate) async fn measure(program: &Program, host: &HostArgs, clients: usize) 
     for (name, time, unit, better) in [
         ("kill -9 to all served, ms", killed.elapsed(), 1e3, Better::Lower),
         ("first to all served, ms", serving.elapsed(), 1e3, Better::Lower),
-        ("server CPU, us/client", cpu(server.pid())?.since(theirs), each, Better::Lower),
-        ("generator CPU, us/client", cpu(std::process::id())?.since(ours), each, Better::Neither),
+        ("server CPU, us/client", server.cpu_time()? - theirs, each, Better::Lower),
+        ("generator CPU, us/client", own_cpu()? - ours, each, Better::Neither),
     ] {
         figures.push(name, time.as_secs_f64() * unit, better);
     }
-    figures.push_memory(
-        &procfs::memory(server.pid()).context("failed to read the server's memory usage")?,
-    );
+    figures.push_memory(&server.memory()?);
     for outcome in outcomes.take() {
         outcome?;
     }

@@ -1,17 +1,28 @@
 //! The new member or cluster that one measurement runs on.
 
-use super::{mutual_tls::MutualTls, workloads::Layout};
+use super::{Ports, Program, Server, mutual_tls::MutualTls};
 use crate::{
     args::{compare::HostArgs, load::LoadArgs},
-    grpc::{endpoint::Endpoint, target::Target},
-    launch::{Home, Ports, Program, Server},
+    grpc::endpoint::Endpoint,
     probe::{self, threads::Role},
 };
 use anyhow::Result;
 
+/// The servers that a load runs on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Layout {
+    /// Whether there are three members instead of one.
+    pub(crate) cluster: bool,
+    /// Whether the first connection goes to a follower instead of the leader.
+    pub(crate) follower: bool,
+    /// Whether clients and peers use mutual TLS.
+    pub(crate) tls: bool,
+}
+
 /// Running members, which are killed when this is dropped.
 pub(crate) struct Members {
-    servers: Vec<(Server, Home, Endpoint)>,
+    /// Each server with the endpoint that the load connects to.
+    servers: Vec<(Server, Endpoint)>,
     _tls: Option<MutualTls>,
 }
 
@@ -27,35 +38,35 @@ impl Members {
         let mut ports = (0..members).map(|_| Ports::free()).collect::<Result<Vec<_>>>()?;
         let tls = layout.tls.then(MutualTls::new).transpose()?;
         if let Some(tls) = tls.as_ref().filter(|_| layout.cluster) {
-            ports = ports.into_iter().map(Ports::with_peer_tls).collect();
+            ports.iter_mut().for_each(|ports| ports.peer_scheme = "https");
             program.args.extend(tls.flags("peer-"));
         }
         let mut servers = Vec::new();
         for index in 0..members {
-            let (home, mut program) = (Home::create(host)?, program.clone());
+            let mut program = program.clone();
             let secure =
                 tls.as_ref().map(|tls| tls.serve(&mut program, ports[index])).transpose()?;
-            let server = Server::start_member(&program, &home, &ports, index)?;
-            let endpoint = secure.unwrap_or_else(|| server.endpoint().clone());
-            servers.push((server, home, endpoint));
+            let server = Server::spawn_member(&program, host, &ports, index)?;
+            let endpoint = secure.unwrap_or_else(|| server.endpoint.clone());
+            servers.push((server, endpoint));
         }
-        for (server, home, _) in &mut servers {
-            server.ready(home).await?;
+        for (server, _) in &mut servers {
+            server.ready().await?;
         }
         // A workload with one connection must not depend on which member has won the election.
         let first = if layout.follower { Role::Follower } else { Role::Leader };
         for index in 0..members {
-            if probe::role(&Target::plain(servers[index].0.endpoint().clone())).await == first {
+            if probe::role(&servers[index].0.target()).await == first {
                 servers.swap(0, index);
                 break;
             }
         }
-        load.endpoints = servers.iter().map(|(_, _, endpoint)| endpoint.clone()).collect();
+        load.endpoints = servers.iter().map(|(_, endpoint)| endpoint.clone()).collect();
         if let Some(tls) = &tls {
             load.security = tls.security();
         }
         load.server_pid = servers.iter().map(|(server, ..)| server.pid()).collect();
-        load.metrics_endpoint = Some(servers[0].0.endpoint().clone());
+        load.metrics_endpoint = Some(servers[0].0.endpoint.clone());
         Ok(Self { servers, _tls: tls })
     }
 
@@ -63,8 +74,7 @@ impl Members {
     /// one would spend seconds on leadership transfers.
     pub(crate) async fn stop(mut self) -> Result<()> {
         if self.servers.len() == 1 {
-            let (server, _home, _) = self.servers.remove(0);
-            server.stop().await?;
+            self.servers.remove(0).0.stop().await?;
         }
         Ok(())
     }
