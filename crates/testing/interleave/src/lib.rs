@@ -4,6 +4,8 @@
 //! switch before and after each critical section and at its start. In all other tests, these types behave
 //! like those of `parking_lot`.
 
+#![forbid(unsafe_code)]
+
 use std::{
     cell::Cell,
     collections::VecDeque,

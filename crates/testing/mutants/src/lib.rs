@@ -6,6 +6,8 @@
 //! constant `false`, so mutants cost nothing and cannot be enabled in a release. Only the simulator
 //! enables the feature, which `cargo xtask tidy` enforces. A mutant is enabled per thread.
 
+#![forbid(unsafe_code)]
+
 /// Declares the mutants and their descriptions for `docs/internals/mutants.md`.
 macro_rules! mutants {
     ($($name:ident = $text:literal, $origin:literal, $place:literal, $what:literal;)*) => {

@@ -6,6 +6,8 @@
 //! [`cluster`] runs whole clusters on a simulated network, disk and clock. What it can see is shown
 //! by the mutants that it catches: `mutant_table`, in builds with the feature `switch`.
 
+#![forbid(unsafe_code)]
+
 pub mod against_model;
 pub mod cluster;
 pub mod fairness;

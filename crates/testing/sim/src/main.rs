@@ -4,6 +4,8 @@
 //! With the feature `switch`: `--mutant NAME` runs them with a mutant, and `--table FILE` looks for
 //! the first seed that catches each of all and writes the table.
 
+#![forbid(unsafe_code)]
+
 use std::process::ExitCode;
 
 use sim::runner::{Seeds, remember_panics, run_many};

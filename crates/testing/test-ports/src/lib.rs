@@ -5,6 +5,8 @@
 //! nobody, refuses connections to it, and lets in a server that names it and sets `SO_REUSEADDR`, as
 //! those of Go, Rust and Python's `http.server` do.
 
+#![forbid(unsafe_code)]
+
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},

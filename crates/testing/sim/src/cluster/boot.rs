@@ -31,7 +31,7 @@ use vfs::{Fs, fault::FaultFs};
 use wal::{Keep, Wal};
 
 use super::{
-    checkpoints,
+    Checked, checkpoints,
     disk::{Disk, Failing},
     member::{Happened, Identity, Live, snap_dir, wal_dir},
     reversible,
@@ -45,41 +45,43 @@ pub(super) const ELECTION_MS: u64 = 1_000;
 
 impl Live {
     /// Starts from a disk: a first start, or a recovery (`docs/internals/spec/storage.md`, section 7).
-    pub(super) fn start(identity: Identity, mut disk: Disk, seed: u64) -> Result<Live, String> {
+    pub(super) fn start(identity: Identity, disk: Disk, seed: u64) -> Result<Live, String> {
+        Live::boot(identity, disk, seed).map_err(|error| error.to_string())
+    }
+
+    fn boot(identity: Identity, mut disk: Disk, seed: u64) -> Checked<Live> {
         let tuning = identity.tuning.clone();
         let faults = FaultFs::new(Arc::new(disk.fs.clone()));
         let fs: Arc<dyn Fs> = Arc::new(faults.clone());
-        let exists = Wal::exists(&*fs, &wal_dir()).map_err(|error| error.to_string())?;
+        let exists = Wal::exists(&*fs, &wal_dir())?;
         if !exists {
             let metadata =
                 walpb::Metadata { node_id: identity.member.0, cluster_id: identity.cluster.0 };
-            fs.create_dir_all(&snap_dir()).map_err(|error| error.to_string())?;
+            fs.create_dir_all(&snap_dir())?;
             for dir in ["/member", "/"] {
-                fs.sync_dir(Path::new(dir)).map_err(|error| error.to_string())?;
+                fs.sync_dir(Path::new(dir))?;
             }
-            Wal::create(fs.clone(), &wal_dir(), &metadata, tuning.wal.clone())
-                .map_err(|error| error.to_string())?;
+            Wal::create(fs.clone(), &wal_dir(), &metadata, tuning.wal.clone())?;
         }
-        received::remove_temporary(&*fs, &snap_dir()).map_err(|error| error.to_string())?;
+        received::remove_temporary(&*fs, &snap_dir())?;
         let backend = Arc::new(Failing::new(disk.store.open()?));
         let snapshot = newest_snapshot(&*fs, &mut disk, &*backend)?;
         if !tuning.is_reversible {
             disk.remove_covered(consistent_index(&*backend)?);
         }
         let keep = Keep::for_restart(consistent_index(&*backend)?, tuning.raft.max_log_bytes);
-        let opened = Wal::open_keeping(fs.clone(), &wal_dir(), &snapshot, tuning.wal.clone(), keep);
-        let (mut wal, log) = opened.map_err(|error| error.to_string())?;
+        let (mut wal, log) =
+            Wal::open_keeping(fs.clone(), &wal_dir(), &snapshot, tuning.wal.clone(), keep)?;
         let (mut hard_state, mut entries) = (log.hard_state, log.entries);
         let is_first = log.outline.last().0 == RaftIndex(0) && hard_state.term == 0;
         if is_first && !identity.founders.is_empty() {
             (hard_state, entries) = bootstrap_entries(&identity.founders);
-            wal.save(Some(&hard_state), &entries).map_err(|error| error.to_string())?;
+            wal.save(Some(&hard_state), &entries)?;
         }
         let (machine, (applied, applied_term)) = open_machine(&identity, &disk, backend.clone())?;
         reversible::check_swap(&identity, &disk, &machine)
             .map_err(|error| format!("etcd cannot continue from this disk: {error}"))?;
-        let mirror = reversible::open(&identity, fs.clone(), &*backend, &log.outline)
-            .map_err(|error| error.to_string())?;
+        let mirror = reversible::open(&identity, fs.clone(), &*backend, &log.outline)?;
         hard_state.commit = hard_state.commit.max(applied.0);
         hard_state.term = hard_state.term.max(applied_term.0);
         let conf_state = conf_state(&machine, &snapshot);
@@ -91,7 +93,7 @@ impl Live {
         };
         let applied = recovered.applied;
         let config = raft_node::Config { id: identity.member, seed, ..tuning.raft.clone() };
-        let node = Node::new(config, recovered).map_err(|error| error.to_string())?;
+        let node = Node::new(config, recovered)?;
         let cuts =
             Cuts::new(RaftIndex(snapshot.index), tuning.snapshot_count, tuning.raft.max_log_bytes);
         let shared = machine.shared().clone();
@@ -163,8 +165,8 @@ fn newest_snapshot(
     fs: &dyn Fs,
     disk: &mut Disk,
     backend: &dyn Backend,
-) -> Result<walpb::Snapshot, String> {
-    let snapshots = Wal::newest_snapshots(fs, &wal_dir()).map_err(|error| error.to_string())?;
+) -> Checked<walpb::Snapshot> {
+    let snapshots = Wal::newest_snapshots(fs, &wal_dir())?;
     let newest = snapshots.last().cloned().ok_or("the log has no snapshot record")?;
     let consistent = consistent_index(backend)?.0;
     if newest.index > consistent {
@@ -174,16 +176,15 @@ fn newest_snapshot(
         })?;
         let file = fs.read(&snap_dir().join(wal::snap::name(at.1, at.0))).ok();
         let snapshot = file.and_then(|file| wal::snap::decode(&file).ok()).unwrap_or_default();
-        received::install_at_start(backend, &db, at, transfer::v2_rows(&snapshot.data)?)
-            .map_err(|error| error.to_string())?;
+        received::install_at_start(backend, &db, at, transfer::v2_rows(&snapshot.data)?)?;
         disk.replaced = newest.index;
     }
     Ok(newest)
 }
 
-fn consistent_index(backend: &dyn Backend) -> Result<RaftIndex, String> {
-    let view = backend.read().map_err(|error| error.to_string())?;
-    let consistent = schema::read_consistent(&*view).map_err(|error| error.to_string())?;
+fn consistent_index(backend: &dyn Backend) -> Checked<RaftIndex> {
+    let view = backend.read()?;
+    let consistent = schema::read_consistent(&*view)?;
     Ok(consistent.unwrap_or_default().0)
 }
 

@@ -34,6 +34,8 @@ pub use self::{
     world::{Report, run::run},
 };
 
+type Checked<T> = Result<T, Box<dyn std::error::Error>>;
+
 const CLUSTER: api::ids::ClusterId = api::ids::ClusterId(7);
 
 #[cfg(test)]

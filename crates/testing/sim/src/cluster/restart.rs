@@ -15,7 +15,7 @@ use super::{
     disk::Disk,
     member::{Died, Happened, Identity, Live},
     tuning::Tuning,
-    world::member_of,
+    world::founders,
 };
 
 /// The most ticks that an election or a commit may take.
@@ -58,11 +58,10 @@ fn script() -> Result<(), Died> {
 }
 
 fn start(id: u64, disk: Disk) -> Result<Live, Died> {
-    let founder = |id| (MemberId(id), membership::change_context(&member_of(id, false), false));
     let identity = Identity {
         member: MemberId(id),
         cluster: CLUSTER,
-        founders: [1, 2].map(founder).map(|(id, context)| (id, context.into())).into(),
+        founders: founders(2),
         tuning: Tuning::shipped(),
         quota_bytes: None,
     };

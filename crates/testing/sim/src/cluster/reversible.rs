@@ -12,12 +12,11 @@ use vfs::Fs;
 use wal::{Keep, Outline, Wal};
 
 use super::{
+    Checked,
     disk::Disk,
     member::{Died, Happened, Identity, Live, snap_dir, wal_dir},
     workers::{Environment, News},
 };
-
-type Checked<T> = Result<T, Box<dyn std::error::Error>>;
 
 /// Opens the mirror of a starting member, if the run has reversible members.
 pub(super) fn open(

@@ -49,12 +49,8 @@ impl Watcher {
     pub(super) fn receive(&mut self, delivery: Delivery) -> Result<(), String> {
         match delivery {
             Delivery::Events { header_revision, events, .. } => {
-                let revision = |event: &mvccpb::Event| {
-                    let kv = event.kv.as_ref().and_then(|kv| kv.decode().ok());
-                    kv.map_or(0, |kv| kv.mod_revision)
-                };
-                let first = events.first().map_or(0, revision);
-                let last = events.iter().map(revision).max().unwrap_or(0);
+                let first = events.first().map_or(0, revision_of);
+                let last = events.iter().map(revision_of).max().unwrap_or(0);
                 if first < self.next {
                     return Err(format!(
                         "a watcher was sent revision {first} after everything before {}",
@@ -92,4 +88,8 @@ impl Watcher {
         }
         Ok(())
     }
+}
+
+pub(super) fn revision_of(event: &mvccpb::Event) -> i64 {
+    event.kv.as_ref().and_then(|kv| kv.decode().ok()).map_or(0, |kv| kv.mod_revision)
 }

@@ -70,35 +70,75 @@ pub struct Report {
     pub digest: u64,
 }
 
-/// Something that is due at a time.
+/// Something that is scheduled for a point in simulated time.
 pub(super) enum Event {
-    Tick { member: u64, life: u64 },
+    /// Work for one life of a member. It is dropped after that life, and waits during a pause.
+    Task {
+        member: u64,
+        life: u64,
+        task: Task,
+    },
     Deliver(Box<Letter>),
-    Written { member: u64, life: u64 },
-    Apply { member: u64, life: u64 },
-    Flush { member: u64, life: u64 },
-    Leases { member: u64, life: u64 },
-    Watch { member: u64, life: u64 },
-    Start { member: u64 },
-    SnapshotStatus { from: u64, to: u64, delivered: bool },
+    Start {
+        member: u64,
+    },
+    SnapshotStatus {
+        from: u64,
+        to: u64,
+        delivered: bool,
+    },
     Client(usize),
     Look,
     Operator,
-    Probe { member: u64 },
-    GiveUp { client: usize, operation: usize },
-    Again { member: u64, operation: usize, request: Box<InternalRaftRequest>, who: Who },
-    Reads { member: u64, life: u64 },
-    Revoke { member: u64, life: u64, leases: Vec<i64>, term: Term, decided: (u64, u64) },
-    Replace { member: u64 },
+    Probe {
+        member: u64,
+    },
+    GiveUp {
+        client: usize,
+        operation: usize,
+    },
+    Again {
+        member: u64,
+        operation: usize,
+        request: Box<InternalRaftRequest>,
+        who: Who,
+    },
+    Replace {
+        member: u64,
+    },
     Fault(FaultKind),
     Heal,
-    Exit { member: u64 },
-    Ship { member: u64, life: u64 },
-    Bucket { member: u64, life: u64, number: u64, errand: Box<Errand> },
-    Shipped { member: u64, life: u64, number: u64, answer: Box<Answer> },
+    Exit {
+        member: u64,
+    },
+    Bucket {
+        member: u64,
+        life: u64,
+        number: u64,
+        errand: Box<Errand>,
+    },
     Backup(Incident),
-    PowerLoss { member: u64 },
-    End { member: u64, life: u64 },
+    PowerLoss {
+        member: u64,
+    },
+    End {
+        member: u64,
+        life: u64,
+    },
+}
+
+/// The work that the threads and timers of a real member would do.
+pub(super) enum Task {
+    Tick,
+    Write,
+    Apply,
+    Flush,
+    Leases,
+    Watch,
+    Reads,
+    Revoke { leases: Vec<i64>, term: Term, decided: (u64, u64) },
+    Ship,
+    Shipped { number: u64, answer: Box<Answer> },
 }
 
 /// A place for a member: its disk, and the member while it runs.
@@ -171,6 +211,30 @@ impl World {
         self.events.insert((self.now_us + delay_us, self.sequence), event);
     }
 
+    /// Schedules a task for the current life of a member.
+    fn schedule(&mut self, delay_us: u64, member: u64, task: Task) {
+        self.after(delay_us, Event::Task { member, life: self.slots[&member].life, task });
+    }
+
+    /// Returns the member if it exists and is running.
+    fn live(&self, id: u64) -> Option<&Live> {
+        self.slots.get(&id)?.live.as_ref()
+    }
+
+    fn running(&self) -> Vec<u64> {
+        self.slots.keys().copied().filter(|id| self.live(*id).is_some()).collect()
+    }
+
+    /// Returns whether `peer` runs, is not paused, and has a link to `member` in both directions.
+    fn are_connected(&self, member: u64, peer: u64) -> bool {
+        let runs = |slot: &Slot| slot.live.is_some() && slot.paused_until_us <= self.now_us;
+        self.slots.get(&peer).is_some_and(runs) && self.are_linked(member, peer)
+    }
+
+    fn are_linked(&self, member: u64, peer: u64) -> bool {
+        !self.cut.contains(&(member, peer)) && !self.cut.contains(&(peer, member))
+    }
+
     pub(super) fn count(&mut self, fault: &'static str) {
         *self.report.faults.entry(fault).or_default() += 1;
     }
@@ -222,6 +286,12 @@ pub(super) fn member_of(id: u64, is_learner: bool) -> Member {
         client_urls: vec![format!("http://m{id}:2379")],
         is_learner,
     }
+}
+
+/// Returns the founding members 1 to `count`, each with the context of its ConfChange entry.
+pub(super) fn founders(count: u64) -> Vec<(MemberId, bytes::Bytes)> {
+    let context = |id| membership::change_context(&member_of(id, false), false).into();
+    (1..=count).map(|id| (MemberId(id), context(id))).collect()
 }
 
 /// The state of a run in which members have different priorities.

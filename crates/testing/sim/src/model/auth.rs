@@ -54,11 +54,6 @@ impl Default for Auth {
 }
 
 impl Auth {
-    /// Whether requests need an identity.
-    pub fn is_enabled(&self) -> bool {
-        self.enabled
-    }
-
     /// Grows with every change of what somebody may do.
     pub fn revision(&self) -> u64 {
         self.revision

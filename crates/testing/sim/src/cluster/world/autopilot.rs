@@ -15,14 +15,14 @@ use rand::Rng;
 
 use super::{Event, World, member_of};
 use crate::cluster::{
+    boot::ELECTION_MS,
     pilots::{PATIENCE_MS, Pilots},
     swarm::FaultKind,
 };
 
 /// One seed of so many has it.
 const SEEDS: u64 = 8;
-/// The election timeout of simulated members.
-const ELECTION_MS: u64 = 1_000;
+
 /// Faults that upset a quorum are so many times rarer, and one comes with every other step instead.
 const CALMER: u64 = 5;
 /// Time between two acts of the operator.

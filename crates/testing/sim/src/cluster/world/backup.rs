@@ -23,7 +23,7 @@ use wal::{Followed, Follower};
 
 pub(in crate::cluster) use self::faults::Incident;
 use self::{promises::Promises, twin::Twin};
-use super::{Event, World};
+use super::{Event, Task, World};
 use crate::cluster::{
     CLUSTER,
     bucket::{Bucket, Denied, LATE_US, Troubles},
@@ -128,7 +128,6 @@ impl Backup {
 impl World {
     /// A member has started: its shipper knows nothing.
     pub(super) fn begin_shipping(&mut self, member: u64) {
-        let life = self.slots[&member].life;
         let Some(backup) = &mut self.backup else { return };
         let recorded = backup.recorded.get(&member).copied();
         let shipper =
@@ -139,12 +138,12 @@ impl World {
         if let Some(live) = &mut self.slot(member).live {
             live.workers.wal.hold_from(hold);
         }
-        self.after(SHIP_US, Event::Ship { member, life });
+        self.schedule(SHIP_US, member, Task::Ship);
     }
 
     /// Ten times a second.
-    pub(super) fn ship(&mut self, member: u64, life: u64) -> Result<(), String> {
-        self.after(SHIP_US, Event::Ship { member, life });
+    pub(super) fn ship(&mut self, member: u64) -> Result<(), String> {
+        self.schedule(SHIP_US, member, Task::Ship);
         let (time_ms, now_ms) = (self.wall_ms(member), self.clock(member));
         let Some(live) = &self.slots[&member].live else { return Ok(()) };
         let state = live.log_state(time_ms);
@@ -187,7 +186,7 @@ impl World {
                 Work::Read { from, to, bytes_max } => {
                     let answer = self.read_log(member, (from, to), bytes_max)?;
                     let answer = Box::new(answer);
-                    self.after(1_000, Event::Shipped { member, life, number, answer });
+                    self.schedule(1_000, member, Task::Shipped { number, answer });
                 }
                 Work::Base { history, clock_ahead_ms } => {
                     let time_ms = self.wall_ms(member).saturating_add_signed(-clock_ahead_ms);
@@ -249,8 +248,8 @@ impl World {
         };
         let delay = troubles.delay_us(rng, faulty);
         if let Some(answer) = answer {
-            let answer = Box::new(answer);
-            self.after(delay, Event::Shipped { member, life, number, answer });
+            let task = Task::Shipped { number, answer: Box::new(answer) };
+            self.after(delay, Event::Task { member, life, task });
         }
     }
 

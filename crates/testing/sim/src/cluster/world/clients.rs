@@ -48,9 +48,7 @@ impl World {
     /// The members that clients use. During the faults, these include former and future members.
     fn reachable(&self) -> Vec<u64> {
         let members = self.members();
-        let is_open = |id: &u64| self.faulty || members.contains(id);
-        let running = self.slots.iter().filter(|(id, slot)| slot.live.is_some() && is_open(id));
-        running.map(|(id, _)| *id).collect()
+        self.running().into_iter().filter(|id| self.faulty || members.contains(id)).collect()
     }
 
     fn free_probe(&self) -> Option<usize> {
@@ -69,8 +67,7 @@ impl World {
 
     fn ask_anything(&mut self, client: usize, member: u64, running: &[u64]) -> Result<(), String> {
         self.log_in(client, member);
-        let revision =
-            self.slots[&member].live.as_ref().map_or(1, |live| live.shared().store().revision());
+        let revision = self.live(member).map_or(1, |live| live.shared().store().revision());
         let who = self.clients[client].who.clone();
         let kind = self.rng.random_range(0..100);
         if kind < 55 {
@@ -87,14 +84,13 @@ impl World {
         } else {
             let lease = self.lease_to_renew();
             let operation = self.begin(client, Asked::Renewal(lease), who);
-            let leads = |id: &&u64| self.slots[id].live.as_ref().is_some_and(|live| live.leads());
-            let leaders: Vec<u64> = running.iter().filter(leads).copied().collect();
+            let leaders: Vec<u64> = running.iter().copied().filter(|id| self.leads(*id)).collect();
             if leaders.is_empty() {
                 self.end(operation, Told::Refused);
                 return Ok(());
             }
             // Most often the one that was replaced and does not know it yet.
-            let term = |id: &u64| self.slots[id].live.as_ref().map(|live| live.term());
+            let term = |id: &u64| self.live(*id).map(|live| live.term());
             let oldest = leaders.iter().copied().min_by_key(term).unwrap_or(leaders[0]);
             let any = leaders[self.rng.random_range(0..leaders.len())];
             let leader = if self.rng.random_bool(0.7) { oldest } else { any };
@@ -105,8 +101,7 @@ impl World {
     /// Somebody has waited for the moment at which this member serves reads.
     pub(super) fn read_at_once(&mut self, member: u64) -> Result<(), String> {
         let Some(client) = self.free_probe() else { return Ok(()) };
-        let revision =
-            self.slots[&member].live.as_ref().map_or(1, |l| l.shared().store().revision());
+        let revision = self.live(member).map_or(1, |l| l.shared().store().revision());
         let request = requests::range(&mut self.rng, &self.swarm.shape, revision);
         let who = self.clients[client].who.clone();
         let operation = self.begin(client, Asked::Read(request), who);
@@ -131,7 +126,7 @@ impl World {
         if !self.swarm.auth || self.rng.random_bool(0.7) {
             return;
         }
-        let Some(live) = &self.slots[&member].live else { return };
+        let Some(live) = self.live(member) else { return };
         let revision = live.shared().auth().revision();
         let (user, revision) = requests::sender(&mut self.rng, &self.swarm.shape, revision);
         self.clients[client].who = Who { user, revision };
@@ -171,7 +166,7 @@ impl World {
         Ok(operation)
     }
 
-    fn send_change(
+    pub(super) fn send_change(
         &mut self,
         member: u64,
         operation: usize,
@@ -251,17 +246,6 @@ impl World {
         self.clients[client].waits = None;
         self.locker_told(client, operation, &Told::Refused);
         self.next(client);
-    }
-
-    /// A client that retries what it must not sends its request again.
-    pub(super) fn again(
-        &mut self,
-        member: u64,
-        operation: usize,
-        request: InternalRaftRequest,
-        who: Who,
-    ) -> Result<(), String> {
-        self.send_change(member, operation, request, who)
     }
 
     fn next(&mut self, client: usize) {

@@ -8,7 +8,6 @@ use vfs::fault::{Fault, Operation};
 use super::{Event, World, reconfiguration::removal};
 use crate::cluster::{
     member::{Died, Ended, wal_dir},
-    readers::Readers,
     swarm::FaultKind,
 };
 
@@ -41,8 +40,7 @@ impl World {
             return Ok(());
         }
         self.plan(kind);
-        let running: Vec<u64> =
-            self.slots.iter().filter(|(_, slot)| slot.live.is_some()).map(|(id, _)| *id).collect();
+        let running = self.running();
         if running.is_empty() {
             return Ok(());
         }
@@ -160,8 +158,7 @@ impl World {
             return Err(format!("member {member}: {what}"));
         }
         (slot.live, slot.disk) = (None, None);
-        slot.readers = Readers::default();
-        self.lose_watchers(member);
+        self.disconnect_clients(member);
         self.count("damaged members replaced");
         self.after(1_000_000, Event::Replace { member });
         Ok(())
@@ -229,9 +226,8 @@ impl World {
         let slot = self.slot(member);
         let Some(live) = slot.live.take() else { return Ok(off_us) };
         slot.disk = Some(live.crash(seed));
-        slot.readers = Readers::default();
         slot.paused_until_us = 0;
-        self.lose_watchers(member);
+        self.disconnect_clients(member);
         self.after(off_us, Event::Start { member });
         Ok(off_us)
     }
@@ -268,9 +264,8 @@ impl World {
             Err(died) if is_planned(&died) => {}
             Err(died) => return self.found_damage(member, &died.0),
         }
-        slot.readers = Readers::default();
         slot.paused_until_us = 0;
-        self.lose_watchers(member);
+        self.disconnect_clients(member);
         self.after(off_us, Event::Start { member });
         Ok(())
     }
@@ -299,8 +294,12 @@ impl World {
     }
 
     pub(super) fn leader(&self) -> Option<u64> {
-        let leads = |id: &&u64| self.slots[*id].live.as_ref().is_some_and(|live| live.leads());
-        self.slots.keys().find(leads).copied()
+        self.slots.keys().copied().find(|id| self.leads(*id))
+    }
+
+    /// Returns whether the member is running and considers itself the leader.
+    pub(super) fn leads(&self, member: u64) -> bool {
+        self.live(member).is_some_and(|live| live.leads())
     }
 
     /// A removed member stops for good.
@@ -309,7 +308,6 @@ impl World {
         slot.live = None;
         slot.disk = None;
         slot.gone = true;
-        slot.readers = Readers::default();
-        self.lose_watchers(member);
+        self.disconnect_clients(member);
     }
 }

@@ -28,7 +28,7 @@ impl World {
         }
         match self.ask_leader(member) {
             Some((leader, Step::Propose(change), voters)) => {
-                let runs = |id: &&u64| self.slots.get(id).is_some_and(|slot| slot.live.is_some());
+                let runs = |id: &&u64| self.live(**id).is_some();
                 let is_quorum = voters.iter().filter(runs).count() > voters.len() / 2;
                 if voters.contains(&member) && !is_quorum {
                     return Err(format!(
@@ -65,12 +65,8 @@ impl World {
     /// Returns the leader, its decision, and the voters that it knows.
     fn ask_leader(&self, member: u64) -> Option<(u64, Step, Vec<u64>)> {
         let leader = self.leader()?;
-        let live = self.slots[&leader].live.as_ref()?;
-        let answers = |id: u64| {
-            let is_cut = self.cut.contains(&(leader, id)) || self.cut.contains(&(id, leader));
-            let slot = self.slots.get(&id).filter(|_| !is_cut);
-            slot.is_some_and(|slot| slot.live.is_some() && slot.paused_until_us <= self.now_us)
-        };
+        let live = self.live(leader)?;
+        let answers = |id| self.are_connected(leader, id);
         let (node, members) = (live.consensus.node(), live.shared().membership().clone());
         let sound = node.peers().into_iter().filter(|peer| answers(peer.id.0));
         let view = View {

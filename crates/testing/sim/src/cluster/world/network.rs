@@ -59,7 +59,7 @@ impl World {
 
     /// Whether a member knows that another one was removed: it does not listen to it any more.
     pub(super) fn is_removed(&self, member: u64, other: u64) -> bool {
-        let live = self.slots.get(&member).and_then(|slot| slot.live.as_ref());
+        let live = self.live(member);
         live.is_some_and(|live| live.workers.env.shared.membership().is_removed(MemberId(other)))
     }
 }

@@ -22,7 +22,7 @@ impl World {
         }
         self.after(TURN_US, Event::Operator);
         let Some(leader) = self.leader() else { return Ok(()) };
-        let Some(shared) = self.slots[&leader].live.as_ref().map(Live::shared) else {
+        let Some(shared) = self.live(leader).map(Live::shared) else {
             return Ok(());
         };
         let nothing = InternalRaftRequest::default;
@@ -59,7 +59,7 @@ impl World {
 
     fn propose_as_root(&mut self, member: u64, request: InternalRaftRequest) -> Result<(), String> {
         let id = self.id();
-        let Some(live) = &self.slots[&member].live else { return Ok(()) };
+        let Some(live) = self.live(member) else { return Ok(()) };
         let request = InternalRaftRequest { header: Some(live.root_header(id)), ..request };
         self.feed(member, Input::Propose { ticket: id, data: request.encode_to_vec().into() })
     }

@@ -26,9 +26,8 @@ impl World {
         if self.priorities.is_none() {
             return;
         }
-        let is_linked = |id| !self.cut.contains(&(member, id)) && !self.cut.contains(&(id, member));
-        let running = self.slots.iter().filter(|(_, slot)| slot.live.is_some()).map(|(id, _)| *id);
-        let connected: Vec<u64> = running.filter(|id| is_linked(*id)).collect();
+        let mut connected = self.running();
+        connected.retain(|id| self.are_linked(member, *id));
         let priority = self.priority(member);
         let slot = self.slot(member);
         if let Some(live) = &mut slot.live {

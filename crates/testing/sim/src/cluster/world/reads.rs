@@ -11,7 +11,7 @@ use member_core::{
 use mvcc::RangeQuery;
 use raft_node::Input;
 
-use super::{Event, World};
+use super::{Task, World};
 use crate::cluster::{
     history::{Asked, Renewal, Told, Who},
     readers::Waits,
@@ -34,7 +34,6 @@ impl World {
             let now_ms = self.now_us / 1000;
             let slot = self.slot(member);
             let Some(live) = &slot.live else { return Ok(()) };
-            let life = slot.life;
             slot.readers.reads.applied(live.applied());
             match slot.readers.reads.step(now_ms) {
                 Step::Ask { .. } => {
@@ -46,7 +45,7 @@ impl World {
                 Step::Wait { until_ms, .. } => {
                     if std::mem::replace(&mut slot.readers.due_ms, until_ms) != until_ms {
                         let delay_us = until_ms * 1000 - self.now_us;
-                        self.after(delay_us, Event::Reads { member, life });
+                        self.schedule(delay_us, member, Task::Reads);
                     }
                     return Ok(());
                 }
@@ -72,7 +71,7 @@ impl World {
 
     /// The round that somebody has waited for is over.
     fn answer_reader(&mut self, member: u64, reader: Waits, served: bool) -> Result<(), String> {
-        let Some(live) = &self.slots[&member].live else { return Ok(()) };
+        let Some(live) = self.live(member) else { return Ok(()) };
         let (operation, led, asked_ms, renewal, renewed) = match reader {
             Waits::Read(operation) if served => return self.answer_read(member, operation),
             Waits::Read(operation) => {

@@ -74,7 +74,7 @@ impl World {
 
     /// Checks a request at a member as the server does, and proposes it. Returns `false` if it is refused.
     pub(super) fn request_change(&mut self, member: u64, request: Request) -> Result<bool, String> {
-        let Some(live) = &self.slots[&member].live else { return Ok(false) };
+        let Some(live) = self.live(member) else { return Ok(false) };
         let members = live.shared().membership().clone();
         let connected_for =
             |id: MemberId| self.are_connected(member, id.0).then_some(Duration::MAX);
@@ -100,7 +100,7 @@ impl World {
 
     /// Proposes a change that was decided on with the member's current state.
     pub(super) fn propose_change(&mut self, member: u64, change: ConfChange) -> Result<(), String> {
-        let Some(live) = &self.slots[&member].live else { return Ok(()) };
+        let Some(live) = self.live(member) else { return Ok(()) };
         let checked_at = live.applied();
         let change = ConfChange { id: self.id(), ..change };
         // A member that has applied nothing yet knows of no leader's address, and serves no requests.
@@ -198,12 +198,5 @@ impl World {
         if let Some(live) = &mut self.slot(member).live {
             live.consensus.removed(peer, now_ms);
         }
-    }
-
-    fn are_connected(&self, member: u64, peer: u64) -> bool {
-        let runs = |slot: &super::Slot| slot.live.is_some() && slot.paused_until_us <= self.now_us;
-        self.slots.get(&peer).is_some_and(runs)
-            && !self.cut.contains(&(member, peer))
-            && !self.cut.contains(&(peer, member))
     }
 }

@@ -153,7 +153,7 @@ impl World {
         let (progress, store) = restored.map_err(|error| error.to_string())?;
         let hash = hash_all(&*view(&store)).expect("memory can be read");
         let members = self.members();
-        let live = members.iter().find_map(|id| self.slots.get(id)?.live.as_ref());
+        let live = members.iter().find_map(|id| self.live(*id));
         let expected = live.map(|live| live.hash());
         if Some(hash) != expected {
             let at = progress.index;

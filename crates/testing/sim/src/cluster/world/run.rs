@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::ids::{MemberId, RaftIndex};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-use super::{Event, Operator, Report, Slot, World, backup::Backup, member_of};
+use super::{Event, Operator, Report, Slot, World, backup::Backup, founders};
 use crate::cluster::{
     CLUSTER,
     client::{Client, LOCK_LEASES},
@@ -103,13 +103,8 @@ impl World {
             report: Report::default(),
             swarm,
         };
-        let founders: Vec<_> = (1..=world.swarm.members)
-            .map(|id| {
-                (MemberId(id), membership::change_context(&member_of(id, false), false).into())
-            })
-            .collect();
         for id in 1..=world.swarm.members {
-            world.add_slot(id, founders.clone());
+            world.add_slot(id, founders(world.swarm.members));
         }
         for client in 0..world.swarm.clients {
             world.clients.push(Client::default());
@@ -228,7 +223,7 @@ impl World {
     /// The leases that are alive: all are short, and nobody renews them any more.
     fn leases(&self) -> usize {
         let members = self.members();
-        let live = members.iter().filter_map(|id| self.slots.get(id)?.live.as_ref());
+        let live = members.iter().filter_map(|id| self.live(*id));
         live.map(|live| live.shared().lessor().lock().count()).max().unwrap_or(0)
     }
 
@@ -239,10 +234,9 @@ impl World {
         !members.is_empty()
             && self.autopilot_is_done()
             && self.has_preferred_leader()
-            && members.iter().all(|id| {
-                let live = self.slots.get(id).and_then(|slot| slot.live.as_ref());
-                live.is_some_and(|live| live.applied().0 == committed)
-            })
+            && members
+                .iter()
+                .all(|id| self.live(*id).is_some_and(|live| live.applied().0 == committed))
     }
 
     fn check_hashes(&mut self) -> Result<(), String> {

@@ -3,12 +3,12 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use ::backup::shipper::Event as Told;
-use api::{ids::MemberId, raftpb::EntryType};
+use api::{error::Error, ids::MemberId, raftpb::EntryType};
 use member_core::reads::Reads;
 use raft_node::Input;
 use rand::Rng;
 
-use super::{Event, World, faults::is_planned};
+use super::{Event, Task, World, faults::is_planned};
 use crate::cluster::{
     history,
     member::{Died, Happened, Live},
@@ -39,56 +39,18 @@ impl World {
         self.mix(at);
         match event {
             Event::Start { member } => self.start(member)?,
-            Event::Tick { member, life } => {
+            Event::Task { member, life, task } => {
                 if self.lives(member, life) {
-                    let pace = self.slots[&member].tick_pace;
-                    self.after(TICK_US * pace / 1000, Event::Tick { member, life });
-                    self.report_priority(member);
-                    self.dial_peers(member);
-                    self.feed(member, Input::Tick)?;
+                    self.run_task(member, task)?;
                 }
             }
             Event::Deliver(letter) => self.deliver(*letter)?,
-            Event::Written { member, life } => self.written(member, life)?,
-            Event::Apply { member, life } => self.apply(member, life)?,
-            Event::Flush { member, life } => {
-                if self.lives(member, life) {
-                    self.after(FLUSH_US, Event::Flush { member, life });
-                    let (steps, now_ms) =
-                        (self.swarm.tuning.steps(&mut self.rng), self.clock(member));
-                    self.attempt(member, |live| live.run_storage(steps, now_ms))?;
-                    self.compare_hashes(member)?;
-                }
-            }
-            Event::Leases { member, life } => {
-                if self.lives(member, life) {
-                    self.after(LEASES_US, Event::Leases { member, life });
-                    let now_ms = self.clock(member);
-                    self.with(member, |live| live.tick_leases(now_ms))?;
-                }
-            }
-            Event::Watch { member, life } => {
-                if self.lives(member, life) {
-                    self.plan_watch_turn(member, life);
-                    self.watch_turn(member, life)?;
-                }
-            }
             Event::SnapshotStatus { from, to, delivered } => {
                 let to = MemberId(to);
                 self.feed(from, Input::SnapshotStatus { to, delivered })?;
             }
-            Event::Reads { member, life } => {
-                if self.lives(member, life) {
-                    self.run_rounds(member)?;
-                }
-            }
-            Event::Revoke { member, life, leases, term, decided } => {
-                if self.lives(member, life) {
-                    self.revoke(member, leases, term, decided)?;
-                }
-            }
             Event::Again { member, operation, request, who } => {
-                self.again(member, operation, *request, who)?;
+                self.send_change(member, operation, *request, who)?;
             }
             Event::Replace { member } => self.replace(member)?,
             Event::Client(client) => self.client_acts(client)?,
@@ -101,37 +63,56 @@ impl World {
             Event::Heal => self.cut.clear(),
             Event::PowerLoss { member } => self.lose_power(member)?,
             Event::End { member, life } => self.end_in_order(member, life)?,
-            Event::Ship { member, life } => {
-                if self.lives(member, life) {
-                    self.ship(member, life)?;
-                }
-            }
             Event::Bucket { member, life, number, errand } => {
                 self.bucket(member, life, number, *errand);
-            }
-            Event::Shipped { member, life, number, answer } => {
-                if self.lives(member, life) {
-                    self.tell_shipper(member, Told::Done { number, answer: *answer })?;
-                }
             }
             Event::Backup(incident) => self.incident(incident)?,
         }
         Ok(())
     }
 
+    fn run_task(&mut self, member: u64, task: Task) -> Result<(), String> {
+        let now_ms = self.clock(member);
+        match task {
+            Task::Tick => {
+                self.schedule(TICK_US * self.slots[&member].tick_pace / 1000, member, Task::Tick);
+                self.report_priority(member);
+                self.dial_peers(member);
+                self.feed(member, Input::Tick)
+            }
+            Task::Write => self.write(member),
+            Task::Apply => {
+                self.slot(member).applying = false;
+                self.attempt(member, |live| live.apply(now_ms))?;
+                self.run_rounds(member)
+            }
+            Task::Flush => {
+                self.schedule(FLUSH_US, member, Task::Flush);
+                let steps = self.swarm.tuning.steps(&mut self.rng);
+                self.attempt(member, |live| live.run_storage(steps, now_ms))?;
+                self.compare_hashes(member)
+            }
+            Task::Leases => {
+                self.schedule(LEASES_US, member, Task::Leases);
+                self.with(member, |live| live.tick_leases(now_ms))
+            }
+            Task::Watch => {
+                self.plan_watch_turn(member);
+                self.watch_turn(member)
+            }
+            Task::Reads => self.run_rounds(member),
+            Task::Revoke { leases, term, decided } => self.revoke(member, leases, term, decided),
+            Task::Ship => self.ship(member),
+            Task::Shipped { number, answer } => {
+                self.tell_shipper(member, Told::Done { number, answer: *answer })
+            }
+        }
+    }
+
     /// A member that stands still does so until this time.
     pub(super) fn postponed(&self, event: &Event) -> Option<u64> {
         let member = match event {
-            Event::Tick { member, .. }
-            | Event::Written { member, .. }
-            | Event::Apply { member, .. }
-            | Event::Flush { member, .. }
-            | Event::Leases { member, .. }
-            | Event::Reads { member, .. }
-            | Event::Revoke { member, .. }
-            | Event::Ship { member, .. }
-            | Event::Shipped { member, .. }
-            | Event::Watch { member, .. } => member,
+            Event::Task { member, .. } => member,
             Event::SnapshotStatus { from, .. } => from,
             Event::Deliver(letter) => &letter.message.to,
             _ => return None,
@@ -174,11 +155,10 @@ impl World {
         }
         let slot = self.slot(member);
         (slot.writing, slot.applying, slot.tick_pace) = (false, false, pace);
-        let life = slot.life;
-        self.after(pace, Event::Tick { member, life });
-        self.after(FLUSH_US, Event::Flush { member, life });
-        self.after(LEASES_US, Event::Leases { member, life });
-        self.plan_watch_turn(member, life);
+        self.schedule(pace, member, Task::Tick);
+        self.schedule(FLUSH_US, member, Task::Flush);
+        self.schedule(LEASES_US, member, Task::Leases);
+        self.plan_watch_turn(member);
         self.begin_shipping(member);
         self.with(member, |_| ())
     }
@@ -214,7 +194,10 @@ impl World {
         let happened = std::mem::take(&mut live.workers.env.happened);
         if let Err(died) = outcome {
             self.told(member, happened)?;
-            return self.died(member, &died);
+            return match is_planned(&died) {
+                true => self.crash(member, false),
+                false => self.found_damage(member, &died.0),
+            };
         }
         for happened in happened {
             self.happened(member, happened)?;
@@ -227,14 +210,6 @@ impl World {
     pub(super) fn told(&mut self, member: u64, happened: Vec<Happened>) -> Result<(), String> {
         let told = happened.into_iter().filter(Happened::is_told);
         told.into_iter().try_for_each(|told| self.happened(member, told))
-    }
-
-    /// A member's disk has failed it: by plan, or because it is damaged.
-    pub(super) fn died(&mut self, member: u64, died: &Died) -> Result<(), String> {
-        if is_planned(died) {
-            return self.crash(member, false);
-        }
-        self.found_damage(member, &died.0)
     }
 
     /// Now and then a member's whole store is compared with that of others at the same index.
@@ -274,7 +249,6 @@ impl World {
         let install_us = self.rng.random_range(1..3_000_000);
         let slot = self.slot(member);
         let Some(live) = &slot.live else { return };
-        let life = slot.life;
         let write = live.must_write() && !slot.writing;
         // Only who needs no other vote leads before its term is saved.
         let unsaved = write && live.leads() && live.term().0 > live.workers.vote.0;
@@ -296,18 +270,15 @@ impl World {
             self.after(sync_us - 1, Event::PowerLoss { member });
         }
         if write {
-            self.after(sync_us, Event::Written { member, life });
+            self.schedule(sync_us, member, Task::Write);
         }
         if apply {
             let stalled_us = self.slots[&member].stalled_until_us.saturating_sub(self.now_us);
-            self.after(apply_us.max(stalled_us), Event::Apply { member, life });
+            self.schedule(apply_us.max(stalled_us), member, Task::Apply);
         }
     }
 
-    pub(super) fn written(&mut self, member: u64, life: u64) -> Result<(), String> {
-        if !self.lives(member, life) {
-            return Ok(());
-        }
+    fn write(&mut self, member: u64) -> Result<(), String> {
         let now_ms = self.clock(member);
         self.slot(member).writing = false;
         self.attempt(member, |live| live.write(now_ms))?;
@@ -318,16 +289,6 @@ impl World {
             self.crash(member, false)?;
         }
         Ok(())
-    }
-
-    pub(super) fn apply(&mut self, member: u64, life: u64) -> Result<(), String> {
-        if !self.lives(member, life) {
-            return Ok(());
-        }
-        let now_ms = self.clock(member);
-        self.slot(member).applying = false;
-        self.attempt(member, |live| live.apply(now_ms))?;
-        self.run_rounds(member)
     }
 
     pub(super) fn happened(&mut self, member: u64, happened: Happened) -> Result<(), String> {
@@ -351,7 +312,9 @@ impl World {
                 }
                 self.record_append(member, &entries)?;
             }
-            Happened::Answered((id, result)) => self.changed(member, id, result),
+            Happened::Answered((id, result)) => {
+                self.respond(member, id, history::Told::Changed(Box::new(result)))
+            }
             Happened::Compacted(revision) => {
                 self.compactions.insert(revision);
             }
@@ -364,16 +327,14 @@ impl World {
             }
             Happened::FirstCommit => self.tell_reads(member, Reads::first_commit)?,
             Happened::ServesReads => self.read_at_once(member)?,
-            Happened::Dropped(id) => self.dropped(member, id),
+            Happened::Dropped(id) => self.respond(member, id, history::Told::Refused),
             Happened::Expired(leases, term) => {
                 // The server looks first whether it leads, which may take a while.
                 let slow = self.rng.random_bool(0.2);
                 let delay = self.rng.random_range(0..if slow { 3_000_000 } else { 5_000 });
-                let slot = &self.slots[&member];
-                let applied = slot.live.as_ref().map_or(0, |live| live.applied().0);
-                let (life, decided) = (slot.life, (self.now_us, applied));
+                let decided = (self.now_us, self.live(member).map_or(0, |live| live.applied().0));
                 self.last_expired = leases.first().copied().unwrap_or(self.last_expired);
-                self.after(delay, Event::Revoke { member, life, leases, term, decided });
+                self.schedule(delay, member, Task::Revoke { leases, term, decided });
                 if self.faulty && self.rng.random_bool(0.1) {
                     self.update_at_once(member)?;
                 }
@@ -396,34 +357,23 @@ impl World {
         Ok(())
     }
 
-    /// A change was applied where its client waits.
-    pub(super) fn changed(
-        &mut self,
-        member: u64,
-        id: u64,
-        result: Result<apply::Response, apply::ApplyError>,
-    ) {
+    /// Responds to the client of request `id`, if it is waiting at this member.
+    fn respond(&mut self, member: u64, id: u64, reply: history::Told) {
         let slot = self.slot(member);
         let Some(live) = &mut slot.live else { return };
-        // A member may say that its store is damaged. Its client does not learn what became of it.
-        let damage = api::error::Error::Corrupt;
-        if slot.damaged && result.as_ref().is_err_and(|error| error.is(damage)) {
-            live.workers.env.waiting.remove(&id);
-            return;
-        }
+        let is_corrupt = match &reply {
+            history::Told::Changed(result) => {
+                matches!(&**result, Err(error) if error.is(Error::Corrupt))
+            }
+            _ => false,
+        };
+        // A corrupt member may return this error. The client then does not know the outcome.
+        let is_unknown = slot.damaged && is_corrupt;
         if live.workers.env.waiting.remove(&id)
+            && !is_unknown
             && let Some(operation) = self.history.by_id.get(&id).copied()
         {
-            self.end(operation, history::Told::Changed(Box::new(result)));
-        }
-    }
-
-    pub(super) fn dropped(&mut self, member: u64, id: u64) {
-        let Some(live) = &mut self.slot(member).live else { return };
-        if live.workers.env.waiting.remove(&id)
-            && let Some(operation) = self.history.by_id.get(&id).copied()
-        {
-            self.end(operation, history::Told::Refused);
+            self.end(operation, reply);
         }
     }
 }

@@ -18,10 +18,10 @@ use api::{
 use rand::Rng;
 use watch::delivery::StreamId;
 
-use super::{Event, World};
+use super::{Task, World};
 use crate::{
     cluster::{
-        watcher::{Segment, Watcher},
+        watcher::{Segment, Watcher, revision_of},
         workers::Environment,
     },
     requests,
@@ -59,7 +59,8 @@ impl World {
     }
 
     /// Watchers of a member take what waits for them; those without a member look for one.
-    pub(super) fn watch_turn(&mut self, member: u64, life: u64) -> Result<(), String> {
+    pub(super) fn watch_turn(&mut self, member: u64) -> Result<(), String> {
+        let life = self.slots[&member].life;
         let may_connect = self.faulty || self.is_member(member);
         for at in 0..self.watchers.len() {
             let appetite = self.rng.random_range(0..4);
@@ -107,18 +108,17 @@ impl World {
         Ok(())
     }
 
-    /// Watchers of a member that is gone are without one.
-    pub(super) fn lose_watchers(&mut self, member: u64) {
+    /// Drops the readers and the watch streams of a member that has stopped.
+    pub(super) fn disconnect_clients(&mut self, member: u64) {
+        self.slot(member).readers = Default::default();
         for watcher in &mut self.watchers {
-            if watcher.at.is_some_and(|(on, ..)| on == member) {
-                watcher.at = None;
-            }
+            watcher.at.take_if(|(on, ..)| *on == member);
         }
     }
 
-    pub(super) fn plan_watch_turn(&mut self, member: u64, life: u64) {
+    pub(super) fn plan_watch_turn(&mut self, member: u64) {
         let pause = self.rng.random_range(TURN_US / 2..TURN_US * 2);
-        self.after(pause, Event::Watch { member, life });
+        self.schedule(pause, member, Task::Watch);
     }
 
     /// Whether every watcher has been sent all there is.
@@ -127,13 +127,9 @@ impl World {
         for (at, watcher) in self.watchers.iter().enumerate() {
             for (number, segment) in watcher.segments.iter().enumerate() {
                 let is_last = number + 1 == watcher.segments.len();
-                let revision = |event: &mvccpb::Event| {
-                    let kv = event.kv.as_ref().and_then(|kv| kv.decode().ok());
-                    kv.map_or(0, |kv| kv.mod_revision)
-                };
                 let last = match is_last {
                     true => keys.revision(),
-                    false => segment.events.last().map_or(0, revision),
+                    false => segment.events.last().map_or(0, revision_of),
                 };
                 let mut expected = expected_events(keys, &watcher.request, segment.first, last);
                 if expected.len() > segment.events.len() {

@@ -37,8 +37,7 @@ impl World {
 
     pub(in crate::cluster) fn incident(&mut self, incident: Incident) -> Result<(), String> {
         let (faulty, leader) = (self.faulty, self.leader());
-        let running = self.slots.iter().filter(|(_, slot)| slot.live.is_some());
-        let running: Vec<u64> = running.map(|(id, _)| *id).collect();
+        let running = self.running();
         let Some(backup) = self.backup.as_mut().filter(|_| faulty) else { return Ok(()) };
         let rng = &mut backup.rng;
         let any = running.get(rng.random_range(0..running.len().max(1))).copied();
