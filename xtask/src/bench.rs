@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{
     peers,
-    shell::{capture, command, root, run as sh},
+    shell::{build_release, capture, command, root, run as sh},
 };
 
 const PAGE: &str = "docs/reference/performance.md";
@@ -100,9 +100,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 
 /// Builds oxetcd with whole-program optimization, like the files of a release.
 fn build() -> Result<PathBuf> {
-    let mut build = command("cargo");
-    sh(build.env("CARGO_PROFILE_RELEASE_LTO", "fat").args(["build", "--release", "-p", "oxetcd"]))?;
-    Ok(root().join("target/release/oxetcd"))
+    build_release(command("cargo").env("CARGO_PROFILE_RELEASE_LTO", "fat"))
 }
 
 /// Returns the sentence that identifies both binaries.

@@ -19,7 +19,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 use self::needs::{Need, Provided};
-use crate::shell::{capture, command};
+use crate::shell::{artifacts, capture, command};
 
 /// A test executable, and the directory of its package, where Cargo would run it.
 #[derive(Clone)]
@@ -87,11 +87,11 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 /// Returns the test executables of some packages or of all, and builds those that are out of date.
 fn executables(packages: &[&str]) -> Result<Vec<Executable>> {
     let mut build = command("cargo");
-    build.args(["test", "--no-run", "--quiet", "--message-format=json-render-diagnostics"]);
+    build.args(["test", "--no-run", "--quiet"]);
     build.args(if packages.is_empty() { &["--workspace"] } else { packages });
-    let messages = capture(build.stderr(Stdio::inherit()))?;
-    let artifacts = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let tests = artifacts.filter(|artifact| artifact["profile"]["test"] == true);
+    let tests = artifacts(build.stderr(Stdio::inherit()))?
+        .into_iter()
+        .filter(|artifact| artifact["profile"]["test"] == true);
     let executable = |artifact: Value| {
         let directory = Path::new(artifact["manifest_path"].as_str()?).parent()?.to_owned();
         Some(Executable { path: artifact["executable"].as_str()?.into(), directory })

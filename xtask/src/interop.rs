@@ -2,20 +2,23 @@
 
 mod ctl;
 mod go;
+mod normalise;
 mod patroni;
+mod rollback;
 mod server;
-mod transcript;
-mod way_back;
 
 use std::{path::Path, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::{
     peers::Peers,
-    shell::{command, root, run as sh, test_program},
+    shell::{command, oxetcd_under_test, run as sh, test_program},
 };
-use server::Server;
+use {
+    ctl::{Compared, Script, Side},
+    server::Server,
+};
 
 /// Operations of the differential run here; `--ops 50000` is run by hand and before releases.
 const DIFFERENTIAL_OPS: &str = "6000";
@@ -27,13 +30,7 @@ const RIGHTS_CALLS: &str = "8000";
 pub(crate) fn run(parts: &[String]) -> Result<()> {
     let wanted = |part: &str| parts.is_empty() || parts.iter().any(|wanted| wanted == part);
     let peers = Peers::fetch()?;
-    let oxetcd = match std::env::var_os("OXETCD_BIN") {
-        Some(binary) => binary.into(),
-        None => {
-            sh(command("cargo").args(["build", "--release"]))?;
-            root().join("target/release/oxetcd")
-        }
-    };
+    let oxetcd = oxetcd_under_test()?;
     if wanted("clients") {
         clients(&peers, &oxetcd)?;
     }
@@ -56,7 +53,7 @@ pub(crate) fn run(parts: &[String]) -> Result<()> {
         compare_servers(&peers, &oxetcd, "rights", &["--calls", RIGHTS_CALLS])?;
     }
     if wanted("way-back") {
-        way_back::run(&peers.etcd_35.join("etcd"), &oxetcd)?;
+        rollback::run(&peers.etcd_35.join("etcd"), &oxetcd)?;
     }
     // Not part of everything: it needs PostgreSQL.
     if parts.iter().any(|part| part == "patroni") {
@@ -82,15 +79,17 @@ fn with_growing_pauses(compare: impl Fn(Duration) -> Result<()>) -> Result<()> {
 /// The Python, Node, Rust and Go clients against a member, Go's against clusters and proxies too.
 fn clients(peers: &Peers, oxetcd: &Path) -> Result<()> {
     let server = Server::start(oxetcd, &["server"])?;
-    let mut python = command("python3");
-    python.env("PYTHONPATH", &peers.python);
-    python.env("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python");
-    python.args(["tests/clients/python_basic.py", "127.0.0.1", &server.port.to_string()]);
-    sh(&mut python).context("Python client")?;
-    let mut gateway = command("python3");
-    gateway.env("PYTHONPATH", &peers.python);
-    gateway.args(["tests/clients/python_gateway.py", "127.0.0.1", &server.port.to_string()]);
-    sh(&mut gateway).context("Python client of the gateway")?;
+    for (script, client) in [
+        ("python_basic.py", "Python client"),
+        ("python_gateway.py", "Python client of the gateway"),
+    ] {
+        let mut python = command("python3");
+        python
+            .env("PYTHONPATH", &peers.python)
+            .env("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python");
+        python.args([&format!("tests/clients/{script}"), "127.0.0.1", &server.port.to_string()]);
+        sh(&mut python).context(client)?;
+    }
     let mut node = command("node");
     node.env("NODE_PATH", &peers.node).args(["tests/clients/node_basic.js", &server.endpoint()]);
     sh(&mut node).context("Node client")?;
@@ -99,27 +98,41 @@ fn clients(peers: &Peers, oxetcd: &Path) -> Result<()> {
     go::run(oxetcd)
 }
 
-/// The same etcdctl commands against oxetcd and etcd 3.5, answers compared.
+/// Runs the same etcdctl commands against oxetcd and etcd 3.5, and compares the output.
 fn transcripts(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
+    let compare = |bin: &Path, ours: &Server, tls: bool| {
+        let theirs = Server::start_as(&peers.etcd_35.join("etcd"), &[], tls)?;
+        let etcdctl = bin.join("etcdctl");
+        let side = |server| Side { program: &etcdctl, first: &[], server };
+        let script = Script {
+            api: Some("3"),
+            servers: true,
+            is_old: bin == peers.etcd_34,
+            normalise: normalise::for_servers,
+            ..Script::new("etcdctl.txt", pause)
+        };
+        ctl::compare(script, &side(ours), &side(&theirs)).map(|compared| compared.commands)
+    };
     for (release, bin) in [("3.5", &peers.etcd_35), ("3.4", &peers.etcd_34)] {
-        let ours = Server::start(oxetcd, &["server"])?;
-        let theirs = Server::start(&peers.etcd_35.join("etcd"), &[])?;
-        let compared = transcript::compare(&bin.join("etcdctl"), &ours, &theirs, pause)
+        let compared = compare(bin, &Server::start(oxetcd, &["server"])?, false)
             .with_context(|| format!("transcript of etcdctl {release}"))?;
         println!("etcdctl {release}: {compared} invocations, same output from oxetcd and etcd 3.5");
     }
-    let ours = Server::start_with_tls(oxetcd, &["server"])?;
-    let theirs = Server::start_with_tls(&peers.etcd_35.join("etcd"), &[])?;
-    let compared = transcript::compare(&peers.etcd_35.join("etcdctl"), &ours, &theirs, pause)
+    let compared = compare(&peers.etcd_35, &Server::start_as(oxetcd, &["server"], true)?, true)
         .context("transcript of etcdctl 3.5 with TLS")?;
     println!("etcdctl 3.5 with TLS: {compared} invocations, same output");
     let ours = Server::start(oxetcd, &["server"])?;
-    let proxy = ours.proxied(oxetcd, &[])?;
-    let theirs = Server::start(&peers.etcd_35.join("etcd"), &[])?;
-    let compared = transcript::compare(&peers.etcd_35.join("etcdctl"), &proxy, &theirs, pause)
+    let compared = compare(&peers.etcd_35, &ours.proxied(oxetcd)?, false)
         .context("transcript of etcdctl 3.5 through a gRPC proxy")?;
     println!("etcdctl 3.5 through a gRPC proxy: {compared} invocations, same output");
     Ok(())
+}
+
+/// Runs a transcript, and fails if it has far fewer commands than it should.
+fn compare_all(script: Script, ours: &Side<'_>, theirs: &Side<'_>) -> Result<Compared> {
+    let compared = ctl::compare(script, ours, theirs)?;
+    ensure!(compared.commands >= 150, "the transcript has only {} commands", compared.commands);
+    Ok(compared)
 }
 
 /// The same commands through our etcdctl and the real one, against oxetcd, what users see compared.
@@ -127,13 +140,11 @@ fn ctl(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     let (first, second) =
         (Server::start(oxetcd, &["server"])?, Server::start(oxetcd, &["server"])?);
     let real = peers.etcd_35.join("etcdctl");
-    let ours = ctl::Side { program: oxetcd, first: &["ctl"], server: &first };
-    let theirs = ctl::Side { program: &real, first: &[], server: &second };
-    let script = ctl::Script { file: "ctl.txt", api: None, servers: false, pause };
-    let compared =
-        ctl::compare(script, &ours, &theirs).context("our etcdctl beside etcdctl 3.5")?;
-    ctl::check_length(&compared)?;
-    let ctl::Compared { commands, differing } = compared;
+    let ours = Side { program: oxetcd, first: &["ctl"], server: &first };
+    let theirs = Side { program: &real, first: &[], server: &second };
+    let script = Script::new("ctl.txt", pause);
+    let Compared { commands, differing } =
+        compare_all(script, &ours, &theirs).context("our etcdctl beside etcdctl 3.5")?;
     println!("our etcdctl: {commands} invocations as etcdctl 3.5, {differing} listed differences");
     Ok(())
 }
@@ -144,13 +155,11 @@ fn ctl_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     for tls in [false, true] {
         let start = || Server::start_as(&etcd, &["--enable-v2"], tls);
         let (first, second) = (start()?, start()?);
-        let ours = ctl::Side { program: oxetcd, first: &["ctl"], server: &first };
-        let theirs = ctl::Side { program: &real, first: &[], server: &second };
-        let script = ctl::Script { file: "ctl-v2.txt", api: Some("2"), servers: false, pause };
-        let compared = ctl::compare(script, &ours, &theirs);
-        let compared = compared.context("our etcdctl beside etcdctl 3.4, v2")?;
-        ctl::check_length(&compared)?;
-        let ctl::Compared { commands, differing } = compared;
+        let ours = Side { program: oxetcd, first: &["ctl"], server: &first };
+        let theirs = Side { program: &real, first: &[], server: &second };
+        let script = Script { api: Some("2"), ..Script::new("ctl-v2.txt", pause) };
+        let Compared { commands, differing } =
+            compare_all(script, &ours, &theirs).context("our etcdctl beside etcdctl 3.4, v2")?;
         let how = if tls { "with TLS" } else { "in plain text" };
         println!(
             "our etcdctl, v2, {how}: {commands} invocations as etcdctl 3.4, {differing} listed \
@@ -165,12 +174,10 @@ fn server_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     let real = peers.etcd_34.join("etcdctl");
     let first = Server::start(oxetcd, &["server", "--enable-v2"])?;
     let second = Server::start(&peers.etcd_34.join("etcd"), &["--enable-v2"])?;
-    let side = |server| ctl::Side { program: &real, first: &[], server };
-    let script = ctl::Script { file: "ctl-v2.txt", api: Some("2"), servers: true, pause };
-    let compared = ctl::compare(script, &side(&first), &side(&second));
-    let compared = compared.context("etcdctl 3.4, v2, against oxetcd and etcd 3.4")?;
-    ctl::check_length(&compared)?;
-    let ctl::Compared { commands, differing } = compared;
+    let side = |server| Side { program: &real, first: &[], server };
+    let script = Script { api: Some("2"), servers: true, ..Script::new("ctl-v2.txt", pause) };
+    let Compared { commands, differing } = compare_all(script, &side(&first), &side(&second))
+        .context("etcdctl 3.4, v2, against oxetcd and etcd 3.4")?;
     println!(
         "etcdctl 3.4, v2: {commands} invocations, same output from oxetcd and etcd 3.4, \
          {differing} listed differences"

@@ -1,5 +1,7 @@
 //! Project tasks: `cargo xtask ci | tidy | ignored | codegen | interop | upgrade | sim | torture | mutants | bench | dist | peers`.
 
+#![forbid(unsafe_code)]
+
 mod bans;
 mod bench;
 mod ci;

@@ -10,9 +10,6 @@ use anyhow::{Context, Result, bail};
 
 use crate::shell::{capture, command, root, run};
 
-/// Debian suites that carry the releases: bookworm has the last line of 3.4, forky has 3.5.
-const RELEASES: &[(&str, &str)] = &[("3.4", "bookworm"), ("3.5", "forky")];
-
 /// Where the peers are.
 #[derive(Debug)]
 pub(crate) struct Peers {
@@ -28,27 +25,18 @@ pub(crate) struct Peers {
     pub(crate) rust: PathBuf,
 }
 
-/// Fetches etcd 3.5 alone; the path of its server.
+/// Fetches only etcd 3.5, and returns the path of the server.
 pub(crate) fn etcd_35() -> Result<PathBuf> {
-    let base = root().join("target/peers");
-    fs::create_dir_all(&base).context("create target/peers")?;
-    for (release, suite) in RELEASES.iter().filter(|(release, _)| *release == "3.5") {
-        etcd(&base, release, suite).with_context(|| format!("fetch etcd {release}"))?;
-    }
-    Ok(base.join("3.5/bin/etcd"))
+    Ok(etcd("3.5", "forky")?.join("etcd"))
 }
 
 impl Peers {
     /// Fetches what is missing; an error names what could not be had.
     pub(crate) fn fetch() -> Result<Peers> {
         let base = root().join("target/peers");
-        fs::create_dir_all(&base).context("create target/peers")?;
-        for (release, suite) in RELEASES {
-            etcd(&base, release, suite).with_context(|| format!("fetch etcd {release}"))?;
-        }
         Ok(Peers {
-            etcd_34: base.join("3.4/bin"),
-            etcd_35: base.join("3.5/bin"),
+            etcd_34: etcd("3.4", "bookworm")?,
+            etcd_35: etcd("3.5", "forky")?,
             python: python(&base).context("fetch the Python client")?,
             node: node(&base).context("fetch the Node client")?,
             rust: rust_client().context("build the Rust client")?,
@@ -56,14 +44,21 @@ impl Peers {
     }
 }
 
-/// Downloads and unpacks one release from the suite that has it, with apt's own lists and keys but
-/// a source list and state of its own.
-fn etcd(base: &Path, release: &str, suite: &str) -> Result<()> {
+/// Returns the directory of `etcd` and `etcdctl` of a release, and fetches them from the Debian
+/// `suite` if they are missing.
+fn etcd(release: &str, suite: &str) -> Result<PathBuf> {
+    let base = root().join("target/peers");
     let bin = base.join(release).join("bin");
-    if bin.join("etcd").exists() && bin.join("etcdctl").exists() {
-        return Ok(());
+    if !bin.join("etcd").exists() || !bin.join("etcdctl").exists() {
+        download(suite, &base.join(format!("{release}.work")), &bin)
+            .with_context(|| format!("fetch etcd {release}"))?;
     }
-    let work = base.join(format!("{release}.work"));
+    Ok(bin)
+}
+
+/// Downloads and unpacks etcd's packages. apt uses the system's keys, but keeps its source list and
+/// its state in `work`.
+fn download(suite: &str, work: &Path, bin: &Path) -> Result<()> {
     for folder in ["lists/partial", "cache/archives/partial", "deb", "tree"] {
         fs::create_dir_all(work.join(folder)).context("create a work folder")?;
     }
@@ -89,12 +84,12 @@ fn etcd(base: &Path, release: &str, suite: &str) -> Result<()> {
     for entry in fs::read_dir(work.join("deb")).context("list the packages")? {
         run(command("dpkg").arg("-x").arg(entry?.path()).arg(work.join("tree")))?;
     }
-    fs::create_dir_all(&bin).context("create the bin folder")?;
+    fs::create_dir_all(bin).context("create the bin folder")?;
     for name in ["etcd", "etcdctl"] {
         fs::copy(work.join("tree/usr/bin").join(name), bin.join(name))
             .with_context(|| format!("the packages have no {name}"))?;
     }
-    fs::remove_dir_all(&work).context("remove the work folder")
+    fs::remove_dir_all(work).context("remove the work folder")
 }
 
 /// The machine's main archive with another suite.

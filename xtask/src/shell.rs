@@ -26,12 +26,31 @@ pub(crate) fn test_program(name: &str) -> Result<Command> {
     // gives them, so that Cargo reuses that build.
     let mut build = command("cargo");
     build.args(["build", "--quiet", "--workspace", "--test", "v2", "--bin", name]);
-    let messages = capture(build.arg("--message-format=json-render-diagnostics"))?;
-    let artifacts = messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    let program = artifacts
+    let program = artifacts(&mut build)?
+        .into_iter()
         .filter(|artifact| artifact["target"]["name"] == name)
         .find_map(|artifact| artifact["executable"].as_str().map(command));
     program.with_context(|| format!("Cargo did not build the program {name}"))
+}
+
+/// Runs a Cargo build, and returns its JSON messages, which describe the built files.
+pub(crate) fn artifacts(build: &mut Command) -> Result<Vec<Value>> {
+    let messages = capture(build.arg("--message-format=json-render-diagnostics"))?;
+    Ok(messages.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
+}
+
+/// Builds oxetcd in release mode with `cargo`, and returns the path of the binary.
+pub(crate) fn build_release(cargo: &mut Command) -> Result<PathBuf> {
+    run(cargo.args(["build", "--release", "-p", "oxetcd"]))?;
+    Ok(root().join("target/release/oxetcd"))
+}
+
+/// Returns the binary that `OXETCD_BIN` names, or else a release build.
+pub(crate) fn oxetcd_under_test() -> Result<PathBuf> {
+    match std::env::var_os("OXETCD_BIN") {
+        Some(binary) => Ok(binary.into()),
+        None => build_release(&mut command("cargo")),
+    }
 }
 
 /// Prints and runs a command; an error unless it succeeds.

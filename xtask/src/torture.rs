@@ -2,14 +2,13 @@
 
 use anyhow::Result;
 
-use crate::shell::{command, root, run as sh, test_program};
+use crate::shell::{build_release, command, run as sh, test_program};
 
 /// Runs the program `torture` with these options, on a release build unless they name a binary.
 pub(crate) fn run(options: &[String]) -> Result<()> {
     let mut torture = test_program("torture")?;
     if !options.iter().any(|option| option.starts_with("--binary") || option == "--help") {
-        sh(command("cargo").args(["build", "--release", "-p", "oxetcd"]))?;
-        torture.arg("--binary").arg(root().join("target/release/oxetcd"));
+        torture.arg("--binary").arg(build_release(&mut command("cargo"))?);
     }
     sh(torture.args(options))
 }

@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::shell::{command, root, run as sh};
+use crate::shell::{command, oxetcd_under_test, root, run as sh};
 
 /// The earlier release, unless another commit is named.
 const EARLIER: &str = "30cf536";
@@ -18,13 +18,7 @@ pub(crate) fn run(options: &[String]) -> Result<()> {
         _ => (EARLIER, options),
     };
     let from = earlier(commit).with_context(|| format!("build {commit}"))?;
-    let to = match std::env::var_os("OXETCD_BIN") {
-        Some(binary) => binary.into(),
-        None => {
-            sh(command("cargo").args(["build", "--release", "-p", "oxetcd"]))?;
-            root().join("target/release/oxetcd")
-        }
-    };
+    let to = oxetcd_under_test()?;
     for members in ["3", "1"] {
         let mut upgrade = command("cargo");
         upgrade.args(["run", "--quiet", "-p", "cluster", "--bin", "upgrade", "--"]);

@@ -9,6 +9,7 @@
 //! - `stdin: TEXT` and `env: NAME=VALUE ...` are for the command that follows (`\n` is a line end);
 //! - `differs NAME: COMMAND` must differ between the tools, for that reason, and
 //!   `servers-differ NAME: COMMAND` between the servers; any other command must not;
+//! - `only 3.5: COMMAND` is skipped with etcdctl 3.4;
 //! - `bare: COMMAND` is run without `--endpoints`;
 //! - `async: COMMAND` is started and left alone until `join`, which interrupts it if it still runs.
 //!
@@ -23,12 +24,9 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
-use super::{
-    server::Server,
-    transcript::{normalise_token, without_padding, without_value, words},
-};
+use super::{normalise, server::Server};
 use crate::shell::{command, root};
 
 /// A transcript and how it is run.
@@ -40,9 +38,27 @@ pub(super) struct Script {
     pub(super) api: Option<&'static str>,
     /// Whether one tool talks to two servers, not two tools to servers of one kind.
     pub(super) servers: bool,
+    /// Whether the tool is etcdctl 3.4.
+    pub(super) is_old: bool,
+    /// Removes what may differ from a line of output.
+    pub(super) normalise: fn(&str) -> String,
     /// How long a command in the background is left alone after it started, and after the last command that it
     /// should notice.
     pub(super) pause: Duration,
+}
+
+impl Script {
+    /// Returns a script that compares two tools.
+    pub(super) fn new(file: &'static str, pause: Duration) -> Script {
+        Script {
+            file,
+            api: None,
+            servers: false,
+            is_old: false,
+            normalise: normalise::for_tools,
+            pause,
+        }
+    }
 }
 
 /// One tool and what it talks to.
@@ -71,6 +87,7 @@ struct Step {
     environment: Vec<(String, String)>,
     reason: Option<String>,
     bare: bool,
+    needs_35: bool,
     background: bool,
 }
 
@@ -88,7 +105,7 @@ pub(super) fn compare(script: Script, ours: &Side<'_>, theirs: &Side<'_>) -> Res
     let mut compared = Compared { commands: 0, differing: 0 };
     let mut wrong = String::new();
     let mut waiting: Option<(&Step, Running, Running)> = None;
-    for step in &transcript.steps {
+    for step in transcript.steps.iter().filter(|step| !(step.needs_35 && script.is_old)) {
         let start = |side| Running::start(script, side, step);
         let (step, first, second) = if step.line == "join" {
             let (step, first, second) = waiting.take().context("join without async")?;
@@ -186,13 +203,15 @@ impl Step {
             }
             line = rest;
         }
-        if let Some(rest) = line.strip_prefix("bare: ") {
-            self.bare = true;
-            line = rest;
-        }
-        if let Some(rest) = line.strip_prefix("async: ") {
-            self.background = true;
-            line = rest;
+        let marks = [
+            ("only 3.5: ", &mut self.needs_35),
+            ("bare: ", &mut self.bare),
+            ("async: ", &mut self.background),
+        ];
+        for (mark, is_set) in marks {
+            if let Some(rest) = line.strip_prefix(mark) {
+                (*is_set, line) = (true, rest);
+            }
         }
         self.line = line.to_owned();
         Ok(reasons)
@@ -204,19 +223,22 @@ struct Running {
     child: Child,
     /// The folder that `{TMP}` stands for.
     folder: PathBuf,
+    normalise: fn(&str) -> String,
 }
 
 impl Running {
     fn start(script: Script, side: &Side<'_>, step: &Step) -> Result<Running> {
         let port = side.server.port;
-        let folder = side.server.folder();
+        let folder = side.server.dir.clone();
         let mut tool = command(side.program);
         tool.args(side.first);
         tool.envs(script.api.map(|api| ("ETCDCTL_API", api)));
         if !step.bare && script.api == Some("2") {
             tool.args(["--endpoints", &side.server.endpoint()]).args(side.server.v2_flags());
         } else if !step.bare {
-            tool.args(["--endpoints", &format!("127.0.0.1:{port}")]);
+            // No scheme: etcdctl 3.4 would put it into :authority (see COMPAT.md).
+            tool.args(["--endpoints", &format!("127.0.0.1:{port}")])
+                .args(side.server.etcdctl_flags());
         }
         let place = |word: String| {
             word.replace("{PORT}", &port.to_string()).replace("{TMP}", &folder.to_string_lossy())
@@ -232,14 +254,16 @@ impl Running {
             // Its input stays open.
             child.stdin = Some(pipe);
         }
-        Ok(Running { child, folder })
+        Ok(Running { child, folder, normalise: script.normalise })
     }
 
     fn finish(self) -> Result<Seen> {
         let output = self.child.wait_with_output().context("wait for the tool")?;
         let folder = self.folder.to_string_lossy().into_owned();
-        let text =
-            |bytes: &[u8]| normalise(&String::from_utf8_lossy(bytes).replace(&folder, "TMP"));
+        let text = |bytes: &[u8]| {
+            let text = String::from_utf8_lossy(bytes).replace(&folder, "TMP");
+            text.lines().map(self.normalise).collect::<Vec<_>>().join("\n")
+        };
         Ok(Seen {
             stdout: text(&output.stdout),
             stderr: text(&output.stderr),
@@ -247,7 +271,8 @@ impl Running {
         })
     }
 
-    /// Ends a command that runs for ever, if it still does.
+    /// Stops a background command if it is still running. It uses SIGTERM, because a shell without
+    /// job control makes its background commands ignore SIGINT.
     fn interrupt(mut self) -> Result<Seen> {
         if self.child.try_wait().context("look at the tool")?.is_none() {
             let id = self.child.id().to_string();
@@ -261,80 +286,31 @@ impl Running {
     }
 }
 
-/// Takes out what two servers cannot have in common: ids, ports, times, sizes and raft indexes; of
-/// a line of the log, all but its level and text.
-fn normalise(text: &str) -> String {
-    text.lines().map(normalise_line).collect::<Vec<_>>().join("\n")
-}
-
-fn normalise_line(line: &str) -> String {
-    if let Some(log) = log_line(line) {
-        return log;
-    }
-    if let Some(members) = line.strip_prefix("ETCD_INITIAL_CLUSTER=\"") {
-        // In the order of ids.
-        let mut members: Vec<_> = members.trim_end_matches('"').split(',').collect();
-        members.sort_unstable();
-        return normalise_tokens(&format!("ETCD_INITIAL_CLUSTER={}", members.join(",")));
-    }
-    normalise_tokens(line)
-}
-
-fn normalise_tokens(line: &str) -> String {
-    let line = without_value(&without_padding(line), "expiration");
-    let mut out = String::new();
-    let mut token = String::new();
-    let mut name = String::new();
-    for c in line.chars().chain(['\n']) {
-        if c.is_ascii_alphanumeric() || ".µ".contains(c) {
-            token.push(c);
-            continue;
-        }
-        let number = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_digit());
-        match number && VARYING.contains(&name.to_lowercase().as_str()) {
-            true => out.push('N'),
-            // Versions are what some commands are about.
-            false if token.matches('.').count() == 2 => out.push_str(&token),
-            false => out.push_str(&normalise_token(&token)),
-        }
-        if token.chars().any(char::is_alphabetic) {
-            name.clone_from(&token);
-        }
-        token.clear();
-        if c != '\n' {
-            out.push(c);
-        }
-    }
-    // Headers name the leader since 3.8: older tools leave it out.
-    sizes(&out).replace(",\"leader_id\":ID", "")
-}
-
-/// Names whose numbers vary from member to member.
-const VARYING: [&str; 4] = ["dbsize", "dbsizeinuse", "raftindex", "raftappliedindex"];
-
-/// `20 kB` becomes `SIZE`.
-fn sizes(line: &str) -> String {
-    let parts = line.split_inclusive([',', '│', ' ']);
-    let mut out: Vec<String> = Vec::new();
-    for part in parts {
-        let unit = part.trim_end_matches([',', '│', ' ']);
-        match out.last_mut() {
-            Some(last) if ["kB", "MB"].contains(&unit) => {
-                *last = format!("SIZE{}", &part[unit.len()..]);
+/// Words of a command line; single quotes keep blanks, `\xNN` is not interpreted.
+fn words(line: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quoted = false;
+    let mut any = false;
+    for c in line.chars() {
+        match c {
+            '\'' => {
+                quoted = !quoted;
+                any = true;
             }
-            _ => out.push(part.to_owned()),
+            ' ' if !quoted => {
+                if any || !word.is_empty() {
+                    words.push(std::mem::take(&mut word));
+                }
+                any = false;
+            }
+            c => word.push(c),
         }
     }
-    out.concat()
-}
-
-/// A line of the log with what identifies its event.
-fn log_line(line: &str) -> Option<String> {
-    let json: serde_json::Value = serde_json::from_str(line).ok()?;
-    json.get("ts")?;
-    let fields = ["level", "msg", "error", "environment-variable"];
-    let texts = fields.iter().filter_map(|name| json.get(*name)).filter_map(|value| value.as_str());
-    Some(format!("LOG {}", texts.collect::<Vec<_>>().join(" ")))
+    if any || !word.is_empty() {
+        words.push(word);
+    }
+    words
 }
 
 /// A page of help without its descriptions.
@@ -355,34 +331,9 @@ fn shape(page: &str) -> Vec<&str> {
     out
 }
 
-/// Fails unless the transcript is as long as it is meant to be.
-pub(super) fn check_length(compared: &Compared) -> Result<()> {
-    if compared.commands < 150 {
-        bail!("the transcript has only {} commands", compared.commands);
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn what_varies_is_taken_out() {
-        for (line, expected) in [
-            ("\"dbSize\":20480,\"revision\":7", "\"dbSize\":N,\"revision\":7"),
-            ("\"RaftIndex\" : 12", "\"RaftIndex\" : N"),
-            ("e, 82039f3eee02bfb3, 3.7.1, 20 kB, 1.2 MB, true", "e, ID, 3.7.1, SIZE, SIZE, true"),
-            ("│ 127.0.0.1:45249 │  20 kB │", "│ 127.0.0.1:PORT │ SIZE │"),
-            (
-                "{\"level\":\"warn\",\"ts\":\"x\",\"caller\":\"y\",\"msg\":\"m\",\"error\":\"e\"}",
-                "LOG warn m e",
-            ),
-            ("{\"header\":{}}", "{\"header\":{}}"),
-        ] {
-            assert_eq!(normalise_line(line), expected);
-        }
-    }
 
     #[test]
     fn pages_have_shapes() {

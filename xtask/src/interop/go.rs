@@ -15,14 +15,14 @@ pub(super) fn run(oxetcd: &Path) -> Result<()> {
     let program = build()?;
     let one = Server::start(oxetcd, &["server"])?;
     check(&program, &[], &[&one]).context("Go client, one member")?;
-    let proxy = one.proxied(oxetcd, &[])?;
+    let proxy = one.proxied(oxetcd)?;
     check(&program, &["-through-proxy"], &[&proxy]).context("Go client, through a proxy")?;
     drop((proxy, one));
     // The client does not repeat a write that an election has interrupted.
     let three = Server::start_three(oxetcd, &["server", "--election-timeout=5000"])?;
     check(&program, &[], &three.iter().collect::<Vec<_>>()).context("Go client, three members")?;
     drop(three);
-    let secure = Server::start_with_tls(oxetcd, &["server"])?;
+    let secure = Server::start_as(oxetcd, &["server"], true)?;
     let flags = secure.etcdctl_flags();
     // The names of etcdctl's flags, with one dash.
     let flags: Vec<&str> = flags.iter().map(|flag| flag.trim_start_matches('-')).collect();

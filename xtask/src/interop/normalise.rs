@@ -1,143 +1,8 @@
-//! Runs the commands of `tests/conformance/transcripts/etcdctl.txt` through one etcdctl against two
-//! servers and compares what a user sees.
-//!
-//! A line is a command; `stdin: TEXT` before it feeds its standard input (`\n` is a line end);
-//! `only 3.5: COMMAND` is left out for other releases; `async: COMMAND` starts a command that is
-//! read, together with its output so far, when `join` comes.
+//! Removes from etcdctl's output whatever varies between two runs, so that they can be compared.
 
-use std::{
-    io::Write,
-    path::Path,
-    process::{Child, Stdio},
-    time::Duration,
-};
-
-use anyhow::{Context, Result, bail};
-
-use super::server::Server;
-use crate::shell::{command, root};
-
-/// What a user sees of a command.
-#[derive(Debug, PartialEq, Eq)]
-struct Seen {
-    stdout: String,
-    stderr: String,
-    code: Option<i32>,
-}
-
-/// Runs the transcript; the number of commands that were compared.
-pub(crate) fn compare(
-    etcdctl: &Path,
-    ours: &Server,
-    theirs: &Server,
-    pause: Duration,
-) -> Result<usize> {
-    let path = root().join("tests/conformance/transcripts/etcdctl.txt");
-    let text = std::fs::read_to_string(&path).with_context(|| format!("read {path:?}"))?;
-    let old = etcdctl.components().any(|part| part.as_os_str() == "3.4");
-    let mut stdin = String::new();
-    let mut compared = 0;
-    let mut waiting: Option<(String, Child, Child)> = None;
-    for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        if let Some(input) = line.strip_prefix("stdin: ") {
-            stdin = input.replace("\\n", "\n");
-            continue;
-        }
-        let line = match line.strip_prefix("only 3.5: ") {
-            Some(_) if old => continue,
-            Some(rest) => rest,
-            None => line,
-        };
-        if let Some(line) = line.strip_prefix("async: ") {
-            let first = start(etcdctl, ours, line, "")?;
-            let second = start(etcdctl, theirs, line, "")?;
-            waiting = Some((line.to_owned(), first, second));
-            std::thread::sleep(pause);
-            continue;
-        }
-        let (what, first, second) = if line == "join" {
-            let (line, first, second) = waiting.take().context("join without async")?;
-            std::thread::sleep(pause);
-            (line, interrupt(first)?, interrupt(second)?)
-        } else {
-            let first = start(etcdctl, ours, line, &stdin)?;
-            let second = start(etcdctl, theirs, line, &stdin)?;
-            (line.to_owned(), finish(first)?, finish(second)?)
-        };
-        stdin.clear();
-        compared += 1;
-        if first != second {
-            bail!("etcdctl {what}\n--- oxetcd\n{first:#?}\n--- etcd\n{second:#?}");
-        }
-    }
-    Ok(compared)
-}
-
-fn start(etcdctl: &Path, server: &Server, line: &str, stdin: &str) -> Result<Child> {
-    let mut invocation = command(etcdctl);
-    // Without a scheme: etcdctl 3.4 puts the scheme into :authority, which COMPAT.md tells of.
-    let endpoint = format!("127.0.0.1:{}", server.port);
-    invocation.env("ETCDCTL_API", "3").args(["--endpoints", &endpoint]);
-    invocation.args(server.etcdctl_flags());
-    invocation.args(words(line));
-    invocation.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = invocation.spawn().context("start etcdctl")?;
-    let mut pipe = child.stdin.take().context("stdin is piped")?;
-    pipe.write_all(stdin.as_bytes()).context("feed etcdctl")?;
-    Ok(child)
-}
-
-fn finish(child: Child) -> Result<Seen> {
-    let output = child.wait_with_output().context("wait for etcdctl")?;
-    Ok(Seen {
-        stdout: normalise(&String::from_utf8_lossy(&output.stdout)),
-        stderr: normalise(&String::from_utf8_lossy(&output.stderr)),
-        code: output.status.code(),
-    })
-}
-
-/// Ends a command that runs for ever and returns what it printed. Not by SIGINT, which commands in the
-/// background of a shell without job control are told to ignore.
-fn interrupt(child: Child) -> Result<Seen> {
-    let id = child.id().to_string();
-    crate::shell::capture(command("kill").args(["-TERM", &id]))?;
-    finish(child)
-}
-
-/// Words of a command line; single quotes keep blanks, `\xNN` is not interpreted.
-pub(super) fn words(line: &str) -> Vec<String> {
-    let mut words = Vec::new();
-    let mut word = String::new();
-    let mut quoted = false;
-    let mut any = false;
-    for c in line.chars() {
-        match c {
-            '\'' => {
-                quoted = !quoted;
-                any = true;
-            }
-            ' ' if !quoted => {
-                if any || !word.is_empty() {
-                    words.push(std::mem::take(&mut word));
-                }
-                any = false;
-            }
-            c => word.push(c),
-        }
-    }
-    if any || !word.is_empty() {
-        words.push(word);
-    }
-    words
-}
-
-/// Takes out what two members cannot have in common: ids, ports, versions, sizes, indexes, times.
-/// Known differences of 3.7 and 3.5 are here too, each with its reason.
-fn normalise(text: &str) -> String {
-    text.lines().map(normalise_line).collect::<Vec<_>>().join("\n")
-}
-
-fn normalise_line(line: &str) -> String {
+/// Normalises a line for the comparison of two servers. It masks IDs, ports, versions, sizes, indexes
+/// and times, and the known differences between etcd 3.7 and 3.5.
+pub(super) fn for_servers(line: &str) -> String {
     // Version, sizes, term and indexes of a status; ids and ports everywhere.
     let status = ["dbSize", "raftIndex", "raftTerm", "raft_term", "storageVersion", "Version"];
     if status.iter().any(|name| line.trim_start().trim_start_matches('"').starts_with(name)) {
@@ -164,8 +29,80 @@ fn normalise_line(line: &str) -> String {
     out
 }
 
+/// Normalises a line for the comparison of two tools. It masks IDs, ports, times, sizes and Raft
+/// indexes, and reduces a log line to its level and message.
+pub(super) fn for_tools(line: &str) -> String {
+    if let Some(log) = log_line(line) {
+        return log;
+    }
+    if let Some(members) = line.strip_prefix("ETCD_INITIAL_CLUSTER=\"") {
+        // In the order of ids.
+        let mut members: Vec<_> = members.trim_end_matches('"').split(',').collect();
+        members.sort_unstable();
+        return normalise_tokens(&format!("ETCD_INITIAL_CLUSTER={}", members.join(",")));
+    }
+    normalise_tokens(line)
+}
+
+fn normalise_tokens(line: &str) -> String {
+    let line = without_value(&without_padding(line), "expiration");
+    let mut out = String::new();
+    let mut token = String::new();
+    let mut name = String::new();
+    for c in line.chars().chain(['\n']) {
+        if c.is_ascii_alphanumeric() || ".µ".contains(c) {
+            token.push(c);
+            continue;
+        }
+        let number = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_digit());
+        match number && VARYING.contains(&name.to_lowercase().as_str()) {
+            true => out.push('N'),
+            // Versions are what some commands are about.
+            false if token.matches('.').count() == 2 => out.push_str(&token),
+            false => out.push_str(&normalise_token(&token)),
+        }
+        if token.chars().any(char::is_alphabetic) {
+            name.clone_from(&token);
+        }
+        token.clear();
+        if c != '\n' {
+            out.push(c);
+        }
+    }
+    // Headers name the leader since 3.8: older tools leave it out.
+    sizes(&out).replace(",\"leader_id\":ID", "")
+}
+
+/// Names whose numbers vary from member to member.
+const VARYING: [&str; 4] = ["dbsize", "dbsizeinuse", "raftindex", "raftappliedindex"];
+
+/// `20 kB` becomes `SIZE`.
+fn sizes(line: &str) -> String {
+    let parts = line.split_inclusive([',', '│', ' ']);
+    let mut out: Vec<String> = Vec::new();
+    for part in parts {
+        let unit = part.trim_end_matches([',', '│', ' ']);
+        match out.last_mut() {
+            Some(last) if ["kB", "MB"].contains(&unit) => {
+                *last = format!("SIZE{}", &part[unit.len()..]);
+            }
+            _ => out.push(part.to_owned()),
+        }
+    }
+    out.concat()
+}
+
+/// A line of the log with what identifies its event.
+fn log_line(line: &str) -> Option<String> {
+    let json: serde_json::Value = serde_json::from_str(line).ok()?;
+    json.get("ts")?;
+    let fields = ["level", "msg", "error", "environment-variable"];
+    let texts = fields.iter().filter_map(|name| json.get(*name)).filter_map(|value| value.as_str());
+    Some(format!("LOG {}", texts.collect::<Vec<_>>().join(" ")))
+}
+
 /// A row of a table with its padding taken out: widths follow the longest id.
-pub(super) fn without_padding(line: &str) -> String {
+fn without_padding(line: &str) -> String {
     if !line.starts_with(['+', '|', '┌', '│', '├', '└']) {
         return line.to_owned();
     }
@@ -179,7 +116,7 @@ pub(super) fn without_padding(line: &str) -> String {
 }
 
 /// A JSON line with the text values of all members of one name taken out.
-pub(super) fn without_value(line: &str, name: &str) -> String {
+fn without_value(line: &str, name: &str) -> String {
     let member = format!("\"{name}\":\"");
     let mut parts = line.split(&member);
     let mut out = parts.next().unwrap_or_default().to_owned();
@@ -191,7 +128,7 @@ pub(super) fn without_value(line: &str, name: &str) -> String {
 }
 
 /// An id, a port, a duration or a version becomes its kind; anything else stays.
-pub(super) fn normalise_token(token: &str) -> String {
+fn normalise_token(token: &str) -> String {
     let digits = token.bytes().filter(u8::is_ascii_digit).count();
     let hex = token.bytes().all(|byte| byte.is_ascii_hexdigit());
     let decimal = digits == token.len();
@@ -234,7 +171,24 @@ mod tests {
             ),
             ("revision 12", "revision 12"),
         ] {
-            assert_eq!(normalise_line(line), expected);
+            assert_eq!(for_servers(line), expected);
+        }
+    }
+
+    #[test]
+    fn sizes_indexes_and_log_fields_are_masked() {
+        for (line, expected) in [
+            ("\"dbSize\":20480,\"revision\":7", "\"dbSize\":N,\"revision\":7"),
+            ("\"RaftIndex\" : 12", "\"RaftIndex\" : N"),
+            ("e, 82039f3eee02bfb3, 3.7.1, 20 kB, 1.2 MB, true", "e, ID, 3.7.1, SIZE, SIZE, true"),
+            ("│ 127.0.0.1:45249 │  20 kB │", "│ 127.0.0.1:PORT │ SIZE │"),
+            (
+                "{\"level\":\"warn\",\"ts\":\"x\",\"caller\":\"y\",\"msg\":\"m\",\"error\":\"e\"}",
+                "LOG warn m e",
+            ),
+            ("{\"header\":{}}", "{\"header\":{}}"),
+        ] {
+            assert_eq!(for_tools(line), expected);
         }
     }
 }

@@ -14,7 +14,8 @@ use crate::shell::{command, root};
 /// A running member; ended and cleaned up when dropped.
 pub(crate) struct Server {
     child: Child,
-    dir: PathBuf,
+    /// The directory of its data and log, which is removed with it.
+    pub(crate) dir: PathBuf,
     /// The client port on 127.0.0.1.
     pub(crate) port: u16,
     /// Whether clients speak TLS, and show certificates.
@@ -36,6 +37,12 @@ struct Place {
     peer: u16,
 }
 
+impl Place {
+    fn free() -> Result<Place> {
+        Ok(Place { port: free_port()?, peer: free_port()? })
+    }
+}
+
 /// The folder of the process on this port.
 fn folder(port: u16) -> PathBuf {
     root().join(format!("target/interop-{}-{port}", std::process::id()))
@@ -47,23 +54,16 @@ impl Server {
         Server::start_as(program, first, false)
     }
 
-    /// The same with TLS on the client port: only clients with a certificate are served.
-    pub(crate) fn start_with_tls(program: &Path, first: &[&str]) -> Result<Server> {
-        Server::start_as(program, first, true)
-    }
-
     /// Starts it with or without TLS.
     pub(crate) fn start_as(program: &Path, first: &[&str], tls: bool) -> Result<Server> {
-        let place = Place { port: free_port()?, peer: free_port()? };
-        let server = Server::spawn(program, first, tls, &[place], 0)?;
+        let server = Server::spawn(program, first, tls, &[Place::free()?], 0)?;
         server.wait_ready(READY)?;
         Ok(server)
     }
 
     /// Starts a cluster of three members.
     pub(crate) fn start_three(program: &Path, first: &[&str]) -> Result<Vec<Server>> {
-        let place = || Ok(Place { port: free_port()?, peer: free_port()? });
-        let places: Vec<Place> = (0..3).map(|_| place()).collect::<Result<_>>()?;
+        let places = [Place::free()?, Place::free()?, Place::free()?];
         let start = |at| Server::spawn(program, first, false, &places, at);
         let members: Vec<Server> = (0..3).map(start).collect::<Result<_>>()?;
         for member in &members {
@@ -73,11 +73,11 @@ impl Server {
     }
 
     /// Starts a proxy in front of this member: `grpc-proxy` of `program`.
-    pub(crate) fn proxied(&self, program: &Path, first: &[&str]) -> Result<Server> {
+    pub(crate) fn proxied(&self, program: &Path) -> Result<Server> {
         let port = free_port()?;
         let address = format!("127.0.0.1:{port}");
         let mut proxy = command(program);
-        proxy.args(first).args(["grpc-proxy", "start", "--endpoints", &self.endpoint()]);
+        proxy.args(["grpc-proxy", "start", "--endpoints", &self.endpoint()]);
         // Without an address to advertise, members are told as they are.
         proxy.args(["--listen-addr", &address, "--advertise-client-url="]);
         let proxy = Server::run(proxy, program, port, false)?;
@@ -126,11 +126,6 @@ impl Server {
         member.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         let child = member.spawn().with_context(|| format!("start {}", program.display()))?;
         Ok(Server { child, dir, port, tls })
-    }
-
-    /// A folder that goes with the member.
-    pub(crate) fn folder(&self) -> PathBuf {
-        self.dir.clone()
     }
 
     /// The client endpoint.
