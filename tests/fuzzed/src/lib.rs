@@ -2,6 +2,8 @@
 //! not hold. libFuzzer calls them from `fuzz/`, and this package's tests call them with the inputs in
 //! `fuzz/corpus` and with seeded random inputs.
 
+#![forbid(unsafe_code)]
+
 pub mod backup_listing;
 pub mod backup_segment;
 pub mod bbolt;

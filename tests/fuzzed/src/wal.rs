@@ -10,6 +10,7 @@ use api::{
     raftpb::{Entry, HardState},
     walpb,
 };
+use prost::encoding::encode_varint;
 use vfs::{Fs, OpenMode, mem::MemFs};
 use wal::{Options, Wal};
 
@@ -70,10 +71,10 @@ fn framed(mut input: &[u8]) -> Vec<u8> {
             crc = crc32c::crc32c_append(crc, data);
         }
         record.push(0x10);
-        varint(u64::from(crc), &mut record);
+        encode_varint(u64::from(crc), &mut record);
         if kind != 4 {
             record.push(0x1a);
-            varint(data.len() as u64, &mut record);
+            encode_varint(data.len() as u64, &mut record);
             record.extend_from_slice(data);
         }
         let pad = (8 - record.len() % 8) % 8;
@@ -84,12 +85,4 @@ fn framed(mut input: &[u8]) -> Vec<u8> {
     }
     segment.resize(segment.len() + 1024, 0);
     segment
-}
-
-fn varint(mut value: u64, out: &mut Vec<u8>) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }

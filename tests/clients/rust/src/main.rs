@@ -1,5 +1,7 @@
 //! The Rust `etcd-client` crate against one member. Usage: rust-client ENDPOINT.
 
+#![forbid(unsafe_code)]
+
 use std::time::Duration;
 
 use etcd_client::{

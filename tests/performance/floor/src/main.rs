@@ -5,6 +5,8 @@
 //!
 //! `oxetcd bench` sends the same requests to the leader of each cluster, and measures all alike.
 
+#![forbid(unsafe_code)]
+
 mod grpc;
 mod members;
 

@@ -7,9 +7,11 @@ use std::{
     fs::File,
     io::{self, BufReader, Read as _, Write as _},
     net::{TcpListener, TcpStream},
-    os::{fd::AsRawFd as _, unix::fs::FileExt as _},
+    os::unix::fs::FileExt as _,
     path::Path,
 };
+
+use rustix::event::{PollFd, PollFlags, poll};
 
 const BLOCK_BYTES: usize = 4096;
 const WAL_BLOCKS: usize = 1024;
@@ -102,17 +104,12 @@ impl Leader {
         self.peers.iter_mut().try_for_each(|peer| peer.send(entry))?;
         self.wal.append(entry)?;
         while self.peers.iter().all(|peer| peer.unacknowledged > 0) {
-            let mut polled = self.peers.each_ref().map(|peer| libc::pollfd {
-                fd: peer.stream.as_raw_fd(),
-                events: libc::POLLIN,
-                revents: 0,
-            });
-            // SAFETY: the pointer and the length are those of one array, which outlives the call.
-            if unsafe { libc::poll(polled.as_mut_ptr(), polled.len() as libc::nfds_t, -1) } < 0 {
-                return Err(io::Error::last_os_error());
-            }
-            for (peer, polled) in self.peers.iter_mut().zip(polled) {
-                if polled.revents != 0 {
+            let mut polled =
+                self.peers.each_ref().map(|peer| PollFd::new(&peer.stream, PollFlags::IN));
+            poll(&mut polled, None)?;
+            let ready = polled.map(|polled| !polled.revents().is_empty());
+            for (peer, is_ready) in self.peers.iter_mut().zip(ready) {
+                if is_ready {
                     peer.receive()?;
                 }
             }
