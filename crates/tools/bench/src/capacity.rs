@@ -26,7 +26,7 @@ const STEPS: [f64; 7] = [0.9, 0.75, 0.6, 0.45, 0.3, 0.15, 0.05];
 /// The time between two renewals of a node's Lease.
 const RENEWAL_SECONDS: f64 = 10.0;
 
-/// What the full rounds on one server showed.
+/// The result of the full rounds on one server.
 #[derive(Default)]
 struct Capacity {
     held: Option<(f64, Outcome, Costs)>,
@@ -84,7 +84,7 @@ async fn measure(program: &Program, args: &CapacityArgs) -> Result<Capacity> {
     };
     let layout = Layout { cluster: true, follower: false, tls: true };
     let _members =
-        Members::start(program.with_room(), &args.host, layout, &mut workload.load).await?;
+        Members::start(program.with_large_quota(), &args.host, layout, &mut workload.load).await?;
     eprintln!("{}: creating the objects", program.name);
     let mut trials = Trials::prepare(&workload, args.nodes.map(u64::from)).await?;
     let mut attempt = async |trial: Trial| {

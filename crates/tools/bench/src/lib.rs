@@ -1,14 +1,13 @@
 //! `oxetcd bench`: a load generator for etcd and oxetcd that is light enough to share a small
-//! machine with the server it loads.
+//! machine with the server.
 //!
-//! One thread; HTTP/2 by the `h2` crate with no gRPC stub on top ([`grpc`]); one task per client
-//! ([`load`]); the verbs of etcd's benchmark tool ([`verbs`]); what each load cost the server
-//! ([`probe`]); and comparisons of two servers in one run ([`compare`], [`scale`]).
+//! It runs on one thread, and speaks gRPC directly on the `h2` crate ([`grpc`]). [`load`] runs one
+//! task for each client, [`verbs`] has the commands of etcd's benchmark tool, and [`probe`]
+//! measures what a load costs the server. [`compare`], [`capacity`], [`scale`], [`isolation`] and
+//! [`single`] start their own servers with [`launch`].
 //!
-//! **Architecture invariant:** knows the server by its protocol, its `/metrics` and its `/proc`
-//! entries alone, so real etcd is measured by the very same code. Of the workspace it uses `api`,
-//! `client` to read endpoints, `tls` and `front` to connect and `priority` for its threads; only the verb `mvcc`, which measures the store
-//! without a server, uses the store.
+//! A server is known only by its protocol, its `/metrics` and its `/proc` entries, so the same code
+//! measures etcd. Only the `mvcc` command, which needs no server, uses oxetcd's storage crates.
 
 mod args;
 mod capacity;
@@ -31,16 +30,16 @@ use clap::Parser as _;
 use std::{ffi::OsString, process::ExitCode};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Runs the generator. `args` begins with the name it was called by, as `std::env::args_os` does.
+/// Runs the command. `args` starts with the program name, like `std::env::args_os`.
 ///
-/// Exit codes: 0 when the load ran to its end, even if the server refused some of it; 1 when it did
-/// not run, lost its connections, or had no operation go well, or a comparison had such a run; 2 for
-/// a command line that makes no sense. For `kubernetes`, any refused request or missing event gives 1.
+/// The exit code is 0 if the load completed, even if the server refused some requests. It is 1 if a
+/// load did not start, lost its connections, or had no successful operation, and 2 for an invalid
+/// command line. For `kubernetes`, any refused request or missing event also gives 1.
 pub fn main(args: Vec<OsString>) -> ExitCode {
     let cli = match Cli::try_parse_from(args) {
         Ok(cli) => cli,
         Err(error) => {
-            // Help is an "error" too, with code 0. A closed pipe is no reason to complain.
+            // clap returns the help text as an error with exit code 0. A closed pipe is ignored.
             let _ = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
@@ -66,7 +65,7 @@ async fn run(command: Command) -> Result<bool> {
     match command {
         Command::Verb(verb) => {
             let report = verbs::run(&verb).await?;
-            report.outcome.answered()?;
+            report.outcome.require_success()?;
             report::emit(&report, &report::text::report(&report), verb.load().json.as_deref())?;
             Ok(report.failure().is_none())
         }
@@ -82,7 +81,8 @@ async fn run(command: Command) -> Result<bool> {
     }
 }
 
-/// Returns when the process is told to end, so that what it started is ended in order.
+/// Returns an error on SIGTERM or SIGINT, so that the command is dropped and its servers are
+/// killed.
 async fn interrupted() -> Result<bool> {
     let mut terminate =
         signal(SignalKind::terminate()).context("failed to install the SIGTERM handler")?;

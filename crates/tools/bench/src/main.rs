@@ -1,4 +1,4 @@
-//! The load generator on its own, without the multi-call binary.
+//! The load generator as a separate binary.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The runtime under everything: one thread, so that the generator never takes more than one core.
+//! The async runtime. It has one thread, so that the generator never uses more than one core.
 
 use anyhow::{Context as _, Result};
 use std::future::Future;

@@ -1,4 +1,4 @@
-//! Options of the verbs that start servers themselves.
+//! The options of the subcommands that start their own servers.
 
 use super::{load::ValueArgs, value::duration};
 use clap::Args;

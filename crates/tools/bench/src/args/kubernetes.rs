@@ -1,4 +1,4 @@
-//! Options of `kubernetes`.
+//! The options of `kubernetes`.
 
 use super::{load::LoadArgs, value::duration};
 use clap::Args;

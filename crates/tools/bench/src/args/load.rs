@@ -1,4 +1,4 @@
-//! Options of the loads.
+//! The options of the load commands.
 
 use super::value::{User, duration, positive, size, user};
 use crate::grpc::endpoint::Endpoint;
@@ -11,10 +11,10 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use std::{path::PathBuf, time::Duration};
 
-/// Requests of a load that was given no limit, as in etcd's tool.
+/// The number of requests without `--total` and `--duration`, as in etcd's tool.
 const DEFAULT_TOTAL: u64 = 10_000;
 
-/// What every load has.
+/// Options that all loads share.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct LoadArgs {
     /// Comma-separated client endpoints; connections are distributed across them.
@@ -62,7 +62,7 @@ pub(crate) struct LoadArgs {
     pub(crate) metrics_endpoint: Option<Endpoint>,
     /// Background activity to run; the workload is measured once without it and once with it.
     #[arg(long = "background", alias = "beside", value_name = "ACTIVITY", value_enum)]
-    pub(crate) beside: Option<Beside>,
+    pub(crate) background: Option<Background>,
     /// Number of keys, revisions, leases or events that the background activity works on.
     #[arg(
         long = "background-keys",
@@ -70,7 +70,7 @@ pub(crate) struct LoadArgs {
         value_name = "COUNT",
         default_value_t = 100_000
     )]
-    pub(crate) beside_keys: u64,
+    pub(crate) background_keys: u64,
     /// Size in bytes of the values written for the background activity.
     #[arg(
         long = "background-val-size",
@@ -79,7 +79,7 @@ pub(crate) struct LoadArgs {
         default_value_t = 256,
         value_parser = size
     )]
-    pub(crate) beside_val_size: usize,
+    pub(crate) background_val_size: usize,
     /// Number of watchers for --background catch-up.
     #[arg(
         long = "background-watchers",
@@ -87,7 +87,7 @@ pub(crate) struct LoadArgs {
         value_name = "COUNT",
         default_value_t = 10_000
     )]
-    pub(crate) beside_watchers: u64,
+    pub(crate) background_watchers: u64,
     /// Lease TTL in seconds for --background leases.
     #[arg(
         long = "background-ttl",
@@ -95,7 +95,7 @@ pub(crate) struct LoadArgs {
         value_name = "SECONDS",
         default_value_t = 5
     )]
-    pub(crate) beside_ttl: i64,
+    pub(crate) background_ttl: i64,
 }
 
 /// TLS and authentication.
@@ -118,9 +118,9 @@ pub(crate) struct SecurityArgs {
     pub(crate) user: Option<User>,
 }
 
-/// What goes on beside a load, by a thread and connections of its own.
+/// An activity that runs alongside a load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Beside {
+pub(crate) enum Background {
     /// Ten clients repeatedly list --background-keys keys.
     Lists,
     /// Compact --background-keys revisions.
@@ -136,19 +136,18 @@ pub(crate) enum Beside {
 }
 
 impl LoadArgs {
-    /// The bound of the load.
     pub(crate) fn limit(&self) -> Limit {
         Limit::new(self.total, self.duration).unwrap_or(Limit::of_total(DEFAULT_TOTAL))
     }
 
-    /// How long nothing may finish. An open loop slower than that is not stalled between requests.
+    /// Returns how long no request may complete. This is extended for an open loop whose requests
+    /// are further apart.
     pub(crate) fn stall(&self) -> Duration {
         let interval = self.rate.map_or(0.0, |rate| 2.0 / rate);
         let interval = Duration::try_from_secs_f64(interval).unwrap_or(Duration::MAX);
         self.stall_timeout.max(interval)
     }
 
-    /// Refuses what no load can be made of.
     pub(crate) fn check(&self) -> Result<()> {
         ensure!(self.clients > 0, "--clients must be greater than zero");
         ensure!(self.connections > 0, "--connections must be greater than zero");
@@ -179,12 +178,10 @@ pub(crate) struct KeyArgs {
 }
 
 impl KeyArgs {
-    /// The keys.
     pub(crate) fn space(&self) -> Result<KeySpace> {
         KeySpace::new(&self.key_prefix, self.key_size, self.key_space_size)
     }
 
-    /// The order they are taken in.
     pub(crate) fn picker(&self, seed: u64) -> KeyPicker {
         let order = if self.sequential { Order::Sequential } else { Order::Random };
         KeyPicker::new(order, self.key_space_size, seed)
@@ -203,13 +200,12 @@ pub(crate) struct ValueArgs {
 }
 
 impl ValueArgs {
-    /// The values.
     pub(crate) fn values(&self, seed: u64) -> Values {
         if self.pods { Values::Pods(Pods::new(seed)) } else { Values::new(self.val_size, seed) }
     }
 }
 
-/// Options of `put` and `txn-k8s`, which other verbs have, too.
+/// Options of `put` and `txn-k8s`, which several other commands include.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PutArgs {
     #[command(flatten)]
@@ -221,18 +217,16 @@ pub(crate) struct PutArgs {
 }
 
 impl PutArgs {
-    /// The order that keys are taken in.
     pub(crate) fn picker(&self) -> KeyPicker {
         self.keys.picker(self.load.seed)
     }
 
-    /// The values.
     pub(crate) fn values(&self) -> Values {
         self.values.values(self.load.seed)
     }
 }
 
-/// Whether a read asks the leader.
+/// The consistency level of reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Consistency {
     /// The read reflects every write acknowledged before it started.
@@ -272,7 +266,6 @@ pub(crate) struct RangeArgs {
 }
 
 impl RangeArgs {
-    /// Whether reads are serializable.
     pub(crate) fn is_serializable(&self) -> bool {
         self.serializable || self.consistency == Consistency::Serializable
     }
@@ -338,7 +331,7 @@ pub(crate) struct WatchGetArgs {
     pub(crate) get_interval: Duration,
 }
 
-/// What a software transaction promises.
+/// The isolation level of software transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Isolation {
     /// Reads are not checked for conflicts.
@@ -379,7 +372,7 @@ pub(crate) struct StmArgs {
     pub(crate) isolation: Isolation,
 }
 
-/// Options of the lease verbs.
+/// Options of `lease-grant` and `lease-keepalive`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct LeaseArgs {
     #[command(flatten)]

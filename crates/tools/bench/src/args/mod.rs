@@ -1,6 +1,6 @@
-//! The command line: what can be typed, checked as far as text can be.
+//! The command line of `oxetcd bench`.
 //!
-//! Names follow etcd's `benchmark` tool where it has one; its spelling is kept as an alias.
+//! Flags follow etcd's `benchmark` tool. Where a name differs, that tool's spelling is an alias.
 
 pub(crate) mod compare;
 pub(crate) mod kubernetes;
@@ -20,7 +20,7 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// A verb.
+/// A subcommand.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// A load on a running server.
@@ -85,7 +85,7 @@ pub(crate) enum Verb {
 }
 
 impl Verb {
-    /// The name of the verb.
+    /// Returns the name of the subcommand.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Kubernetes(_) => "kubernetes",
@@ -104,7 +104,7 @@ impl Verb {
         }
     }
 
-    /// The options that every load has.
+    /// Returns the options that all loads share.
     pub(crate) fn load(&self) -> &load::LoadArgs {
         match self {
             Self::Put(args) | Self::TxnK8s(args) => &args.load,
@@ -119,7 +119,6 @@ impl Verb {
         }
     }
 
-    /// The options of the load, to be changed.
     pub(crate) fn load_mut(&mut self) -> &mut load::LoadArgs {
         match self {
             Self::Put(args) | Self::TxnK8s(args) => &mut args.load,

@@ -1,10 +1,10 @@
-//! Options of `mvcc`.
+//! The options of `mvcc`.
 
 use super::load::{KeyArgs, ValueArgs};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 
-/// What is done to the store.
+/// The operation to benchmark.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum MvccCommand {
     /// Benchmark puts.
@@ -15,7 +15,7 @@ pub(crate) enum MvccCommand {
     Range(MvccArgs),
 }
 
-/// Options of every one of them.
+/// Options of all `mvcc` subcommands.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct MvccArgs {
     #[command(flatten)]

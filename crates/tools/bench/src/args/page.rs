@@ -1,4 +1,4 @@
-//! Options of what is made from finished runs.
+//! The options of `plot` and `page`, which process the results of earlier runs.
 
 use clap::Args;
 use std::path::PathBuf;

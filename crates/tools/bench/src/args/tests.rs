@@ -1,10 +1,10 @@
-//! The command line is read as documented.
+//! Tests the parsing of the command line.
 
 use std::time::Duration;
 
 use super::value::duration;
 use super::*;
-use crate::args::load::{Beside, Consistency};
+use crate::args::load::{Background, Consistency};
 use crate::load::pace::Limit;
 use client::endpoint::Security;
 
@@ -15,7 +15,7 @@ fn parse(line: &str) -> Cli {
 fn verb(line: &str) -> Verb {
     match parse(line).command {
         Command::Verb(verb) => *verb,
-        other => panic!("{other:?} is no load"),
+        other => panic!("{other:?} is not a load"),
     }
 }
 
@@ -26,7 +26,7 @@ fn the_command_line_is_well_formed() {
 }
 
 #[test]
-fn a_put_with_everything() {
+fn all_options_of_put_are_parsed() {
     let Verb::Put(args) = verb(
         "put --endpoint http://localhost:12379 --connections 10 --clients 100 --total 5 \
          --duration 2m --rate 1500 --key-size 32 --val-size 1024 --key-space-size 77 --sequential \
@@ -73,13 +73,13 @@ fn kubernetes_compacts_nothing_unless_it_is_asked_to() {
 }
 
 #[test]
-fn a_slow_open_loop_is_no_stall() {
+fn a_slow_open_loop_does_not_count_as_stalled() {
     assert_eq!(verb("put --rate 0.01").load().stall(), Duration::from_secs(200));
     assert_eq!(verb("put --rate 100").load().stall(), Duration::from_secs(30));
 }
 
 #[test]
-fn spellings_of_etcds_tool_are_taken() {
+fn the_flag_names_of_etcds_tool_are_accepted() {
     let Verb::Range(args) = verb("range --endpoints 127.0.0.1:1 --conns 2 --consistency s") else {
         panic!("a range")
     };
@@ -114,7 +114,7 @@ fn every_verb_is_named_as_typed() {
 }
 
 #[test]
-fn nonsense_is_refused() {
+fn invalid_command_lines_are_rejected() {
     for line in [
         "put --rate 0",
         "put --rate x",
@@ -134,17 +134,17 @@ fn nonsense_is_refused() {
 }
 
 #[test]
-fn what_goes_on_beside() {
+fn every_background_activity_is_parsed() {
     let kinds = [
-        ("lists", Beside::Lists),
-        ("compaction", Beside::Compaction),
-        ("snapshot", Beside::Snapshot),
-        ("defrag", Beside::Defrag),
-        ("catch-up", Beside::CatchUp),
-        ("leases", Beside::Leases),
+        ("lists", Background::Lists),
+        ("compaction", Background::Compaction),
+        ("snapshot", Background::Snapshot),
+        ("defrag", Background::Defrag),
+        ("catch-up", Background::CatchUp),
+        ("leases", Background::Leases),
     ];
     for (name, kind) in kinds {
-        assert_eq!(verb(&format!("put --background {name}")).load().beside, Some(kind));
+        assert_eq!(verb(&format!("put --background {name}")).load().background, Some(kind));
     }
 }
 
@@ -155,9 +155,14 @@ fn background_flags_keep_their_former_names() {
             "put {flag} leases {flag}-keys 1 {flag}-val-size 2 {flag}-watchers 3 {flag}-ttl 4"
         ));
         let load = put.load();
-        assert_eq!(load.beside, Some(Beside::Leases));
+        assert_eq!(load.background, Some(Background::Leases));
         assert_eq!(
-            (load.beside_keys, load.beside_val_size, load.beside_watchers, load.beside_ttl),
+            (
+                load.background_keys,
+                load.background_val_size,
+                load.background_watchers,
+                load.background_ttl
+            ),
             (1, 2, 3, 4)
         );
     }
@@ -174,7 +179,7 @@ fn plot_and_page_are_hidden_from_the_help_and_still_parse() {
 }
 
 #[test]
-fn members_tls_and_a_user() {
+fn endpoints_tls_and_credentials_are_parsed() {
     let load = verb("put --endpoints https://a:1,b:2 --cacert ca --user root:a:b --server-pid 1,2");
     let load = load.load();
     let places: Vec<_> =

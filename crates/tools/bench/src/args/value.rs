@@ -1,8 +1,8 @@
-//! Values of options, as text.
+//! Parsers for the values of options.
 
 use std::time::Duration;
 
-/// Reads a time as `10s`, `500ms`, `1h30m`, or plain seconds.
+/// Parses a duration such as `10s`, `500ms` or `1h30m`, or a number of seconds.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     match text.parse() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string()),
@@ -15,7 +15,7 @@ pub(super) fn size(text: &str) -> Result<usize, String> {
     usize::try_from(go_text::size::parse(text)?).map_err(|error| error.to_string())
 }
 
-/// Reads a user as `name:password`.
+/// Parses `name:password`.
 pub(super) fn user(text: &str) -> Result<User, String> {
     match text.split_once(':') {
         Some((name, password)) if !name.is_empty() => {
@@ -25,16 +25,13 @@ pub(super) fn user(text: &str) -> Result<User, String> {
     }
 }
 
-/// Who the requests are made as.
+/// The credentials of `--user`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct User {
-    /// The name.
     pub(crate) name: String,
-    /// The password.
     pub(crate) password: String,
 }
 
-/// Reads a rate above zero.
 pub(super) fn positive(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(number) if number > 0.0 && number.is_finite() => Ok(number),

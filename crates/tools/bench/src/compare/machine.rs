@@ -1,10 +1,11 @@
-//! What a comparison ran on.
+//! Describes the machine that a comparison ran on.
 
 use std::{fs, path::Path};
 
-/// Processor, memory, kernel, and the file system of `dir`, as far as they can be read.
+/// Returns the CPU, the memory, the kernel and the file system of `dir`, omitting any that cannot
+/// be read.
 pub(crate) fn describe(dir: &Path) -> String {
-    let processor = fs::read_to_string("/proc/cpuinfo").ok().and_then(|text| {
+    let cpu = fs::read_to_string("/proc/cpuinfo").ok().and_then(|text| {
         let line = text.lines().find(|line| line.starts_with("model name"))?;
         Some(line.split_once(':')?.1.trim().to_owned())
     });
@@ -14,11 +15,11 @@ pub(crate) fn describe(dir: &Path) -> String {
     });
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").ok();
     let kernel = kernel.map(|release| format!("Linux {}", release.trim()));
-    let parts = [processor, memory, kernel, file_system(dir)];
+    let parts = [cpu, memory, kernel, file_system(dir)];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
-/// The type of the file system that `dir` is on: that of the longest mount point above it.
+/// Returns the type of the file system with the longest mount point that contains `dir`.
 fn file_system(dir: &Path) -> Option<String> {
     let dir = dir.canonicalize().ok()?;
     let mounts = fs::read_to_string("/proc/mounts").ok()?;

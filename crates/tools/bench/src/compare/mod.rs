@@ -29,12 +29,11 @@ use anyhow::{Result, bail, ensure};
 use std::time::Duration;
 use workloads::{Kind, Workload};
 
-/// Rest of `idle` and `restart` before memory is read.
+/// How long the `idle` and `restart` workloads wait before they read the memory usage.
 const REST: Duration = Duration::from_secs(3);
-/// Bytes of a value in `restart`.
 const RESTART_VALUE_BYTES: usize = 1024;
 
-/// Runs the verb. `Ok(false)` when a run failed.
+/// Runs the command. Returns `false` if any run failed.
 pub(crate) async fn run(args: &CompareArgs) -> Result<bool> {
     if args.list {
         for (name, line) in workloads::list() {
@@ -77,7 +76,7 @@ pub(crate) async fn run(args: &CompareArgs) -> Result<bool> {
     Ok(!failed)
 }
 
-/// The servers in the order of one round.
+/// Returns the servers in the order in which they run in `round`.
 fn in_turn<T>(servers: &[T], round: usize) -> impl Iterator<Item = &T> {
     let count = servers.len();
     (0..count).map(move |i| &servers[(i + round) % count])
@@ -126,14 +125,15 @@ async fn run_once(
     result
 }
 
-/// One load on a fresh server, or on a fresh cluster.
+/// Runs one load on a new member or cluster.
 async fn load(
     args: &CompareArgs,
     verb: &Verb,
     program: &Program,
     layout: Layout,
 ) -> Result<Report> {
-    let program = if verb.load().beside.is_some() { program.with_room() } else { program.clone() };
+    let program =
+        if verb.load().background.is_some() { program.with_large_quota() } else { program.clone() };
     let mut verb = verb.clone();
     let load = verb.load_mut();
     let members = Members::start(program, &args.host, layout, load).await?;
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rounds_alternate_who_goes_first() {
+    fn rounds_alternate_which_server_goes_first() {
         let order = |round| in_turn(&["a", "b"], round).copied().collect::<Vec<_>>();
         assert_eq!(order(0), ["a", "b"]);
         assert_eq!(order(1), ["b", "a"]);

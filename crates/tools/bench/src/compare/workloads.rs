@@ -1,4 +1,4 @@
-//! The named workloads. A load is kept as the command line that runs it by hand.
+//! The named workloads of `compare`. Each load is defined by its command line.
 
 use crate::{
     args::{Cli, Command, Verb},
@@ -7,32 +7,27 @@ use crate::{
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Parser as _;
 
-/// What one name stands for.
 #[derive(Clone, Debug)]
 pub(crate) struct Workload {
-    /// The name.
     pub(crate) name: String,
-    /// What is run.
     pub(crate) kind: Kind,
 }
 
-/// What is run.
 #[derive(Clone, Debug)]
 pub(crate) enum Kind {
-    /// A load.
     Load(Box<Verb>, Layout),
-    /// The start of a new single member.
+    /// The time from starting a new member to its first write.
     FirstWrite,
-    /// A server at rest.
+    /// The memory and CPU usage of an idle server.
     Idle,
     /// A kill and a restart.
     Restart {
-        /// How often every key was put.
+        /// How many times each key is written.
         revisions: u64,
         /// Whether the page cache is cold.
         cold: bool,
     },
-    /// Clients over mutual TLS that come back after a restart.
+    /// Clients with mutual TLS that reconnect after a restart.
     Reconnect,
 }
 
@@ -45,8 +40,8 @@ const KUBERNETES: [(&str, &str); 4] = [
     ("kubernetes-5000", "cluster tls kubernetes --rate 5000 --compact-interval 3s"),
 ];
 
-/// Names and command lines of the loads. Numbers of clients and connections of `put` are those of
-/// etcd's own published benchmarks.
+/// The names and command lines of the loads. The numbers of clients and connections for `put` are
+/// those of etcd's published benchmarks.
 const LOADS: &[(&str, &str)] = &[
     // Like the leader elections of a control plane at rest. The times are long, so that backend
     // commits that are seconds apart are counted fairly.
@@ -154,7 +149,7 @@ const LOADS: &[(&str, &str)] = &[
     ("tls-list-stored", "tls range --fill --key-space-size 50000 --pods --span 5000"),
 ];
 
-/// Names of the workloads that are no loads.
+/// The names of the workloads that are not loads.
 const IDLE: &str = "idle";
 const FIRST_WRITE: &str = "first-write";
 const RECONNECT: &str = "tls-reconnect";
@@ -165,7 +160,7 @@ const RESTARTS: [(&str, &str); 4] = [
     ("restart-cold", "restart --cold"),
     ("restart-2rev-cold", "restart --revisions 2 --cold"),
 ];
-/// Loads on three members, as their command lines.
+/// The loads on three members.
 const CLUSTERS: [(&str, &str); 5] = [
     // With a fixed number of puts, the faster server does not end up with more data.
     (
@@ -183,7 +178,7 @@ const CLUSTERS: [(&str, &str); 5] = [
     ("follower-get-1", "follower range --fill --key-space-size 1000 --clients 1 --connections 1"),
 ];
 
-/// All workloads with the command lines they stand for.
+/// Returns the name and the command line of every workload.
 pub(crate) fn list() -> Vec<(&'static str, &'static str)> {
     let mut all = KUBERNETES.to_vec();
     all.extend([(IDLE, IDLE), (FIRST_WRITE, FIRST_WRITE)]);
@@ -194,7 +189,8 @@ pub(crate) fn list() -> Vec<(&'static str, &'static str)> {
     all
 }
 
-/// The workloads called `names` (all when there are none), and `own` ones, each `name=command line`.
+/// Returns the workloads in `names`, followed by the custom ones in `own`, which have the form
+/// `name=command line`. Returns all named workloads if both are empty.
 pub(crate) fn select(names: &[String], own: &[String]) -> Result<Vec<Workload>> {
     let known = list();
     let mut chosen = Vec::new();
@@ -245,7 +241,7 @@ fn workload(name: &str, line: &str) -> Result<Workload> {
     Ok(Workload { name: name.to_owned(), kind })
 }
 
-/// Reads the command line of a load.
+/// Parses the command line of a load.
 pub(crate) fn verb(line: &str) -> Result<Verb> {
     let words = std::iter::once("bench").chain(line.split_whitespace());
     match Cli::try_parse_from(words)?.command {
@@ -286,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_workload_is_refused() {
+    fn invalid_workloads_are_rejected() {
         assert!(select(&["fly".to_owned()], &[]).is_err());
         for own in ["put", "=put", "x=fly", "x=compare"] {
             assert!(select(&[], &[own.to_owned()]).is_err(), "{own}");

@@ -1,4 +1,4 @@
-//! One connection to the server and unary calls on it.
+//! A connection to a server, and unary calls on it.
 
 use crate::grpc::{
     endpoint::Endpoint,
@@ -17,32 +17,32 @@ use http_stack::framing::Decoder;
 use std::{future::poll_fn, rc::Rc, time::Duration};
 use tokio::time::timeout;
 
-/// How long a connection may take to be made.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Receive window of a stream: the largest answer that needs no window update on its way.
+/// The receive window of a stream. A response up to this size needs no window update.
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// Receive window of a connection.
+/// The receive window of a connection.
 const CONNECTION_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
 
-/// What becomes of the answer's message.
+/// What to do with the message of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keep {
-    /// Its bytes are counted and dropped.
+    /// Count its bytes and drop it.
     Nothing,
-    /// It is handed to the caller.
+    /// Return it to the caller.
     Message,
 }
 
-/// The answer of a unary call.
+/// The response to a unary call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Answer {
-    /// Bytes of the body, framing included.
+pub(crate) struct Reply {
+    /// The size of the body, including the message prefix.
     pub(crate) bytes: usize,
-    /// The message; empty with [`Keep::Nothing`].
+    /// Empty with [`Keep::Nothing`].
     pub(crate) message: Bytes,
 }
 
-/// A handle to one connection; clones share it. The connection closes with its last handle.
+/// A handle to a connection. Clones share the connection, which closes when the last one is
+/// dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Channel {
     sender: SendRequest<Bytes>,
@@ -80,17 +80,17 @@ impl Channel {
         Self::connect(&Target::plain(endpoint)).await
     }
 
-    /// Calls `method` with one framed message and waits for answer and status.
+    /// Calls `method` with one framed message, and waits for the response and its status.
     pub(crate) async fn unary(
         &mut self,
         method: Method,
         framed: Bytes,
         keep: Keep,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Reply, Failure> {
         poll_fn(|cx| self.sender.poll_ready(cx)).await?;
         let (response, mut body) = self.sender.send_request(self.heads.of(method), false)?;
         body.send_data(framed, true)?;
-        read_answer(response, keep).await
+        read_reply(response, keep).await
     }
 
     /// Calls `method` with `request`, and discards the response.
@@ -102,7 +102,7 @@ impl Channel {
         self.unary(method, framed(request), Keep::Nothing).await.map(drop)
     }
 
-    /// Opens a call of `method` whose messages are yet to be sent.
+    /// Starts a call of `method` without sending a message.
     pub(crate) async fn open(
         &mut self,
         method: Method,
@@ -113,8 +113,7 @@ impl Channel {
     }
 }
 
-/// Checks the head of an answer. `Some(body)` unless it says all: then the call failed or, against
-/// the protocol, ended well without a message.
+/// Returns the body of a response, or the failure that its headers report.
 pub(crate) fn body_of(response: http::Response<RecvStream>) -> Result<RecvStream, Failure> {
     let (head, body) = response.into_parts();
     if head.status != http::StatusCode::OK {
@@ -126,13 +125,13 @@ pub(crate) fn body_of(response: http::Response<RecvStream>) -> Result<RecvStream
     }
 }
 
-async fn read_answer(response: ResponseFuture, keep: Keep) -> Result<Answer, Failure> {
+async fn read_reply(response: ResponseFuture, keep: Keep) -> Result<Reply, Failure> {
     let mut body = body_of(response.await?)?;
-    let mut answer = Answer { bytes: 0, message: Bytes::new() };
+    let mut reply = Reply { bytes: 0, message: Bytes::new() };
     let mut decoder = Decoder::default();
     while let Some(chunk) = body.data().await {
         let chunk = chunk?;
-        answer.bytes += chunk.len();
+        reply.bytes += chunk.len();
         body.flow_control().release_capacity(chunk.len())?;
         if keep == Keep::Message {
             decoder.push(chunk);
@@ -144,10 +143,10 @@ async fn read_answer(response: ResponseFuture, keep: Keep) -> Result<Answer, Fai
         None => return Err(Failure::Transport("the response has no grpc-status".into())),
     }
     if keep == Keep::Message {
-        answer.message = decoder
+        reply.message = decoder
             .next_message()?
             .ok_or_else(|| Failure::Transport("the response has no message".into()))?;
         decoder.finish()?;
     }
-    Ok(answer)
+    Ok(reply)
 }

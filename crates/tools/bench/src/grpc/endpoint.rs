@@ -1,22 +1,20 @@
-//! Addresses of members.
+//! The client address of a member.
 
 use client::endpoint::{Address, Security};
 
-/// A member's client address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     /// `host:port`.
     pub(crate) authority: String,
-    /// Its first part; empty for this machine.
+    /// Empty for the local machine.
     pub(crate) host: String,
-    /// Its second part.
     pub(crate) port: u16,
-    /// Whether its scheme asks for TLS.
+    /// Whether the scheme requires TLS.
     pub(crate) security: Security,
 }
 
 impl Endpoint {
-    /// Reads an endpoint as etcd's clients do, but for unix sockets.
+    /// Parses an endpoint as etcd's clients do, but rejects Unix sockets.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let endpoint = client::endpoint::Endpoint::parse(text.trim());
         let Address::Tcp(address) = endpoint.address else {

@@ -1,4 +1,4 @@
-//! Requests as gRPC frames them.
+//! Encodes requests with gRPC's message prefix.
 
 use api::etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
 use bytes::{Bytes, BytesMut};
@@ -7,7 +7,7 @@ use prost::Message;
 /// Appends `message` with its prefix to `out`.
 pub(crate) fn encode(message: &impl Message, out: &mut BytesMut) {
     http_stack::framing::begin(message.encoded_len(), out);
-    message.encode(out).expect("room was reserved");
+    message.encode(out).expect("capacity was reserved");
 }
 
 /// Returns `message` with its prefix.

@@ -1,35 +1,21 @@
-//! The methods that the generator calls, and their prepared request heads.
+//! The gRPC methods that the generator calls, and their request headers.
 
 use http::{HeaderValue, Request, Version, header};
 
-/// A gRPC method of etcd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Method {
-    /// `KV.Put`
     Put,
-    /// `KV.Range`
     Range,
-    /// `KV.RangeStream`, a stream of answers.
     RangeStream,
-    /// `KV.Compact`
     Compact,
-    /// `Auth.Authenticate`
     Authenticate,
-    /// `Maintenance.Snapshot`, a stream of answers.
     Snapshot,
-    /// `Maintenance.Defragment`
     Defragment,
-    /// `KV.Txn`
     Txn,
-    /// `Watch.Watch`, a stream both ways.
     Watch,
-    /// `Lease.LeaseGrant`
     LeaseGrant,
-    /// `Lease.LeaseKeepAlive`, a stream both ways.
     LeaseKeepAlive,
-    /// `Lease.LeaseTimeToLive`
     LeaseTimeToLive,
-    /// `Maintenance.Status`
     Status,
 }
 
@@ -51,7 +37,6 @@ impl Method {
         Self::Status,
     ];
 
-    /// The `:path` of the method.
     pub(crate) fn path(self) -> &'static str {
         match self {
             Self::Put => "/etcdserverpb.KV/Put",
@@ -71,18 +56,19 @@ impl Method {
     }
 }
 
-/// Request heads for one authority, one per method: a call clones a head, it builds none.
+/// The request headers of every method for one server. They are built once, and cloned for each
+/// call.
 #[derive(Debug)]
 pub(crate) struct Heads([Request<()>; Method::ALL.len()]);
 
 impl Heads {
-    /// Heads of requests to `authority` (`host:port`), with the token of a user.
+    /// Builds the headers for `authority` (`host:port`), with an optional auth token.
     pub(crate) fn new(
         scheme: &str,
         authority: &str,
         token: Option<&HeaderValue>,
     ) -> Result<Self, http::Error> {
-        // Parsed once for its error; the same text cannot fail below.
+        // After this check, building the URIs cannot fail.
         http::uri::Authority::try_from(authority).map_err(http::Error::from)?;
         Ok(Self(Method::ALL.map(|method| {
             let mut head = Request::new(());
@@ -104,7 +90,6 @@ impl Heads {
         })))
     }
 
-    /// A head for a call of `method`.
     pub(crate) fn of(&self, method: Method) -> Request<()> {
         self.0[method as usize].clone()
     }

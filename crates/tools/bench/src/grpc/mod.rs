@@ -1,7 +1,7 @@
-//! A gRPC client of the smallest cost: HTTP/2 frames by `h2`, on one thread, without a stub.
+//! A minimal gRPC client on top of `h2`, which uses less CPU than a generated stub.
 //!
-//! Invariants: nothing here leaves its thread; a connection is one task, on the socket of `front`; a call
-//! copies its message once, into the write buffer of its connection.
+//! Everything stays on one thread, and each connection is one task. A call copies its message once,
+//! into the write buffer of its connection.
 
 pub(crate) mod channel;
 pub(crate) mod endpoint;

@@ -1,23 +1,21 @@
-//! How a call failed: the status that the server sent, or the connection under it.
+//! The failures of calls: a gRPC status from the server, or a transport error.
 
 use api::error::CODE_NAMES;
 use http::HeaderMap;
 use http_stack::framing::FrameError;
 
-/// The code under which failures are counted that are no answers of the server.
+/// The code under which transport errors are counted.
 pub(crate) const TRANSPORT: &str = "Transport";
 
-/// Why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Failure {
-    /// The server answered with a gRPC status other than OK.
+    /// The server responded with a status other than OK.
     Status {
-        /// gRPC code, 1 to 16.
+        /// The gRPC code, from 1 to 16.
         code: u32,
-        /// The status message, decoded.
         text: String,
     },
-    /// The connection or the protocol on it broke; the channel is of no further use.
+    /// The connection failed or the protocol was violated. The channel is unusable afterwards.
     Transport(String),
 }
 
@@ -27,7 +25,6 @@ impl Failure {
         Self::Transport(format!("watch: {reason}"))
     }
 
-    /// The name under which failures of this kind are counted.
     pub(crate) fn code_name(&self) -> &'static str {
         match self {
             Self::Status { code, .. } => code_name(*code),
@@ -35,7 +32,6 @@ impl Failure {
         }
     }
 
-    /// The text under which failures of this kind are counted.
     pub(crate) fn text(&self) -> &str {
         match self {
             Self::Status { text, .. } | Self::Transport(text) => text,
@@ -63,8 +59,8 @@ impl From<FrameError> for Failure {
     }
 }
 
-/// Reads `grpc-status` of trailers (or of headers, when the answer is trailers alone). `None` when
-/// there is none.
+/// Parses `grpc-status` from the trailers, or from the headers of a trailers-only response. Returns
+/// `None` if it is absent.
 pub(crate) fn of_headers(headers: &HeaderMap) -> Option<Result<(), Failure>> {
     let raw = headers.get("grpc-status")?;
     let code = raw.to_str().ok().and_then(|text| text.parse::<u32>().ok());
@@ -83,7 +79,6 @@ fn percent_decode(raw: &[u8]) -> String {
     percent_encoding::percent_decode(raw).decode_utf8_lossy().into_owned()
 }
 
-/// gRPC's name of a status code.
 pub(crate) fn code_name(code: u32) -> &'static str {
     CODE_NAMES.get(code as usize).copied().unwrap_or("UnknownCode")
 }
@@ -118,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn percent_decoding_keeps_what_is_malformed() {
+    fn percent_decoding_keeps_malformed_escapes() {
         assert_eq!(percent_decode(b"a%41%e2%82%ac"), "aA\u{20ac}");
         assert_eq!(percent_decode(b"100%"), "100%");
         assert_eq!(percent_decode(b"%zz%4"), "%zz%4");

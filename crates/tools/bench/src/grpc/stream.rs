@@ -1,4 +1,4 @@
-//! A call whose messages flow both ways: watch and lease keep-alive.
+//! Streaming calls, such as watches and lease keep-alives.
 
 use crate::grpc::{
     channel::{Channel, body_of},
@@ -19,13 +19,12 @@ impl Sender {
         Ok(self.0.send_data(framed, false)?)
     }
 
-    /// Says that no more messages will come.
+    /// Closes the sending side of the stream.
     pub(crate) fn close(&mut self) -> Result<(), Failure> {
         Ok(self.0.send_data(Bytes::new(), true)?)
     }
 }
 
-/// The receiving side.
 #[derive(Debug)]
 pub(crate) struct Receiver {
     state: State,
@@ -34,13 +33,12 @@ pub(crate) struct Receiver {
 
 #[derive(Debug)]
 enum State {
-    /// etcd sends its head with the first message, which may need one from us first.
+    /// etcd sends its headers with its first message, which may wait for a request.
     Head(ResponseFuture),
     Body(RecvStream),
     Ended,
 }
 
-/// Opens a stream of `method`.
 pub(crate) async fn open(
     channel: &mut Channel,
     method: Method,
@@ -51,7 +49,7 @@ pub(crate) async fn open(
 }
 
 impl Receiver {
-    /// The next message; `None` when the server ended the stream with status OK.
+    /// Returns the next message, or `None` if the server closed the stream with status OK.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         loop {
             if let Some(message) = self.decoder.next_message()? {

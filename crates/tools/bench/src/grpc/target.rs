@@ -11,7 +11,6 @@ use crate::{
 };
 use anyhow::{Context as _, Result};
 use api::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
-
 use client::endpoint::Security;
 use http::HeaderValue;
 use prost::Message as _;
@@ -34,7 +33,8 @@ impl Target {
     }
 }
 
-/// The members of a command line. A user is logged in at the first of them.
+/// Returns the targets for the endpoints of a command line. With `--user`, it logs in at the first
+/// one.
 ///
 /// As in etcd's clients, an endpoint without a scheme uses TLS if any TLS option is set.
 pub(crate) async fn open(endpoints: &[Endpoint], security: &SecurityArgs) -> Result<Vec<Target>> {
@@ -45,11 +45,11 @@ pub(crate) async fn open(endpoints: &[Endpoint], security: &SecurityArgs) -> Res
         protocols: vec![tls::HTTP2],
         ..tls::ClientOptions::default()
     };
-    let wished =
+    let has_tls_options =
         security.cacert.is_some() || security.cert.is_some() || security.insecure_skip_tls_verify;
     let is_encrypted = |endpoint: &Endpoint| match endpoint.security {
         Security::Required => true,
-        Security::Optional => wished,
+        Security::Optional => has_tls_options,
         Security::Plain => false,
     };
     let connector = if endpoints.iter().any(is_encrypted) {
@@ -67,15 +67,14 @@ pub(crate) async fn open(endpoints: &[Endpoint], security: &SecurityArgs) -> Res
     if let (Some(user), Some(first)) = (&security.user, targets.first()) {
         let login =
             AuthenticateRequest { name: user.name.clone(), password: user.password.clone() };
-
         let mut channel = Channel::connect(first).await?;
-        let answer = channel
+        let reply = channel
             .unary(Method::Authenticate, framed(&login), Keep::Message)
             .await
             .with_context(|| format!("failed to authenticate as {:?}", user.name))?;
-        let answer = AuthenticateResponse::decode(answer.message)
+        let reply = AuthenticateResponse::decode(reply.message)
             .context("failed to decode the auth token")?;
-        let mut token = HeaderValue::from_str(&answer.token)
+        let mut token = HeaderValue::from_str(&reply.token)
             .context("the auth token is not a valid header value")?;
         token.set_sensitive(true);
         targets.iter_mut().for_each(|target| target.token = Some(token.clone()));
@@ -89,12 +88,14 @@ mod tests {
     use crate::runtime::block_on;
 
     #[test]
-    fn options_of_tls_are_the_wish_for_it_where_no_scheme_decides() {
+    fn tls_options_enable_tls_for_endpoints_without_a_scheme() {
         let endpoints = ["127.0.0.1:1", ":1", "http://127.0.0.1:1", "https://127.0.0.1:1"];
         let endpoints = endpoints.map(|text| Endpoint::parse(text).expect("an endpoint"));
-        for (wished, encrypted) in [(false, [false, false]), (true, [true, true])] {
-            let security =
-                SecurityArgs { insecure_skip_tls_verify: wished, ..SecurityArgs::default() };
+        for (has_tls_options, encrypted) in [(false, [false, false]), (true, [true, true])] {
+            let security = SecurityArgs {
+                insecure_skip_tls_verify: has_tls_options,
+                ..SecurityArgs::default()
+            };
             let targets =
                 block_on(open(&endpoints, &security)).expect("runtime").expect("no files");
             let found: Vec<_> = targets.iter().map(|target| target.scheme == Scheme::Tls).collect();

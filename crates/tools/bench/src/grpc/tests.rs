@@ -1,4 +1,4 @@
-//! Calls against a small server that answers as it is told.
+//! Tests calls against a server that sends scripted responses.
 
 use crate::{
     grpc::{
@@ -15,8 +15,8 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response};
 use tokio::net::TcpListener;
 
-/// What the server sends back: chunks of the body, then the status as trailers; without chunks the
-/// status comes in the head.
+/// The response of the server: the chunks of the body, and then the status in trailers. Without
+/// chunks, the status is in the headers.
 #[derive(Clone)]
 struct Script {
     chunks: Vec<Vec<u8>>,
@@ -35,7 +35,7 @@ fn framed(body: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Serves one connection by `script`; returns the endpoint.
+/// Serves one connection with `script`, and returns the endpoint.
 async fn serve(script: Script) -> String {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("loopback");
     let endpoint = listener.local_addr().expect("bound").to_string();
@@ -44,13 +44,13 @@ async fn serve(script: Script) -> String {
         let mut connection = h2::server::handshake(stream).await.expect("HTTP/2");
         while let Some(Ok((request, respond))) = connection.accept().await {
             assert_eq!(request.headers()["te"], "trailers");
-            tokio::task::spawn_local(answer(script.clone(), respond));
+            tokio::task::spawn_local(send_response(script.clone(), respond));
         }
     });
     endpoint
 }
 
-async fn answer(script: Script, mut respond: h2::server::SendResponse<Bytes>) {
+async fn send_response(script: Script, mut respond: h2::server::SendResponse<Bytes>) {
     let mut status = HeaderMap::new();
     status.insert("grpc-status", HeaderValue::from_static(script.status));
     status.insert("grpc-message", HeaderValue::from_static(script.text));
@@ -71,14 +71,14 @@ fn call(script: Script, keep: Keep) -> Result<(usize, Bytes), Failure> {
     block_on(async {
         let endpoint = serve(script).await;
         let mut channel = Channel::connect(&target(&endpoint)).await.expect("connects");
-        let answer = channel.unary(Method::Put, framed(b"ask").into(), keep).await?;
-        Ok((answer.bytes, answer.message))
+        let reply = channel.unary(Method::Put, framed(b"ask").into(), keep).await?;
+        Ok((reply.bytes, reply.message))
     })
     .expect("runtime")
 }
 
 #[test]
-fn an_answer_is_counted_or_kept() {
+fn a_response_is_counted_or_kept() {
     let whole = framed(b"some message");
     let cut = vec![whole[..3].to_vec(), whole[3..9].to_vec(), whole[9..].to_vec()];
     for chunks in [vec![whole.clone()], cut] {
@@ -89,7 +89,7 @@ fn an_answer_is_counted_or_kept() {
 }
 
 #[test]
-fn an_answer_of_many_turns_and_windows_arrives_whole() {
+fn a_response_larger_than_the_window_arrives_complete() {
     let script = Script { chunks: vec![framed(&vec![7; 6 << 20])], status: "0", text: "" };
     assert_eq!(call(script, Keep::Message).map(|(_, message)| message.len()), Ok(6 << 20));
 }
@@ -105,14 +105,14 @@ fn a_status_is_read_from_trailers_and_from_the_head() {
 }
 
 #[test]
-fn a_missing_message_is_a_failure_only_to_who_wants_it() {
+fn a_missing_message_fails_only_if_the_caller_keeps_it() {
     let empty = Script { chunks: vec![vec![]], status: "0", text: "" };
     assert_eq!(call(empty.clone(), Keep::Nothing), Ok((0, Bytes::new())));
     assert!(matches!(call(empty, Keep::Message), Err(Failure::Transport(_))));
 }
 
 #[test]
-fn a_stream_gives_its_messages_and_then_its_end() {
+fn a_stream_returns_its_messages_and_then_none() {
     block_on(async {
         let both = [framed(b"one"), framed(b"two")].concat();
         let chunks = vec![both[..4].to_vec(), both[4..].to_vec()];
@@ -131,7 +131,7 @@ fn a_stream_gives_its_messages_and_then_its_end() {
 }
 
 #[test]
-fn nobody_listening_is_an_error() {
+fn a_refused_connection_is_an_error() {
     let outcome = block_on(async {
         let endpoint = test_ports::reserve().expect("a port").to_string();
         Channel::connect(&target(&endpoint)).await.map(|_| ())

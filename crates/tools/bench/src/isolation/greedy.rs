@@ -73,7 +73,7 @@ pub(super) fn op(request: Op) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-/// Returns a read of all keys that the store was filled with.
+/// Returns a read of all keys of the initial fill.
 fn all() -> RangeRequest {
     RangeRequest { key: "k/".into(), range_end: "k0".into(), ..RangeRequest::default() }
 }
@@ -88,7 +88,7 @@ impl Greedy {
         Greedy::SmallPuts,
         Greedy::LargePuts,
     ];
-    /// The clients that only aim at memory.
+    /// The clients that try to exhaust memory.
     pub(super) const HOARDING: [Greedy; 3] =
         [Greedy::ManyRanges, Greedy::StalledWatchers, Greedy::StalledGatewayWatchers];
 
@@ -175,7 +175,7 @@ struct Load<'a> {
 }
 
 impl Load<'_> {
-    /// Keeps `at_once` calls in flight over so many connections.
+    /// Keeps `at_once` calls in flight, spread over `connections` connections.
     async fn grpc(
         &mut self,
         connections: usize,
@@ -204,7 +204,7 @@ impl Load<'_> {
         Ok(())
     }
 
-    /// Keeps one request in flight on each of so many HTTP/1 connections.
+    /// Keeps one request in flight on each of `connections` HTTP/1 connections.
     async fn gateway(&mut self, connections: usize, path: &str, body: &str) -> Result<()> {
         for _ in 0..connections {
             let mut socket = TcpStream::connect(&self.endpoint.authority).await?;

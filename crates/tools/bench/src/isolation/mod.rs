@@ -1,5 +1,5 @@
-//! `bench isolation`: what greedy clients do to a modest one and to a member with little memory, and what
-//! the isolation costs. It prints four Markdown tables, row by row.
+//! `bench isolation`: measures how greedy clients affect a modest client and a member with little
+//! memory, and what the isolation costs. It prints four Markdown tables, row by row.
 //!
 //! All clients connect from the same address without authentication, so they are one identity.
 
@@ -14,7 +14,6 @@ use std::{
 use anyhow::{Context as _, Result, anyhow};
 use api::etcdserverpb::{RangeRequest, TxnRequest, request_op::Request as Op};
 use bytes::Bytes;
-
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -35,7 +34,7 @@ use crate::{
 const RETRY: Duration = Duration::from_millis(10);
 /// The time that a greedy client runs before anything is measured.
 const WARM_UP: Duration = Duration::from_millis(200);
-/// The longest wait for a server to finish what a greedy client has left behind.
+/// The longest wait for a server to finish the remaining requests of a greedy client.
 const SETTLE_MAX: Duration = Duration::from_secs(20);
 /// The number of rounds and of operations in each, and the requests in flight, for measuring CPU time.
 const CPU_ROUNDS: usize = 3;
@@ -49,7 +48,8 @@ struct Member {
 
 impl Member {
     async fn start(program: &Program, args: &IsolationArgs, keys: usize) -> Result<Member> {
-        let member = Member { server: Server::start(&program.with_room(), &args.host).await? };
+        let member =
+            Member { server: Server::start(&program.with_large_quota(), &args.host).await? };
         let txn = |number: usize| {
             let keys = number * 100..keys.min(number * 100 + 100);
             let success = keys.map(|key| op(Op::RequestPut(put(format!("k/{key:08}"), 256))));
@@ -89,8 +89,8 @@ impl Member {
         false
     }
 
-    /// Runs the modest client alongside a greedy one. Returns what it saw, the greedy client's counts,
-    /// and the most private memory that the server had, in MiB.
+    /// Runs the modest client alongside a greedy one. Returns the modest client's measurements, the
+    /// greedy client's counts, and the server's peak private memory in MiB.
     async fn contest(
         &self,
         greedy: Option<Greedy>,

@@ -24,9 +24,9 @@ use crate::{
 /// The time between two requests, which are puts and gets in turn.
 const INTERVAL: Duration = Duration::from_micros(2500);
 /// The time after which a request counts as failed.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the modest client has seen. The lists are sorted.
+/// The measurements of the modest client. The lists are sorted.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     pub(super) puts: Vec<Duration>,
@@ -44,7 +44,7 @@ pub(super) fn percentile<T: Copy + Default>(sorted: &[T], percent: usize) -> T {
         .unwrap_or_default()
 }
 
-/// Starts sending requests for `duration`. The result arrives when all have ended.
+/// Starts sending requests for `duration`. The future resolves when all of them have completed.
 pub(super) fn start(
     endpoint: Endpoint,
     duration: Duration,
@@ -69,7 +69,7 @@ async fn run(endpoint: Endpoint, duration: Duration, greedy: Arc<Counts>) -> Res
         let (mut channel, greedy) = (channel.clone(), greedy.clone());
         calls.spawn_local(async move {
             let (began, before) = (Instant::now(), greedy.done.load(Relaxed));
-            let outcome = timeout(PATIENCE, channel.unary(method, request, Keep::Nothing)).await;
+            let outcome = timeout(TIMEOUT, channel.unary(method, request, Keep::Nothing)).await;
             (
                 method,
                 began.elapsed(),

@@ -1,4 +1,4 @@
-//! The new member or cluster that one measurement runs on.
+//! Starts the member or the cluster for one measurement.
 
 use super::{Ports, Program, Server, mutual_tls::MutualTls};
 use crate::{

@@ -29,34 +29,31 @@ use std::{
 };
 use tokio::time::{sleep, timeout};
 
-/// How long a server may take to answer its first read.
+/// How long a server may take to serve its first request.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a server may take to end after SIGTERM.
+/// How long a server may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time between two attempts to read.
+/// The interval between readiness checks.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(5);
-/// Time between two attempts to write, where the start of a new member is measured.
+/// The interval between attempts to write when the time to the first write is measured.
 const WRITE_INTERVAL: Duration = Duration::from_micros(500);
-/// The key of these attempts.
+/// The key that those attempts read or write.
 const KEY: Bytes = Bytes::from_static(b"oxetcd-bench/ready");
-/// How long one attempt may take.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A binary to start.
+/// A server binary with its flags.
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
-    /// Its name in reports.
+    /// The name in reports.
     pub(crate) name: String,
-    /// The binary.
     pub(crate) path: PathBuf,
-    /// Flags besides those every server is given.
+    /// Flags in addition to those that every server gets.
     pub(crate) args: Vec<String>,
-    /// The limit on the private memory of its process.
+    /// The `RLIMIT_DATA` of the process.
     pub(crate) data_bytes_max: Option<u64>,
 }
 
 impl Program {
-    /// The binary at `path`, which must exist.
     pub(crate) fn new(name: &str, path: &Path, host: &HostArgs) -> Result<Self> {
         let path =
             path.canonicalize().with_context(|| format!("cannot find {}", path.display()))?;
@@ -79,28 +76,27 @@ impl Program {
         named.filter_map(|(name, path)| Some(Self::new(name, path?, host))).collect()
     }
 
-    /// Copies the server's settings with room for stores beyond the default quota.
-    pub(crate) fn with_room(&self) -> Self {
+    /// Returns a copy with a backend quota of 8 GiB.
+    pub(crate) fn with_large_quota(&self) -> Self {
         self.with(&["--quota-backend-bytes=8589934592"])
     }
 
-    /// Copies the server's settings with more flags, which those of `--server-arg` override.
+    /// Returns a copy with more flags. Those of `--server-arg` take precedence.
     pub(crate) fn with(&self, flags: &[&str]) -> Self {
         let mut args: Vec<_> = flags.iter().map(|&flag| flag.to_owned()).collect();
         args.extend(self.args.iter().cloned());
         Self { args, ..self.clone() }
     }
 
-    /// The first line of what it says its version is.
+    /// Returns the first line of the `--version` output.
     pub(crate) fn version(&self) -> String {
-        let said = Command::new(&self.path).arg0("etcd").arg("--version").output();
-        let said = said.map(|output| output.stdout).unwrap_or_default();
-        let said = String::from_utf8_lossy(&said);
-        said.lines().next().unwrap_or("unknown").to_owned()
+        let output = Command::new(&self.path).arg0("etcd").arg("--version").output();
+        let output = output.map(|output| output.stdout).unwrap_or_default();
+        let output = String::from_utf8_lossy(&output);
+        output.lines().next().unwrap_or("unknown").to_owned()
     }
 }
 
-/// The client and peer ports of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ports {
     client: u16,
@@ -109,14 +105,14 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    /// Reserves two ports, which stay a server's own across its restarts.
+    /// Reserves two ports, which stay reserved while the server restarts.
     pub(crate) fn free() -> Result<Self> {
         let port = || anyhow::Ok(test_ports::reserve().context("failed to reserve a port")?.port());
         Ok(Self { client: port()?, peer: port()?, peer_scheme: "http" })
     }
 }
 
-/// The flags of the `index`-th of the members at `ports`.
+/// Returns the flags of member `index` of the cluster at `ports`.
 fn flags(data: &Path, ports: &[Ports], index: usize) -> Vec<String> {
     let peer_of = |ports: &Ports| format!("{}://127.0.0.1:{}", ports.peer_scheme, ports.peer);
     let members = ports.iter().enumerate();
@@ -187,14 +183,15 @@ impl Server {
         if let Some(parent) = &dir.wal {
             command.arg("--wal-dir").arg(parent.path().join("wal"));
         }
-        // Settings of our own environment are not the server's.
+        // The server must not inherit settings from this process's environment.
         for (name, _) in std::env::vars_os() {
             if name.as_encoded_bytes().starts_with(b"ETCD_") {
                 command.env_remove(name);
             }
         }
         let data_max = program.data_bytes_max;
-        // SAFETY: between fork and exec the closure only makes system calls, and allocates nothing.
+        // SAFETY: the closure runs between fork and exec, so it must be async-signal-safe. It only
+        // makes system calls, and neither allocates nor takes locks.
         unsafe {
             command.pre_exec(move || {
                 if data_max.is_some() {
@@ -219,12 +216,10 @@ impl Server {
         self.ready().await
     }
 
-    /// Its process.
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Returns whether the process is still running.
     pub(crate) fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
@@ -245,12 +240,12 @@ impl Server {
         procfs::memory(self.pid()).context("failed to read the server's memory usage")
     }
 
-    /// Waits for the answer to a linearizable read; returns the time since the start.
+    /// Waits until a linearizable read succeeds, and returns the time since the start.
     pub(crate) async fn ready(&mut self) -> Result<Duration> {
         self.first_success(ATTEMPT_INTERVAL, read_once).await
     }
 
-    /// Waits until a put succeeds; returns the time since the start.
+    /// Waits until a put succeeds, and returns the time since the start.
     pub(crate) async fn first_write(&mut self) -> Result<Duration> {
         self.first_success(WRITE_INTERVAL, write_once).await
     }
@@ -279,7 +274,7 @@ impl Server {
         }
     }
 
-    /// Ends the server as an operator would: SIGTERM, then patience.
+    /// Sends SIGTERM and waits for the server to exit.
     pub(crate) async fn stop(mut self) -> Result<()> {
         process::kill_process(Pid::from_child(&self.child), Signal::TERM).context("stop")?;
         let begun = Instant::now();
@@ -292,7 +287,7 @@ impl Server {
         bail!("the server did not exit within {STOP_TIMEOUT:?} of SIGTERM and was killed")
     }
 
-    /// Ends the server without a chance to write anything more.
+    /// Sends SIGKILL, so that the server cannot write anything more.
     pub(crate) fn kill(&mut self) -> Result<()> {
         self.child.kill().context("failed to kill the server")?;
         self.child.wait().context("failed to wait for the killed server")?;
@@ -302,7 +297,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Both fail only when the process has already ended and was waited for.
+        // Both calls fail only if the process has already been reaped.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -346,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_ends_is_reported_with_its_log() {
+    fn a_server_that_exits_is_reported_with_its_log() {
         let host = HostArgs {
             dir: std::env::temp_dir(),
             wal_dir: None,
@@ -354,7 +349,6 @@ mod tests {
             server_args: vec![],
         };
         let program = Program::new("false", Path::new("/bin/false"), &host).expect("exists");
-
         let error = crate::runtime::block_on(async {
             let mut server = Server::spawn(&program, &host).expect("starts");
             server.ready().await.expect_err("the server exits")

@@ -1,16 +1,15 @@
-//! The connections of a load, shared out among its clients.
+//! The connections of a load, which its clients share.
 
 use crate::grpc::{channel::Channel, target::Target};
 use anyhow::{Result, ensure};
 
-/// Open connections to one server, or to the members of one cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Fleet {
     channels: Vec<Channel>,
 }
 
 impl Fleet {
-    /// Opens `connections` connections, to `targets` in turn.
+    /// Opens `connections` connections, distributed round-robin over `targets`.
     pub(crate) async fn connect(targets: &[Target], connections: usize) -> Result<Self> {
         ensure!(connections > 0, "at least one connection is required");
         ensure!(!targets.is_empty(), "at least one endpoint is required");
@@ -21,12 +20,11 @@ impl Fleet {
         Ok(Self { channels })
     }
 
-    /// The connection of client `index`: clients take connections in turn.
+    /// Returns the connection of client `index`. Clients are assigned round-robin.
     pub(crate) fn channel(&self, index: usize) -> Channel {
         self.channels[index % self.channels.len()].clone()
     }
 
-    /// How many connections there are.
     pub(crate) fn len(&self) -> usize {
         self.channels.len()
     }

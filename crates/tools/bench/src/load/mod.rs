@@ -1,5 +1,5 @@
-//! The engine of a load: when requests start ([`pace`]), what is recorded of them ([`record`]),
-//! how their clients are run and watched ([`run`], [`unary`]), with which bytes ([`payload`]).
+//! Runs a load: [`pace`] schedules its requests, [`payload`] generates keys and values, [`run`] and
+//! [`unary`] drive its clients, and [`record`] collects the results.
 
 pub(crate) mod fill;
 pub(crate) mod fleet;

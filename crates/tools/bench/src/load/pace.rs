@@ -1,12 +1,11 @@
-//! When the next request starts, and when there is no next one.
+//! Decides when each request starts and when the load is over.
 //!
-//! Closed loop: a client starts its next request as soon as its last one is answered; a server that
-//! stalls is then asked less, and its stall is seen by one request per client only. Open loop: the
-//! n-th request is meant to start at n / rate whatever the server does, and its latency counts from
-//! there, so that the waiting a stall causes is all in the figures (the correction for coordinated
-//! omission).
+//! In a closed loop, a client sends its next request as soon as it has a response. A server that
+//! stalls then gets fewer requests, and only one request per client sees the stall. In an open
+//! loop, request n is due at n / rate regardless of the server, and its latency counts from that
+//! time. This corrects for coordinated omission.
 //!
-//! Invariant: a pacer gives out a bounded number of starts: by count, by time, or both.
+//! Every load is bounded by a count, a duration, or both.
 
 use crate::load::timer::Timer;
 use anyhow::{Context as _, Result};
@@ -15,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The bound of a load. At least one part is set.
+/// The bound of a load. At least one field is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limit {
     total: Option<u64>,
@@ -23,23 +22,22 @@ pub(crate) struct Limit {
 }
 
 impl Limit {
-    /// A limit by count, time, or whichever comes first; `None` when neither is given.
+    /// Returns a limit that is reached by count or by time, whichever comes first, or `None` if
+    /// neither is given.
     pub(crate) fn new(total: Option<u64>, duration: Option<Duration>) -> Option<Self> {
         (total.is_some() || duration.is_some()).then_some(Self { total, duration })
     }
 
-    /// A limit by time alone.
     pub(crate) fn of_duration(duration: Duration) -> Self {
         Self { total: None, duration: Some(duration) }
     }
 
-    /// A limit by count alone.
     pub(crate) fn of_total(total: u64) -> Self {
         Self { total: Some(total), duration: None }
     }
 }
 
-/// Gives out the starts of one load.
+/// Hands out the start times of a load's requests.
 #[derive(Debug)]
 pub(crate) struct Pacer {
     pub(crate) begun: Instant,
@@ -49,7 +47,7 @@ pub(crate) struct Pacer {
 }
 
 impl Pacer {
-    /// A pacer whose time begins now; `rate` in requests per second makes it an open loop.
+    /// Starts the clock. With a `rate` in requests per second, the load is an open loop.
     pub(crate) fn begin(limit: Limit, rate: Option<f64>) -> Result<Self> {
         let open = match rate {
             Some(rate) => {
@@ -61,8 +59,8 @@ impl Pacer {
         Ok(Self { begun: Instant::now(), limit, open, issued: Cell::new(0) })
     }
 
-    /// Waits for the next start and returns when it was meant to be: the point to count latency
-    /// from. `None` when the load is over.
+    /// Waits until the next request is due, and returns the time from which its latency counts.
+    /// Returns `None` when the load is over.
     pub(crate) async fn next_start(&self) -> Option<Instant> {
         match &self.open {
             None => {
@@ -95,16 +93,16 @@ impl Pacer {
     }
 }
 
-/// The intended starts of an open loop.
+/// The start times of an open loop.
 #[derive(Clone, Copy, Debug)]
 struct Schedule {
     nanos_per_request: f64,
 }
 
 impl Schedule {
-    /// Time from the begin of the load to the start of request `slot`.
+    /// Returns the time from the beginning of the load to the start of request `slot`.
     fn offset(self, slot: u64) -> Duration {
-        // Exact for as long as any load runs: 2^53 ns are 104 days.
+        // An `f64` holds nanoseconds exactly for 104 days.
         Duration::from_nanos((slot as f64 * self.nanos_per_request) as u64)
     }
 }
@@ -145,7 +143,7 @@ mod tests {
         block_on(async {
             let limit = Limit::of_duration(Duration::from_millis(50));
             let pacer = Pacer::begin(limit, Some(1000.0)).expect("timer");
-            // The load is late: starts are still a millisecond apart, in the past.
+            // The load is behind schedule. The start times are in the past, but still 1 ms apart.
             std::thread::sleep(Duration::from_millis(60));
             let mut starts = Vec::new();
             while let Some(start) = pacer.next_start().await {

@@ -1,24 +1,23 @@
-//! Keys and values: of given sizes, drawn from a seed, cheap to make.
+//! Generates keys and values of given sizes cheaply and reproducibly.
 
 use super::pod::Pods;
 use anyhow::{Result, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
 use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
 
-/// Values are windows into a block longer than them by this much, so neighbours differ.
+/// Values are slices of one random block that is this much longer, so that consecutive values
+/// differ.
 const VALUE_SLACK_BYTES: usize = 4096;
 
-/// The order in which keys are visited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// 0, 1, 2, ... and round again.
+    /// 0, 1, 2 and so on, wrapping around.
     Sequential,
-    /// Uniform, from the seed.
     Random,
 }
 
-/// The keys of a load: `prefix`, then the key's number in decimal, zeros first. Numbers and keys
-/// have the same order.
+/// The keys of a load. Each is a prefix followed by a zero-padded decimal number, so keys sort like
+/// their numbers.
 #[derive(Clone, Debug)]
 pub(crate) struct KeySpace {
     prefix: Bytes,
@@ -27,7 +26,7 @@ pub(crate) struct KeySpace {
 }
 
 impl KeySpace {
-    /// `keys` keys of `key_bytes` bytes each, the prefix included.
+    /// Creates a key space of `keys` keys. `key_bytes` includes the prefix.
     pub(crate) fn new(prefix: &str, key_bytes: usize, keys: u64) -> Result<Self> {
         ensure!(keys > 0, "the key space needs at least one key");
         // One number past the last is needed as the end of a range.
@@ -40,12 +39,11 @@ impl KeySpace {
         Ok(Self { prefix: Bytes::copy_from_slice(prefix.as_bytes()), key_bytes, keys })
     }
 
-    /// How many keys there are.
     pub(crate) fn len(&self) -> u64 {
         self.keys
     }
 
-    /// Key `number`; `len()` gives the end of a range over all keys.
+    /// Returns key `number`. Key `len()` is the end of a range over all keys.
     pub(crate) fn key(&self, number: u64) -> Bytes {
         assert!(number <= self.keys, "key {number} is outside of {} keys", self.keys);
         let mut key = BytesMut::zeroed(self.key_bytes);
@@ -71,23 +69,22 @@ pub(crate) struct KeyPicker {
 }
 
 impl KeyPicker {
-    /// Numbers below `keys` in `order`.
+    /// Creates a picker of numbers below `keys`.
     pub(crate) fn new(order: Order, keys: u64, seed: u64) -> Self {
         assert!(keys > 0, "a picker needs a key to pick");
         Self { order, keys, next: 0, step: 1, first: 0, rng: SmallRng::seed_from_u64(seed) }
     }
 
-    /// The same draw, of every `step`-th number.
+    /// Multiplies every number by `step`.
     pub(crate) fn spaced(self, step: u64) -> Self {
         Self { step, ..self }
     }
 
-    /// Moves every number up by `first`.
+    /// Adds `first` to every number.
     pub(crate) fn starting_at(self, first: u64) -> Self {
         Self { first, ..self }
     }
 
-    /// The next number.
     pub(crate) fn pick(&mut self) -> u64 {
         let number = match self.order {
             Order::Random => self.rng.random_range(0..self.keys),
@@ -101,24 +98,22 @@ impl KeyPicker {
     }
 }
 
-/// The values of a load.
 #[derive(Clone, Debug)]
 pub(crate) enum Values {
-    /// Windows into a block of random bytes: no compression makes one smaller.
+    /// Incompressible slices of a block of random bytes.
     Random { block: Bytes, len: usize, next: usize },
-    /// Objects of Kubernetes.
+    /// Kubernetes Pod objects.
     Pods(Pods),
 }
 
 impl Values {
-    /// Random values of `len` bytes from `seed`.
     pub(crate) fn new(len: usize, seed: u64) -> Self {
         let mut block = vec![0; len + VALUE_SLACK_BYTES];
         SmallRng::seed_from_u64(seed).fill_bytes(&mut block);
         Self::Random { block: block.into(), len, next: 0 }
     }
 
-    /// The next value; random bytes are not copied.
+    /// Returns the next value. Random values are not copied.
     pub(crate) fn next(&mut self) -> Bytes {
         match self {
             Self::Random { block, len, next } => {
@@ -130,10 +125,10 @@ impl Values {
         }
     }
 
-    /// The next value with its first 8 bytes replaced by `stamp`.
+    /// Returns the next value with its first 8 bytes replaced by `stamp`.
     pub(crate) fn stamped(&mut self, stamp: u64) -> Bytes {
         let plain = self.next();
-        assert!(plain.len() >= STAMP_BYTES, "a stamped value has room for its stamp");
+        assert!(plain.len() >= STAMP_BYTES, "the value is too short for a stamp");
         let mut value = BytesMut::with_capacity(plain.len());
         value.put_u64(stamp);
         value.extend_from_slice(&plain[STAMP_BYTES..]);
@@ -141,7 +136,6 @@ impl Values {
     }
 }
 
-/// Bytes of a value that its stamp takes.
 pub(crate) const STAMP_BYTES: usize = 8;
 
 /// Reads the stamp of a value made by [`Values::stamped`].

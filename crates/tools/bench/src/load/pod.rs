@@ -1,8 +1,8 @@
-//! Values as Kubernetes stores them: running pods of deployments, in protobuf, 2 KB each.
+//! Generates values like those of Kubernetes: running pods of deployments, 2 KB each in protobuf.
 //!
-//! One pod is encoded from `pod.txt`; the others are that one with names, ids, hashes, addresses and times
-//! drawn anew. A line of the file is a field: `N:text`, `N=number`, or `N` above the indented fields of
-//! a message.
+//! One pod is encoded from `pod.txt`. The others are copies with random names, IDs, hashes,
+//! addresses and times. Each line of the file is a field: `N:text`, `N=number`, or `N` followed by
+//! the indented fields of a message.
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -14,10 +14,11 @@ const DIGITS: &[u8] = b"123456789";
 const HEX: &[u8] = b"0123456789abcdef";
 /// The letters of the names that Kubernetes generates.
 const NAME: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
-/// Bytes in the middle of a number.
+/// Bytes that are valid in the middle of a varint.
 const VARINT: &[u8] = b"\x81\x8a\x93\x9c\xa5\xae\xb7\xc0\xc9\xd2\xdb\xe4\xed\xf6\xff";
 
-/// The parts that vary: their bytes in the file's pod, their alphabet, and how many pods share a draw.
+/// The parts that vary: their bytes in the template, their alphabet, and how many consecutive pods
+/// share a value.
 const PARTS: [(&[u8], &[u8], u64); 13] = [
     (b"billing", NAME, 10 * REPLICAS),
     (b"checkout", NAME, REPLICAS),
@@ -55,7 +56,6 @@ impl Pods {
         Self { pod, places, made: 0, rng: SmallRng::seed_from_u64(seed) }
     }
 
-    /// Makes the next pod.
     pub(crate) fn next(&mut self) -> Bytes {
         for ((part, alphabet, shared), places) in PARTS.iter().zip(&self.places) {
             if !self.made.is_multiple_of(*shared) {
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_changes_in_its_turn_and_at_all_its_places() {
+    fn every_variable_part_changes_on_schedule_in_all_places() {
         let mut pods = Pods::new(1);
         let made: Vec<_> = (0..=10 * REPLICAS).map(|_| pods.next()).collect();
         for ((part, _, shared), places) in PARTS.iter().zip(&pods.places) {

@@ -1,4 +1,4 @@
-//! What is kept of each request: a latency histogram, counts per second, and errors by their text.
+//! Records the results of requests: a latency histogram, counts per second, and errors.
 
 use crate::grpc::status::{Failure, TRANSPORT};
 use anyhow::{Result, bail};
@@ -10,11 +10,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Longest latency that is told apart from longer ones.
+/// Longer latencies are recorded as this value.
 const LATENCY_MAX: Duration = Duration::from_secs(3600);
-/// Decimal digits to which latencies are kept.
+/// The significant decimal digits of the histogram.
 const LATENCY_DIGITS: u8 = 3;
-/// Different error texts that are told apart; the rest is counted as one.
+/// The most distinct errors that are counted separately. The rest are counted together.
 const ERROR_KINDS_MAX: usize = 64;
 
 /// A latency histogram in nanoseconds.
@@ -22,19 +22,16 @@ const ERROR_KINDS_MAX: usize = 64;
 pub(crate) struct Latencies(Histogram<u64>);
 
 impl Latencies {
-    /// An empty histogram.
     pub(crate) fn new() -> Self {
         let max = LATENCY_MAX.as_nanos() as u64;
         Self(Histogram::new_with_max(max, LATENCY_DIGITS).expect("constants within its bounds"))
     }
 
-    /// Adds one latency.
     pub(crate) fn record(&mut self, latency: Duration) {
         let nanos = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
         self.0.saturating_record(nanos);
     }
 
-    /// Latencies recorded.
     pub(crate) fn count(&self) -> u64 {
         self.0.len()
     }
@@ -44,7 +41,6 @@ impl Latencies {
         self.count() - self.0.count_between(0, limit.as_nanos() as u64)
     }
 
-    /// The figures of a report.
     pub(crate) fn summary(&self) -> Summary {
         let at = |quantile| nanos_to_us(self.0.value_at_quantile(quantile));
         Summary {
@@ -64,50 +60,36 @@ fn nanos_to_us(nanos: u64) -> f64 {
     nanos as f64 / 1e3
 }
 
-/// A histogram in figures; all times in microseconds.
+/// The percentiles of a histogram.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Summary {
-    /// Latencies recorded.
     pub(crate) count: u64,
-    /// Their mean.
     pub(crate) mean_us: f64,
-    /// The smallest.
     pub(crate) min_us: f64,
-    /// The median.
     pub(crate) p50_us: f64,
-    /// 90% are not above.
     pub(crate) p90_us: f64,
-    /// 99% are not above.
     pub(crate) p99_us: f64,
-    /// 99.9% are not above.
     pub(crate) p999_us: f64,
-    /// The largest.
     pub(crate) max_us: f64,
 }
 
-/// One second of a load.
+/// The operations that completed in one second of a load.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Second {
-    /// The second, from 0.
+    /// The second, counted from 0.
     pub(crate) at: u64,
-    /// Operations that ended in it.
     pub(crate) ops: u64,
-    /// Their median, microseconds.
     pub(crate) p50_us: f64,
-    /// 99% of them are not above.
     pub(crate) p99_us: f64,
-    /// The largest.
     pub(crate) max_us: f64,
 }
 
-/// Errors of one kind.
+/// The number of errors with one code and text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ErrorCount {
-    /// gRPC code, or `Transport`.
+    /// The name of the gRPC code, or `Transport`.
     pub(crate) code: String,
-    /// The server's text.
     pub(crate) text: String,
-    /// How often.
     pub(crate) count: u64,
 }
 
@@ -117,7 +99,6 @@ impl fmt::Display for ErrorCount {
     }
 }
 
-/// The record of one load.
 #[derive(Clone, Debug)]
 pub(crate) struct Recorder {
     begun: Instant,
@@ -127,16 +108,15 @@ pub(crate) struct Recorder {
     series: BTreeMap<&'static str, Latencies>,
     counters: BTreeMap<&'static str, u64>,
     errors: BTreeMap<Failure, u64>,
-    /// The second under way, and those that are over.
-    present: (u64, Latencies),
+    /// The number and the latencies of the current second.
+    current: (u64, Latencies),
     seconds: Vec<Second>,
-    answer_bytes: u64,
+    response_bytes: u64,
     /// The number of operations that have succeeded or failed.
     pub(crate) finished: u64,
 }
 
 impl Recorder {
-    /// The empty record of a load that began at `begun`.
     pub(crate) fn new(begun: Instant) -> Self {
         Self {
             begun,
@@ -145,32 +125,32 @@ impl Recorder {
             series: BTreeMap::new(),
             counters: BTreeMap::new(),
             errors: BTreeMap::new(),
-            present: (0, Latencies::new()),
+            current: (0, Latencies::new()),
             seconds: Vec::new(),
-            answer_bytes: 0,
+            response_bytes: 0,
             finished: 0,
         }
     }
 
-    /// An operation meant to start at `start` was done at `now`.
-    pub(crate) fn done(&mut self, start: Instant, now: Instant, answer_bytes: usize) {
+    /// Records an operation that was due at `start` and completed at `now`.
+    pub(crate) fn done(&mut self, start: Instant, now: Instant, response_bytes: usize) {
         let latency = now.saturating_duration_since(start);
         self.latencies.record(latency);
         let second = now.saturating_duration_since(self.begun).as_secs();
-        if second != self.present.0 {
-            self.seconds.extend(self.present_second());
-            self.present.0 = second;
-            self.present.1.0.reset();
+        if second != self.current.0 {
+            self.seconds.extend(self.current_second());
+            self.current.0 = second;
+            self.current.1.0.reset();
         }
-        self.present.1.record(latency);
-        self.answer_bytes += answer_bytes as u64;
+        self.current.1.record(latency);
+        self.response_bytes += response_bytes as u64;
         self.finished += 1;
         self.last = now;
     }
 
-    /// What there is of the second under way, if anything.
-    fn present_second(&self) -> Option<Second> {
-        let (at, latencies) = &self.present;
+    /// Returns the summary of the current second, unless it has no operations.
+    fn current_second(&self) -> Option<Second> {
+        let (at, latencies) = &self.current;
         let summary = latencies.summary();
         (summary.count > 0).then_some(Second {
             at: *at,
@@ -181,7 +161,6 @@ impl Recorder {
         })
     }
 
-    /// An operation failed.
     pub(crate) fn failed(&mut self, failure: Failure) {
         self.finished += 1;
         self.last = Instant::now();
@@ -193,22 +172,19 @@ impl Recorder {
         }
     }
 
-    /// Adds a latency to the series `name`, one beside the operations' own.
-    pub(crate) fn beside(&mut self, name: &'static str, latency: Duration) {
+    /// Adds a latency to the series `name`, which is kept separately from the operations.
+    pub(crate) fn record_in(&mut self, name: &'static str, latency: Duration) {
         self.series.entry(name).or_insert_with(Latencies::new).record(latency);
     }
 
-    /// Adds to the counter `name`.
     pub(crate) fn count(&mut self, name: &'static str, by: u64) {
         *self.counters.entry(name).or_default() += by;
     }
 
-    /// Operations that failed.
     pub(crate) fn error_count(&self) -> u64 {
         self.errors.values().sum()
     }
 
-    /// The record in figures.
     pub(crate) fn outcome(&self) -> Outcome {
         let seconds = self.last.saturating_duration_since(self.begun).as_secs_f64();
         let ops = self.latencies.count();
@@ -221,31 +197,31 @@ impl Recorder {
             seconds,
             ops,
             ops_per_second: ratio(ops as f64, seconds),
-            answer_bytes_per_op: ratio(self.answer_bytes as f64, ops as f64),
+            response_bytes_per_op: ratio(self.response_bytes as f64, ops as f64),
             latency: self.latencies.summary(),
             series: self.series.iter().map(|(k, v)| ((*k).to_owned(), v.summary())).collect(),
             counters: self.counters.iter().map(|(k, v)| ((*k).to_owned(), *v)).collect(),
             ratios: BTreeMap::new(),
             errors: errors.collect(),
-            seconds_of: self.seconds.iter().copied().chain(self.present_second()).collect(),
+            seconds_of: self.seconds.iter().copied().chain(self.current_second()).collect(),
         }
     }
 }
 
-/// `a / b`, zero when there is nothing to divide by.
+/// Returns `a / b`, or zero if `b` is not positive.
 pub(crate) fn ratio(a: f64, b: f64) -> f64 {
     if b > 0.0 { a / b } else { 0.0 }
 }
 
 impl Outcome {
-    /// The first failure that was none of the server's answers: what was measured is then not the
-    /// load that was asked for.
+    /// Returns the first transport error. If there is one, the requested load was not fully
+    /// generated.
     pub(crate) fn broken(&self) -> Option<&ErrorCount> {
         self.errors.iter().find(|error| error.code == TRANSPORT)
     }
 
-    /// Fails where no operation went well: nothing was measured.
-    pub(crate) fn answered(&self) -> Result<()> {
+    /// Returns an error if no operation succeeded.
+    pub(crate) fn require_success(&self) -> Result<()> {
         if self.ops > 0 {
             return Ok(());
         }
@@ -258,29 +234,26 @@ impl Outcome {
     }
 }
 
-/// A record in figures.
+/// The summary of a load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Outcome {
-    /// From the begin to the last operation's end.
+    /// The time from the beginning of the load until the last operation completed.
     pub(crate) seconds: f64,
-    /// Operations that went well.
+    /// The number of successful operations.
     pub(crate) ops: u64,
-    /// Operations that went well, per second.
     pub(crate) ops_per_second: f64,
-    /// Bytes of answers, framing included, per operation.
-    pub(crate) answer_bytes_per_op: f64,
-    /// Latency of the operations.
+    /// This includes the message prefixes.
+    #[serde(rename = "answer_bytes_per_op")]
+    pub(crate) response_bytes_per_op: f64,
     pub(crate) latency: Summary,
-    /// Latencies of what was measured beside.
+    /// Additional latencies that the load measured, by name.
     pub(crate) series: BTreeMap<String, Summary>,
-    /// Counts of what happened beside.
+    /// Additional counts, by name.
     pub(crate) counters: BTreeMap<String, u64>,
-    /// Figures set in relation to each other.
     #[serde(default)]
     pub(crate) ratios: BTreeMap<String, f64>,
-    /// Operations that failed, by kind.
     pub(crate) errors: Vec<ErrorCount>,
-    /// The seconds in which an operation ended.
+    /// The seconds in which at least one operation completed.
     pub(crate) seconds_of: Vec<Second>,
 }
 
@@ -307,14 +280,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_without_an_answer_is_an_error_that_says_why() {
+    fn a_run_without_successes_fails_with_the_reason() {
         let mut recorder = Recorder::new(Instant::now());
-        assert!(recorder.outcome().answered().is_err());
+        assert!(recorder.outcome().require_success().is_err());
         recorder.failed(Failure::Status { code: 14, text: "no leader".into() });
-        let why = recorder.outcome().answered().unwrap_err().to_string();
+        let why = recorder.outcome().require_success().unwrap_err().to_string();
         assert!(why.ends_with("1 x Unavailable: no leader"), "{why}");
         recorder.done(Instant::now(), Instant::now(), 1);
-        assert!(recorder.outcome().answered().is_ok());
+        assert!(recorder.outcome().require_success().is_ok());
     }
 
     #[test]
@@ -325,14 +298,14 @@ mod tests {
     }
 
     #[test]
-    fn seconds_errors_and_series_are_told_apart() {
+    fn seconds_errors_and_series_are_recorded_separately() {
         let begun = Instant::now();
         let mut recorder = Recorder::new(begun);
         let at = |ms| begun + Duration::from_millis(ms);
         recorder.done(at(0), at(10), 20);
         recorder.done(at(100), at(999), 20);
         recorder.done(at(2000), at(2500), 50);
-        recorder.beside("put", Duration::from_millis(3));
+        recorder.record_in("put", Duration::from_millis(3));
         recorder.count("conflicts", 2);
         let failure = |text: &str| Failure::Status { code: 14, text: text.into() };
         recorder.failed(failure("no leader"));
@@ -343,7 +316,7 @@ mod tests {
         assert_eq!(outcome.ops, 3);
         let seconds: Vec<_> = outcome.seconds_of.iter().map(|s| (s.at, s.ops)).collect();
         assert_eq!(seconds, [(0, 2), (2, 1)]);
-        assert_eq!(outcome.answer_bytes_per_op, 30.0);
+        assert_eq!(outcome.response_bytes_per_op, 30.0);
         assert_eq!(outcome.series["put"].count, 1);
         assert_eq!(outcome.counters["conflicts"], 2);
         assert_eq!(recorder.finished, 6);

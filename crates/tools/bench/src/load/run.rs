@@ -1,4 +1,4 @@
-//! One load while it runs: its pace, its record, and the watch over its clients.
+//! Runs the clients of a load, shows its progress, and detects stalls.
 
 use crate::{
     grpc::status::Failure,
@@ -21,12 +21,10 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-/// What the clients of one load share.
+/// The state that the clients of one run share.
 #[derive(Debug)]
 pub(crate) struct Run {
-    /// When requests start.
     pub(crate) pacer: Pacer,
-    /// What is kept of them.
     pub(crate) recorder: RefCell<Recorder>,
 }
 
@@ -46,12 +44,11 @@ impl Run {
         self.recorder.borrow().latencies.summary()
     }
 
-    /// Keeps an operation that was answered just now.
-    pub(crate) fn done(&self, start: Instant, answer_bytes: usize) {
-        self.recorder.borrow_mut().done(start, Instant::now(), answer_bytes);
+    /// Records an operation that has just succeeded.
+    pub(crate) fn done(&self, start: Instant, response_bytes: usize) {
+        self.recorder.borrow_mut().done(start, Instant::now(), response_bytes);
     }
 
-    /// Keeps a failure.
     pub(crate) fn failed(&self, failure: Failure) {
         self.recorder.borrow_mut().failed(failure);
     }
@@ -59,17 +56,17 @@ impl Run {
 
 /// A kind of load.
 pub(crate) trait Load {
-    /// Does what must be there before requests are measured. Called once. No single step of it may
-    /// take longer than `stall`.
+    /// Sets up the load, once, before it is measured. No single step may take longer than `stall`.
     async fn prepare(&mut self, _fleet: &Fleet, _stall: Duration) -> Result<()> {
         Ok(())
     }
 
-    /// Starts the clients of one run. Called for the warm-up and for the measurement.
+    /// Starts the clients. This is called for the warm-up and again for the measurement.
     fn spawn(&mut self, fleet: &Fleet, run: &Rc<Run>, clients: &mut JoinSet<()>);
 }
 
-/// Runs the clients of `load` to their end, or until nothing was finished for `stall`.
+/// Runs the clients of `load` until they finish, or until no operation has completed for `stall`.
+/// If standard error is a terminal, it prints a progress line each second.
 pub(crate) async fn drive(
     load: &mut impl Load,
     fleet: &Fleet,

@@ -1,9 +1,8 @@
-//! Waking at a point in time to some ten microseconds.
+//! A timer with a precision of tens of microseconds.
 //!
-//! tokio's own timer counts milliseconds, too coarse for an open loop of more than a thousand
-//! requests a second. This one is a `timerfd` that serves waiters in the order they came.
-//!
-//! Invariant: waiters come in the order of their times, so the first in the queue is always next.
+//! tokio's timer has a resolution of 1 ms, which is too coarse for an open loop of more than 1,000
+//! requests per second. This timer uses a `timerfd` and a FIFO queue, so callers must wait in the
+//! order of their deadlines.
 
 use std::{
     cell::RefCell,
@@ -24,7 +23,7 @@ use rustix::time::{
     timerfd_settime,
 };
 
-/// A queue of waiters and the task that wakes them, which ends with the timer.
+/// A queue of waiters, and the task that wakes them. Dropping the timer aborts the task.
 #[derive(Debug)]
 pub(crate) struct Timer {
     shared: Rc<Shared>,
@@ -44,19 +43,19 @@ impl Timer {
             TimerfdClockId::Monotonic,
             TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC,
         )?;
-        // SAFETY: the owned descriptor stays open, unchanged, until the `AsyncFd` that owns it is
-        // dropped.
+        // SAFETY: the descriptor must stay open and unchanged while it is registered. The `AsyncFd`
+        // owns it, and nothing else has access to it.
         let fd = unsafe { AsyncFd::register(fd) }?;
         let shared = Rc::new(Shared { queue: RefCell::default(), filled: Notify::new() });
         let served = Rc::clone(&shared);
         let task = tokio::task::spawn_local(async move {
             let error = serve(&served, &fd).await;
-            panic!("a timerfd of our own can be set and read: {error}");
+            panic!("failed to set or read the timerfd: {error}");
         });
         Ok(Self { shared, task })
     }
 
-    /// Returns at `at`, or at once when that has passed.
+    /// Returns at `at`, or immediately if that time has passed.
     pub(crate) async fn wait_until(&self, at: Instant) {
         if at <= Instant::now() {
             return;
@@ -68,7 +67,7 @@ impl Timer {
             queue.push_back((at, sender));
         }
         self.shared.filled.notify_one();
-        // The task holds the sender until it is due; it ends only with the timer.
+        // The task holds the sender until it is due, and lives as long as the timer.
         let _ = receiver.await;
     }
 }
@@ -79,7 +78,7 @@ impl Drop for Timer {
     }
 }
 
-/// Wakes waiters as they come due. Ends by an error alone.
+/// Wakes the waiters when they are due. Returns only on an error.
 async fn serve(shared: &Shared, fd: &AsyncFd<OwnedFd>) -> io::Error {
     loop {
         let next = shared.queue.borrow().front().map(|(at, _)| *at);
@@ -91,7 +90,7 @@ async fn serve(shared: &Shared, fd: &AsyncFd<OwnedFd>) -> io::Error {
         if at <= now {
             let due = shared.queue.borrow_mut().pop_front();
             if let Some((_, waiter)) = due {
-                // A waiter that went away needs no waking.
+                // The waiter may have been dropped.
                 let _ = waiter.send(());
             }
             continue;
@@ -102,7 +101,7 @@ async fn serve(shared: &Shared, fd: &AsyncFd<OwnedFd>) -> io::Error {
     }
 }
 
-/// Sleeps for `delay` by the kernel's high resolution timer.
+/// Sleeps on the kernel's high-resolution timer.
 async fn sleep(fd: &AsyncFd<OwnedFd>, delay: Duration) -> io::Result<()> {
     let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
     let value = Timespec {

@@ -8,48 +8,46 @@ use crate::{
     },
     load::{fleet::Fleet, record::Recorder, run::Load, run::Run},
 };
-
 use bytes::{Bytes, BytesMut};
 use std::{cell::RefCell, rc::Rc, time::Duration};
 use tokio::task::JoinSet;
 
-/// Rest of a client after a refusal, so that refusals do not make the load.
+/// A client pauses this long after an error response, so that errors do not dominate the load.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(1);
-/// Room that the buffer of outgoing messages is grown by; the allocator handles larger blocks slowly.
-const MESSAGE_ROOM_BYTES: usize = 32 * 1024;
+/// The increment by which the buffer of outgoing messages grows. The allocator is slow for larger
+/// blocks.
+const MESSAGE_BUFFER_BYTES: usize = 32 * 1024;
 
-/// A request to be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Call {
-    /// What is called.
     pub(crate) method: Method,
-    /// A number that its answer is handed back with.
+    /// A number that is passed to [`Requests::responded`] with the response.
     pub(crate) ticket: u64,
 }
 
-/// Makes the requests of a load; shared by its clients.
+/// Generates the requests of a load. All clients share one generator.
 pub(crate) trait Requests {
     /// Appends the next request's framed message to `message`.
     fn next(&mut self, message: &mut BytesMut) -> Call;
 
-    /// Whether [`Requests::answered`] wants the answers.
+    /// Returns whether [`Requests::responded`] needs the responses.
     fn keep(&self) -> Keep {
         Keep::Nothing
     }
 
-    /// Takes the answer to the request of `ticket`.
-    fn answered(
+    /// Handles the response to the request with `ticket`.
+    fn responded(
         &mut self,
         ticket: u64,
-        answer: Bytes,
+        reply: Bytes,
         recorder: &mut Recorder,
     ) -> Result<(), Failure> {
-        let _ = (ticket, answer, recorder);
+        let _ = (ticket, reply, recorder);
         Ok(())
     }
 }
 
-/// A load of `clients` clients, each with one request under way.
+/// A load of `clients` clients, each with one request in flight.
 pub(crate) struct UnaryLoad {
     requests: Rc<RefCell<dyn Requests>>,
     message: Rc<RefCell<BytesMut>>,
@@ -57,7 +55,6 @@ pub(crate) struct UnaryLoad {
 }
 
 impl UnaryLoad {
-    /// A load of what `requests` makes.
     pub(crate) fn new(requests: impl Requests + 'static, clients: usize) -> Self {
         let requests = Rc::new(RefCell::new(requests));
         Self { requests, message: Rc::default(), clients }
@@ -76,7 +73,7 @@ impl Load for UnaryLoad {
     }
 }
 
-/// One client: request after request until the load is over or its connection is.
+/// Sends one request after another until the load is over or the connection fails.
 async fn client(
     mut channel: Channel,
     requests: &RefCell<dyn Requests>,
@@ -88,18 +85,18 @@ async fn client(
         let (call, framed) = {
             let mut message = message.borrow_mut();
             if message.capacity() == 0 {
-                message.reserve(MESSAGE_ROOM_BYTES);
+                message.reserve(MESSAGE_BUFFER_BYTES);
             }
             let call = requests.borrow_mut().next(&mut message);
             (call, message.split().freeze())
         };
         let outcome = channel.unary(call.method, framed, keep).await;
-        let outcome = outcome.and_then(|answer| {
+        let outcome = outcome.and_then(|reply| {
             if keep == Keep::Message {
                 let mut recorder = run.recorder.borrow_mut();
-                requests.borrow_mut().answered(call.ticket, answer.message, &mut recorder)?;
+                requests.borrow_mut().responded(call.ticket, reply.message, &mut recorder)?;
             }
-            Ok(answer.bytes)
+            Ok(reply.bytes)
         });
         match outcome {
             Ok(bytes) => run.done(start, bytes),

@@ -181,7 +181,7 @@ mod tests {
 
     fn run(server: &str, rate: f64, ops_per_second: f64, write_ms: u64) -> RunResult {
         let mut recorder = Recorder::new(Instant::now());
-        recorder.beside("write", Duration::from_millis(write_ms));
+        recorder.record_in("write", Duration::from_millis(write_ms));
         let mut report = Report {
             verb: KUBERNETES.into(),
             endpoint: String::new(),

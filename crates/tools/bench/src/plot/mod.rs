@@ -1,7 +1,6 @@
-//! Plots of finished runs: latency over time, throughput against clients, latency against load.
+//! Draws charts of finished runs: latency over time, throughput by clients, and latency by load.
 
 mod bars;
-
 mod kubernetes;
 pub(crate) mod page;
 mod svg;
@@ -19,7 +18,6 @@ use std::{
 };
 use svg::{Axis, Chart, Line};
 
-/// Runs the verb.
 pub(crate) fn run(args: &PlotArgs) -> Result<()> {
     for file in &args.files {
         let text = fs::read_to_string(file)
@@ -40,7 +38,7 @@ pub(crate) fn run(args: &PlotArgs) -> Result<()> {
     Ok(())
 }
 
-/// Draws what a comparison has to show; the files written.
+/// Draws the charts of a comparison, and returns their paths.
 fn of_comparison(comparison: &Comparison, dir: &Path) -> Result<Vec<PathBuf>> {
     fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     let mut written = Vec::new();
@@ -52,7 +50,7 @@ fn of_comparison(comparison: &Comparison, dir: &Path) -> Result<Vec<PathBuf>> {
         done.push(&run.workload);
         let mut lines = Vec::new();
         for server in &comparison.servers {
-            // The last round stands for all: a plot shows the shape, the table the medians.
+            // Only the last round is drawn. The table has the medians of all rounds.
             let of_server = comparison.runs.iter().rev();
             let mut of_server =
                 of_server.filter(|r| r.workload == run.workload && r.server == *server);
@@ -100,7 +98,7 @@ fn latency_chart(name: &str, lines: Vec<Line>) -> Chart {
     }
 }
 
-/// Median, 99th percentile and maximum of each second.
+/// Returns lines for the median, the 99th percentile and the maximum of each second.
 fn over_time(name: &str, seconds: &[Second]) -> Vec<Line> {
     let line = |what: &str, of: fn(&Second) -> f64| Line {
         name: format!("{name} {what}"),
@@ -109,8 +107,8 @@ fn over_time(name: &str, seconds: &[Second]) -> Vec<Line> {
     vec![line("p50", |s| s.p50_us), line("p99", |s| s.p99_us), line("max", |s| s.max_us)]
 }
 
-/// By family of workloads (`put-1`, `put-10`, ... are `put`): a line per server over the numbers of
-/// clients. Families of one size have none.
+/// Returns, for each family of workloads, one line per server of throughput by number of clients.
+/// For example, `put-1` and `put-10` form the family `put`. Families with one workload are omitted.
 fn against_clients(comparison: &Comparison) -> Vec<(String, Vec<Line>)> {
     let mut families: BTreeMap<&str, BTreeMap<&str, BTreeMap<usize, f64>>> = BTreeMap::new();
     for run in &comparison.runs {

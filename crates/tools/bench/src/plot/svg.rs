@@ -1,26 +1,24 @@
-//! Line charts as SVG: axes, ticks, a legend, nothing else.
+//! Draws line charts as SVG, with axes, ticks and a legend.
 
 use std::fmt::Write as _;
 
 const WIDTH: f64 = 760.0;
 const HEIGHT: f64 = 380.0;
-/// Room for ticks and labels on each side.
+/// The margins for ticks and labels.
 const LEFT: f64 = 70.0;
 const RIGHT: f64 = 170.0;
 const TOP: f64 = 36.0;
 const BOTTOM: f64 = 46.0;
-/// Told apart by people who do not tell red from green (Okabe and Ito).
+/// Okabe and Ito's palette, which is distinguishable with red-green colour blindness.
 const COLOURS: [&str; 6] = ["#0072b2", "#56b4e9", "#009e73", "#d55e00", "#e69f00", "#cc79a7"];
-/// Ticks of a linear axis.
+/// The approximate number of ticks on a linear axis.
 const TICKS: usize = 5;
 
-/// One axis.
 pub(super) struct Axis {
     pub(super) label: String,
     pub(super) logarithmic: bool,
 }
 
-/// One line.
 pub(super) struct Line {
     pub(super) name: String,
     pub(super) points: Vec<(f64, f64)>,
@@ -33,7 +31,6 @@ pub(super) struct Mark {
     pub(super) filled: bool,
 }
 
-/// A chart.
 pub(super) struct Chart {
     pub(super) title: String,
     pub(super) x: Axis,
@@ -44,7 +41,7 @@ pub(super) struct Chart {
     pub(super) marks: Vec<Mark>,
 }
 
-/// An axis with the values it spans, mapped to a length in pixels.
+/// The range of values of an axis.
 struct Scale {
     logarithmic: bool,
     low: f64,
@@ -70,7 +67,7 @@ impl Scale {
         Scale { logarithmic: axis.logarithmic, low, high }
     }
 
-    /// Where `value` lies, from 0 to 1.
+    /// Returns the position of `value` on the axis, from 0 to 1.
     fn at(&self, value: f64) -> f64 {
         if self.logarithmic {
             let value = value.max(self.low);
@@ -100,7 +97,7 @@ impl Scale {
 }
 
 impl Chart {
-    /// The SVG document.
+    /// Returns the SVG document.
     pub(super) fn draw(&self) -> String {
         let points = || self.lines.iter().flat_map(|line| &line.points);
         let x = Scale::new(&self.x, points().map(|point| point.0));
@@ -199,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chart_of_nothing_is_a_chart() {
+    fn an_empty_chart_is_valid() {
         let chart = Chart {
             title: "t".into(),
             x: axis(false),

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Bytes of a sector in these figures, whatever the disk has.
+/// `/proc/diskstats` counts sectors of this size, regardless of the device.
 const SECTOR_BYTES: u64 = 512;
 
 /// A disk or a partition.

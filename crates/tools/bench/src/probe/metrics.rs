@@ -1,22 +1,17 @@
-//! The few figures wanted of a server's `/metrics` (Prometheus text format over HTTP/1).
+//! Reads the few metrics that a report needs from a server's `/metrics`.
 
 use anyhow::{Context as _, Result, ensure};
 use std::time::Duration;
 use tokio::{net::TcpStream, time::timeout};
 
-/// A server that takes longer has no metrics for us.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest answer that is read.
-const ANSWER_MAX_BYTES: usize = 16 * 1024 * 1024;
+const RESPONSE_MAX_BYTES: usize = 16 * 1024 * 1024;
 
-/// Counters of the server's disk work.
+/// Counters of the server's disk activity.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct DiskMetrics {
-    /// Syncs of the write-ahead log.
     pub(crate) wal_syncs: f64,
-    /// Seconds spent in them.
     pub(crate) wal_sync_seconds: f64,
-    /// Commits of the store.
     pub(crate) backend_commits: f64,
     /// Completed compactions, if the server reports them.
     pub(crate) compactions: Option<f64>,
@@ -25,7 +20,7 @@ pub(crate) struct DiskMetrics {
 }
 
 impl DiskMetrics {
-    /// What was added since an earlier reading.
+    /// Returns the increase since an earlier reading.
     pub(crate) fn since(self, earlier: Self) -> Self {
         Self {
             wal_syncs: self.wal_syncs - earlier.wal_syncs,
@@ -42,20 +37,20 @@ impl DiskMetrics {
 
 /// Reads the metrics of the server at `authority`.
 pub(crate) async fn scrape(authority: &str) -> Result<DiskMetrics> {
-    let answer = timeout(SCRAPE_TIMEOUT, get(authority, "/metrics"))
+    let response = timeout(SCRAPE_TIMEOUT, get(authority, "/metrics"))
         .await
         .context("the request for /metrics timed out")??;
-    disk_metrics(&answer).context("failed to read the WAL metrics")
+    disk_metrics(&response).context("failed to read the WAL metrics")
 }
 
-/// Returns the body of an answer with status 200.
+/// Returns the body of the response, or an error if its status is not 200.
 async fn get(authority: &str, path: &str) -> Result<String> {
     let stream = TcpStream::connect(authority).await.context("failed to connect for /metrics")?;
     let mut connection = http_stack::base::Connection::over(Box::new(stream)).await?;
     let request = http::Request::get(path).header(http::header::HOST, authority);
-    let answer = connection.send(request.body(http_stack::base::empty())?).await?;
-    ensure!(answer.status() == 200, "HTTP status {}", answer.status());
-    let body = connection.collect(answer.into_body(), ANSWER_MAX_BYTES).await?;
+    let response = connection.send(request.body(http_stack::base::empty())?).await?;
+    ensure!(response.status() == 200, "HTTP status {}", response.status());
+    let body = connection.collect(response.into_body(), RESPONSE_MAX_BYTES).await?;
     Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
@@ -72,7 +67,7 @@ fn disk_metrics(text: &str) -> Option<DiskMetrics> {
     })
 }
 
-/// The value of the series `name` that has no labels.
+/// Returns the value of the series `name` that has no labels.
 fn sample(text: &str, name: &str) -> Option<f64> {
     text.lines().find_map(|line| {
         let value = line.strip_prefix(name)?.strip_prefix(' ')?;

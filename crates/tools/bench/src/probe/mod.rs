@@ -1,9 +1,8 @@
-//! What a load cost: the server's processor time, disk writes, log syncs and memory, the
-//! generator's own processor time, and how busy the machine was with other things.
+//! Measures the costs of a load: the server's CPU time, disk writes, WAL syncs and memory, the
+//! generator's CPU time, and the CPU time of other processes.
 //!
-//! A probe is taken before and after; a figure is the difference over the operations between.
-//! The scrape of `/metrics` costs the server some milliseconds: it is made before the first and
-//! after the second reading of processor time, outside of what is measured.
+//! Each figure is the difference between readings before and after the load. Scraping `/metrics`
+//! costs the server a few milliseconds, so it happens outside the two readings of CPU time.
 
 pub(crate) mod disk;
 pub(crate) mod metrics;
@@ -31,13 +30,12 @@ use tokio::time::timeout;
 
 /// How long a member may take to report its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time between two samples of memory.
 const MEMORY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Where the figures of a server come from.
+/// The sources of the readings.
 #[derive(Clone)]
 pub(crate) struct Probe {
-    /// The processes of the members, if they run on this machine. Their figures are summed up.
+    /// The processes of the members, if they run on this machine. Their figures are added up.
     pids: Vec<u32>,
     /// The members, which are matched with the processes if there are as many.
     targets: Vec<Target>,
@@ -58,7 +56,6 @@ pub(crate) async fn role(target: &Target) -> Role {
     timeout(STATUS_TIMEOUT, ask).await.ok().flatten().unwrap_or(Role::Member)
 }
 
-/// One reading.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reading {
     server_cpu: Option<Duration>,
@@ -95,18 +92,17 @@ impl Probe {
         }
     }
 
-    /// Reads before a load. The peak of memory counts from here.
+    /// Takes the reading before a load, and resets the peak memory usage.
     pub(crate) async fn before(&self) -> Reading {
         let (metrics, roles) = (self.scrape().await, self.roles().await);
         let disk_bytes = self.disks.as_ref().and_then(Disks::written);
         for pid in &self.pids {
-            // Without the rights, the peak is that since the start.
+            // Without permission for this, the peak is that since the process started.
             let _allowed = procfs::reset_peak(*pid);
         }
         Reading { metrics, roles, disk_bytes, ..self.processes() }
     }
 
-    /// Reads after a load.
     pub(crate) async fn after(&self) -> Reading {
         let reading = self.processes();
         let disk_bytes = self.disks.as_ref().and_then(Disks::written);
@@ -114,7 +110,6 @@ impl Probe {
         Reading { metrics, roles, disk_bytes, ..reading }
     }
 
-    /// Memory of the server now.
     pub(crate) fn memory(&self) -> Option<Memory> {
         self.sum(procfs::memory)
     }
@@ -134,7 +129,7 @@ impl Probe {
         roles
     }
 
-    /// A figure of all processes; `None` unless every one has it.
+    /// Returns the sum of a figure over all processes, or `None` if any process lacks it.
     fn sum<T: std::ops::Add<Output = T>>(&self, of: impl Fn(u32) -> Option<T>) -> Option<T> {
         let mut figures = self.pids.iter().map(|pid| of(*pid));
         let first = figures.next()??;
@@ -157,18 +152,17 @@ impl Probe {
     }
 }
 
-/// What a load cost.
+/// The costs of a load.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Costs {
-    /// Processor time of the server, milliseconds per 1,000 operations.
     pub(crate) server_cpu_ms_per_1000_ops: Option<f64>,
-    /// Cores the server kept busy.
+    /// The mean number of cores that the server used.
     pub(crate) server_cores: Option<f64>,
-    /// Processor time of this generator, milliseconds per 1,000 operations.
+    /// The CPU time of this generator.
     pub(crate) client_cpu_ms_per_1000_ops: Option<f64>,
-    /// Cores that neither the server nor the generator kept busy: noise.
+    /// The mean number of cores that other processes used.
     pub(crate) other_cores: Option<f64>,
-    /// Bytes the server sent to the block layer, per operation.
+    /// The bytes per operation that the server sent to the block layer.
     pub(crate) write_bytes_per_op: Option<f64>,
     /// Bytes written to the devices of the WALs and backends per operation, including the file
     /// system's journal. The previous figure counts a whole folio of the page cache for each changed
@@ -181,25 +175,23 @@ pub(crate) struct Costs {
     /// The profile of each member.
     #[serde(default)]
     pub(crate) members: Vec<MemberCosts>,
-    /// Syncs of the write-ahead log.
     pub(crate) wal_syncs: Option<f64>,
-    /// Operations per sync of the write-ahead log; unknown when there was none.
+    /// `None` if there was no sync.
     pub(crate) ops_per_wal_sync: Option<f64>,
-    /// Mean time of such a sync, milliseconds.
+    /// The mean duration of a WAL sync.
     pub(crate) wal_sync_ms: Option<f64>,
-    /// Commits of the store.
     pub(crate) backend_commits: Option<f64>,
     /// Compactions that the first member completed.
     pub(crate) compactions: Option<f64>,
-    /// Raft snapshots that it saved.
+    /// Raft snapshots that the first member saved.
     pub(crate) raft_snapshots: Option<f64>,
-    /// WAL segments that it started.
+    /// WAL segments that the first member started.
     pub(crate) wal_rotations: Option<f64>,
     /// The mean of the private memory during the load, in KiB.
     pub(crate) mean_private_kib: Option<u64>,
-    /// Memory of the server after the load.
+    /// The memory usage of the server after the load.
     pub(crate) memory: Option<Memory>,
-    /// How far its peak during the load was above what it had before, KiB.
+    /// The peak RSS during the load minus the RSS before it.
     pub(crate) peak_rise_kib: Option<u64>,
 }
 
@@ -214,7 +206,7 @@ impl Costs {
         ]
     }
 
-    /// Returns what a reader must know about the bytes at the device, if the servers were probed.
+    /// Returns a warning about `disk_bytes_per_op`, if the servers were probed and one applies.
     pub(crate) fn disk_caveat(&self) -> Option<&'static str> {
         self.server_cores?;
         match self.disk_bytes_per_op {
@@ -241,7 +233,7 @@ impl Costs {
     }
 }
 
-/// The costs of `ops` operations between two readings that lie `elapsed` apart.
+/// Returns the costs of `ops` operations between two readings that are `elapsed` apart.
 pub(crate) fn costs(
     before: &Reading,
     after: &Reading,
@@ -353,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_known_is_nothing_reported() {
+    fn empty_readings_give_no_costs() {
         let none = Reading::default();
         let costs = costs(&none, &none, 10, Duration::from_secs(1), None);
         assert_eq!(costs, Costs::default());

@@ -1,4 +1,4 @@
-//! Figures of a process and of the machine from `/proc` (proc(5)).
+//! Reads the resource usage of a process and of the machine from `/proc` (see proc(5)).
 
 use serde::{Deserialize, Serialize};
 use std::{fs, time::Duration};
@@ -6,14 +6,14 @@ use std::{fs, time::Duration};
 /// Linux has no higher process ID, and a much higher one would wrap around in the ID of a clock.
 const PID_MAX: libc::pid_t = 1 << 22;
 
-/// Memory of a process in KiB.
+/// The memory usage of a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Memory {
-    /// Largest resident set so far (`VmHWM`).
+    /// `VmHWM`, the peak resident set size.
     pub(crate) peak_rss_kib: u64,
-    /// Resident set (`VmRSS`).
+    /// `VmRSS`.
     pub(crate) rss_kib: u64,
-    /// Its private, anonymous part (`RssAnon`): what cannot be dropped under pressure.
+    /// `RssAnon`, the private memory that the kernel cannot drop under pressure.
     pub(crate) rss_anon_kib: u64,
 }
 
@@ -29,12 +29,13 @@ impl std::ops::Add for Memory {
     }
 }
 
-/// Returns the CPU time of process `pid` from its clock. The ticks of `/proc/PID/stat` are too coarse
-/// for a server under a light load.
+/// Returns the user and system time of process `pid`, including its exited threads. It reads the
+/// process's CPU clock, because the ticks of `/proc/PID/stat` are too coarse for a light load.
 pub(crate) fn cpu_time(pid: u32) -> Option<Duration> {
     let pid = libc::pid_t::try_from(pid).ok().filter(|pid| (1..=PID_MAX).contains(pid))?;
     let mut clock = 0;
-    // SAFETY: zeros are a valid `timespec`, and both calls only write to the variables given to them.
+    // SAFETY: `timespec` consists of integers, so all zeros is a valid value. Both calls need
+    // writable pointers, and get pointers to local variables that outlive them.
     let time = unsafe {
         let mut time: libc::timespec = std::mem::zeroed();
         let read = libc::clock_getcpuclockid(pid, &raw mut clock) == 0
@@ -44,27 +45,27 @@ pub(crate) fn cpu_time(pid: u32) -> Option<Duration> {
     Some(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
 }
 
-/// Bytes process `pid` sent to the block layer; needs the rights of its owner.
+/// Returns the bytes that process `pid` has sent to the block layer. Only its owner may read this.
 pub(crate) fn write_bytes(pid: u32) -> Option<u64> {
     parse_io(&read(pid, "io")?, "write_bytes:")
 }
 
-/// Bytes process `pid` had the block layer read, by calls and by faults; needs the rights of its owner.
+/// Returns the bytes that process `pid` has read from the block layer, including by page faults.
+/// Only its owner may read this.
 pub(crate) fn read_bytes(pid: u32) -> Option<u64> {
     parse_io(&read(pid, "io")?, "read_bytes:")
 }
 
-/// Memory of process `pid`.
 pub(crate) fn memory(pid: u32) -> Option<Memory> {
     parse_memory(&read(pid, "status")?)
 }
 
-/// Makes the largest resident set of process `pid` count from now on; needs the rights of its owner.
+/// Resets the peak RSS of process `pid`. Only its owner may do this.
 pub(crate) fn reset_peak(pid: u32) -> bool {
     fs::write(format!("/proc/{pid}/clear_refs"), "5").is_ok()
 }
 
-/// Processor time of the machine.
+/// Returns the time that all CPUs have been busy. Stolen time counts as busy, and iowait does not.
 pub(crate) fn machine_time() -> Option<Duration> {
     let ticks = parse_busy_ticks(&fs::read_to_string("/proc/stat").ok()?)?;
     Some(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
@@ -90,7 +91,8 @@ fn parse_memory(status: &str) -> Option<Memory> {
     })
 }
 
-/// Ticks of the line `cpu` but for idle (4th) and iowait (5th); guest time is within user time.
+/// Adds up the ticks of the `cpu` line, except for idle (4th) and iowait (5th). Guest time is
+/// included in user time.
 fn parse_busy_ticks(stat: &str) -> Option<u64> {
     let line = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
     let ticks: Option<Vec<u64>> =

@@ -7,10 +7,10 @@ use std::{collections::BTreeMap, fs, time::Duration};
 
 /// The kind under which the CPU time of threads that have exited is listed.
 const EXITED: &str = "(exited)";
-/// The share of a member's CPU time below which that remainder is only the error of reading.
+/// A remainder below this share of a member's CPU time is measurement error, and is not listed.
 const EXITED_SHARE_MIN: f64 = 0.02;
 
-/// What one thread has used since it started.
+/// The resource usage of one thread since it started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Thread {
     name: String,
@@ -37,7 +37,6 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// Returns the word for it in reports.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Leader => "leader",
@@ -47,7 +46,7 @@ impl Role {
     }
 }
 
-/// What the threads of one name, without its number, used per operation.
+/// The usage per operation of all threads that have the same name, ignoring a trailing number.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct KindCosts {
     pub(crate) name: String,

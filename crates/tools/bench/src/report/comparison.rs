@@ -7,28 +7,24 @@ use super::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// A difference below this share is called none even when the rounds agree better than that.
+/// A relative difference below this is not reported, even if the rounds do not overlap.
 const NOTABLE_SHARE: f64 = 0.05;
 
-/// One workload on one server in one round.
+/// The result of one workload on one server in one round.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RunResult {
-    /// The workload.
     pub(crate) workload: String,
-    /// The server's name.
     pub(crate) server: String,
-    /// The round, from 0.
+    /// The round, counted from 0.
     pub(crate) round: usize,
-    /// What was measured; empty when the run failed.
+    /// Empty if the run failed.
     pub(crate) figures: Figures,
-    /// The full report of a load.
+    /// The full report, if the workload is a load.
     pub(crate) report: Option<Report>,
-    /// Why the run failed.
     pub(crate) error: Option<String>,
 }
 
 impl RunResult {
-    /// A run that has no figures yet.
     pub(crate) fn new(workload: &str, server: &str, round: usize) -> Self {
         let (workload, server) = (workload.to_owned(), server.to_owned());
         Self { workload, server, round, figures: Figures::default(), report: None, error: None }
@@ -51,24 +47,19 @@ impl RunResult {
     }
 }
 
-/// A whole comparison.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Comparison {
-    /// Names of the servers; ratios are the first's figure over the last's.
+    /// The names of the servers. A ratio is the first server's figure divided by the last one's.
     pub(crate) servers: Vec<String>,
-    /// Cores of the machine.
     pub(crate) cores: usize,
-    /// The processor, the kernel and the file system of the data directories.
+    /// The CPU, the kernel and the file system of the data directories.
     pub(crate) machine: String,
-    /// Versions of the servers, as they say themselves.
+    /// The version that each server reports.
     pub(crate) versions: Vec<String>,
-    /// Rounds of every workload.
     pub(crate) rounds: usize,
-    /// Measured seconds of a load.
+    /// The measured duration of a load.
     pub(crate) seconds: f64,
-    /// All runs.
     pub(crate) runs: Vec<RunResult>,
-    /// Medians over the rounds.
     pub(crate) medians: Vec<Row>,
 }
 
@@ -92,31 +83,25 @@ impl Comparison {
 /// One figure of one workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Row {
-    /// The workload.
     pub(crate) workload: String,
-    /// The figure.
     pub(crate) figure: String,
-    /// How to read it.
     pub(crate) better: Better,
-    /// Per server, in their order; `None` when no run gave the figure.
+    /// One cell for each server, or `None` if none of its runs has the figure.
     pub(crate) cells: Vec<Option<Cell>>,
-    /// The first server's median over the last's.
+    /// The first server's median divided by the last one's.
     pub(crate) ratio: Option<f64>,
 }
 
-/// A figure over the rounds.
+/// The distribution of a figure over the rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Cell {
-    /// The median.
     pub(crate) median: f64,
-    /// Smallest value.
     pub(crate) min: f64,
-    /// Largest value.
     pub(crate) max: f64,
 }
 
 impl Cell {
-    /// Median and extremes of `values`; `None` of none.
+    /// Returns `None` if there are no values.
     fn of(mut values: Vec<f64>) -> Option<Self> {
         values.sort_by(f64::total_cmp);
         let (min, max) = (*values.first()?, *values.last()?);
@@ -129,7 +114,7 @@ impl Cell {
         Some(Self { median, min, max })
     }
 
-    /// How far the rounds lie apart, as a share of the median.
+    /// Returns the difference between the extremes as a share of the median.
     pub(crate) fn spread(self) -> f64 {
         if self.median == 0.0 { 0.0 } else { (self.max - self.min) / self.median.abs() }
     }
@@ -180,7 +165,7 @@ fn row(servers: &[String], runs: &[RunResult], workload: &str, figure: &Figure) 
 }
 
 impl Row {
-    /// What the ratio says: nothing when the rounds of the two servers overlap.
+    /// Returns the label of the ratio, which is empty if the rounds of the two servers overlap.
     pub(super) fn verdict(&self) -> &'static str {
         let (Some(ratio), [Some(first), Some(last)]) = (self.ratio, &self.cells[..]) else {
             return "";
@@ -238,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn rounds_that_overlap_say_nothing() {
+    fn overlapping_rounds_have_no_verdict() {
         let runs = [
             run("put", "oxetcd", 0, 100.0, 1.0),
             run("put", "oxetcd", 1, 300.0, 1.0),

@@ -1,4 +1,4 @@
-//! A run as named numbers: what a comparison sets side by side.
+//! The results of a run as named numbers, which comparisons show side by side.
 
 use crate::{
     probe::{
@@ -11,26 +11,21 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Which of two values of a figure is the better one.
+/// Whether a higher or a lower value of a figure is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Better {
-    /// The larger.
     Higher,
-    /// The smaller.
     Lower,
-    /// Neither; it explains the others.
+    /// The figure only explains other figures.
     Neither,
 }
 
-/// A named number.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Figure {
-    /// What it is, with its unit.
+    /// The name, including the unit.
     pub(crate) name: String,
-    /// The number.
     pub(crate) value: f64,
-    /// How to read it.
     pub(crate) better: Better,
 }
 
@@ -39,12 +34,10 @@ pub(crate) struct Figure {
 pub(crate) struct Figures(pub(crate) Vec<Figure>);
 
 impl Figures {
-    /// Appends a figure.
     pub(crate) fn push(&mut self, name: &str, value: f64, better: Better) {
         self.0.push(Figure { name: name.to_owned(), value, better });
     }
 
-    /// Appends a figure that may be unknown.
     fn push_known(&mut self, name: &str, value: Option<f64>, better: Better) {
         if let Some(value) = value {
             self.push(name, value, better);
@@ -86,12 +79,10 @@ impl Figures {
         }
     }
 
-    /// The figure `name`.
     pub(crate) fn get(&self, name: &str) -> Option<&Figure> {
         self.0.iter().find(|figure| figure.name == name)
     }
 
-    /// The figures of a load.
     pub(crate) fn of_report(report: &Report) -> Self {
         let (outcome, costs) = (&report.outcome, &report.costs);
         let mut figures = Self::default();

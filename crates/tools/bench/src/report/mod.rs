@@ -1,4 +1,4 @@
-//! What a load is reported as: one value that is printed, written as JSON, and compared.
+//! The report of a load, and its output as text, tables and JSON.
 
 pub(crate) mod comparison;
 pub(crate) mod figures;
@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
-/// The verb that tolerates no error.
+/// The name of the only load that fails on any error.
 pub(crate) const KUBERNETES: &str = "kubernetes";
 /// The share of an open loop's rate at which it counts as reached.
 const REACHED_SHARE: f64 = 0.95;
@@ -25,22 +25,15 @@ pub(crate) fn reached(ops_per_second: f64, rate: f64) -> bool {
     ops_per_second >= rate * REACHED_SHARE
 }
 
-/// The report of one load.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// The verb.
     pub(crate) verb: String,
-    /// The server.
     pub(crate) endpoint: String,
-    /// Clients.
     pub(crate) clients: usize,
-    /// Connections they shared.
     pub(crate) connections: usize,
-    /// Requests per second of an open loop.
+    /// The requests per second of an open loop.
     pub(crate) rate: Option<f64>,
-    /// What was done and how fast.
     pub(crate) outcome: Outcome,
-    /// What it cost.
     pub(crate) costs: Costs,
 }
 
@@ -73,13 +66,14 @@ impl Report {
             .then(|| format!("not a steady state: the round {}", reasons.join(" and ")))
     }
 
-    /// Returns the number of operations for each write, if the workload tells writes apart.
+    /// Returns the number of operations per write, if the workload counts writes separately.
     pub(crate) fn ops_per_write(&self) -> Option<f64> {
         Some(self.outcome.ops as f64 / self.outcome.series.get("write")?.count as f64)
     }
 }
 
-/// Prints `text`, and writes `value` as JSON when a file is named; `-` replaces the text.
+/// Prints `text`, and writes `value` to the file `json` if there is one. With `-`, the JSON is
+/// printed instead of the text.
 pub(crate) fn emit(value: &impl Serialize, text: &str, json: Option<&Path>) -> Result<()> {
     let Some(path) = json else {
         print!("{text}");

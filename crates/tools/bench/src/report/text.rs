@@ -1,4 +1,4 @@
-//! Reports as text, for people.
+//! Formats the report of a load as text.
 
 use crate::{
     load::record::{Outcome, Summary},
@@ -7,7 +7,7 @@ use crate::{
 };
 use std::fmt::Write as _;
 
-/// A time given in microseconds, in the unit that fits it.
+/// Formats microseconds in a suitable unit.
 pub(crate) fn micros(us: f64) -> String {
     match us {
         us if us < 1e3 => format!("{us:.0} us"),
@@ -17,7 +17,6 @@ pub(crate) fn micros(us: f64) -> String {
     }
 }
 
-/// A count of bytes given in KiB, in MiB.
 pub(crate) fn mib(kib: u64) -> String {
     format!("{:.1} MiB", kib as f64 / 1024.0)
 }
@@ -39,7 +38,7 @@ fn outcome_lines(out: &mut String, outcome: &Outcome) {
     let _ = writeln!(
         out,
         "  operations   {} in {:.2} s: {:.0} ops/s, {:.0} B per response",
-        outcome.ops, outcome.seconds, outcome.ops_per_second, outcome.answer_bytes_per_op
+        outcome.ops, outcome.seconds, outcome.ops_per_second, outcome.response_bytes_per_op
     );
     latency_line(out, "latency", &outcome.latency);
     for (name, summary) in &outcome.series {
@@ -98,7 +97,7 @@ fn cost_lines(out: &mut String, costs: &Costs) {
     if let Some(cpu) = costs.client_cpu_ms_per_1000_ops {
         let _ = write!(out, "  generator    CPU {cpu:.1} ms/1000 ops");
         match (costs.server_cpu_ms_per_1000_ops, costs.other_cores) {
-            // Without the server's share, "other" would mean the server.
+            // If the server was not probed, its CPU time is part of `other_cores`.
             (Some(_), Some(other)) => {
                 let _ = writeln!(out, "; other processes used {other:.2} cores");
             }
@@ -124,7 +123,6 @@ fn member_lines(out: &mut String, member: &MemberCosts, ops_per_write: Option<f6
     }
 }
 
-/// The text of one report.
 pub(crate) fn report(report: &Report) -> String {
     let rate = report.rate.map_or("closed loop".to_owned(), |rate| format!("{rate} requests/s"));
     let mut out = format!(
@@ -158,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_names_what_it_knows_and_no_more() {
+    fn a_report_omits_unknown_figures() {
         let begun = Instant::now();
         let mut recorder = Recorder::new(begun);
         recorder.done(begun, begun + Duration::from_millis(2), 30);

@@ -1,4 +1,4 @@
-//! `scale`: one store that grows from size to size, and what it costs at each.
+//! `scale`: measures the costs of one server as its key space grows from one size to the next.
 
 mod store;
 
@@ -10,7 +10,8 @@ use crate::{
 use anyhow::{Result, ensure};
 use store::Store;
 
-/// Runs the verb. `Ok(false)` when a server failed; the figures up to there are printed all the same.
+/// Runs the command. Returns `false` if a server failed, after printing the figures up to that
+/// point.
 pub(crate) async fn run(args: &ScaleArgs) -> Result<bool> {
     let rises = args.keys.first() > Some(&0) && args.keys.is_sorted_by(|a, b| a < b);
     ensure!(rises, "--keys must be positive numbers in ascending order");

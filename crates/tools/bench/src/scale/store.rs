@@ -1,4 +1,4 @@
-//! One server of `scale`, and the steps that it takes at each size.
+//! One server of `scale`, and the measurements that are taken at each size.
 
 use crate::{
     args::compare::ScaleArgs,
@@ -7,52 +7,51 @@ use crate::{
     launch::{Program, Server},
     load::{fill::Filling, payload::KeySpace, record::Outcome},
     report::figures::{Better, Figures},
-    verbs::{self, beside, txn},
+    verbs::{self, background, txn},
 };
 use anyhow::{Context as _, Result, bail, ensure};
 use api::etcdserverpb::{CompactionRequest, RangeRequest};
-
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// Keys share a prefix, as those of Kubernetes do.
+/// Keys share a prefix, as in Kubernetes.
 const PREFIX: &str = "/registry/pods/default/";
 const KEY_BYTES: usize = 32;
-/// Flags of both servers: room for 256 GiB, and snapshots of the log as often as etcd 3.6 takes them.
+/// Both servers get a quota of 256 GiB, and take Raft snapshots as often as etcd 3.6 does.
 const FLAGS: [&str; 2] = ["--quota-backend-bytes=274877906944", "--snapshot-count=10000"];
-/// Puts of a transaction that fills: the default of `--max-txn-ops`.
+/// The most puts in a transaction of the fill. This is the default of `--max-txn-ops`.
 const TXN_OPS_MAX: usize = 128;
-/// Bytes of its values, well within the default of `--max-request-bytes`.
+/// The most bytes of values in such a transaction, well below the default of `--max-request-bytes`.
 const TXN_BYTES_MAX: usize = 512 * 1024;
-/// The last keys of a size are put one by one, more of them than lie between two snapshots. The log that
-/// a restart reads and keeps is then an ordinary one, not the whole fill.
+/// The last keys of each size are put one by one, and there are more of them than entries between
+/// two Raft snapshots. A restart then reads an ordinary Raft log instead of the large transactions
+/// of the fill.
 const SINGLE_PUTS: u64 = 15_000;
-/// How long a fill or a list may stand still.
+/// A fill or a list fails if it makes no progress for this long.
 const STALL: Duration = Duration::from_secs(60);
-/// Time between two readings of memory during a list: the kernel keeps no peak of private memory.
+/// The interval between memory samples during a list. The kernel does not track the peak of private
+/// memory.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(1);
-/// A load is cut into so many, between those of a store of the first size.
+/// A load is split into this many turns, which alternate with turns on a server of the first size.
 const TURNS: u32 = 6;
-/// Time for the commit that follows a load: both servers begin it within 100 ms. oxetcd may leave
-/// the last megabyte for later.
+/// The wait for the backend commit after a load, which both servers begin within 100 ms. oxetcd may
+/// defer the last megabyte.
 const SETTLE: Duration = Duration::from_millis(200);
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// A server with the keys that it has so far.
+/// A server and the keys that it has so far.
 pub(super) struct Store<'a> {
     args: &'a ScaleArgs,
     program: Program,
     server: Server,
-
     space: KeySpace,
     keys: u64,
     value_bytes: usize,
-    /// Its private memory without any key.
+    /// The private memory of the empty server.
     empty_bytes: f64,
 }
 
 impl<'a> Store<'a> {
-    /// Starts an empty server.
     pub(super) async fn start(program: &Program, args: &'a ScaleArgs) -> Result<Self> {
         let space = KeySpace::new(PREFIX, KEY_BYTES, args.keys.last().copied().unwrap_or(0))?;
         let program = program.with(&FLAGS);
@@ -61,7 +60,7 @@ impl<'a> Store<'a> {
         Ok(Self { args, program, server, space, keys: 0, value_bytes, empty_bytes })
     }
 
-    /// Grows to `keys` and adds the figures of that size.
+    /// Adds keys until there are `keys`, and appends the figures for that size.
     pub(super) async fn measure(&mut self, keys: u64, figures: &mut Figures) -> Result<()> {
         let has_loads = !self.args.duration.is_zero();
         if has_loads && self.keys > 0 {
@@ -76,7 +75,7 @@ impl<'a> Store<'a> {
             let mut first = Store::start(&self.program, self.args).await?;
             first.fill(self.args.keys[0], &mut Figures::default()).await?;
             first.restart(&mut Figures::default()).await?;
-            // Some machines drop pages that were not used for seconds.
+            // Some machines evict pages that have been unused for a few seconds.
             self.server.dir.warm()?;
             for (name, verb) in [("get", "range"), ("put", "put")] {
                 self.load_in_turn(&first, (name, verb), figures).await?;
@@ -86,10 +85,10 @@ impl<'a> Store<'a> {
     }
 
     async fn compact(&self) -> Result<()> {
-        let revision = beside::revision(&self.server.target(), &self.space).await?;
+        let revision = background::revision(&self.server.target(), &self.space).await?;
         let request = CompactionRequest { revision, physical: true };
         let mut channel = self.server.connect().await?;
-        beside::call(&mut channel, Method::Compact, &request).await
+        background::call(&mut channel, Method::Compact, &request).await
     }
 
     async fn fill(&mut self, keys: u64, figures: &mut Figures) -> Result<()> {
@@ -113,7 +112,7 @@ impl<'a> Store<'a> {
         let killed = Instant::now();
         self.server.kill()?;
         let dying = killed.elapsed();
-        // Not before the kill: the server would get time to put its files in order.
+        // Warming before the kill would give the server time to finish its writes.
         self.server.dir.warm()?;
         figures.push_ms("kill -9 to read, ms", dying + self.server.restart().await?);
         sleep(self.args.rest).await;
@@ -142,10 +141,10 @@ impl<'a> Store<'a> {
         let (mut first, mut last, mut peak, mut bytes) = (None, begun, idle, 0);
         loop {
             match timeout(SAMPLE_INTERVAL, receiver.next()).await {
-                Ok(Ok(Some(answer))) => {
+                Ok(Ok(Some(response))) => {
                     last = Instant::now();
                     first.get_or_insert(last);
-                    bytes += answer.len() as u64;
+                    bytes += response.len() as u64;
                 }
                 Ok(Ok(None)) => break,
                 Ok(Err(failure)) if failure.code_name() == "Unimplemented" => return Ok(()),
@@ -165,8 +164,8 @@ impl<'a> Store<'a> {
         Ok(())
     }
 
-    /// Loads this store and one of the first size in turn: a machine's speed wanders by more during a
-    /// fill than the cost grows with the size.
+    /// Runs a load alternately on this server and on one of the first size. The machine's speed
+    /// varies more during a fill than the cost grows with the size.
     async fn load_in_turn(
         &self,
         first: &Self,
@@ -177,7 +176,8 @@ impl<'a> Store<'a> {
         for store in stores.iter().filter(|_| !self.args.warmup.is_zero()) {
             store.load(verb, TURNS, self.args.warmup).await?;
         }
-        // Around all turns: commits and collections of garbage go on during the other's turn.
+        // CPU time is measured across all turns, because commits and garbage collections continue
+        // during the other server's turn.
         sleep(SETTLE).await;
         let before = [self.cpu_us()?, first.cpu_us()?];
         let (mut ops, mut seconds) = ([0.0; 2], [0.0; 2]);
@@ -200,12 +200,11 @@ impl<'a> Store<'a> {
         Ok(())
     }
 
-    /// Reads the microseconds of processor time that the server has used.
     fn cpu_us(&self) -> Result<f64> {
         Ok(self.server.cpu_time()?.as_secs_f64() * 1e6)
     }
 
-    /// Runs a verb on keys drawn from all.
+    /// Runs a load on random keys of the whole key space.
     async fn load(&self, verb: &str, seed: u32, duration: Duration) -> Result<Outcome> {
         let values = match self.args.values.pods {
             true => "--pods".to_owned(),
@@ -227,7 +226,7 @@ impl<'a> Store<'a> {
     }
 }
 
-/// Reads the bytes of a server's private memory.
+/// Returns the private memory of a server in bytes.
 fn private(server: &Server) -> Result<f64> {
     Ok(server.memory()?.rss_anon_kib as f64 * 1024.0)
 }

@@ -1,4 +1,4 @@
-//! `idle`: the memory and processor time of a server that does nothing, before it was used and after.
+//! `idle`: measures the memory and CPU usage of an idle server, before and after light use.
 
 use crate::{
     args::compare::{HostArgs, IdleArgs},
@@ -16,21 +16,19 @@ use api::etcdserverpb::{PutRequest, RangeRequest};
 use bytes::Bytes;
 use std::time::Duration;
 
-/// Keys of a small use, each put once and read once.
+/// The light use writes and reads this many keys once.
 const USED_KEYS: u64 = 1000;
-/// Bytes of such a key.
 const KEY_BYTES: usize = 16;
-/// Bytes of such a value.
 const VALUE_BYTES: usize = 256;
 
-/// Runs the verb.
 pub(crate) async fn run(args: &IdleArgs) -> Result<()> {
     let program = Program::new("server", &args.server, &args.host)?;
     let figures = measure(&program, &args.host, args.rest).await?;
     emit(&figures, &table::single("idle", &figures), args.json.as_deref())
 }
 
-/// Starts `program`, lets it rest, reads its figures, uses it a little, lets it rest as long again.
+/// Measures `program` after it has been idle for `rest`, and again after light use and another
+/// `rest`.
 pub(crate) async fn measure(program: &Program, host: &HostArgs, rest: Duration) -> Result<Figures> {
     let mut server = Server::spawn(program, host)?;
     let mut figures = Figures::default();
@@ -42,7 +40,7 @@ pub(crate) async fn measure(program: &Program, host: &HostArgs, rest: Duration) 
     figures.push("CPU at rest, ms/s", cpu, Better::Lower);
     figures.push_memory(&server.memory()?);
 
-    use_a_little(&server).await.context("failed to write and read the test keys")?;
+    use_lightly(&server).await.context("failed to write and read the test keys")?;
     tokio::time::sleep(rest).await;
     let used = server.memory()?;
     figures.push_mib("RSS after use, MiB", used.rss_kib);
@@ -51,8 +49,8 @@ pub(crate) async fn measure(program: &Program, host: &HostArgs, rest: Duration) 
     Ok(figures)
 }
 
-/// One client puts some keys, reads them one by one, and lists them; then it goes.
-async fn use_a_little(server: &Server) -> Result<()> {
+/// Puts some keys, reads them one by one, lists them, and disconnects.
+async fn use_lightly(server: &Server) -> Result<()> {
     let mut channel = server.connect().await?;
     for (method, message) in requests()? {
         channel.unary(method, message, Keep::Nothing).await?;
@@ -60,7 +58,6 @@ async fn use_a_little(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// What a small use asks for.
 fn requests() -> Result<impl Iterator<Item = (Method, Bytes)>> {
     let space = KeySpace::new("", KEY_BYTES, USED_KEYS)?;
     let mut values = Values::new(VALUE_BYTES, 1);
@@ -81,11 +78,11 @@ mod tests {
     use super::*;
     use prost::Message as _;
 
-    /// Bytes before a message in its frame.
+    /// The length of gRPC's message prefix.
     const HEAD_BYTES: usize = 5;
 
     #[test]
-    fn a_small_use_puts_reads_and_lists_every_key() {
+    fn light_use_puts_reads_and_lists_every_key() {
         let (puts, reads): (Vec<_>, Vec<_>) =
             requests().expect("fits").partition(|(method, _)| *method == Method::Put);
         let put = |framed: &Bytes| PutRequest::decode(&framed[HEAD_BYTES..]).expect("a put");

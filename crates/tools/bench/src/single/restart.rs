@@ -1,4 +1,4 @@
-//! `restart`: fill a server, kill it without warning, and time its way back.
+//! `restart`: fills a server, kills it, and measures its restart.
 
 use crate::{
     args::compare::{FillArgs, HostArgs, RestartArgs},
@@ -18,34 +18,27 @@ use crate::{
 };
 use anyhow::{Context as _, Result, ensure};
 use api::etcdserverpb::RangeRequest;
-
 use std::time::{Duration, Instant};
 
-/// Bytes of a key.
 const KEY_BYTES: usize = 16;
-/// Clients that fill the server.
 const FILL_CLIENTS: usize = 256;
-/// Connections they share.
 const FILL_CONNECTIONS: usize = 8;
-/// Keys of one answer when all are listed.
+/// The number of keys in one response when all keys are listed.
 const LISTED_AT_ONCE: u64 = 10_000;
-/// How long a fill may stand still.
 const FILL_STALL: Duration = Duration::from_secs(30);
 
-/// Runs the verb.
 pub(crate) async fn run(args: &RestartArgs) -> Result<()> {
     let program = Program::new("server", &args.server, &args.host)?;
     let figures = measure(&program, &args.host, &args.fill).await?;
     emit(&figures, &table::single("restart", &figures), args.json.as_deref())
 }
 
-/// Fills `program`, kills it, starts it again, reads its figures.
 pub(crate) async fn measure(
     program: &Program,
     host: &HostArgs,
     fill: &FillArgs,
 ) -> Result<Figures> {
-    let mut server = Server::start(&program.with_room(), host).await?;
+    let mut server = Server::start(&program.with_large_quota(), host).await?;
     let begun = Instant::now();
     for _ in 0..fill.revisions {
         put_all(&server, fill).await?;
@@ -82,7 +75,7 @@ pub(crate) async fn measure(
     Ok(figures)
 }
 
-/// Reads every key once, in answers of some thousand keys.
+/// Reads every key once, in pages.
 async fn list_all(server: &Server, fill: &FillArgs) -> Result<()> {
     let space = KeySpace::new("", KEY_BYTES, fill.keys)?;
     let mut channel = server.connect().await?;

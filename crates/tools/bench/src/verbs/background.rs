@@ -1,14 +1,14 @@
-//! What goes on beside a load, to see what it does to the load: lists, a compaction, a snapshot, a
-//! defragmentation, watchers that catch up, leases that expire.
+//! The activities of `--background`: lists, a compaction, snapshots, a defragmentation, watchers
+//! that catch up, and leases that expire.
 //!
-//! It has a thread and connections of its own, so that it costs the load nothing but the server's
-//! attention, as far as there are cores. Where these are taken, the measuring thread is prompt
-//! (`executor::priority::ShortSlice`), quiet or not.
+//! An activity has its own thread and connections, so that it affects the load only through the
+//! server. In case there are too few cores, the measuring thread runs with
+//! `executor::priority::ShortSlice`, both with and without the activity.
 
 mod catch_up;
 
 use crate::{
-    args::load::{Beside, LoadArgs},
+    args::load::{Background, LoadArgs},
     grpc::{
         channel::{Channel, Keep},
         frame::framed,
@@ -27,7 +27,6 @@ use api::etcdserverpb::{
     CompactionRequest, DefragmentRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     RangeRequest, RangeResponse, SnapshotRequest,
 };
-
 use executor::priority;
 use prost::Message;
 use std::{
@@ -39,80 +38,79 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What the keys begin with that are there for this alone.
+/// The prefix of the keys that the activities use.
 const PREFIX: &str = "beside/";
-/// Bytes of such a key.
 const KEY_BYTES: usize = 20;
-/// Keys put in one transaction while filling.
+/// The number of puts in one transaction of the fill.
 const FILL_OPS: u64 = 100;
-/// Connections that fill.
 const FILL_CONNECTIONS: usize = 4;
-/// Clients that fill.
 const FILL_CLIENTS: usize = 16;
-/// How long a fill may stand still.
 const FILL_STALL: Duration = Duration::from_secs(30);
-/// Clients that list.
 const LISTERS: usize = 10;
-/// Clients that grant leases.
 const GRANT_CLIENTS: usize = 256;
-/// Revisions of each key whose revisions are compacted, or caught up on.
+/// The number of revisions of each key for a compaction or a catch-up.
 const REVISIONS: u64 = 10;
-/// Time between two looks at a lease.
+/// The interval between checks whether a lease has expired.
 const LEASE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Something that is ready to be done beside a load.
-pub(crate) struct Disturbance {
-    kind: Beside,
+/// A background activity that is ready to start.
+pub(crate) struct Activity {
+    kind: Background,
     space: KeySpace,
     targets: Vec<Target>,
-    /// The first revision of its keys.
+    /// The revision of the first write of the fill.
     from: i64,
     watchers: u64,
     leases: u64,
     ttl: i64,
 }
 
-/// What was done beside a load.
+/// The work that a background activity has done.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Done {
-    /// How often, or of how many.
+    /// The number of completed requests, watchers or expired leases.
     pub(crate) count: u64,
-    /// In what time.
     pub(crate) took: Duration,
 }
 
-/// It is being done.
-pub(crate) struct Disturbing {
+/// A running background activity.
+pub(crate) struct RunningActivity {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Result<Done>>,
 }
 
-impl Disturbance {
-    /// Puts the keys it needs: as many as are asked for, or so many revisions of fewer keys.
-    pub(crate) async fn prepare(kind: Beside, args: &LoadArgs, targets: &[Target]) -> Result<Self> {
+impl Activity {
+    /// Writes the keys that the activity needs. `--background-keys` is the total number of
+    /// revisions.
+    pub(crate) async fn prepare(
+        kind: Background,
+        args: &LoadArgs,
+        targets: &[Target],
+    ) -> Result<Self> {
         let rounds = match kind {
-            Beside::Compaction | Beside::CatchUp => REVISIONS,
+            Background::Compaction | Background::CatchUp => REVISIONS,
             _ => 1,
         };
-        let keys = args.beside_keys.div_ceil(rounds).max(FILL_OPS);
+        let keys = args.background_keys.div_ceil(rounds).max(FILL_OPS);
         let space = KeySpace::new(PREFIX, KEY_BYTES, keys)?;
         let first = targets.first().context("at least one endpoint is required")?;
         let from = revision(first, &space).await? + 1;
-        let rounds = if kind == Beside::Leases { 0 } else { rounds };
+        let rounds = if kind == Background::Leases { 0 } else { rounds };
         for round in 0..rounds {
-            let values = Values::new(args.beside_val_size, round);
+            let values = Values::new(args.background_val_size, round);
             let puts = txn::Puts::filling(space.clone(), values, FILL_OPS);
             let filling = Filling { targets, connections: FILL_CONNECTIONS, stall: FILL_STALL };
             let count = space.len().div_ceil(FILL_OPS);
             filling.run(puts, FILL_CLIENTS, count).await?;
         }
-        let (watchers, leases, ttl) = (args.beside_watchers, args.beside_keys, args.beside_ttl);
+        let (watchers, leases, ttl) =
+            (args.background_watchers, args.background_keys, args.background_ttl);
         Ok(Self { kind, space, targets: targets.to_vec(), from, watchers, leases, ttl })
     }
 
-    /// Does what must not be done long before it begins: grants leases.
+    /// Grants the leases, which must happen just before the activity starts.
     pub(crate) async fn arm(&self) -> Result<()> {
-        if self.kind != Beside::Leases {
+        if self.kind != Background::Leases {
             return Ok(());
         }
         let targets = &self.targets;
@@ -120,8 +118,7 @@ impl Disturbance {
         filling.run(Grants::numbered(self.ttl), GRANT_CLIENTS, self.leases).await
     }
 
-    /// Begins.
-    pub(crate) fn begin(self) -> Result<Disturbing> {
+    pub(crate) fn begin(self) -> Result<RunningActivity> {
         let stop = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&stop);
         let work = move || {
@@ -131,25 +128,28 @@ impl Disturbance {
             Ok(Done { count, took: begun.elapsed() })
         };
         let thread = std::thread::Builder::new().name("beside".to_owned());
-        Ok(Disturbing { stop, thread: thread.spawn(work).context("failed to start a thread")? })
+        Ok(RunningActivity {
+            stop,
+            thread: thread.spawn(work).context("failed to start a thread")?,
+        })
     }
 
-    /// Does it until it is done, or told to stop; how often it was done.
+    /// Runs the activity until it finishes or `stop` is set, and returns the count for [`Done`].
     async fn run(self, stop: &AtomicBool) -> Result<u64> {
         let target = &self.targets[0];
         match self.kind {
-            Beside::Lists => self.list(stop).await,
-            Beside::CatchUp => {
+            Background::Lists => self.list(stop).await,
+            Background::CatchUp => {
                 catch_up::run(target, &self.space, self.from, self.watchers, stop).await
             }
-            Beside::Leases => self.await_expiry(stop).await,
-            Beside::Compaction => {
+            Background::Leases => self.await_expiry(stop).await,
+            Background::Compaction => {
                 let revision = revision(target, &self.space).await?;
                 let request = CompactionRequest { revision, physical: true };
                 call(&mut Channel::connect(target).await?, Method::Compact, &request).await?;
                 Ok(1)
             }
-            Beside::Snapshot => {
+            Background::Snapshot => {
                 let mut done = 0;
                 while !stop.load(Ordering::Relaxed) {
                     let request = SnapshotRequest::default();
@@ -158,7 +158,7 @@ impl Disturbance {
                 }
                 Ok(done)
             }
-            Beside::Defrag => {
+            Background::Defrag => {
                 let request = DefragmentRequest::default();
                 call(&mut Channel::connect(target).await?, Method::Defragment, &request).await?;
                 Ok(1)
@@ -166,10 +166,11 @@ impl Disturbance {
         }
     }
 
-    /// Looks at each lease in turn until it is gone; how many are.
+    /// Polls two of the leases until they have expired, and returns an estimate of the number of
+    /// expired leases.
     async fn await_expiry(&self, stop: &AtomicBool) -> Result<u64> {
         let mut channel = Channel::connect(&self.targets[0]).await?;
-        // The last ones granted go last, though not in the order of their numbers.
+        // Later leases expire later, but not exactly in the order of their IDs.
         let looked_at = [self.leases / 2, self.leases].into_iter().filter(|id| *id > 0);
         let mut gone = 0;
         for id in looked_at {
@@ -217,15 +218,15 @@ impl Disturbance {
     }
 }
 
-impl Disturbing {
-    /// Waits until the activity has finished. One that repeats never does.
+impl RunningActivity {
+    /// Waits until the activity has finished. An activity that repeats never finishes.
     pub(crate) async fn finished(&self) {
         while !self.thread.is_finished() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
-    /// Ends it; what was done.
+    /// Stops the activity and waits for its thread.
     pub(crate) fn end(self) -> Result<Done> {
         self.stop.store(true, Ordering::Relaxed);
         match self.thread.join() {

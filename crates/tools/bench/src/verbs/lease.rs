@@ -51,7 +51,7 @@ impl Requests for Grants {
     }
 }
 
-/// Clients that renew a lease each, over and over.
+/// Clients that each renew one lease repeatedly.
 #[derive(Debug)]
 pub(crate) struct KeepAliveLoad {
     clients: usize,
@@ -60,7 +60,6 @@ pub(crate) struct KeepAliveLoad {
 }
 
 impl KeepAliveLoad {
-    /// The load of a command line.
     pub(crate) fn new(args: &LeaseArgs) -> Self {
         Self { clients: args.load.clients, ttl: args.ttl, leases: Vec::new() }
     }
@@ -72,9 +71,9 @@ impl Load for KeepAliveLoad {
             let request = frame::framed(&LeaseGrantRequest { ttl: self.ttl, id: 0 });
             let mut channel = fleet.channel(index);
             let grant = channel.unary(Method::LeaseGrant, request, Keep::Message);
-            let answer = timeout(stall, grant).await.context("timed out granting a lease")?;
-            let answer = answer.context("failed to grant a lease")?;
-            self.leases.push(LeaseGrantResponse::decode(answer.message)?.id);
+            let response = timeout(stall, grant).await.context("timed out granting a lease")?;
+            let response = response.context("failed to grant a lease")?;
+            self.leases.push(LeaseGrantResponse::decode(response.message)?.id);
         }
         Ok(())
     }
@@ -101,9 +100,9 @@ async fn keep_alive(mut channel: Channel, lease: i64, run: &Run) -> Result<(), F
             return Err(Failure::Transport("the keep-alive stream was closed".into()));
         };
         let bytes = message.len() + http_stack::grpc::PREFIX_BYTES;
-        let answer = LeaseKeepAliveResponse::decode(message)
+        let response = LeaseKeepAliveResponse::decode(message)
             .map_err(|error| Failure::Transport(format!("invalid keep-alive response: {error}")))?;
-        if answer.id != lease || answer.ttl <= 0 {
+        if response.id != lease || response.ttl <= 0 {
             return Err(Failure::Transport("the lease expired".into()));
         }
         run.done(start, bytes);

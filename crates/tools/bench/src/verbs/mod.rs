@@ -1,6 +1,6 @@
-//! The loads, one file per family, and the one way they are all measured.
+//! The load commands, and the procedure that measures all of them.
 
-pub(crate) mod beside;
+pub(crate) mod background;
 pub(crate) mod kubernetes;
 pub(crate) mod lease;
 pub(crate) mod mvcc;
@@ -33,14 +33,13 @@ use anyhow::{Context as _, Result};
 use executor::priority;
 use std::time::Instant;
 
-/// Clients that fill a key space.
 const FILL_CLIENTS: usize = 128;
 /// The keys and values of `--preload`.
 const PRELOAD_PREFIX: &str = "/oxetcd-bench/preload/";
 const PRELOAD_KEY_BYTES: usize = 48;
 const PRELOAD_VALUE_BYTES: usize = 3000;
 
-/// Runs `verb` and reports.
+/// Runs a load and returns its report.
 pub(crate) async fn run(verb: &Verb) -> Result<Report> {
     let load = verb.load();
     load.check()?;
@@ -90,7 +89,7 @@ fn unary(requests: impl Requests + 'static, load: &LoadArgs) -> UnaryLoad {
     UnaryLoad::new(requests, load.clients)
 }
 
-/// Connects, prepares, warms up, measures.
+/// Connects, prepares the load, warms up, and measures it.
 async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Report> {
     let targets = target::open(&args.endpoints, &args.security).await?;
     let fleet = Fleet::connect(&targets, args.connections).await?;
@@ -102,12 +101,12 @@ async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Rep
         let run = Run::begin(limit, args.rate)?;
         drive(&mut load, &fleet, &run, args.stall(), "warm-up").await;
     }
-    let disturbance = match args.beside {
+    let activity = match args.background {
         None => None,
-        Some(kind) => Some(beside::Disturbance::prepare(kind, args, &targets).await?),
+        Some(kind) => Some(background::Activity::prepare(kind, args, &targets).await?),
     };
-    let _prompt = disturbance.as_ref().map(|_| priority::ShortSlice::begin());
-    let quiet = match &disturbance {
+    let _short_slice = activity.as_ref().map(|_| priority::ShortSlice::begin());
+    let quiet = match &activity {
         None => None,
         Some(_) => {
             let run = Run::begin(args.limit(), args.rate)?;
@@ -115,20 +114,20 @@ async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Rep
             Some(run.latency())
         }
     };
-    if let Some(disturbance) = &disturbance {
-        disturbance.arm().await.context("failed to prepare the background activity")?;
+    if let Some(activity) = &activity {
+        activity.arm().await.context("failed to prepare the background activity")?;
     }
     let mut probe = Probe::new(&args.server_pid, &targets);
     probe.metrics = args.metrics_endpoint.clone().or(probe.metrics);
     let before = probe.before().await;
     let begun = Instant::now();
     let run = Run::begin(args.limit(), args.rate)?;
-    let disturbing = disturbance.map(beside::Disturbance::begin).transpose()?;
+    let running = activity.map(background::Activity::begin).transpose()?;
     // Requests after the end of a background activity would dilute its effect on the percentiles.
     let mut active = None;
     let note_active = async {
-        if let Some(disturbing) = &disturbing {
-            disturbing.finished().await;
+        if let Some(running) = &running {
+            running.finished().await;
             active = Some(run.latency());
         }
         std::future::pending().await
@@ -151,8 +150,8 @@ async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Rep
             .insert("active p99 / quiet p99".to_owned(), ratio(active.p99_us, quiet.p99_us));
         outcome.series.insert("active".to_owned(), active);
     }
-    if let Some(disturbing) = disturbing {
-        let done = disturbing.end().context("the background activity failed")?;
+    if let Some(running) = running {
+        let done = running.end().context("the background activity failed")?;
         outcome.counters.insert("beside".to_owned(), done.count);
         outcome.counters.insert("beside, ms".to_owned(), done.took.as_millis() as u64);
     }
@@ -173,7 +172,7 @@ fn names(endpoints: &[Endpoint]) -> String {
     endpoints.iter().map(|endpoint| endpoint.authority.as_str()).collect::<Vec<_>>().join(",")
 }
 
-/// Puts every key of a command line's key space once; an error is fatal.
+/// Writes every key of the key space once.
 async fn fill(args: &PutArgs) -> Result<()> {
     put_all(put::Puts::filling(args.keys.space()?, args.values()), &args.load).await
 }

@@ -1,5 +1,5 @@
-//! `mvcc`: the store itself, within this process: its index, its changes, their commits. No network,
-//! no log and no raft, so what is left of a put's cost elsewhere is theirs.
+//! `mvcc`: benchmarks the key index and the backend in this process. There is no network, WAL or
+//! Raft, so the difference from the cost of a real put is theirs.
 
 use crate::{
     args::mvcc::{MvccArgs, MvccCommand},
@@ -24,7 +24,6 @@ use bytes::Bytes;
 use mvcc::{RangeQuery, Store};
 use std::{sync::Arc, time::Instant};
 
-/// Runs the verb.
 pub(crate) fn run(command: &MvccCommand) -> Result<()> {
     let (name, args) = match command {
         MvccCommand::Put(args) => ("mvcc put", args),
@@ -33,11 +32,11 @@ pub(crate) fn run(command: &MvccCommand) -> Result<()> {
     };
     ensure!(args.total > 0, "--total must be greater than zero");
     ensure!(args.txn_ops > 0, "--txn-ops must be greater than zero");
-    let folder = tempfile::Builder::new()
+    let dir = tempfile::Builder::new()
         .prefix("oxetcd-bench-")
         .tempdir_in(&args.dir)
         .with_context(|| format!("failed to create a directory in {}", args.dir.display()))?;
-    let backend = LmdbBackend::open(folder.path(), LmdbOptions::default())?;
+    let backend = LmdbBackend::open(dir.path(), LmdbOptions::default())?;
     let backend: Arc<dyn backend::Backend> = Arc::new(backend);
     let store = Store::open(Arc::clone(&backend))?.store;
     let mut bench = Bench { args, space: args.keys.space()?, store, backend, at: 0, dirty: 0 };
@@ -59,7 +58,7 @@ struct Bench<'a> {
     space: KeySpace,
     store: Store,
     backend: Arc<dyn backend::Backend>,
-    /// The index of the last transaction, as an entry of a log would have it.
+    /// The Raft index that the last transaction would have.
     at: u64,
     /// Operations since the last commit.
     dirty: u64,
@@ -69,7 +68,6 @@ impl Bench<'_> {
     fn put(&mut self, figures: &mut Figures) -> Result<()> {
         let mut picker = self.args.keys.picker(self.args.seed);
         let mut values = self.args.values.values(self.args.seed);
-
         self.timed("put", figures, |bench, ops| {
             let mut txn = bench.store.write(ops);
             for _ in 0..bench.args.txn_ops {
@@ -82,7 +80,6 @@ impl Bench<'_> {
 
     fn delete(&mut self, figures: &mut Figures) -> Result<()> {
         let mut picker = self.args.keys.picker(self.args.seed);
-
         self.timed("delete", figures, |bench, ops| {
             let mut txn = bench.store.write(ops);
             for _ in 0..bench.args.txn_ops {
@@ -96,7 +93,6 @@ impl Bench<'_> {
 
     fn range(&mut self, figures: &mut Figures) -> Result<()> {
         let mut picker = self.args.keys.picker(self.args.seed);
-
         self.timed("range", figures, |bench, _ops| {
             for _ in 0..bench.args.txn_ops {
                 let key = bench.space.key(picker.pick());
@@ -106,7 +102,8 @@ impl Bench<'_> {
         })
     }
 
-    /// Runs `step` until all operations are done, commits as often as asked, adds the figures.
+    /// Runs `step` until all operations are done, commits every `--batch-limit` operations, and
+    /// appends the figures.
     fn timed(
         &mut self,
         name: &str,
@@ -160,11 +157,11 @@ mod tests {
     use clap::Parser as _;
 
     #[test]
-    fn every_operation_runs_to_its_end() {
-        let folder = tempfile::TempDir::new().expect("a folder");
+    fn every_subcommand_completes() {
+        let temp = tempfile::TempDir::new().expect("a directory");
         for what in ["put", "delete", "range"] {
-            let dir = folder.path().to_str().expect("UTF-8");
-            let json = folder.path().join("out.json");
+            let dir = temp.path().to_str().expect("UTF-8");
+            let json = temp.path().join("out.json");
             let out = json.to_str().expect("UTF-8");
             let words = ["bench", "mvcc", what, "--total", "50", "--batch-limit", "20"];
             let more = ["--key-space-size", "10", "--dir", dir, "--json", out];

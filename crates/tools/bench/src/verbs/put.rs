@@ -12,7 +12,6 @@ use anyhow::Result;
 use api::etcdserverpb::PutRequest;
 use bytes::BytesMut;
 
-/// Puts over a key space.
 #[derive(Debug)]
 pub(crate) struct Puts {
     space: KeySpace,
@@ -21,18 +20,16 @@ pub(crate) struct Puts {
 }
 
 impl Puts {
-    /// The puts of a command line.
     pub(crate) fn new(args: &PutArgs) -> Result<Self> {
         Ok(Self { space: args.keys.space()?, picker: args.picker(), values: args.values() })
     }
 
-    /// Puts that visit every key of `space` in order.
+    /// Returns puts that write every key of `space` in order.
     pub(crate) fn filling(space: KeySpace, values: Values) -> Self {
         let picker = KeyPicker::new(Order::Sequential, space.len(), 0);
         Self { space, picker, values }
     }
 
-    /// Keys in the key space.
     pub(crate) fn len(&self) -> u64 {
         self.space.len()
     }

@@ -1,4 +1,4 @@
-//! `range`: reads of a key or of neighbouring keys.
+//! `range`: reads of one key or of consecutive keys.
 
 use crate::{
     args::load::RangeArgs,
@@ -12,7 +12,6 @@ use anyhow::{Result, ensure};
 use api::etcdserverpb::RangeRequest;
 use bytes::{Bytes, BytesMut};
 
-/// Reads over a key space.
 #[derive(Debug)]
 pub(crate) struct Ranges {
     space: KeySpace,
@@ -23,7 +22,6 @@ pub(crate) struct Ranges {
 }
 
 impl Ranges {
-    /// The reads of a command line.
     pub(crate) fn new(args: &RangeArgs, method: Method) -> Result<Self> {
         ensure!(args.span > 0, "--span must be greater than zero");
         Ok(Self {
@@ -42,8 +40,8 @@ impl Ranges {
     }
 }
 
-/// Key and end of a read of `span` keys from key `number`; a single key has no end. The span is
-/// moved back where it would pass the last key.
+/// Returns the key and the range end for `span` keys from key `number`. The range is shifted back
+/// if it would extend past the last key.
 pub(crate) fn bounds(space: &KeySpace, number: u64, span: u64) -> (Bytes, Bytes) {
     if span == 1 {
         return (space.key(number), Bytes::new());

@@ -1,8 +1,8 @@
-//! `stm`: software transactions over a few keys, taken again when they conflict.
+//! `stm`: software transactions on a few keys, which are retried on conflict.
 //!
-//! A transaction reads its keys, then commits by one `Txn` whose comparisons depend on what it
-//! promises. A read that must be of the first one's revision asks for that revision. An operation is
-//! a transaction that committed; the counter `retries` says how often one had to be taken again.
+//! A transaction reads its keys, and then commits with one `Txn` whose comparisons depend on the
+//! isolation level. At the serializable levels, all reads use the revision of the first. An
+//! operation is a committed transaction, and the counter `retries` counts the conflicts.
 
 use crate::{
     args::load::{Isolation, StmArgs},
@@ -29,21 +29,20 @@ use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 use std::{cell::RefCell, rc::Rc};
 use tokio::task::JoinSet;
 
-/// Software transactions.
 pub(crate) struct StmLoad {
     clients: usize,
     plan: Rc<Plan>,
     source: Rc<RefCell<Source>>,
 }
 
-/// What every transaction is like.
+/// The parameters that all transactions share.
 struct Plan {
     space: KeySpace,
     keys_per_txn: u64,
     isolation: Isolation,
 }
 
-/// Where transactions come from.
+/// The random choices of keys, values and writes.
 struct Source {
     picker: KeyPicker,
     values: Values,
@@ -52,7 +51,6 @@ struct Source {
 }
 
 impl StmLoad {
-    /// The load of a command line.
     pub(crate) fn new(args: &StmArgs) -> Result<Self> {
         ensure!(args.keys > 0, "--keys must be greater than zero");
         ensure!(args.keys_per_txn > 0, "--keys-per-txn must be greater than zero");
@@ -98,7 +96,7 @@ impl Load for StmLoad {
     }
 }
 
-/// One transaction, until it commits; the bytes of all its answers.
+/// Retries one transaction until it commits, and returns the total size of its responses.
 async fn transact(
     channel: &mut Channel,
     plan: &Plan,
@@ -117,16 +115,16 @@ async fn transact(
     loop {
         let seen = read(channel, plan, &keys, &mut bytes).await?;
         let txn = commit(plan.isolation, &keys, &seen, value.as_ref());
-        let answer = channel.unary(Method::Txn, framed(&txn), Keep::Message).await?;
-        bytes += answer.bytes;
-        if decoded::<TxnResponse>(answer.message)?.succeeded {
+        let response = channel.unary(Method::Txn, framed(&txn), Keep::Message).await?;
+        bytes += response.bytes;
+        if decoded::<TxnResponse>(response.message)?.succeeded {
             return Ok(bytes);
         }
         run.recorder.borrow_mut().count("retries", 1);
     }
 }
 
-/// What a transaction has seen: the revision of its first read, and each key's last change.
+/// The revision of a transaction's first read, and the `mod_revision` of each key that it has read.
 struct Seen {
     first: i64,
     changed: Vec<i64>,
@@ -147,13 +145,13 @@ async fn read(
             revision: if one_revision { seen.first } else { 0 },
             ..RangeRequest::default()
         };
-        let answer = channel.unary(Method::Range, framed(&range), Keep::Message).await?;
-        *bytes += answer.bytes;
-        let answer: RangeResponse = decoded(answer.message)?;
+        let response = channel.unary(Method::Range, framed(&range), Keep::Message).await?;
+        *bytes += response.bytes;
+        let response: RangeResponse = decoded(response.message)?;
         if seen.first == 0 {
-            seen.first = answer.header.as_ref().map_or(0, |header| header.revision);
+            seen.first = response.header.as_ref().map_or(0, |header| header.revision);
         }
-        let changed = match answer.kvs.first() {
+        let changed = match response.kvs.first() {
             None => 0,
             Some(kv) => kv.decode().map_err(|error| broken(&error))?.mod_revision,
         };
@@ -162,7 +160,7 @@ async fn read(
     Ok(seen)
 }
 
-/// The `Txn` that commits.
+/// Returns the `Txn` that commits a transaction.
 fn commit(isolation: Isolation, keys: &[Bytes], seen: &Seen, value: Option<&Bytes>) -> TxnRequest {
     let mut compares = Vec::new();
     if isolation != Isolation::ReadCommitted {
@@ -194,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_compared_depends_on_what_is_promised() {
+    fn comparisons_depend_on_the_isolation_level() {
         let keys = [Bytes::from_static(b"a"), Bytes::from_static(b"b")];
         let seen = Seen { first: 9, changed: vec![3, 0] };
         let value = Bytes::from_static(b"v");

@@ -25,13 +25,13 @@ pub(super) fn put(key: Bytes, value: Bytes) -> RequestOp {
     put_with_lease(key, value, 0)
 }
 
-/// Returns a put; lease 0 is none.
+/// Returns a put. A lease of 0 means no lease.
 pub(super) fn put_with_lease(key: Bytes, value: Bytes, lease: i64) -> RequestOp {
     let put = PutRequest { key, value, lease, ..PutRequest::default() };
     RequestOp { request: Some(Request::RequestPut(put)) }
 }
 
-/// Returns a deletion; an empty end stands for one key.
+/// Returns a delete. An empty `range_end` selects one key.
 pub(super) fn delete(key: Bytes, range_end: Bytes) -> RequestOp {
     let delete = DeleteRangeRequest { key, range_end, prev_kv: false };
     RequestOp { request: Some(Request::RequestDeleteRange(delete)) }
@@ -48,13 +48,13 @@ pub(super) fn unchanged(key: Bytes, revision: i64) -> Compare {
     }
 }
 
-/// Returns a read; an empty end stands for one key.
+/// Returns a read. An empty `range_end` selects one key.
 pub(super) fn range(key: Bytes, range_end: Bytes) -> RequestOp {
     let range = RangeRequest { key, range_end, ..RangeRequest::default() };
     RequestOp { request: Some(Request::RequestRange(range)) }
 }
 
-/// Transactions of several puts; etcd refuses a key put twice, so neighbours are put together.
+/// Transactions of several puts. They use consecutive keys, because etcd rejects duplicate keys.
 #[derive(Debug)]
 pub(crate) struct Puts {
     space: KeySpace,
@@ -64,7 +64,6 @@ pub(crate) struct Puts {
 }
 
 impl Puts {
-    /// The transactions of a command line.
     pub(crate) fn new(args: &TxnPutArgs) -> Result<Self> {
         let ops = args.txn_ops as u64;
         ensure!(ops > 0, "--txn-ops must be greater than zero");
@@ -76,10 +75,9 @@ impl Puts {
         Ok(Self { space, picker: args.put.picker(), values, ops })
     }
 
-    /// Transactions that put every key of `space` in order, `ops` at a time.
+    /// Returns transactions that write every key of `space` in order, `ops` at a time.
     pub(crate) fn filling(space: KeySpace, values: Values, ops: u64) -> Self {
         let groups = space.len().div_ceil(ops);
-
         Self {
             picker: KeyPicker::new(Order::Sequential, groups, 0).spaced(ops),
             space,
@@ -104,19 +102,18 @@ impl Requests for Puts {
     }
 }
 
-/// Kubernetes' update: if the key still has the revision that was last seen, put, else get it. A key
-/// not yet seen is taken for absent, as on create.
+/// Updates as Kubernetes makes them: put the key if it still has the last seen revision, and get it
+/// otherwise. A key that has not been seen is assumed to be absent, as in a create.
 #[derive(Debug)]
 pub(crate) struct Updates {
     space: KeySpace,
     picker: KeyPicker,
     values: Values,
-    /// Last revision seen of each key.
+    /// The last seen revision of each key.
     seen: Vec<i64>,
 }
 
 impl Updates {
-    /// The transactions of a command line.
     pub(crate) fn new(args: &PutArgs) -> Result<Self> {
         let space = args.keys.space()?;
         Ok(Self {
@@ -145,21 +142,21 @@ impl Requests for Updates {
         Keep::Message
     }
 
-    fn answered(
+    fn responded(
         &mut self,
         ticket: u64,
-        answer: Bytes,
+        response: Bytes,
         recorder: &mut Recorder,
     ) -> Result<(), Failure> {
         let broken =
             |what: &str| Failure::Transport(format!("invalid transaction response: {what}"));
-        let answer = TxnResponse::decode(answer).map_err(|error| broken(&error.to_string()))?;
-        let revision = if answer.succeeded {
-            answer.header.ok_or_else(|| broken("no header"))?.revision
+        let response = TxnResponse::decode(response).map_err(|error| broken(&error.to_string()))?;
+        let revision = if response.succeeded {
+            response.header.ok_or_else(|| broken("no header"))?.revision
         } else {
             recorder.count("conflicts", 1);
-            let response = answer.responses.into_iter().next().and_then(|op| op.response);
-            let Some(Response::ResponseRange(found)) = response else {
+            let first = response.responses.into_iter().next().and_then(|op| op.response);
+            let Some(Response::ResponseRange(found)) = first else {
                 return Err(broken("no range"));
             };
             match found.kvs.first() {
@@ -167,14 +164,14 @@ impl Requests for Updates {
                 None => 0,
             }
         };
-        // Answers to two updates of one key may come in either order.
+        // The responses to two updates of one key may arrive in either order.
         let seen = &mut self.seen[ticket as usize];
         *seen = revision.max(*seen);
         Ok(())
     }
 }
 
-/// Reading and writing transactions, drawn by their ratio.
+/// A random mix of read and write transactions.
 #[derive(Debug)]
 pub(crate) struct Mixed {
     space: KeySpace,
@@ -186,7 +183,6 @@ pub(crate) struct Mixed {
 }
 
 impl Mixed {
-    /// The transactions of a command line.
     pub(crate) fn new(args: &TxnMixedArgs) -> Result<Self> {
         ensure!(args.span > 0, "--span must be greater than zero");
         Ok(Self {

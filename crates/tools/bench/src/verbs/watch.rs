@@ -1,10 +1,10 @@
-//! `watch` and `watch-latency`: events delivered to watchers.
+//! `watch` and `watch-latency`: the delivery of events to watchers.
 //!
-//! Each value carries the time its put was meant to start; an event's latency counts from there to
-//! its arrival. Operations are events; the puts' own latencies are kept beside as `put`.
+//! Each value carries the time at which its put was due, and the latency of an event counts from
+//! that time. The operations are the events, and the latencies of the puts are the series `put`.
 //!
-//! Invariant: a putter ends only after every event it caused was delivered, or a watch broke, or
-//! the load was found stalled.
+//! A putter finishes only after all its events have been delivered, unless a watch fails or the
+//! load stalls.
 
 use crate::{
     args::load::WatchArgs,
@@ -35,13 +35,13 @@ use tokio::{sync::Notify, task::JoinSet, time::timeout};
 /// How watchers are spread over keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Spread {
-    /// All watch one key: each put is delivered to all.
+    /// All watchers watch the same key.
     OneKey,
-    /// Each watches a key of its own: each put is delivered to one.
+    /// Each watcher has its own key.
     OwnKeys,
 }
 
-/// Watchers and the putters that feed them.
+/// The watchers, and the clients that put their keys.
 pub(crate) struct WatchLoad {
     spread: Spread,
     watchers: usize,
@@ -51,11 +51,11 @@ pub(crate) struct WatchLoad {
     space: KeySpace,
     feed: Rc<RefCell<Feed>>,
     deliveries: Rc<Deliveries>,
-    /// One task per stream; they end with the load.
+    /// One task for each stream. They are aborted when the load is dropped.
     readers: JoinSet<()>,
 }
 
-/// What is put next.
+/// The keys and values of the puts.
 #[derive(Debug)]
 struct Feed {
     picker: KeyPicker,
@@ -63,7 +63,6 @@ struct Feed {
 }
 
 impl WatchLoad {
-    /// The load of a command line.
     pub(crate) fn new(args: &WatchArgs, spread: Spread) -> Result<Self> {
         ensure!(args.watchers > 0, "--watchers must be greater than zero");
         ensure!(args.values.val_size >= STAMP_BYTES, "--val-size must be at least {STAMP_BYTES}");
@@ -91,7 +90,7 @@ impl WatchLoad {
         })
     }
 
-    /// Events that one put causes.
+    /// Returns the number of events that one put causes.
     fn fan_out(&self) -> u64 {
         match self.spread {
             Spread::OneKey => self.watchers as u64,
@@ -137,7 +136,7 @@ impl Load for WatchLoad {
     }
 }
 
-/// Creates one watcher and waits until the server says it is there.
+/// Creates a watcher, and waits for the server's confirmation.
 pub(super) async fn watch(
     sender: &mut Sender,
     receiver: &mut Receiver,
@@ -145,8 +144,8 @@ pub(super) async fn watch(
 ) -> Result<()> {
     sender.send(frame::watch_request(create)).context("failed to send a watch request")?;
     let message = receiver.next().await.context("failed to create a watcher")?;
-    let answer = WatchResponse::decode(message.context("the watch stream was closed")?)?;
-    ensure!(answer.created && !answer.canceled, "watch refused: {}", answer.cancel_reason);
+    let response = WatchResponse::decode(message.context("the watch stream was closed")?)?;
+    ensure!(response.created && !response.canceled, "watch refused: {}", response.cancel_reason);
     Ok(())
 }
 
@@ -159,7 +158,7 @@ pub(super) fn decode(message: Bytes) -> Result<WatchResponse, Failure> {
     Ok(response)
 }
 
-/// Reads the events of one stream for as long as it lives. `_sender` keeps it open.
+/// Reads the events of one stream until it fails. Holding `_sender` keeps the stream open.
 async fn read(_sender: Sender, mut receiver: Receiver, deliveries: &Deliveries) {
     loop {
         let outcome = match receiver.next().await {
@@ -174,10 +173,10 @@ async fn read(_sender: Sender, mut receiver: Receiver, deliveries: &Deliveries) 
     }
 }
 
-/// What was put and what arrived.
+/// Counts the expected and the delivered events.
 #[derive(Debug)]
 struct Deliveries {
-    /// Stamps count nanoseconds from here.
+    /// Stamps are nanoseconds since this time.
     base: Instant,
     run: RefCell<Option<Rc<Run>>>,
     expected: Cell<u64>,
@@ -198,7 +197,7 @@ impl Deliveries {
         }
     }
 
-    /// From now on events are recorded in `run`.
+    /// Records all further events in `run`.
     fn attach(&self, run: Rc<Run>) {
         *self.run.borrow_mut() = Some(run);
     }
@@ -210,10 +209,9 @@ impl Deliveries {
     /// Records the events of one message.
     fn take(&self, message: Bytes) -> Result<(), Failure> {
         let now = Instant::now();
-
         let mut bytes = message.len() + http_stack::grpc::PREFIX_BYTES;
-        let answer = decode(message)?;
-        for event in answer.events {
+        let response = decode(message)?;
+        for event in response.events {
             let kv = event.kv.ok_or_else(|| Failure::watch("event without a key"))?;
             let kv = kv.decode().map_err(Failure::watch)?;
             let stamp = stamp_of(&kv.value).ok_or_else(|| {
@@ -240,7 +238,7 @@ impl Deliveries {
         self.changed.notify_waiters();
     }
 
-    /// Waits until all expected events arrived; `false` when a watch broke.
+    /// Waits until all expected events have arrived. Returns `false` if a watch has failed.
     async fn complete(&self) -> bool {
         loop {
             let changed = self.changed.notified();
@@ -255,7 +253,6 @@ impl Deliveries {
     }
 }
 
-/// A client that puts.
 struct Putter {
     channel: Channel,
     space: KeySpace,
@@ -271,8 +268,8 @@ impl Putter {
         while let Some(start) = self.run.pacer.next_start().await {
             let framed = self.put(start);
             match self.channel.unary(Method::Put, framed, Keep::Nothing).await {
-                Ok(_answer) => {
-                    self.run.recorder.borrow_mut().beside("put", start.elapsed());
+                Ok(_) => {
+                    self.run.recorder.borrow_mut().record_in("put", start.elapsed());
                     let expected = &self.deliveries.expected;
                     expected.set(expected.get() + self.fan_out);
                 }
@@ -321,13 +318,13 @@ mod tests {
             deliveries.attach(Rc::clone(&run));
             let stamp = deliveries.stamp(Instant::now());
             let value = Values::new(16, 1).stamped(stamp);
-            let answer = WatchResponse {
+            let response = WatchResponse {
                 events: vec![event(value.clone()), event(value)],
                 ..WatchResponse::default()
             };
             deliveries.expected.set(2);
             std::thread::sleep(Duration::from_millis(5));
-            deliveries.take(answer.encode_to_vec().into()).expect("read");
+            deliveries.take(response.encode_to_vec().into()).expect("read");
             assert!(deliveries.complete().await);
             let outcome = run.outcome();
             assert_eq!(outcome.ops, 2);
@@ -340,12 +337,12 @@ mod tests {
     fn a_cancelled_watch_breaks_the_load() {
         block_on(async {
             let deliveries = Deliveries::new();
-            let answer = WatchResponse {
+            let response = WatchResponse {
                 canceled: true,
                 cancel_reason: "compacted".into(),
                 ..WatchResponse::default()
             };
-            let failure = deliveries.take(answer.encode_to_vec().into()).expect_err("cancelled");
+            let failure = deliveries.take(response.encode_to_vec().into()).expect_err("cancelled");
             assert!(failure.text().contains("compacted"));
             deliveries.expected.set(1);
             deliveries.broke(failure);

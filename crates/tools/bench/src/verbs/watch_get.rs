@@ -1,8 +1,8 @@
-//! `watch-get`: watchers that begin in the past, and what reads take meanwhile.
+//! `watch-get`: watchers that start at a past revision, and the latency of concurrent reads.
 //!
-//! One key is put a number of times. Then each client opens a watcher from the first of these
-//! revisions on, and an operation is done when it has seen the last. Reads of the key go on beside,
-//! one at a time, as the series `get`.
+//! One key is put several times. Each client then repeatedly opens a watcher at the first of these
+//! revisions, and an operation completes when the watcher has received the last. Meanwhile the key
+//! is read, one request at a time, and those latencies are the series `get`.
 
 use crate::{
     args::load::WatchGetArgs,
@@ -29,7 +29,6 @@ use std::{
 };
 use tokio::{task::JoinSet, time::timeout};
 
-/// The key that is watched.
 const KEY: &[u8] = b"watch-get";
 
 /// Watchers that catch up, and one client that reads.
@@ -43,7 +42,6 @@ pub(crate) struct CatchUps {
 }
 
 impl CatchUps {
-    /// The load of a command line.
     pub(crate) fn new(args: &WatchGetArgs) -> Result<Self> {
         ensure!(args.events > 0, "--events must be greater than zero");
         Ok(Self {
@@ -63,11 +61,11 @@ impl Load for CatchUps {
             let (key, value) = (Bytes::from_static(KEY), self.values.next());
             let message = framed(&PutRequest { key, value, ..PutRequest::default() });
             let put = channel.unary(Method::Put, message, Keep::Message);
-            let answer = timeout(stall, put).await.context("a put timed out")?.context("put")?;
+            let response = timeout(stall, put).await.context("a put timed out")?.context("put")?;
             if number == 0 {
-                let answer =
-                    PutResponse::decode(answer.message).context("failed to decode a response")?;
-                self.from = answer.header.context("the response has no header")?.revision;
+                let response =
+                    PutResponse::decode(response.message).context("failed to decode a response")?;
+                self.from = response.header.context("the response has no header")?.revision;
             }
         }
         Ok(())
@@ -84,7 +82,7 @@ impl Load for CatchUps {
             });
         }
         let (channel, run, interval) = (fleet.channel(0), Rc::clone(run), self.get_interval);
-        // No client of the load: it ends when they have.
+        // This task is not in `clients`, because it must not keep the load running.
         tokio::task::spawn_local(async move {
             if let Err(failure) = get(channel, interval, &run).await {
                 run.failed(failure);
@@ -93,7 +91,7 @@ impl Load for CatchUps {
     }
 }
 
-/// Opens watcher after watcher, each of which catches up.
+/// Opens one watcher after another, and waits for each to catch up.
 async fn watch(mut channel: Channel, from: i64, events: u64, run: &Run) -> Result<(), Failure> {
     let create = WatchCreateRequest {
         key: Bytes::from_static(KEY),
@@ -122,11 +120,11 @@ async fn watch(mut channel: Channel, from: i64, events: u64, run: &Run) -> Resul
 async fn get(mut channel: Channel, interval: Duration, run: &Rc<Run>) -> Result<(), Failure> {
     let range = RangeRequest { key: Bytes::from_static(KEY), ..RangeRequest::default() };
     let message = framed(&range);
-    // The watchers hold the run; when they are done, this is the last to hold it.
+    // Each watcher holds a reference to the run, so the count drops when they finish.
     while Rc::strong_count(run) > 2 {
         let start = Instant::now();
         channel.unary(Method::Range, message.clone(), Keep::Nothing).await?;
-        run.recorder.borrow_mut().beside("get", start.elapsed());
+        run.recorder.borrow_mut().record_in("get", start.elapsed());
         tokio::time::sleep(interval).await;
     }
     Ok(())

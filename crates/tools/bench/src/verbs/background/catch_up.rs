@@ -1,5 +1,5 @@
-//! Watchers that begin in the past: each of one key, from before the key was first put, until it has
-//! seen all that happened to the key. Then they are all dropped, and new ones begin.
+//! Watchers that each watch one key from before its first put until they have received all its
+//! events. They are then dropped, and new ones start.
 
 use super::REVISIONS;
 use crate::{
@@ -8,7 +8,6 @@ use crate::{
 };
 use anyhow::{Context as _, Result, bail};
 use api::etcdserverpb::{WatchCreateRequest, WatchResponse};
-
 use prost::Message as _;
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -16,13 +15,13 @@ use std::{
 };
 use tokio::time::timeout;
 
-/// Watch streams that the watchers share.
+/// The number of watch streams that the watchers share.
 const STREAMS: u64 = 10;
-/// How often it is looked whether to stop.
-const LOOK: Duration = Duration::from_millis(100);
+/// The interval between checks of the stop flag.
+const STOP_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Has `watchers` watchers of the keys of `space` catch up from revision `from` on, again and again
-/// until told to stop; how many did.
+/// Lets `watchers` watchers catch up from revision `from`, repeatedly until `stop` is set. Returns
+/// how many have caught up.
 pub(super) async fn run(
     target: &Target,
     space: &KeySpace,
@@ -49,19 +48,19 @@ pub(super) async fn run(
         for (_sender, receiver, wanted) in &mut streams {
             let mut seen = 0;
             while seen < *wanted {
-                let Ok(message) = timeout(LOOK, receiver.next()).await else {
+                let Ok(message) = timeout(STOP_INTERVAL, receiver.next()).await else {
                     if stop.load(Ordering::Relaxed) {
                         return Ok(done + seen / REVISIONS);
                     }
                     continue;
                 };
                 let message = message?.context("a watch stream was closed")?;
-                let answer =
+                let response =
                     WatchResponse::decode(message).context("failed to decode a watch response")?;
-                if answer.canceled {
-                    bail!("a watcher was canceled: {}", answer.cancel_reason);
+                if response.canceled {
+                    bail!("a watcher was canceled: {}", response.cancel_reason);
                 }
-                seen += answer.events.len() as u64;
+                seen += response.events.len() as u64;
             }
             done += *wanted / REVISIONS;
         }

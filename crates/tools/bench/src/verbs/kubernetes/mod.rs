@@ -45,7 +45,6 @@ const WATCHERS: usize = 55;
 /// How often the last client checks whether all events have arrived.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 
-/// The workload.
 pub(crate) struct ControlPlane {
     args: KubernetesArgs,
     targets: Vec<Target>,
@@ -54,7 +53,7 @@ pub(crate) struct ControlPlane {
     background: JoinSet<()>,
 }
 
-/// What all tasks share.
+/// The state that all tasks share.
 struct State {
     mix: Mix,
     deliveries: Deliveries,
@@ -73,11 +72,12 @@ impl State {
     fn record(&self, series: &'static str, latencies: impl IntoIterator<Item = Duration>) {
         if let Some(run) = &self.run {
             let mut recorder = run.recorder.borrow_mut();
-            latencies.into_iter().for_each(|latency| recorder.beside(series, latency));
+            latencies.into_iter().for_each(|latency| recorder.record_in(series, latency));
         }
     }
 
-    /// Returns the next call. Progress requests, which may have no response, are sent in passing.
+    /// Returns the next call. A progress request may get no response, so it is sent here and not
+    /// counted.
     fn next_request(&mut self) -> Result<Request, Failure> {
         loop {
             let action = self.mix.draw();
@@ -93,7 +93,6 @@ impl State {
 }
 
 impl ControlPlane {
-    /// Returns the workload of a command line.
     pub(crate) async fn new(args: &KubernetesArgs) -> Result<Self> {
         ensure!(args.initial_pods > 0, "--initial-pods must be greater than zero");
         let targets = target::open(&args.load.endpoints, &args.load.security).await?;
@@ -182,7 +181,7 @@ impl Load for ControlPlane {
         self.state.borrow_mut().run = Some(Rc::clone(run));
         let running = Rc::new(Cell::new(self.args.load.clients));
         // Missing events must be reported as such, before the run counts as stalled.
-        let patience = self.args.load.stall() / 2;
+        let max_wait = self.args.load.stall() / 2;
         for index in 0..self.args.load.clients {
             let (state, run) = (Rc::clone(&self.state), Rc::clone(run));
             let (channel, running) = (fleet.channel(index), Rc::clone(&running));
@@ -192,7 +191,7 @@ impl Load for ControlPlane {
                 }
                 running.set(running.get() - 1);
                 if running.get() == 0
-                    && let Err(failure) = drain(&state, patience).await
+                    && let Err(failure) = drain(&state, max_wait).await
                 {
                     run.failed(failure);
                 }
@@ -224,7 +223,7 @@ async fn client(mut channel: Channel, run: &Run, state: &RefCell<State>) -> Resu
 }
 
 /// Waits for the outstanding events, and returns the first failure of the workload.
-async fn drain(state: &RefCell<State>, patience: Duration) -> Result<(), Failure> {
+async fn drain(state: &RefCell<State>, max_wait: Duration) -> Result<(), Failure> {
     let begun = Instant::now();
     loop {
         if let Some(failure) = &state.borrow().failure {
@@ -234,8 +233,8 @@ async fn drain(state: &RefCell<State>, patience: Duration) -> Result<(), Failure
         if missing == 0 {
             return Ok(());
         }
-        if begun.elapsed() >= patience {
-            let text = format!("{missing} watch events did not arrive within {patience:?}");
+        if begun.elapsed() >= max_wait {
+            let text = format!("{missing} watch events did not arrive within {max_wait:?}");
             state.borrow_mut().fail(Failure::Transport(text));
         }
         sleep(DRAIN_INTERVAL).await;

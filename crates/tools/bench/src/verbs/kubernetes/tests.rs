@@ -1,4 +1,4 @@
-//! The mix has the measured shares, and lost or incomplete events are noticed.
+//! Tests that the mix has the measured shares, and that lost or incomplete events are detected.
 
 use super::*;
 use crate::runtime::block_on;

@@ -48,7 +48,8 @@ pub(crate) struct Trial {
     pub(crate) duration: Duration,
     /// The share of the requests that may be late.
     pub(crate) late_share: f64,
-    /// Whether it starts with a compaction, so that a rate which cannot bear one fails early.
+    /// Whether the trial starts with a compaction, so that a rate which cannot sustain one fails
+    /// early.
     pub(crate) compacts: bool,
 }
 

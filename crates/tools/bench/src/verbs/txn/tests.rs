@@ -1,4 +1,4 @@
-//! Transactions as they are sent, and what is learnt from their answers.
+//! Tests the generated transactions and the handling of their responses.
 
 use super::*;
 use crate::{args::Verb, compare::workloads::verb};
@@ -6,7 +6,6 @@ use api::{
     etcdserverpb::{RangeResponse, ResponseHeader, ResponseOp},
     kv::KeyValue,
 };
-
 use std::time::Instant;
 
 fn updates(line: &str) -> Updates {
@@ -14,7 +13,6 @@ fn updates(line: &str) -> Updates {
     Updates::new(&args).expect("valid")
 }
 
-/// The next transaction of `requests`.
 fn sent(requests: &mut impl Requests) -> (Call, TxnRequest) {
     let mut message = BytesMut::new();
     let call = requests.next(&mut message);
@@ -40,7 +38,7 @@ fn an_update_follows_the_revisions_it_sees() {
 
     let header = |revision| Some(ResponseHeader { revision, ..ResponseHeader::default() });
     let won = TxnResponse { header: header(7), succeeded: true, responses: vec![] };
-    updates.answered(call.ticket, won.encode_to_vec().into(), &mut recorder).expect("read");
+    updates.responded(call.ticket, won.encode_to_vec().into(), &mut recorder).expect("read");
     assert_eq!(expected_revision(&sent(&mut updates).1), 7);
 
     let kv = KeyValue { mod_revision: 11, ..KeyValue::default() };
@@ -50,18 +48,18 @@ fn an_update_follows_the_revisions_it_sees() {
         succeeded: false,
         responses: vec![ResponseOp { response: Some(Response::ResponseRange(range)) }],
     };
-    updates.answered(call.ticket, lost.encode_to_vec().into(), &mut recorder).expect("read");
+    updates.responded(call.ticket, lost.encode_to_vec().into(), &mut recorder).expect("read");
     assert_eq!(expected_revision(&sent(&mut updates).1), 11);
     assert_eq!(recorder.outcome().counters["conflicts"], 1);
 }
 
 #[test]
-fn an_answer_that_is_none_is_a_failure() {
+fn an_invalid_response_is_a_failure() {
     let mut updates = updates("txn-k8s --key-space-size 1");
     let mut recorder = Recorder::new(Instant::now());
     let lost = TxnResponse::default().encode_to_vec();
-    for answer in [Bytes::from_static(&[0xff]), lost.into()] {
-        assert!(updates.answered(0, answer, &mut recorder).is_err());
+    for response in [Bytes::from_static(&[0xff]), lost.into()] {
+        assert!(updates.responded(0, response, &mut recorder).is_err());
     }
 }
 
@@ -99,7 +97,7 @@ fn a_fill_visits_every_key() {
 }
 
 #[test]
-fn a_fill_goes_on_from_any_key() {
+fn a_fill_can_start_at_any_key() {
     let space = KeySpace::new("", 2, 20).expect("fits");
     let mut puts = Puts::filling(space, Values::new(1, 1), 2).starting_at(7);
     let keys: Vec<_> = (0..2).flat_map(|_| keys_put(&sent(&mut puts).1)).collect();
