@@ -24,7 +24,6 @@ use bytes::Bytes;
 
 use crate::snapshots::Cuts;
 
-/// The index and term of an entry.
 pub type At = (RaftIndex, Term);
 
 /// Connects the [`Applier`] to the rest of the member. The methods are called in the order of this
@@ -37,7 +36,6 @@ pub trait ApplyHooks {
     fn observe(&mut self, entry: &Entry, kind: Option<RequestKind>, applied: &Applied);
     /// Appends the batch's backend operations to the write-behind window.
     fn buffer_ops(&mut self, ops: Vec<Op>, at: At);
-    /// Runs a side effect of an entry.
     fn run_effect(&mut self, effect: Effect);
     /// Reports that a snapshot from the leader has replaced the membership.
     fn members_replaced(&mut self);
@@ -53,7 +51,6 @@ pub trait ApplyHooks {
     fn history_replaced(&mut self);
 }
 
-/// The ID of a request, and its result.
 pub type RequestResult = (u64, Result<Response, ApplyError>);
 
 /// The state machine, its position in the Raft log, and the schedule of Raft snapshots.

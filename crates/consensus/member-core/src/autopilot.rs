@@ -137,13 +137,11 @@ fn has_stable_quorum(view: &[Standing]) -> bool {
     voters(view).filter(is_stable).count() > voters(view).count() / 2
 }
 
-/// A membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     Promote(MemberId),
     /// Removes a dead voter that a learner is ready to replace.
     RemoveDead(MemberId),
-    /// Removes a member that was added and never started.
     RemoveUnstarted(MemberId),
 }
 
@@ -175,7 +173,6 @@ pub struct Autopilot {
 }
 
 impl Autopilot {
-    /// Returns the change that is due in this view, if any.
     pub fn step(&mut self, view: &[Standing], policy: &Policy) -> Option<Step> {
         if !policy.enabled || !has_stable_quorum(view) {
             return None;

@@ -10,7 +10,6 @@
 
 use std::time::Duration;
 
-/// How soon the window must be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
     /// Within [`Rule::lazy_interval`] of the oldest change.
@@ -20,7 +19,6 @@ pub enum Urgency {
     Now,
 }
 
-/// The sizes and times at which the window is committed.
 #[derive(Clone, Copy, Debug)]
 pub struct Rule {
     /// The longest wait of a prompt commit.
@@ -71,7 +69,6 @@ impl Rule {
     }
 }
 
-/// The time of the next commit.
 #[derive(Debug, Default)]
 pub struct Schedule {
     /// The time of the first request since the last commit, and the highest urgency since then.

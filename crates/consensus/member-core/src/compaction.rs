@@ -12,7 +12,6 @@ use crate::store::Step;
 const STEP_BYTES: u64 = 1 << 20;
 /// The pause after a step of that size, which limits a compaction to about 50 MB/s.
 const STEP_PAUSE: Duration = Duration::from_millis(20);
-/// etcd's pause between two batches.
 const ETCD_PAUSE: Duration = Duration::from_millis(10);
 /// The fewest deletions in a step. A compaction starts with this number, because its oldest revisions
 /// are the most scattered.

@@ -54,7 +54,6 @@ pub enum Job {
     /// Install a snapshot from the leader: first in the WAL, together with the next [`Job::Persist`],
     /// and then in the backend.
     Restore(Box<Snapshot>),
-    /// Send messages to other members.
     Send(Vec<Message>),
     Term(Term),
     /// The leader (0 if unknown) or this member's role has changed.
@@ -65,14 +64,12 @@ pub enum Job {
     ReadReady(u64, RaftIndex),
     /// The proposal with this ticket was dropped and will not be committed.
     Dropped(u64),
-    /// A message from another member was rejected.
     Refused(MemberId, Refusal),
     /// This member was removed from the cluster and must exit now. The job is repeated with every tick.
     Exit,
 }
 
 impl Job {
-    /// Returns the number of entries that this job persists or applies.
     fn entries(&self) -> usize {
         match self {
             Job::Persist(request) => request.entries.len(),
@@ -82,7 +79,6 @@ impl Job {
     }
 }
 
-/// Executes the jobs of a [`Consensus`].
 pub trait JobRunner {
     /// A disk failure, after which the member must stop.
     type Error;
@@ -305,7 +301,6 @@ impl Consensus {
         self.jobs.extend(due.map(Job::RecordSnapshot));
     }
 
-    /// Changes which Raft snapshots are recorded in the WAL.
     pub fn set_recording(&mut self, recording: Recording) {
         let due = self.snapshots.set_recording(recording);
         self.jobs.extend(due.map(Job::RecordSnapshot));
@@ -367,7 +362,6 @@ impl Consensus {
             || self.snapshots.is_restoring()
     }
 
-    /// Collects Raft's pending output as jobs.
     fn poll(&mut self, now_ms: u64) {
         self.node.poll_ready(&mut self.outputs);
         let serves = self.node.serves_reads_alone();

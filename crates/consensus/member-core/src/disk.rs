@@ -12,7 +12,6 @@ use std::collections::VecDeque;
 /// The action to take for the state of the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The disk works.
     Fine,
     /// The stall was just detected, and leadership should be transferred.
     HandOver,
@@ -22,7 +21,6 @@ pub(crate) enum Verdict {
     StepDown,
 }
 
-/// Tracks the WAL syncs in progress.
 #[derive(Debug)]
 pub(crate) struct DiskWatch {
     /// The ready number and start time of each sync, oldest first.

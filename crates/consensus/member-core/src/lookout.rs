@@ -30,7 +30,6 @@ pub struct Standing {
     pub state: State,
     /// The last entry known to be on its disk.
     pub matched: RaftIndex,
-    /// The number of committed entries that it lacks.
     pub entries_behind: u64,
     /// For how long it has lacked the oldest of them.
     pub behind_ms: u64,
@@ -49,7 +48,6 @@ struct Sample {
     stable_ms: u64,
 }
 
-/// The leader's state between samples.
 #[derive(Debug, Default)]
 pub struct Lookout {
     /// A member that has not responded for this long counts as silent.

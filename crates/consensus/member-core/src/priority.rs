@@ -164,7 +164,6 @@ mod tests {
 
     use super::*;
 
-    /// The state of a follower during one tick.
     #[derive(Clone, Copy)]
     struct Follower {
         priority: i32,

@@ -19,7 +19,6 @@ use mutants::{Mutant, is_on};
 /// within a data centre, and far below a heartbeat interval.
 pub const HURRY_MS: u64 = 1;
 
-/// The timeouts of a round.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The readers of a round fail this long after it began.
@@ -30,7 +29,6 @@ pub struct Limits {
     pub hurry_ms: u64,
 }
 
-/// The caller's next action.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step<R> {
     /// Call [`Reads::asked`] with an ID that was never used, and then request a read index under
@@ -47,26 +45,21 @@ pub enum Step<R> {
         /// The confirmed read index. The round ends when it is applied.
         index: Option<RaftIndex>,
     },
-    /// The round has ended with this result for its readers.
     Ended(Vec<R>, Result<(), Failed>),
     /// No reader is waiting. The next call of [`Reads::join`] starts a new round.
     Idle,
 }
 
-/// The reason why a round has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failed {
-    /// Another leader was elected before Raft responded.
     LeaderChanged,
     /// Raft did not respond in time.
     Unconfirmed,
     /// The index was confirmed, but not applied in time.
     Unapplied,
-    /// The member is stopping.
     Stopped,
 }
 
-/// The readers that wait for a read index.
 #[derive(Debug)]
 pub struct Reads<R> {
     limits: Limits,
@@ -103,7 +96,6 @@ impl<R> Reads<R> {
         !std::mem::replace(&mut self.is_driven, true)
     }
 
-    /// Returns the caller's next action.
     pub fn step(&mut self, now_ms: u64) -> Step<R> {
         let Some(round) = &mut self.round else {
             if self.waiting.is_empty() {
@@ -162,7 +154,6 @@ impl<R> Reads<R> {
         }
     }
 
-    /// Records the applied index.
     pub fn applied(&mut self, index: RaftIndex) {
         let Some(round) = &mut self.round else { return };
         if round.index.is_some_and(|wanted| wanted <= index) {

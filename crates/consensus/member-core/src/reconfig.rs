@@ -32,7 +32,6 @@ impl Links<'_> {
         members.filter(|member| member.id == self.own || is_connected(member.id)).count()
     }
 
-    /// Counts the voters that have a healthy connection.
     fn healthy(&self, membership: &Membership) -> usize {
         self.connected(membership.voters(), HEALTH)
     }
@@ -43,7 +42,6 @@ impl Links<'_> {
     }
 }
 
-/// Checks whether a member may be added.
 pub fn may_add(membership: &Membership, new: &Member, links: &Links) -> Result<(), Error> {
     if !new.is_learner && !membership.is_ready_to_add_voter() {
         return Err(Error::NotEnoughStartedMembers);
@@ -65,7 +63,6 @@ pub fn may_add_successor(membership: &Membership, links: &Links) -> Result<(), E
     }
 }
 
-/// Checks whether a member may be removed.
 pub fn may_remove(membership: &Membership, id: MemberId, links: &Links) -> Result<(), Error> {
     if membership.member(id).is_some_and(|member| member.is_learner) {
         return Ok(());

@@ -12,7 +12,6 @@ const GRACE_MS: u64 = 1_000;
 /// minute by default. Time during which the process is paused does not count.
 const TICKS_MAX: u32 = 600;
 
-/// The state of a member that knows of its removal.
 #[derive(Debug)]
 pub(crate) struct Removal {
     since_ms: u64,

@@ -43,12 +43,10 @@ pub fn extension_ms(election_timeout_ms: u64) -> u64 {
     election_timeout_ms.max(TRUST_MAX_MS + TRUST_MAX_MS / 10)
 }
 
-/// The outcome of renewing one lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewed {
     /// The lease was renewed for this many seconds.
     Alive(i64),
-    /// The lease does not exist.
     Gone,
     /// A revocation, grant or checkpoint of the lease is in progress. The caller retries.
     Undecided,

@@ -58,7 +58,6 @@ impl Cuts {
         Cuts { last, count, bytes: 0, bytes_max, at_once: false }
     }
 
-    /// Counts the size of an applied entry.
     pub fn add(&mut self, bytes: usize) {
         self.bytes += bytes as u64;
     }
@@ -68,7 +67,6 @@ impl Cuts {
         self.at_once = true;
     }
 
-    /// Returns whether a snapshot is due after a batch that ends at `at`.
     pub fn is_due(&self, at: RaftIndex) -> bool {
         self.at_once || at.0 - self.last.0 > self.count || self.bytes > self.bytes_max
     }
@@ -95,13 +93,11 @@ pub fn cut(shared: &apply::Shared, at: (RaftIndex, Term)) -> Box<Snapshot> {
 pub enum Recording {
     /// Every snapshot is recorded, once the backend contains it.
     All,
-    /// No snapshot is recorded.
     None,
     /// Only this snapshot is recorded, once the backend has reached the given index.
     Only(Box<Snapshot>, RaftIndex),
 }
 
-/// The state that consensus keeps about snapshots.
 #[derive(Debug)]
 pub struct Snapshots {
     limits: Limits,
@@ -149,7 +145,6 @@ impl Snapshots {
         }
     }
 
-    /// Returns the membership after the last applied change.
     pub fn members(&self) -> &ConfState {
         &self.members.0
     }
@@ -159,7 +154,6 @@ impl Snapshots {
         self.restored > self.applied
     }
 
-    /// Records an applied membership change.
     pub fn members_changed(&mut self, members: ConfState, index: RaftIndex) {
         self.members = (members, index);
     }
@@ -169,7 +163,6 @@ impl Snapshots {
         self.applied = self.applied.max(index);
     }
 
-    /// Records the start of a snapshot transfer.
     pub fn store_sent(&mut self, now_ms: u64) {
         self.sent_at_ms = Some(now_ms);
     }
@@ -236,7 +229,6 @@ impl Snapshots {
         self.take_stored()
     }
 
-    /// Takes the snapshot that is to be recorded now, if there is one.
     fn take_stored(&mut self) -> Option<Box<Snapshot>> {
         let snapshot = match &self.recording {
             Recording::All => self.take_cut()?,

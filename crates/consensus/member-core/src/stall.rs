@@ -6,13 +6,11 @@
 /// The number of seconds after which a disk counts as stalled. Shorter waits are logged when they
 /// end.
 pub const HANGS_AFTER: u64 = 5;
-/// Seconds between two warnings.
 const WARN_EVERY: u64 = 10;
 /// The number of seconds that a stopping member waits for a stalled disk. Kubernetes allows 30 by
 /// default.
 const STOP_TIMEOUT: u64 = 10;
 
-/// The result of one poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
     /// The disk is stalled, and a warning is due.
@@ -37,7 +35,6 @@ impl Stall {
         Stall { limit, waits_at: None, seconds: 0 }
     }
 
-    /// Returns the duration of the current stall.
     pub fn seconds(&self) -> u64 {
         self.seconds
     }

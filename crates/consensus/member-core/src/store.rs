@@ -20,7 +20,6 @@ pub struct Parts<'a> {
 pub struct Step {
     /// The revision of the compaction that this step finished. Later compactions may still be queued.
     pub finished: Option<i64>,
-    /// The number of revisions that it removed.
     pub removed: usize,
     /// Whether the step has operations to commit.
     pub must_flush: bool,

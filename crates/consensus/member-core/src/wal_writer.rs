@@ -29,7 +29,6 @@ use mutants::{Mutant, is_on};
 use vfs::{File, Fs};
 use wal::{Preparation, Prepared, Stats, Wal};
 
-/// The part of a Raft ready that must be made durable.
 #[derive(Debug)]
 pub struct PersistRequest {
     pub ready: u64,
@@ -58,7 +57,6 @@ pub enum WalJob<T> {
     Prepared(Prepared),
 }
 
-/// A completed step of the [`WalWriter`].
 pub enum WalStep<T> {
     /// Everything up to this ready is durable.
     Persisted {
@@ -67,7 +65,6 @@ pub enum WalStep<T> {
         /// The total size of their entries' data.
         bytes: usize,
     },
-    /// The `.snap` file of a snapshot is durable.
     SnapshotFileWritten,
     /// A snapshot from the leader is recorded in the WAL. It takes effect with the next ready.
     SnapshotRecorded,
@@ -83,9 +80,7 @@ pub struct Purged {
     /// Deleted segments that are still open. Closing them frees their blocks, which takes too long for
     /// the thread that writes the WAL.
     pub open: Vec<Box<dyn File>>,
-    /// The number of WAL segments.
     pub segments: usize,
-    /// The number of `.snap` files.
     pub snapshots: usize,
     /// The error that stopped the purge. It is tried again after the next snapshot.
     pub error: Option<Box<dyn Error + Send + Sync>>,
@@ -94,16 +89,13 @@ pub struct Purged {
 /// The number of files of each kind to retain. 0 retains all of them.
 #[derive(Clone, Copy, Debug)]
 pub struct Keep {
-    /// The number of WAL segments.
     pub segments: usize,
-    /// The number of `.snap` files.
     pub snapshots: usize,
 }
 
 /// A disk failure. Nothing may be written to the WAL afterwards, and the member must stop.
 #[derive(Debug)]
 pub struct WalError {
-    /// The operation that failed.
     pub what: &'static str,
     pub error: Box<dyn Error + Send + Sync>,
 }
@@ -136,7 +128,6 @@ pub struct WalWriter<T> {
     is_shrunk: bool,
     /// The readies that will share the next sync.
     batch: Batch,
-    /// The next step of the current job.
     next: Option<NextStep<T>>,
     /// The snapshot from the leader that takes effect with the next ready.
     restoring: Option<(RaftIndex, T)>,
@@ -219,7 +210,6 @@ impl<T> WalWriter<T> {
         self.persist()
     }
 
-    /// Returns the WAL's counters since it was opened.
     pub fn stats(&self) -> Stats {
         self.wal.stats()
     }

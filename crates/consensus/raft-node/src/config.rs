@@ -84,7 +84,6 @@ pub struct Recovered {
     pub applied: RaftIndex,
 }
 
-/// The reason why a node cannot start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("invalid raft setting: {0}")]

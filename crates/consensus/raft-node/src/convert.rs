@@ -131,7 +131,6 @@ pub(crate) fn snapshot_metadata(index: u64, term: u64, conf_state: ConfState) ->
     SnapshotMetadata { conf_state, index, term, ..SnapshotMetadata::default() }
 }
 
-/// Returns a snapshot without data.
 pub(crate) fn metadata_snapshot(metadata: SnapshotMetadata) -> RaftSnapshot {
     RaftSnapshot { metadata: Some(metadata).into(), ..RaftSnapshot::default() }
 }

@@ -21,7 +21,6 @@ pub enum Input {
     /// Proposes an entry that only the leader of `term` may propose, such as the expiry of a lease. It
     /// is never forwarded, and any other member reports it as [dropped](crate::Output::Dropped).
     ProposeAsLeader {
-        /// The proposer's ID for this proposal.
         ticket: u64,
         data: Bytes,
         /// The term in which the leader decided on it.
@@ -43,7 +42,6 @@ pub enum Input {
     ChangeAsLeader {
         /// The change. Its ID is the ticket.
         change: ConfChange,
-        /// The term in which the leader decided on it.
         term: Term,
         /// The `members_at` of the status on which the decision was based.
         members_at: RaftIndex,
@@ -59,12 +57,10 @@ pub enum Input {
     HurryReads,
     /// A message has arrived from another member. A malformed one is rejected.
     Message(Message),
-    /// A message could not be delivered to the given member.
     Unreachable(MemberId),
     /// The transfer of the snapshot for a [`MsgSnap`](api::raftpb::MessageType::MsgSnap) has finished.
     SnapshotStatus {
         to: MemberId,
-        /// Whether it arrived and was accepted.
         delivered: bool,
     },
     /// Transfers leadership to this voter. [`Status`](crate::Status) shows the progress.
@@ -88,7 +84,6 @@ pub enum Input {
     SnapshotTaken {
         index: RaftIndex,
         term: Term,
-        /// The members as of that index.
         conf_state: ConfState,
     },
     /// Discards in-memory entries up to this index, except those after the snapshot and those that a

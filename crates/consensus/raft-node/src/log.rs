@@ -57,12 +57,10 @@ impl Log {
         log
     }
 
-    /// Returns the index of the last compacted entry.
     pub(crate) fn compacted(&self) -> u64 {
         self.compacted.0
     }
 
-    /// Returns the index of the snapshot that is offered to followers.
     pub(crate) fn snapshot_index(&self) -> u64 {
         self.snapshot.index
     }

@@ -75,12 +75,10 @@ pub struct Node {
     heartbeats: BTreeMap<u64, u64>,
     /// The members that a leader asks first to confirm a read.
     responders: fewer::Responders,
-    /// The state that was last reported.
     reported: (Term, MemberId, Role),
 }
 
 impl Node {
-    /// Creates a node that continues from its recovered state.
     pub fn new(config: Config, recovered: Recovered) -> Result<Node, Error> {
         let (log, applied) = recover::recover(recovered, Pace::new(config.catch_up_rate))?;
         let raft_config = RaftConfig {

@@ -5,7 +5,6 @@ use api::{
     raftpb::{ConfState, Entry, HardState, Message, Snapshot},
 };
 
-/// The current role of a member in Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
     #[default]
@@ -20,7 +19,6 @@ pub enum Role {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
     Term(Term),
-    /// The leader or this member's role has changed.
     SoftState {
         /// The leader, or 0 if it is unknown.
         leader: MemberId,
@@ -79,7 +77,6 @@ pub enum Output {
         /// The proposer's ID for this proposal.
         ticket: u64,
     },
-    /// A message from another member was rejected.
     Refused {
         /// The sender that the message names.
         from: MemberId,
@@ -87,7 +84,6 @@ pub enum Output {
     },
 }
 
-/// The reason why a peer's message was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("message is for another member")]

@@ -67,7 +67,6 @@ impl Proposals {
         batch
     }
 
-    /// Takes the oldest membership change.
     pub(crate) fn take_conf_change(&mut self) -> Option<Entry> {
         let entry = self.conf_changes.pop_front()?.entry;
         self.bytes -= payload_len(&entry);

@@ -11,7 +11,6 @@ use crate::convert::{Raft, Storage};
 /// The upper bound of the timeouts that raft-rs draws.
 pub(crate) const UNSEEDED_MAX: usize = usize::MAX;
 
-/// The seeded generator and the current timeout.
 #[derive(Debug)]
 pub(crate) struct ElectionTimeout {
     random: SplitMix64,

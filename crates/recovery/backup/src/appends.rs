@@ -28,7 +28,6 @@ pub struct Append {
     pub time_ms: u64,
 }
 
-/// The most recent appends of a member.
 #[derive(Debug, Default)]
 pub struct Appends {
     recent: VecDeque<Append>,
@@ -37,7 +36,6 @@ pub struct Appends {
 }
 
 impl Appends {
-    /// Records that entries are being appended now.
     pub fn record(&mut self, entries: &[Entry], time_ms: u64) {
         for run in entries.chunk_by(|a, b| a.term == b.term) {
             let (first, last) = (RaftIndex(run[0].index), RaftIndex(run[run.len() - 1].index));

@@ -10,16 +10,13 @@ use crate::{
     names::{self, Base, History, Idle, Object, Proof},
 };
 
-/// All objects of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
-    /// The timelines, oldest first.
     pub histories: BTreeMap<History, Contents>,
     /// The markers of all timelines; see [`crate::lineage`].
     pub markers: BTreeSet<Marker>,
 }
 
-/// The objects of one timeline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
     /// The complete full backups, oldest first, with the sizes of their snapshots.
@@ -31,7 +28,6 @@ pub struct Contents {
     pub segments: BTreeMap<names::Segment, u64>,
     /// The verification markers, oldest first.
     pub proofs: BTreeSet<Proof>,
-    /// Its idle markers, oldest first.
     pub idle: BTreeSet<Idle>,
 }
 

@@ -12,7 +12,6 @@ pub const VERSION: u32 = 1;
 pub struct Info {
     pub version: u32,
     pub cluster_id: String,
-    /// The member that took the snapshot.
     pub member_id: String,
     /// The last entry in the snapshot.
     pub index: u64,
@@ -27,7 +26,6 @@ pub struct Info {
     pub bytes: u64,
     /// The SHA-256 of the stored bytes, in hexadecimal.
     pub sha256: String,
-    /// The oxetcd release that took the snapshot.
     pub release: String,
     /// The member's `--max-learners`, which affects how entries are applied.
     #[serde(default = "one")]

@@ -46,7 +46,6 @@ pub enum Kind {
     Unrelated,
 }
 
-/// The kinds as they appear in object names.
 const KINDS: [(Kind, &str); 8] = [
     (Kind::First, "first"),
     (Kind::Continued, "continued"),
@@ -111,11 +110,9 @@ pub struct RecoveryPoint {
     pub term: Term,
     /// The last entry that the survivor knew to be committed.
     pub committed: RaftIndex,
-    /// The survivor's revision.
     pub revision: i64,
 }
 
-/// The information in a marker's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fact {
     /// The fingerprint of the keys that the timeline is encrypted for; 0 if it is not encrypted.
@@ -301,7 +298,6 @@ impl Catalog {
     }
 }
 
-/// Whether a timeline has a full backup or a segment.
 pub(crate) fn has_data(contents: &Contents) -> bool {
     !(contents.bases.is_empty() && contents.segments.is_empty())
 }

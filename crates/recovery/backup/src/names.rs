@@ -68,7 +68,6 @@ pub struct Proof {
 /// distinguishes a cluster without writes from one whose writes were not uploaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Idle {
-    /// The last entry.
     pub index: RaftIndex,
     /// The time, in Unix milliseconds.
     pub time_ms: u64,
@@ -82,7 +81,6 @@ impl Idle {
     }
 }
 
-/// A parsed object name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Object {
     /// The snapshot of a full backup.
@@ -198,7 +196,6 @@ impl Proof {
 }
 
 impl Segment {
-    /// Returns whether this segment has all entries of `other`.
     pub fn covers(&self, other: &Segment) -> bool {
         self.first <= other.first && other.last <= self.last
     }

@@ -22,7 +22,6 @@ use crate::{
     segment::CLOCK_STEP_MS,
 };
 
-/// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
     /// The state after the last entry in the backup.
@@ -32,7 +31,6 @@ pub enum Target {
     Time(u64),
     /// The first state that has this revision.
     Revision(i64),
-    /// The state after this Raft entry.
     Index(RaftIndex),
 }
 
@@ -40,7 +38,6 @@ pub enum Target {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     pub history: History,
-    /// The full backup to start from.
     pub base: Base,
     /// The size of its snapshot.
     pub base_bytes: u64,
@@ -64,7 +61,6 @@ impl Plan {
         self.base_bytes + self.segments.iter().map(|(_, bytes)| bytes).sum::<u64>()
     }
 
-    /// Returns the last entry in the objects.
     pub fn end(&self) -> RaftIndex {
         self.segments.last().map_or(self.base.index, |(segment, _)| segment.last)
     }
@@ -84,7 +80,6 @@ impl Plan {
         revisions.fold(self.base.revision, i64::max)
     }
 
-    /// Returns the restore point at the end of the objects.
     pub fn end_point(&self) -> Point {
         let (index, revision, time_ms) = (self.end(), self.end_revision(), self.end_ms());
         Point { timeline: self.history, index, revision, time_ms }
@@ -92,7 +87,6 @@ impl Plan {
 }
 
 impl Target {
-    /// Returns whether a restore point is not later than the target.
     fn is_at_or_after(self, point: &Point) -> bool {
         match self {
             Target::Latest => true,

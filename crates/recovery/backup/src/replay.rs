@@ -41,7 +41,6 @@ const COMPACTION_BATCH: usize = 10_000;
 /// The members' settings that affect how entries are applied, from the `info.json` of a full backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// `--max-learners`.
     pub max_learners: usize,
     /// Whether lease checkpoints are stored regardless of the cluster version.
     pub store_checkpoints: bool,
@@ -102,7 +101,6 @@ impl ReplayError {
     }
 }
 
-/// How far a replay has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The last entry that was applied.
@@ -111,7 +109,6 @@ pub struct Progress {
     pub revision: i64,
     /// The time of the last timestamp, or the target time once it is reached, in Unix milliseconds.
     pub time_ms: u64,
-    /// The number of entries that were applied.
     pub entries: u64,
     /// The number of recorded hashes that were compared and matched.
     pub hashes: u64,
@@ -127,7 +124,6 @@ pub struct Progress {
 pub struct Change<'a> {
     /// The entry. The state before the change is the one after the preceding index.
     pub index: RaftIndex,
-    /// The revision of the changes.
     pub revision: i64,
     /// When the leader received the write, in Unix milliseconds.
     pub time_ms: u64,
@@ -212,7 +208,6 @@ impl Replay {
         self.progress
     }
 
-    /// Returns the restore point that the replay is at.
     pub fn point(&self) -> Point {
         let Progress { index, revision, time_ms, .. } = self.progress;
         Point { timeline: self.timeline, index, revision, time_ms }
@@ -318,7 +313,6 @@ impl Replay {
         PlanError::Unreachable { target: self.target, reason, nearest: Box::new(nearest) }.into()
     }
 
-    /// Returns the `HashKV` of the current state.
     pub fn hash(&self) -> Result<HashKv, ReplayError> {
         self.hash_at(0)
     }

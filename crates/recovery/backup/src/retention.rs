@@ -25,7 +25,6 @@ const DAY_MS: u64 = 24 * 3_600_000;
 /// interval is a jump of the clock or a shutdown.
 const INTERVAL_MAX_MS: u64 = 3 * DAY_MS;
 
-/// The retention periods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keep {
     /// Every point in time of this many milliseconds can be restored.
@@ -44,7 +43,6 @@ impl Default for Keep {
 struct Ages {
     /// The current time and those of the full backups before it, each with its age.
     points: BTreeMap<u64, u64>,
-    /// The age of each full backup.
     bases: BTreeMap<(History, Base), u64>,
 }
 

@@ -26,7 +26,6 @@ pub struct Earlier {
     pub time_ms: u64,
 }
 
-/// Returns the revision that corresponds to a time.
 pub fn of_clock(now_ms: u64) -> i64 {
     after(now_ms.saturating_sub(EPOCH_MS))
 }
@@ -41,7 +40,6 @@ pub fn start(catalog: &Catalog, earlier: Option<Earlier>, now_ms: u64) -> i64 {
     above(highest(catalog), earlier, now_ms)
 }
 
-/// Returns the highest revision that a backup shows.
 pub fn highest(catalog: &Catalog) -> i64 {
     catalog.histories.keys().map(|timeline| catalog.last_revision(*timeline)).max().unwrap_or(0)
 }

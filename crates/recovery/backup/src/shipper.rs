@@ -69,7 +69,6 @@ const HASHES_MAX: usize = 16;
 /// A longer interval between two ticks is a stall, during which Raft may not have run either.
 const TICK_MAX_MS: u64 = 200;
 
-/// The shipper of one member.
 #[derive(Debug, Default)]
 pub struct Shipper {
     settings: Settings,
@@ -100,7 +99,6 @@ pub struct Shipper {
     point_listed_ms: u64,
     /// The timeline that this member writes.
     line: Option<Line>,
-    /// Segments that are being uploaded.
     puts: Vec<Put>,
     /// Uploaded segments, until a listing must show them.
     stored: VecDeque<Stored>,
@@ -278,7 +276,6 @@ impl Shipper {
         self.calls.forget_line();
     }
 
-    /// Lists the backup, if that is due.
     fn list(&mut self, now_ms: u64, out: &mut Vec<Request>) {
         let is_audit = self.audit_at_ms <= now_ms;
         let has_news = self.writes()
@@ -295,7 +292,7 @@ impl Shipper {
             return;
         }
         let is_placed = self.line.as_ref().map_or(!self.writes(), |line| self.has_base(line));
-        // Newer timelines have later names, so a listing from the own one on shows them too.
+        // Newer timelines have later names, so a listing that starts at this cluster's shows them too.
         let own = self.status.history.filter(|_| is_placed && !is_audit);
         let after = own.map(|own| self.list_from(own)).unwrap_or_default();
         let limit_ms = if own.is_some() { self.settings.request_ms } else { self.settings.base_ms };

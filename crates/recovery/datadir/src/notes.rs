@@ -42,7 +42,6 @@ impl Note for Order {
     const PATH: &str = "member/oxetcd.recover";
 }
 
-/// The reason why a member has not carried out its recovery order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Failure(pub String);
 

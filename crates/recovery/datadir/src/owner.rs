@@ -28,12 +28,10 @@ const FILE_CAPABILITIES: CapabilitySet = CapabilitySet::CHOWN
     .union(CapabilitySet::DAC_READ_SEARCH)
     .union(CapabilitySet::FOWNER)
     .union(CapabilitySet::FSETID);
-/// The maximum number of supplementary groups that are read.
 const GROUPS_MAX: usize = 65_536;
 /// An invalid ID, with which [`set_fs_ids`] only reads the current one.
 const NO_ID: u32 = u32::MAX;
 
-/// The file system identity of a thread.
 #[derive(Clone)]
 struct Identity {
     uid: u32,

@@ -11,7 +11,6 @@ use anyhow::{Context, Result};
 use backend::engine::{DATA_NAME, DB_NAME, STORE_NAME};
 use rustix::fs::{Access, AtFlags, CWD};
 
-/// The WAL directory of a member without `--wal-dir`.
 pub(crate) const DEFAULT_WAL: &str = "member/wal";
 
 #[derive(Clone, Debug)]
@@ -49,7 +48,6 @@ impl DataDir {
         &self.wal
     }
 
-    /// Returns the WAL directory if the caller has specified it.
     pub(crate) fn named_wal(&self) -> Option<&Path> {
         self.is_wal_named.then_some(self.wal.as_path())
     }
@@ -80,7 +78,6 @@ impl DataDir {
         command
     }
 
-    /// Returns the remedy for a corrupt backend.
     pub fn rebuild_advice(&self) -> String {
         format!(
             "to replace the backend with a copy from a healthy peer, run `{}` while the member is \

@@ -17,7 +17,6 @@ use crate::place::{At, DataDir, files_below, is_accessible, quoted, staged};
 /// Free space for marker files, `.snap` files and directories.
 const SMALL_FILES_BYTES: u64 = 1_000_000;
 
-/// An operation on a data dir.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repair {
     /// Starts a new cluster from a copy of the backend.

@@ -22,7 +22,6 @@ use crate::{
 #[serde(default)]
 pub struct TlsFiles {
     pub ca: Option<PathBuf>,
-    /// The certificate and its key.
     pub key_pair: Option<(PathBuf, PathBuf)>,
     /// Whether the members generate self-signed certificates, which cannot be verified.
     pub auto_tls: bool,
@@ -62,9 +61,7 @@ pub struct Record {
     /// The user that the member runs as.
     pub(crate) uid: u32,
     gid: u32,
-    /// The files for peer URLs.
     pub peer_tls: TlsFiles,
-    /// The files for client URLs.
     pub client_tls: TlsFiles,
     /// The backup. Earlier releases did not record it.
     #[serde(default)]

@@ -142,12 +142,10 @@ impl Staged {
         }
     }
 
-    /// Returns the new `member/snap`.
     pub fn snap(&self) -> PathBuf {
         self.place_of(&self.0.snap())
     }
 
-    /// Returns the new WAL directory.
     pub fn wal(&self) -> PathBuf {
         self.place_of(self.0.wal())
     }

@@ -33,7 +33,6 @@ use crate::{
 const GET_MAX_BYTES: u64 = 512 << 20;
 /// The lowest rate at which buffers and proxies are expected to pass on an upload.
 const SLOWEST_BYTES_PER_S: u64 = 256 << 10;
-/// The number of concurrent deletions.
 const DELETES_AT_ONCE: usize = 8;
 /// How often a write is tried when it conflicts with another one that never completes.
 const CONFLICT_ATTEMPTS: u32 = 4;
@@ -68,7 +67,6 @@ struct Inner {
     /// Whether the server supports conditional writes. Some S3-compatible servers reject the condition,
     /// and some ignore it.
     supports_conditions: OnceLock<bool>,
-    /// Whether the server has demanded checksums on uploads.
     needs_checksums: AtomicBool,
 }
 
@@ -355,7 +353,6 @@ impl Bucket {
         self.inner.place.provider == Provider::Directory
     }
 
-    /// The directory of a `file://` URL.
     pub(crate) fn directory(&self) -> std::path::PathBuf {
         std::path::Path::new("/").join(&self.inner.place.prefix)
     }

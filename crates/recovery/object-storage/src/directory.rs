@@ -33,7 +33,6 @@ struct Staged {
     target: PathBuf,
 }
 
-/// The permissions and the owner of new files and directories.
 #[derive(Clone, Copy)]
 struct Access {
     mode: u32,

@@ -20,7 +20,6 @@ pub enum Kind {
     NoBucket,
     /// The credentials or the decryption key are missing or wrong.
     Keys,
-    /// The credentials lack a permission.
     Denied,
     /// Object lock, a hold or a retention policy keeps the object.
     Locked,
@@ -28,14 +27,11 @@ pub enum Kind {
     Clock,
     /// The server cannot be reached, or the TLS handshake failed.
     Unreachable,
-    /// There was no response in time.
     Timeout,
     /// The provider cannot serve the request now.
     Busy,
     Full,
-    /// An object is corrupt or truncated.
     Corrupt,
-    /// An object exceeds a size limit.
     TooLarge,
     Other,
 }
@@ -58,7 +54,6 @@ impl Error {
     }
 }
 
-/// The operation that an error is about.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attempt<'a> {
     /// Such as `read`.

@@ -19,7 +19,6 @@ use crate::{
 
 const REPEATED: &str = "the listing is incomplete, because the server repeats a name";
 
-/// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
     /// Its name, without the URL's prefix.

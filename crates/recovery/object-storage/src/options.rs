@@ -23,13 +23,11 @@ impl Options {
         Options { variables: texts.collect(), asks_machine: true }
     }
 
-    /// Sets an environment variable.
     pub fn with(mut self, name: &str, value: &str) -> Options {
         self.variables.insert(name.to_owned(), value.to_owned());
         self
     }
 
-    /// Like the options of a process that has no variables.
     #[cfg(test)]
     pub(crate) fn of_empty_process() -> Options {
         Options { variables: HashMap::new(), asks_machine: true }

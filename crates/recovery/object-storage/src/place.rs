@@ -26,7 +26,6 @@ pub(crate) enum Given {
     WebIdentity,
     /// The endpoint that EKS pod identity or ECS provides to a container.
     Container,
-    /// The instance metadata service.
     Instance,
     /// Requests are not signed.
     Anonymous,
@@ -51,7 +50,6 @@ pub(crate) struct Place {
     pub(crate) insecure_skip_verify: bool,
     /// The kind of server-side encryption.
     pub(crate) sse: Option<String>,
-    /// The key for server-side encryption.
     pub(crate) kms_key: Option<String>,
     /// How long an operation may go without progress, not counting the allowance for its size.
     pub(crate) timeout: Duration,
@@ -59,7 +57,6 @@ pub(crate) struct Place {
     pub(crate) credentials_file: Option<PathBuf>,
     /// The section of Amazon's credentials file.
     pub(crate) profile: Option<String>,
-    /// The Azure storage account.
     pub(crate) account: Option<String>,
 }
 

@@ -22,7 +22,6 @@ use crate::{
     store::PAUSES,
 };
 
-/// The number of bytes that are read from a file at once.
 const FILE_CHUNK_BYTES: usize = 256 << 10;
 
 type Chunk = Result<Option<Bytes>, Error>;

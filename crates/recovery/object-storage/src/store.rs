@@ -27,7 +27,6 @@ const RETRIES: usize = 4;
 /// has the original signature, which servers accept for 15 minutes.
 const RETRY_AGE_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// The library's handles for one bucket.
 pub(crate) struct Store {
     pub(crate) objects: Arc<dyn ObjectStore>,
     /// For S3, the same store with a checksum on each upload.

@@ -22,7 +22,6 @@ pub struct Fence {
     /// The recoveries that led to it. Members of etcd and of earlier releases do not report any.
     #[serde(default)]
     pub recoveries: Vec<Recovery>,
-    /// The peer URLs of its members.
     #[serde(default)]
     pub peer_urls: Vec<String>,
     /// The client URLs of its voters.

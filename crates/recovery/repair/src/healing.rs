@@ -34,7 +34,6 @@ pub struct Request {
     pub cluster: u64,
     /// The member's previous ID, or 0 for an empty member.
     pub member: u64,
-    /// The member's peer URLs.
     pub urls: Vec<String>,
     /// Only checks whether the next step is possible.
     pub dry_run: bool,
@@ -57,7 +56,6 @@ pub enum Answer {
     Gone,
 }
 
-/// The leader's next action for a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     Propose(ConfChange),

@@ -37,7 +37,6 @@ impl<'a> Log<'a> {
         Ok(Log::of(fs, dir, &Wal::read_keeping(fs, dir, &at, Keep::NONE)?))
     }
 
-    /// Describes a WAL that the caller has opened.
     pub fn of(fs: &'a dyn Fs, dir: &Path, read: &wal::Recovered) -> Log<'a> {
         let (index, term) = read.outline.last();
         Log {

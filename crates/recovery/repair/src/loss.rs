@@ -73,7 +73,6 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Reads the WAL in `dir`.
     pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Summary, wal::Error> {
         let log = Log::read(fs, dir)?;
         Summary::of(log.position(log.first).unwrap_or_default(), log.entries(log.first))

@@ -92,7 +92,6 @@ impl Plan {
     }
 }
 
-/// The reason why a recovery is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("the cluster has quorum")]
@@ -233,7 +232,6 @@ pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refus
     Ok(Plan { order, certain: survivor.commit, ahead: ahead.collect(), salvages })
 }
 
-/// The reason why an order is cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Outdated {
     #[error("the recovery was cancelled, because enough members have returned to form a quorum")]

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::standing::{Peer, Position};
 
-/// The number of recoveries that are remembered.
 const KEPT_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +42,6 @@ pub struct Recovery {
     pub removed: usize,
 }
 
-/// A former member that may rejoin.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expected {
     /// The member's identity in the old cluster. `is_learner` is set if it must remain a learner.

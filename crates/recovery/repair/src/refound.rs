@@ -44,7 +44,6 @@ pub enum Error {
     Snapshot(#[from] wal::snap::Error),
 }
 
-/// The location of the new member's WAL.
 pub struct NewLog<'a> {
     pub fs: Arc<dyn Fs>,
     /// The WAL directory, which is created.

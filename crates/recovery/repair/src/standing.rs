@@ -50,7 +50,6 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Returns whether any of `urls` is one of its peer URLs.
     pub fn is_at(&self, urls: &[String]) -> bool {
         self.urls.iter().any(|url| urls.contains(url))
     }
@@ -75,7 +74,6 @@ impl From<&Peer> for Member {
     }
 }
 
-/// The state of a member's process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum State {
     /// It does not take part in Raft. Its data dir was read, by a tool or by its own process.
@@ -92,7 +90,6 @@ pub enum State {
 pub enum Activity {
     /// It is about to recover the cluster, unless it finds that another member does.
     Claiming,
-    /// It is recovering the cluster.
     Recovering,
     /// It is corrupt and has asked to be replaced.
     Healing,
@@ -176,7 +173,6 @@ pub struct Standing {
     /// Whether its process runs with `--self-heal`.
     #[serde(default)]
     pub self_heal: bool,
-    /// What its process is doing.
     #[serde(default)]
     pub activity: Activity,
     /// Why that activity makes no progress; empty if it does.
@@ -303,7 +299,6 @@ impl Standing {
         self.removed = members.removed().map(|id| id.0).collect();
     }
 
-    /// Records a fault, unless there is one already.
     pub fn note(&mut self, fault: Fault) {
         self.fault.get_or_insert(fault);
     }

@@ -44,7 +44,6 @@ pub enum Error {
 /// The part of a tail that was not applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tail {
-    /// The last entry that is applied.
     pub applied: u64,
     /// The number of writes after it.
     pub uncertain: u64,
@@ -66,7 +65,6 @@ impl Tail {
     }
 }
 
-/// How far a tail is applied.
 #[derive(Clone, Copy, Debug)]
 pub enum Until {
     /// As long as the entries are known to be committed.

@@ -37,7 +37,6 @@ const AHEAD: usize = 8;
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 42;
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Why an object cannot be used.
 pub(crate) enum Fault {
     /// The object no longer exists, as after a merge. Other objects may have its entries.
     Gone(String),
@@ -129,7 +128,6 @@ impl Fetch {
         &self.bucket
     }
 
-    /// Lists the backup.
     pub fn catalog(&self) -> Result<Catalog, Failure> {
         Ok(Catalog::read(self.list(names::ROOT)?))
     }

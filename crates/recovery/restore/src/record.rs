@@ -23,7 +23,6 @@ const PREFIX: &str = "restores/";
 /// Another member can join a restore for this long.
 const JOIN_MS: u64 = 24 * 3_600_000;
 
-/// The record of one restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) number: u32,
@@ -48,7 +47,6 @@ impl Fetch {
 }
 
 impl Record {
-    /// Reads the newest record, if there is one.
     pub(crate) fn newest(fetch: &Fetch) -> Result<Option<Record>, Failure> {
         let names = fetch.list(PREFIX)?;
         let names = || names.iter().filter_map(|(name, _)| name.strip_prefix(PREFIX));
@@ -100,7 +98,6 @@ impl Record {
         fetch.put(&(self.object_of(member) + ".begun"), Default::default()).map(drop)
     }
 
-    /// Records that a member was restored.
     pub(crate) fn add_member(&self, fetch: &Fetch, member: &str) -> Result<(), Failure> {
         fetch.put(&self.object_of(member), Default::default()).map(drop)
     }

@@ -76,7 +76,6 @@ impl<'a> Route<'a> {
         }
     }
 
-    /// Applies segments up to the target.
     pub(crate) fn apply(
         &mut self,
         replay: &mut Replay,

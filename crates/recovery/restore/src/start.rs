@@ -17,7 +17,6 @@ use crate::{Fetch, now_ms, record::Record};
 /// How often a restore reads the records again after a concurrent restore has written one.
 const ATTEMPTS: usize = 3;
 
-/// The member that is being restored.
 pub struct NewMember<'a> {
     pub name: &'a str,
     /// The flags that select its state.

@@ -107,14 +107,12 @@ impl State {
         Ok(State { progress, corrupt: route.corrupt, backend, _directory: None })
     }
 
-    /// Opens the key space for reading.
     pub fn keys(&self) -> Result<Keys, Failure> {
         let opened = Store::open(self.backend.clone()).map_err(Failure::error)?;
         Ok(Keys(opened.store))
     }
 }
 
-/// The key space of a [`State`].
 pub struct Keys(Store);
 
 impl Keys {

@@ -12,7 +12,6 @@ pub(super) struct InlinePolicy {
     entries_max: usize,
     /// The number of light steps since the last heavy one.
     light_steps: u32,
-    /// Whether the inline mode was chosen last.
     chosen: Option<bool>,
 }
 

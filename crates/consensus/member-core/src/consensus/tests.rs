@@ -8,7 +8,6 @@ use raft_node::{Config, Recovered};
 use super::*;
 use crate::snapshots;
 
-/// A runner that only records its jobs.
 #[derive(Default)]
 struct Recorder(Vec<String>);
 

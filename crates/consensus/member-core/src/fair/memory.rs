@@ -9,7 +9,6 @@ const GUARANTEED_BYTES: usize = 64 << 10;
 /// Requests up to this size are still granted when larger ones of the same connection are not.
 pub const SMALL_BYTES: usize = 32 << 10;
 
-/// The purpose of memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     /// A lease renewal or a health check. These may exceed the budget by a sixteenth.

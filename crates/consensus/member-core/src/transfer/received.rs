@@ -23,7 +23,6 @@ use crate::apply::At;
 
 /// The prefix of temporary files. etcd removes the same files when it starts.
 const TEMPORARY: &str = "tmp";
-/// The suffix of a complete database.
 const DATABASE: &str = ".snap.db";
 /// Writeback is started after this many bytes. A single sync of the whole file at the end would stall
 /// every other user of the disk.
@@ -152,7 +151,6 @@ fn invalid(reason: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
 }
 
-/// The open file of a received database.
 pub struct Source {
     file: Box<dyn File>,
     len: u64,
@@ -172,7 +170,6 @@ impl backend::bbolt::Source for Source {
     }
 }
 
-/// Opens a bbolt file without comparing it with a checksum.
 pub fn open_unverified(fs: &dyn Fs, path: &Path) -> io::Result<Db<Source>> {
     let file = fs.open(path, OpenMode::Read)?;
     Db::open(Source { len: file.len()?, file }).map_err(invalid)

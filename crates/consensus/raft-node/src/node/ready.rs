@@ -179,7 +179,6 @@ impl Node {
         }
     }
 
-    /// Returns this member's positions in the Raft log.
     pub fn positions(&self) -> Positions {
         let log = &self.raw.raft.raft_log;
         Positions {
@@ -193,7 +192,6 @@ impl Node {
         }
     }
 
-    /// Returns whether this member is the leader.
     pub(super) fn leads(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }

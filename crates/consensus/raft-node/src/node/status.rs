@@ -10,7 +10,6 @@ use crate::{
     progress::Positions,
 };
 
-/// A node's Raft state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     pub id: MemberId,
@@ -20,10 +19,8 @@ pub struct Status {
     pub role: Role,
     /// The leader, or 0 if it is unknown.
     pub leader: MemberId,
-    /// The target of this leader's leadership transfer.
     pub transferee: Option<MemberId>,
     pub positions: Positions,
-    /// The term of its last entry.
     pub last_term: Term,
     /// The first entry in memory.
     pub first: RaftIndex,
@@ -51,7 +48,6 @@ pub struct PeerProgress {
     pub learner: bool,
     /// The last entry known to be on its disk.
     pub matched: RaftIndex,
-    /// The next entry to send.
     pub next: RaftIndex,
     pub state: ReplicationState,
     /// Whether it has responded within the current election timeout.
@@ -61,7 +57,6 @@ pub struct PeerProgress {
 }
 
 impl Node {
-    /// Counts the message if it is a member's heartbeat response.
     pub(super) fn count_heartbeat(&mut self, message: &Message) {
         if message.msg_type == MessageType::MsgHeartbeatResponse
             && self.raw.raft.prs().get(message.from).is_some()

@@ -19,7 +19,6 @@ struct Chaos {
     network: Network,
     random: SplitMix64,
     seed: u64,
-    /// Whether members are added and removed.
     reconfigures: bool,
     proposed: u64,
     /// The leader of each term.
@@ -198,7 +197,7 @@ impl Chaos {
         self.network.ticks(100);
         let leader =
             self.network.members.iter().find(|(_, m)| m.node.status().role == Role::Leader);
-        let leader = *leader.unwrap_or_else(|| panic!("seed {}: nobody leads", self.seed)).0;
+        let leader = *leader.unwrap_or_else(|| panic!("seed {}: there is no leader", self.seed)).0;
         self.network.propose(leader, "last");
         self.network.ticks(5);
         self.check();

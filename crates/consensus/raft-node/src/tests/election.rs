@@ -54,7 +54,7 @@ fn a_leader_that_steps_down_is_replaced_by_another() {
     assert_eq!((status.role, status.leader, status.term), (Role::Follower, MemberId(0), term));
     network.isolate(leader);
     network.ticks(40);
-    let next = network.leader().expect("the others elect somebody");
+    let next = network.leader().expect("the others elect a leader");
     assert_ne!(next, leader);
     network.heal();
     network.propose(next, "a");

@@ -71,7 +71,6 @@ impl Machine {
     }
 }
 
-/// A pending disk write.
 enum Write {
     Save { ready: u64, hard_state: Option<HardState>, entries: Vec<Entry>, must_sync: bool },
     Restore(Snapshot),
@@ -108,7 +107,6 @@ impl Member {
         Member::start(config(id, seed), disk, Machine::default())
     }
 
-    /// Starts a member that joins a running cluster.
     pub(crate) fn join(id: u64, seed: u64) -> Member {
         Member::start(config(id, seed), Disk::default(), Machine::default())
     }
@@ -139,7 +137,6 @@ impl Member {
         member
     }
 
-    /// Crashes, and restarts from the disk.
     pub(crate) fn restart(self, seed: u64) -> Member {
         self.crash(seed, 0)
     }
@@ -263,7 +260,6 @@ impl Member {
         }
     }
 
-    /// Replaces the log and the state machine with a snapshot.
     fn replace(&mut self, snapshot: &Snapshot) {
         let metadata = snapshot.metadata.as_ref().expect("a restored snapshot is described");
         let (payloads, removed) = decode(&snapshot.data);
@@ -278,7 +274,6 @@ impl Member {
         self.disk.start = (RaftIndex(metadata.index), Term(metadata.term));
     }
 
-    /// Applies the oldest queued batch of committed entries.
     pub(crate) fn apply_one_batch(&mut self) {
         let entries = self.commits.pop_front().expect("a batch is waiting");
         self.apply(entries);

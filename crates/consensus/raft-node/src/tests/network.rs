@@ -14,9 +14,7 @@ pub(crate) struct Network {
     pub(crate) members: BTreeMap<u64, Member>,
     /// The links, as sender and receiver, that lose all messages.
     pub(crate) cut: BTreeSet<(u64, u64)>,
-    /// The message types that are lost on all links.
     pub(crate) lose: BTreeSet<i32>,
-    /// Whether senders receive the status of their snapshots.
     pub(crate) report_snapshots: bool,
     pub(crate) in_flight: VecDeque<Message>,
     seed: u64,
@@ -36,7 +34,6 @@ impl Network {
         }
     }
 
-    /// Starts a new cluster and elects a leader.
     pub(crate) fn led(ids: &[u64], seed: u64) -> Network {
         let mut network = Network::found(ids, seed);
         network.elect();
@@ -57,7 +54,6 @@ impl Network {
         self.act(id, Input::Propose { ticket: 0, data: data.into() });
     }
 
-    /// Delivers messages until none is left.
     pub(crate) fn deliver(&mut self) {
         self.deliver_and(|_| {});
     }
@@ -121,7 +117,6 @@ impl Network {
         }
     }
 
-    /// Ticks until a majority follows one leader.
     pub(crate) fn elect(&mut self) -> u64 {
         for _ in 0..200 {
             self.tick();
@@ -174,12 +169,10 @@ impl Network {
         self.members.insert(id, member.crash(self.seed, done));
     }
 
-    /// Adds a member with an empty log.
     pub(crate) fn join(&mut self, id: u64) {
         self.members.insert(id, Member::join(id, self.seed));
     }
 
-    /// Asserts that all members have applied exactly `payloads`.
     #[track_caller]
     pub(crate) fn assert_payloads(&self, payloads: &[&str]) {
         for (id, member) in &self.members {

@@ -23,7 +23,6 @@ impl Span {
 }
 
 impl Catalog {
-    /// Returns the spans of all timelines, oldest first.
     pub fn spans(&self) -> Vec<Span> {
         self.spans_of(&self.histories.keys().copied().collect::<Vec<_>>())
     }

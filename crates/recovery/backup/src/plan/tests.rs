@@ -49,7 +49,6 @@ fn catalog(of: &[Written<'_>]) -> Catalog {
     Catalog::read(names.into_iter().map(|name| (name, 10)))
 }
 
-/// Formats a plan's full backup and segments, or its error.
 fn show(plan: Result<Plan, PlanError>) -> String {
     let plan = match plan {
         Ok(plan) => plan,

@@ -12,7 +12,6 @@ use crate::{
     segment::{Mark, SAMPLING_MS, TOLERANCE_MS},
 };
 
-/// The search for a point in time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seek {
     target_ms: u64,
@@ -27,7 +26,6 @@ pub(super) struct Seek {
     is_coarse: bool,
 }
 
-/// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
     /// The current state is the one at the target.

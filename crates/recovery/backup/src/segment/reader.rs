@@ -87,7 +87,6 @@ impl Segment {
         self.cluster
     }
 
-    /// Returns the entry before the first one.
     pub fn before(&self) -> Joint {
         self.before
     }
@@ -173,7 +172,6 @@ fn read_frame(rest: &mut Bytes) -> Result<Read, String> {
     Ok(Read::Frame(frame))
 }
 
-/// Fails unless `entry` directly follows `last`.
 fn follows(entry: &Entry, last: Joint) -> Result<(), String> {
     if last.index.0.checked_add(1) != Some(entry.index) {
         return Err(format!("entry {} does not follow {last}", entry.index));

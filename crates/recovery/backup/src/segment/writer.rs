@@ -15,7 +15,6 @@ use super::{CRC_BYTES, HEADER_BYTES, Joint, MAGIC, Mark, VERSION, kind, without_
 /// The maximum size of an entry's frame, excluding the entry's data.
 const ENTRY_EXTRA_BYTES: usize = 36;
 
-/// A segment that is being written, in memory.
 #[derive(Debug)]
 pub struct Writer {
     bytes: Vec<u8>,

@@ -14,7 +14,6 @@ use crate::{
 /// The purpose of a request.
 #[derive(Debug)]
 pub(super) enum Call {
-    /// A listing of the names after `after`.
     List {
         began_ms: u64,
         after: String,
@@ -67,7 +66,6 @@ impl Call {
     }
 }
 
-/// The requests in flight, with their deadlines.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     last: u64,
@@ -75,7 +73,6 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    /// Issues a request and remembers its purpose.
     pub(super) fn ask(&mut self, call: Call, work: Work, deadline_ms: u64, out: &mut Vec<Request>) {
         self.last += 1;
         self.open.insert(self.last, (call, deadline_ms));
@@ -102,7 +99,6 @@ impl Calls {
         self.open.values().any(|(call, _)| is(call))
     }
 
-    /// When the listing in flight began.
     pub(super) fn listing_since(&self) -> Option<u64> {
         self.open.values().find_map(|(call, _)| match call {
             Call::List { began_ms, .. } => Some(*began_ms),
@@ -110,7 +106,6 @@ impl Calls {
         })
     }
 
-    /// Whether a request of this kind is in flight.
     pub(super) fn has(&self, aspect: Aspect) -> bool {
         self.any(|call| call.aspect() == aspect)
     }

@@ -179,7 +179,6 @@ impl Shipper {
             .is_none_or(|line| segment.last <= line.presumed || line.read.contains(segment))
     }
 
-    /// The oldest segments that are all confirmed.
     pub(super) fn confirmed_prefix<'a>(&self, layers: &'a Layers) -> &'a [(Segment, u64)] {
         let count = layers.outer.iter().take_while(|(it, _)| self.is_confirmed(it)).count();
         &layers.outer[..count]

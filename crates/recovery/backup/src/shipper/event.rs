@@ -13,7 +13,6 @@ use crate::{
     plan::Plan,
 };
 
-/// An input of the shipper.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// The current state of the Raft log. It is sent ten times per second, and is also the
@@ -135,7 +134,6 @@ pub enum Answer {
     Listing(Vec<(String, u64)>),
     /// This segment is corrupt. The text is the error message.
     Damaged(Segment, String),
-    /// The operation has succeeded.
     Done,
     /// The storage has accepted a segment, in this form.
     Stored(Bytes),

@@ -74,7 +74,6 @@ impl Errors {
         self.0.get(&aspect).map(|failing| &failing.error[..])
     }
 
-    /// The longest series of failures of one kind.
     pub(super) fn in_a_row(&self) -> u64 {
         self.0.values().map(|failing| failing.count).max().unwrap_or(0)
     }

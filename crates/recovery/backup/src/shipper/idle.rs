@@ -19,11 +19,9 @@ const LISTED_MAX: usize = 100;
 /// The markers of the current period without writes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Idling {
-    /// The latest confirmation.
     confirmed: Idle,
     /// The time of the first confirmation.
     since_ms: u64,
-    /// The time of the last marker that was sent.
     sent_ms: Option<u64>,
     /// The last marker that the storage has accepted.
     stored: Option<Object>,
@@ -72,7 +70,6 @@ impl Shipper {
         self.calls.ask(Call::Idle(Some(marker)), work, now_ms + self.settings.request_ms, out);
     }
 
-    /// Returns whether a marker is being uploaded.
     pub(super) fn is_marking_idle(&self) -> bool {
         self.calls.any(|call| matches!(call, Call::Idle(Some(_))))
     }

@@ -37,7 +37,7 @@ pub(super) struct Identity {
     pub(super) own: BTreeSet<History>,
     /// Timelines that were shown to hold entries of another Raft log.
     pub(super) foreign: BTreeSet<History>,
-    /// An own timeline that must not be continued.
+    /// A timeline of this cluster that must not be continued.
     closed: Option<History>,
     /// For timelines that are ahead of the Raft log: their last entry, and since when (in `led_ms`).
     pub(super) doubts: BTreeMap<History, (RaftIndex, u64)>,
@@ -49,7 +49,7 @@ pub(super) struct Identity {
     pub(super) key: u64,
     /// The operator wants the next timeline to supersede all others.
     pub(super) accepts: bool,
-    /// The timelines that compete with the own one to be the latest state.
+    /// The timelines that compete with this cluster's for the latest state.
     pub(super) rivals: Vec<History>,
 }
 
@@ -76,7 +76,6 @@ enum Verdict {
     Purged,
     /// The Raft log does not have the entry yet.
     Later,
-    /// The entry is being read.
     Reading,
 }
 
@@ -122,7 +121,7 @@ impl Shipper {
         self.list_at_ms = self.list_at_ms.min(now_ms + RETRY_MS);
     }
 
-    /// Compares the segments that others have added to the own timeline, because a clone of this cluster passes
+    /// Compares the segments that others have added to this timeline, because a clone of this cluster passes
     /// the comparison at the point where it was copied. Returns whether all match; `None` while reading.
     fn review_other_writers(&mut self, now_ms: u64, out: &mut Vec<Request>) -> Option<bool> {
         let Some(line) = &self.line else { return Some(true) };
@@ -236,7 +235,6 @@ impl Shipper {
         }
     }
 
-    /// Records that the WAL no longer has an entry.
     pub(super) fn purged(&mut self, index: RaftIndex) {
         self.first = self.first.max(index.next());
         self.state.first = self.state.first.max(self.first);
@@ -291,7 +289,7 @@ impl Shipper {
         let catalog = &self.listing.catalog;
         let lineage = catalog.lineage(timeline);
         let current = self.status.history.map(|own| catalog.lineage(own)).unwrap_or_default();
-        // A timeline of another Raft log can share an ancestor with the own one.
+        // A timeline of another Raft log can share an ancestor with this cluster's.
         !self.identity.foreign.contains(&timeline)
             && !lineage.is_disjoint(&self.identity.own)
             && self.rejected().intersection(&lineage).all(|other| current.contains(other))

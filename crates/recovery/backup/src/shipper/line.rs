@@ -28,7 +28,6 @@ pub(super) struct Line {
     /// The last timestamp and revision that were written.
     time_ms: u64,
     revision: i64,
-    /// When the last segment was cut.
     cut_ms: u64,
     /// The markers that must exist, and when missing ones may be uploaded again.
     pub(super) markers: BTreeSet<Marker>,
@@ -43,13 +42,11 @@ pub(super) struct Line {
     pub(super) read: BTreeSet<names::Segment>,
     /// The segments that were uploaded since the last listing, as they are stored.
     pub(super) recent: Vec<(names::Segment, Bytes)>,
-    /// When they were last combined.
     pub(super) combined_ms: Option<u64>,
     /// The last listing showed a full backup.
     had_base: bool,
 }
 
-/// A segment that is being uploaded.
 #[derive(Clone, Debug)]
 pub(super) struct Put {
     pub(super) name: names::Segment,
@@ -160,7 +157,6 @@ impl Shipper {
         self.line.as_ref().map(|line| first.unwrap_or(line.next.index).min(line.next.index))
     }
 
-    /// Whether the written timeline has a full backup.
     pub(super) fn has_base(&self, line: &Line) -> bool {
         let contents = self.listing.catalog.histories.get(&line.history);
         contents.is_some_and(|contents| !contents.bases.is_empty())
@@ -397,7 +393,6 @@ impl Shipper {
     }
 }
 
-/// The entry that a segment ends with.
 pub(super) fn joint_of(segment: &names::Segment) -> Joint {
     Joint { index: segment.last, term: segment.term, crc: Some(segment.crc) }
 }

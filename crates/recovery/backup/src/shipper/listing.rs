@@ -71,7 +71,6 @@ impl Listing {
     }
 }
 
-/// See [`Listing::layers`].
 #[derive(Debug, Default)]
 pub(super) struct Layers {
     /// The segments that no other covers, in order, with their sizes.

@@ -22,7 +22,6 @@ use crate::{
 /// The maximum number of stamps, 10 MB. That is 14 hours at five writes per second. Under full load, stamps
 /// are merged, and remain within the tolerance for half an hour.
 const STAMPS_MAX: usize = 250_000;
-/// The maximum number of samples of the revision.
 const SAMPLES_MAX: usize = 36_000;
 /// The error that an exact timestamp may have.
 const ERROR_MS: u64 = TOLERANCE_MS / 2;
@@ -55,7 +54,6 @@ struct Stamp {
     until_ms: u64,
 }
 
-/// The timestamps of one segment.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Timestamps {
     /// The number of entries that belong in the segment. It ends early where the clock went back.
@@ -83,7 +81,6 @@ impl Timestamps {
 }
 
 impl Notes {
-    /// Takes the appends since the last call.
     pub(super) fn appended(&mut self, appends: Vec<Append>) {
         self.unchecked.extend(appends);
     }
@@ -93,7 +90,6 @@ impl Notes {
         self.is_clock_wrong = is_wrong;
     }
 
-    /// Notes the current state of the Raft log.
     pub(super) fn note(&mut self, state: &LogState) {
         if self.revisions.back().is_none_or(|(_, revision)| *revision < state.revision) {
             // The revision advances during a batch, and the applied index only after it.
@@ -198,7 +194,6 @@ impl Notes {
         Some(RaftIndex(later.first.0 - 1))
     }
 
-    /// Forgets the entries before an index.
     pub(super) fn forget_before(&mut self, index: RaftIndex) {
         self.stamps.drain(..self.stamps.partition_point(|stamp| stamp.last < index));
         let oldest = self.stamps.front().map_or(self.term, |stamp| stamp.term.min(self.term));

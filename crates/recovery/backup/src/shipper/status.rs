@@ -61,13 +61,11 @@ pub struct Status {
     pub bases: u64,
     /// Segments that were merged into larger ones.
     pub merged: u64,
-    /// Objects deleted.
     pub deleted: u64,
     /// Deletions that were refused because the object is locked.
     pub refused: u64,
     /// How often uploaded objects turned out to be missing or corrupt.
     pub lost: u64,
-    /// The last such loss.
     pub last_loss: String,
     /// Timelines started.
     pub histories: u64,
@@ -79,7 +77,6 @@ pub struct Status {
     pub last_error: String,
 }
 
-/// What a shipper is doing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Doing {
     /// It has not listed the backup yet.
@@ -91,7 +88,6 @@ pub enum Doing {
     Joining,
     /// The timeline has no full backup yet.
     Beginning,
-    /// It uploads segments.
     Shipping,
     /// The WAL has outgrown its limit and is being purged; a new timeline will start.
     Overflowing,
@@ -169,7 +165,6 @@ impl Aspect {
         self.texts().0
     }
 
-    /// Returns the advice for the operator.
     pub fn remedy(self) -> &'static str {
         self.texts().2
     }

@@ -48,7 +48,6 @@ struct Bench {
     /// One letter for each request so far.
     asked: String,
     traffic: Traffic,
-    /// The content of new entries.
     data: Bytes,
     /// How far the member's clock is ahead, and whether the storage reports its own.
     ahead_ms: i64,
@@ -128,7 +127,6 @@ impl Bench {
         }
     }
 
-    /// The names of the current problems.
     fn problems(&self) -> Vec<&'static str> {
         self.shipper.status().problems.iter().map(|problem| problem.aspect.name()).collect()
     }

@@ -27,7 +27,6 @@ const DELETE_PROBE: usize = 8;
 /// The time allowed for each deletion.
 const DELETE_MS: u64 = 20;
 
-/// The state of the background work.
 #[derive(Debug, Default)]
 pub(super) struct Upkeep {
     /// The whole prefix was listed since retention last ran.
@@ -65,7 +64,6 @@ impl Upkeep {
 }
 
 impl Shipper {
-    /// Starts the background work that is due.
     pub(super) fn start_upkeep(&mut self, layers: &Layers, now_ms: u64, out: &mut Vec<Request>) {
         let Some(line) = self.line.as_ref().filter(|_| self.state.leads && !self.is_stopping)
         else {

@@ -51,7 +51,6 @@ enum Service {
     Instance { url: String },
 }
 
-/// Provides the credentials that requests are signed with.
 #[derive(Debug)]
 pub(crate) struct AmazonKeys {
     source: Source,

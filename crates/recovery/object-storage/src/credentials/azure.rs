@@ -19,7 +19,6 @@ use crate::{
     requests::{Client, Failure},
 };
 
-/// Azure's instance metadata service.
 const METADATA: &str = "http://169.254.169.254";
 
 const CONNECTION: &str = "AZURE_STORAGE_CONNECTION_STRING";
@@ -40,7 +39,6 @@ enum Source {
     },
 }
 
-/// Provides the credentials that requests carry.
 #[derive(Debug)]
 pub(crate) struct AzureKeys {
     source: Source,

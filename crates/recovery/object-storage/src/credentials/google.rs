@@ -30,7 +30,6 @@ enum Source {
     Instance { url: String },
 }
 
-/// Provides the tokens that requests carry.
 #[derive(Debug)]
 pub(crate) struct GoogleKeys {
     source: Source,

@@ -42,7 +42,6 @@ pub(crate) use google::GoogleKeys;
 const METADATA_LIMIT: Duration = Duration::from_secs(2);
 /// The time limit for other services that issue credentials.
 const FETCH_LIMIT: Duration = Duration::from_secs(10);
-/// The pauses before the retries of a request for credentials.
 const RETRY_PAUSES: [Duration; 3] =
     [Duration::from_millis(200), Duration::from_millis(500), Duration::from_secs(1)];
 /// The time after which no retry starts, so that the failure is reported before the operation that
@@ -67,7 +66,6 @@ fn asks_metadata(place: &Place, options: &Options) -> bool {
     options.asks_machine && matches!(place.credentials, Some(Given::Instance))
 }
 
-/// Credentials with their lifetime.
 struct Fresh<T> {
     keys: Arc<T>,
     /// When to fetch them again.
@@ -88,7 +86,6 @@ impl<T> Fresh<T> {
         Fresh { end: Some(Instant::now() + RENEW_BEFORE - FILE_INTERVAL), ..Fresh::of_file(keys) }
     }
 
-    /// Credentials that expire after `time`.
     fn lasting(keys: T, time: Duration) -> Fresh<T> {
         // No provider grants more than a day, and an invalid lifetime must not overflow.
         let time = time.min(Duration::from_secs(24 * 3600));
@@ -98,7 +95,6 @@ impl<T> Fresh<T> {
     }
 }
 
-/// The current credentials.
 struct Renewed<T> {
     kept: Mutex<Option<Fresh<T>>>,
 }
@@ -180,7 +176,6 @@ fn read_file(path: &Path) -> Result<String, Failure> {
     go_text::encoding::decode(&bytes).map_err(|why| failed(format!("{}: {why}", path.display())))
 }
 
-/// Explains an error from one of the library's providers.
 fn reason(error: &object_store::Error) -> String {
     match (crate::error::failure(error), error) {
         (Some(failure), _) => failure.to_string(),

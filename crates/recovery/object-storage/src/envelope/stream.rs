@@ -13,7 +13,6 @@ use crate::error::{Error, Kind};
 /// The largest zstd window, as a power of two. Every level up to 19 stays within these 8 MiB, which a
 /// reader must allocate.
 const WINDOW_LOG_MAX: u32 = 23;
-/// The number of bytes that are read from the source at once.
 const BUFFER: usize = 128 << 10;
 /// Limits of an age header, which allow several hundred recipients. `age` has none of its own, and
 /// parses the whole header again for each line.
@@ -62,7 +61,6 @@ impl<W: Write> Sealer<W> {
         Ok(Sealer { encoder })
     }
 
-    /// Writes the remaining data and the end of the object.
     pub fn finish(self) -> io::Result<W> {
         match self.encoder.finish()? {
             Target::Plain(target) => Ok(target),

@@ -15,7 +15,6 @@ pub(crate) struct ServerClock {
 }
 
 impl ServerClock {
-    /// Reads the headers of a response that has just arrived.
     pub(super) fn of(headers: &HeaderMap) -> Option<ServerClock> {
         let date = DateTime::parse_from_rfc2822(headers.get(DATE)?.to_str().ok()?).ok()?;
         // The header is rounded down to whole seconds.

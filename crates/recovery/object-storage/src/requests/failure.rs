@@ -44,7 +44,6 @@ impl Failure {
         Failure::Cut(format!("the connection was interrupted: {reason}"))
     }
 
-    /// Whether the request may succeed if it is sent again.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Failure::Refused(refusal) => is_transient(refusal.status),
@@ -71,14 +70,12 @@ fn is_transient(status: StatusCode) -> bool {
     busy.contains(&status) || status.is_server_error() && !never.contains(&status)
 }
 
-/// An error response.
 #[derive(Debug, thiserror::Error)]
 #[error("{status}{}{code}{}{message}", if code.is_empty() { "" } else { ", " }, if message.is_empty() { "" } else { ": " })]
 pub(crate) struct Refusal {
     pub(crate) status: StatusCode,
     /// The error code, such as `NoSuchBucket`; may be empty.
     pub(crate) code: String,
-    /// The error message; may be empty.
     pub(crate) message: String,
     /// The bucket's region, if the response names it.
     pub(crate) region: Option<String>,
@@ -139,13 +136,11 @@ impl Refusal {
             && (self.code == "InvalidRequest" || self.names_checksum())
     }
 
-    /// Whether the server mentions a checksum.
     pub(crate) fn names_checksum(&self) -> bool {
         let text = format!("{} {}", self.code, self.message).to_lowercase();
         text.contains("md5") || text.contains("checksum")
     }
 
-    /// Whether the server does not support conditional writes.
     pub(crate) fn lacks_conditions(&self) -> bool {
         self.status == StatusCode::NOT_IMPLEMENTED || self.code == "NotImplemented"
     }

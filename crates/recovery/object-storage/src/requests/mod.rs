@@ -49,12 +49,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size limit for the response to a batch of one deletion.
 const BATCH_MAX_BYTES: usize = 64 << 10;
 
-/// The settings of connections.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trust {
     /// The CA bundle that verifies the server. The default is the system's.
     pub(crate) ca: Option<PathBuf>,
-    /// Whether any certificate is accepted.
     pub(crate) skip_verify: bool,
     /// The variables that may name a proxy.
     pub(crate) options: Options,
@@ -170,7 +168,6 @@ impl Client {
     }
 }
 
-/// Reads a response body of at most `limit` bytes.
 pub(crate) async fn collect(body: HttpResponseBody, limit: usize) -> Result<Bytes, Failure> {
     let body = Limited::new(body, limit).collect().await;
     Ok(body.map_err(|error| Failure::Cut(format!("cannot read the response: {error}")))?.to_bytes())

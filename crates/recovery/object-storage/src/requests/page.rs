@@ -12,7 +12,6 @@ use super::Failure;
 /// The size limit of a page. A thousand names of a thousand bytes take a tenth of it.
 pub(super) const MAX_BYTES: usize = 16 << 20;
 
-/// A request for a page.
 pub(super) struct Listing {
     is_azure: bool,
     /// The continuation token that it carries.

@@ -18,7 +18,6 @@ use crate::{progress::Progress, requests::Failure};
 /// The number of bytes of an upload that a connection is given at once.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The server that a connection leads to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Origin {
     scheme: tls::Scheme,
@@ -42,7 +41,6 @@ impl Origin {
     }
 }
 
-/// Opens and reuses connections.
 pub(super) struct Pool {
     connector: tls::Connector,
     proxy: Option<tls::Proxy>,

@@ -26,16 +26,13 @@ use tokio::{net::TcpListener, task::JoinSet};
 
 use super::skip;
 
-/// A fault that affects one request.
 #[derive(Clone, Debug)]
 pub(crate) enum Fault {
     /// The response has this status, error code and message.
     Error(u16, &'static str, &'static str),
     /// The response is this text, with status 200.
     Text(&'static str),
-    /// The response has this `Date` header.
     Date(&'static str),
-    /// There is no response.
     Hang,
     /// The connection closes before the request is executed.
     CutBefore,
@@ -51,7 +48,6 @@ pub(crate) enum Fault {
     SlowText(Duration, String),
     /// The clock advances by this much for each MiB of the request that is read.
     SlowUpload(Duration),
-    /// The response is a web page with status 200.
     WebPage,
 }
 
@@ -67,7 +63,6 @@ struct State {
     /// Whether uploads need checksums, as on Amazon S3 with a default Object Lock retention. Otherwise they
     /// are rejected, as by some compatible servers.
     requires_checksums: bool,
-    /// The last request with its body.
     last: Option<(http::request::Parts, Bytes)>,
     /// Fixed responses, by the prefix of the request line.
     pages: HashMap<String, String>,
@@ -129,7 +124,6 @@ impl Server {
         self.state.lock().knows_no_conditions = true;
     }
 
-    /// Makes the server ignore the conditions of writes.
     pub(crate) fn ignore_conditions(&self) {
         self.state.lock().ignores_conditions = true;
     }

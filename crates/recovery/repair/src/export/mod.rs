@@ -59,7 +59,6 @@ pub use plan::{NEWEST, OLDEST, Target, check_v2_keys, release_of};
 const UNFINISHED_DB: &str = "tmp-export-db";
 const UNFINISHED_SNAP: &str = "tmp-export-snap";
 
-/// The files of a member.
 pub struct Files {
     fs: Arc<dyn Fs>,
     snap_dir: PathBuf,
@@ -80,7 +79,6 @@ pub struct Exported {
     pub release: Version,
     /// The last entry in the database, and the writes that are only in the WAL.
     pub tail: Tail,
-    /// The size of the database.
     pub bytes: u64,
 }
 

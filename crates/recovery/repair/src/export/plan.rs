@@ -19,7 +19,6 @@ use crate::export::error::Error;
 
 /// The oldest supported target. It is the last release with v2 keys and without a storage version.
 pub const OLDEST: Version = Version { major: 3, minor: 5, patch: 0 };
-/// The newest supported target.
 pub const NEWEST: Version = Version { major: 3, minor: 7, patch: 0 };
 
 /// The etcd that will start from the data dir.

@@ -50,7 +50,6 @@ const DISK_FULL: &str = "the disk has too little free space for etcd's database"
 const USES_V2: &str = "the v2 API is enabled or has data, which etcd 3.6 and later do not support";
 const NOT_WRITTEN: &str = "etcd's database has not been written yet";
 
-/// The settings that decide when the file is renewed.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// A small database is not renewed before an ordinary Raft snapshot would be due, which is after this
@@ -96,11 +95,9 @@ pub struct Facts {
     pub applied: RaftIndex,
     /// The release of etcd that the cluster version allows.
     pub release: Version,
-    /// Whether the v2 API is enabled or has data.
     pub uses_v2: bool,
     /// The logical size of the backend.
     pub size: u64,
-    /// The free space on the disk of the backend.
     pub free_bytes: u64,
     /// Whether the WAL must be kept small.
     pub is_disk_low: bool,
@@ -114,7 +111,6 @@ pub trait Member {
     /// Tells consensus which snapshots it may record, after all backend commits that were reported
     /// so far.
     fn set_recording(&mut self, recording: Recording);
-    /// Commits the applied entries to the backend.
     fn flush(&mut self);
     /// Called after each chunk of a file of `total` bytes. It may pause, or cancel with an error.
     fn pace(&mut self, view: &dyn ReadTx, bytes: u64, total: u64) -> io::Result<()>;
@@ -141,7 +137,6 @@ pub struct Database {
     pub release: Version,
 }
 
-/// Maintains etcd's database.
 pub struct Mirror {
     fs: Arc<dyn Fs>,
     snap_dir: PathBuf,
