@@ -2,6 +2,7 @@
 
 use api::{
     etcdserverpb::{InternalAuthenticateRequest, InternalRaftRequest, PutRequest, RequestHeader},
+    ids::ClusterId,
     raftpb::EntryType,
 };
 use bytes::Bytes;
