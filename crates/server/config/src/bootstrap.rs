@@ -103,7 +103,7 @@ impl Config {
     /// The history that automatic compaction keeps: a plain number counts hours or, in mode
     /// `revision`, revisions. The error is etcd's.
     pub fn auto_compaction_retention(&self) -> Result<Retention, String> {
-        let text = match self.auto_compaction_retention.as_str() {
+        let text = match self.auto_compaction_retention_text.as_str() {
             "" => "0",
             text => text,
         };
@@ -303,7 +303,7 @@ mod tests {
             let (mode, text) = (mode.to_string(), text.to_string());
             let config = Config {
                 auto_compaction_mode: mode,
-                auto_compaction_retention: text,
+                auto_compaction_retention_text: text,
                 ..Config::default()
             };
             config.auto_compaction_retention()

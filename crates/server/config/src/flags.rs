@@ -6,46 +6,22 @@
 //!
 //! Source: the flags that etcd 3.7.1 registers, and the older names that 3.4 to 3.6 manifests pass.
 
-mod backup;
-mod cluster;
 mod kind;
-mod member;
-mod observe;
 mod older;
 mod row;
-mod security;
 mod shared;
-mod tuning;
+mod table;
 
 pub(crate) use self::kind::Kind;
 pub(crate) use self::row::{Agreement, Flag, Group, Status};
+pub use self::table::Config;
 use go_text::number::truth;
 
 use crate::meant;
-use crate::settings::Config;
-
-const TABLES: [&[Flag]; 16] = [
-    member::MEMBER,
-    cluster::CLUSTERING,
-    cluster::DISCOVERY,
-    security::CLIENT,
-    security::PEER,
-    security::SHARED,
-    security::AUTH,
-    observe::MONITORING,
-    observe::CONSOLE,
-    observe::LOGGING,
-    observe::TRACING,
-    backup::BACKUP,
-    tuning::FEATURES,
-    tuning::UNSAFE,
-    tuning::INVOCATION,
-    older::OLDER,
-];
 
 /// Every flag, in the order of `--help`.
 pub(crate) fn all() -> impl Iterator<Item = &'static Flag> {
-    TABLES.into_iter().flatten()
+    table::FLAGS.iter().chain(older::OLDER)
 }
 
 /// The flag of this name.
@@ -60,8 +36,7 @@ pub(crate) fn is_alias(name: &str) -> bool {
 
 /// Whether the flag is about the certificates of one side, which the file has in sections.
 pub(crate) fn is_certificate(flag: &Flag) -> bool {
-    let tables = [security::CLIENT, security::PEER];
-    tables.into_iter().flatten().any(|row| row.name == flag.name)
+    matches!(flag.field, "client_tls" | "peer_tls")
 }
 
 impl Config {
@@ -141,8 +116,8 @@ impl Flag {
     pub(crate) fn shown(&self, config: &mut Config) -> String {
         match self.kind {
             Kind::Bool(field) => field(config).to_string(),
-            Kind::Int(_, field) => field(config).to_string(),
-            Kind::Uint(_, field) => field(config).to_string(),
+            Kind::Int(field, _) => field(config).to_string(),
+            Kind::Uint(field, _) => field(config).to_string(),
             Kind::Uint32(field) => field(config).to_string(),
             Kind::Text(field) | Kind::Choice(field, _) => field(config).clone(),
             Kind::Duration(field) => field(config).to_string(),

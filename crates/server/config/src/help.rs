@@ -36,7 +36,7 @@ pub(crate) fn flags_help() -> String {
         }
         out += &format!("  --{} '{}'\n", flag.name, default(flag));
         let text = match flag.status {
-            Status::Built(note) => format!("{} {note}", flag.help),
+            Status::Supported(note) => format!("{} {note}", flag.help),
             Status::Harmless(note) => format!("{} No effect: {note}", flag.help),
             Status::Extension | Status::Alias => format!("{} (oxetcd only)", flag.help),
         };

@@ -9,6 +9,8 @@
 //! Invariants: parsing has no side effects other than reading the configuration file, and a flag is
 //! never ignored without a reason in the table.
 
+#![forbid(unsafe_code)]
+
 mod argv;
 mod bootstrap;
 mod env;

@@ -113,7 +113,7 @@ impl AuditConfig {
 impl Config {
     /// Returns the clients in `--client-weights` with their weights.
     pub fn client_weights(&self) -> impl Iterator<Item = (String, u32)> {
-        WEIGHTS.list("client-weights", &self.client_weights).into_iter().flatten()
+        WEIGHTS.list("client-weights", &self.client_weight_pairs).into_iter().flatten()
     }
 
     /// Returns the quotas of `--quota-prefixes`. The error names the flag and the cause.
@@ -134,7 +134,7 @@ impl Config {
 pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> {
     let (quotas, audit) = (config.prefix_quotas()?, config.audit.filters()?);
     let quotas = quotas.iter().map(|quota| String::from_utf8_lossy(&quota.pattern).into_owned());
-    let weights = WEIGHTS.list("client-weights", &config.client_weights)?;
+    let weights = WEIGHTS.list("client-weights", &config.client_weight_pairs)?;
     let lists = [
         ("quota-prefixes", quotas.collect()),
         ("client-weights", weights.into_iter().map(|(client, _)| client).collect()),

@@ -83,8 +83,8 @@ fn description(flag: &Flag) -> String {
         help += " **Same on all members.**";
     }
     match flag.status {
-        Status::Built("") | Status::Alias => help,
-        Status::Built(note) => format!("{help} **Differs from etcd:** {note}"),
+        Status::Supported("") | Status::Alias => help,
+        Status::Supported(note) => format!("{help} **Differs from etcd:** {note}"),
         Status::Harmless(note) => format!("{help} **No effect:** {note}"),
         Status::Extension => format!("{help} **oxetcd only.**"),
     }

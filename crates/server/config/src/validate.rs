@@ -264,7 +264,7 @@ fn check_times(config: &Config) -> Result<(), String> {
 /// Warns of a time where revisions are counted. etcd takes its nanoseconds for revisions, so that
 /// nothing is ever compacted; members that run so go on running.
 fn check_retention(config: &Config, notices: &mut Vec<Notice>) {
-    let text = config.auto_compaction_retention.as_str();
+    let text = config.auto_compaction_retention_text.as_str();
     let is_time =
         text.parse::<i64>().is_err() && GoDuration::parse(text).is_ok_and(|time| !time.is_zero());
     if config.auto_compaction_mode == "revision" && is_time {

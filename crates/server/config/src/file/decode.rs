@@ -122,11 +122,11 @@ impl<'a> Decoder<'a> {
                 Value::Bool(on) => *target(self.config) = on,
                 _ => return Err(mismatch("bool")),
             },
-            Kind::Int(go_type, target) => {
+            Kind::Int(target, go_type) => {
                 let number = number(go_type, i64::MIN, i64::MAX as u64)?;
                 *target(self.config) = i64::try_from(number).expect(limited);
             }
-            Kind::Uint(go_type, target) => {
+            Kind::Uint(target, go_type) => {
                 *target(self.config) = u64::try_from(number(go_type, 0, u64::MAX)?).expect(limited);
             }
             Kind::Uint32(target) => {

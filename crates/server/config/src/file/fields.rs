@@ -143,9 +143,9 @@ pub(crate) const FIELDS: &[Field] = fields! {
     "discovery-config.client.keepalive-timeout", "ConfigSpec.Config",
     Value(Kind::Duration(|c| &mut c.discovery.keepalive_timeout));
     "discovery-config.client.max-request-bytes", "ConfigSpec.Config",
-    Value(Kind::Int("int", |c| &mut c.discovery.max_request_bytes));
+    Value(Kind::Int(|c| &mut c.discovery.max_request_bytes, "int"));
     "discovery-config.client.max-recv-bytes", "ConfigSpec.Config",
-    Value(Kind::Int("int", |c| &mut c.discovery.max_recv_bytes));
+    Value(Kind::Int(|c| &mut c.discovery.max_recv_bytes, "int"));
     "discovery-config.client.secure", "ConfigSpec.Config", Section("clientv3.SecureConfig");
     "discovery-config.client.secure.cert", "SecureConfig.Config",
     Value(Kind::Text(|c| &mut c.discovery.cert));

@@ -15,9 +15,9 @@ type Field<T> = fn(&mut Config) -> &mut T;
 pub(crate) enum Kind {
     Bool(Field<bool>),
     /// Go's `int` and `int64`; the text is the Go type.
-    Int(&'static str, Field<i64>),
+    Int(Field<i64>, &'static str),
     /// Go's `uint` and `uint64`; the text is the Go type.
-    Uint(&'static str, Field<u64>),
+    Uint(Field<u64>, &'static str),
     /// Go's `uint32`, whose errors are those of `strconv`.
     Uint32(Field<u32>),
     Text(Field<String>),
@@ -47,8 +47,8 @@ impl Kind {
         let worded = |error: NumberError| error.flag_text().to_string();
         match self {
             Kind::Bool(field) => *field(config) = number::truth(text).ok_or("parse error")?,
-            Kind::Int(_, field) => *field(config) = number::int(text, 0).map_err(worded)?,
-            Kind::Uint(_, field) => {
+            Kind::Int(field, _) => *field(config) = number::int(text, 0).map_err(worded)?,
+            Kind::Uint(field, _) => {
                 *field(config) = number::uint(text, 0, u64::MAX).map_err(worded)?
             }
             Kind::Uint32(field) => {

@@ -59,7 +59,7 @@ impl Group {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
     /// Works as in etcd, except for the difference that the text describes, if any.
-    Built(&'static str),
+    Supported(&'static str),
     /// Accepted without effect; the text explains why that is safe.
     Harmless(&'static str),
     /// Exists only in oxetcd.
@@ -67,9 +67,6 @@ pub(crate) enum Status {
     /// An earlier name of an extension, accepted everywhere without a warning.
     Alias,
 }
-
-/// The status of a flag that works exactly as in etcd.
-pub(super) const AS_IN_ETCD: Status = Status::Built("");
 
 /// Whether the members of a cluster must have the same value for a flag.
 #[derive(Clone, Copy)]
@@ -86,6 +83,8 @@ pub(crate) enum Agreement {
 /// One flag.
 pub(crate) struct Flag {
     pub(crate) name: &'static str,
+    /// The field or section of [`Config`] that holds the value. Empty for an older name.
+    pub(crate) field: &'static str,
     pub(crate) kind: Kind,
     pub(crate) group: Group,
     pub(crate) help: &'static str,
@@ -93,19 +92,65 @@ pub(crate) struct Flag {
     pub(crate) agreement: Agreement,
 }
 
-/// Makes the rows of one group: `"name", kind, status, "help";`. An [`Agreement`] may follow the help.
-macro_rules! rows {
-    (@agreement) => { $crate::flags::row::Agreement::Own };
-    (@agreement $agreement:expr) => { $agreement };
-    ($group:expr; $($name:literal, $kind:expr, $status:expr, $help:literal $(, $agreement:expr)?;)*) => {
-        &[$($crate::flags::row::Flag {
+/// Generates the list `FLAGS`, the struct `Config`, its defaults, and an accessor for each field.
+/// Rows are listed under their [`Group`], and have one of two forms:
+///
+/// ```text
+/// "flag-name" => field: Type = default, Kind, Status, "Help.";
+/// "flag-name" => section.field, Kind, Status, "Help.";
+/// ```
+///
+/// The first form declares a field of `Config`. The second refers to a field of a *section*: a struct
+/// that other crates take as a whole, and that has its own defaults. The [`Kind`] is written without
+/// its first argument. An [`Agreement`] may follow the help.
+macro_rules! flags {
+    (
+        sections { $($section:ident: $section_type:ty,)* }
+        $($group:ident {$(
+            $name:literal => $field:ident $(.$inner:ident)? $(: $type:ty = $default:expr)?,
+            $kind:ident $(($argument:expr))?, $status:expr, $help:literal $(, $agreement:expr)?;
+        )*})*
+    ) => {
+        pub(super) const FLAGS: &[Flag] = &[$($(Flag {
             name: $name,
-            kind: $kind,
-            group: $group,
+            field: stringify!($field),
+            kind: Kind::$kind(|config| &mut config.$field $(.$inner)? $(, $argument)?),
+            group: Group::$group,
             help: $help,
             status: $status,
-            agreement: $crate::flags::row::rows!(@agreement $($agreement)?),
-        }),*]
+            agreement: flags!(@agreement $($agreement)?),
+        },)*)*];
+
+        /// The configuration of one server. The default is that of a server without any flags.
+        #[derive(Clone, Debug, PartialEq)]
+        pub struct Config {
+            $(pub(crate) $section: $section_type,)*
+            $($($(pub(crate) $field: $type,)?)*)*
+        }
+
+        impl Default for Config {
+            fn default() -> Config {
+                Config {
+                    $($section: Default::default(),)*
+                    $($($($field: $default,)?)*)*
+                }
+            }
+        }
+
+        impl Config {
+            $(flags!(@get Section $section: $section_type);)*
+            $($($(flags!(@get $kind $field: $type);)?)*)*
+        }
     };
+    (@agreement) => { Own };
+    (@agreement $agreement:expr) => { $agreement };
+    // Booleans, numbers and durations are returned by value, and everything else by reference.
+    (@get Bool $($row:tt)*) => { flags!(@copy $($row)*); };
+    (@get Int $($row:tt)*) => { flags!(@copy $($row)*); };
+    (@get Uint $($row:tt)*) => { flags!(@copy $($row)*); };
+    (@get Uint32 $($row:tt)*) => { flags!(@copy $($row)*); };
+    (@get Duration $($row:tt)*) => { flags!(@copy $($row)*); };
+    (@get $kind:ident $field:ident: $type:ty) => { pub fn $field(&self) -> &$type { &self.$field } };
+    (@copy $field:ident: $type:ty) => { pub fn $field(&self) -> $type { self.$field } };
 }
-pub(super) use rows;
+pub(super) use flags;
