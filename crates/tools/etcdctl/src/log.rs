@@ -1,7 +1,7 @@
 //! Lines about what goes wrong on the way, on standard error, in the JSON form of etcdctl's log.
 
 use std::{
-    fmt::{Debug, Write as _},
+    fmt::Debug,
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -18,19 +18,23 @@ use tracing::{
 /// The name that the client's lines bear.
 const CLIENT: &str = "etcd-client";
 
-/// Writes one line.
-pub(crate) fn line(level: &str, message: &str, fields: &[(&str, &str)]) {
+/// Writes a line that starts with the level and the time, followed by what `rest` adds.
+fn write(level: &str, rest: impl FnOnce(&mut Object<'_>)) {
     let mut text = String::new();
     json::object(&mut text, |o| {
         o.text_always("level", level);
         o.text_always("ts", &timestamp(SystemTime::now()));
-        o.text_always("msg", message);
-        for (name, value) in fields {
-            o.text_always(name, value);
-        }
+        rest(o);
     });
     text.push('\n');
     logging::to_stderr(&text);
+}
+
+pub(crate) fn line(level: &str, message: &str, fields: &[(&str, &str)]) {
+    write(level, |o| {
+        o.text_always("msg", message);
+        fields.iter().for_each(|(name, value)| o.text_always(name, value));
+    });
 }
 
 /// Sends what the client library logs to standard error: `ETCD_CLIENT_DEBUG` names the level, else
@@ -58,18 +62,10 @@ impl Subscriber for Lines {
     }
 
     fn event(&self, event: &Event<'_>) {
-        let mut fields = Fields::default();
-        event.record(&mut fields);
-        let mut text = String::new();
-        json::object(&mut text, |o| {
-            o.text_always("level", &event.metadata().level().as_str().to_lowercase());
-            o.text_always("ts", &timestamp(SystemTime::now()));
+        write(&event.metadata().level().as_str().to_lowercase(), |o| {
             o.text_always("logger", CLIENT);
-            o.text_always("msg", &fields.message);
-            fields.others.iter().for_each(|(name, value)| value.write(o, name));
+            event.record(&mut Fields(o));
         });
-        text.push('\n');
-        logging::to_stderr(&text);
     }
 
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
@@ -82,46 +78,25 @@ impl Subscriber for Lines {
     fn exit(&self, _: &span::Id) {}
 }
 
-enum Value {
-    Text(String),
-    Number(String),
-}
+/// Adds the fields of an event to a line. The macros of `tracing` record the message first.
+struct Fields<'a, 'b>(&'a mut Object<'b>);
 
-impl Value {
-    fn write(&self, o: &mut Object<'_>, name: &str) {
-        match self {
-            Value::Text(text) => o.text_always(name, text),
-            Value::Number(number) => o.number_always(name, number),
-        }
-    }
-}
-
-#[derive(Default)]
-struct Fields {
-    message: String,
-    others: Vec<(&'static str, Value)>,
-}
-
-impl Visit for Fields {
+impl Visit for Fields<'_, '_> {
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.others.push((field.name(), Value::Text(value.to_owned())));
+        self.0.text_always(field.name(), value);
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
-        self.others.push((field.name(), Value::Number(value.to_string())));
+        self.0.number_always(field.name(), value);
     }
 
     fn record_i64(&mut self, field: &Field, value: i64) {
-        self.others.push((field.name(), Value::Number(value.to_string())));
+        self.0.number_always(field.name(), value);
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        let mut text = String::new();
-        write!(text, "{value:?}").expect("a String takes everything");
-        match field.name() {
-            "message" => self.message = text,
-            name => self.others.push((name, Value::Text(text))),
-        }
+        let name = if field.name() == "message" { "msg" } else { field.name() };
+        self.0.text_always(name, &format!("{value:?}"));
     }
 }
 
