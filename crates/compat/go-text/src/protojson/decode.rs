@@ -8,13 +8,12 @@ use base64::{
 };
 use prost::encoding::{self, WireType};
 
+use super::encode::DEPTH_MAX;
 use crate::protojson::{
     Error, Field, Kind, Message,
     token::{Token, Tokens, Value},
 };
 
-/// Messages inside messages; generated decoders take no more.
-const DEPTH_MAX: u32 = 100;
 /// Digits of the longest number that is looked at.
 const DIGITS_MAX: usize = 400;
 

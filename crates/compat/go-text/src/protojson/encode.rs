@@ -1,7 +1,6 @@
 //! An encoded message to JSON.
 
 use crate::json::{self, Escapes};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use prost::{
     DecodeError,
     bytes::Buf,
@@ -170,11 +169,7 @@ pub(crate) fn write_value(
                 return Err(Error(format!("proto: field {} contains invalid UTF-8", field.name)));
             }
         },
-        (Kind::Bytes, Raw::Bytes(bytes)) => {
-            out.push('"');
-            STANDARD.encode_string(bytes, out);
-            out.push('"');
-        }
+        (Kind::Bytes, Raw::Bytes(bytes)) => json::bytes(out, bytes),
         (Kind::Message(schema), Raw::Bytes(bytes)) => write_message(schema, bytes, out, depth)?,
         (kind, _) => unreachable!("read_fields never gives such a value for {}", kind.name()),
     }
