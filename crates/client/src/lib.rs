@@ -31,6 +31,7 @@
 //! The manual page is `docs/reference/client.md`. This crate depends on none of the server's crates.
 
 #![deny(missing_docs)]
+#![forbid(unsafe_code)]
 
 mod balancer;
 pub mod builders;

@@ -10,6 +10,8 @@
 //! flag's name in another tool, a flag before its command, `-100` as a value); whatever cobra reads
 //! means what it means there.
 
+#![forbid(unsafe_code)]
+
 pub mod completion;
 pub mod exit;
 mod find;

@@ -1,6 +1,8 @@
 //! Values as Go's standard library writes and reads them. Scripts parse what etcd's tools print, so the
 //! exact forms belong to their interface.
 
+#![forbid(unsafe_code)]
+
 pub mod duration;
 pub mod encoding;
 pub mod error;

@@ -12,6 +12,8 @@
 //! Who logs never waits for an output ([`queue`]). What ends the process ends it through
 //! [`last_words`], [`written`] or [`fatal!`](crate::fatal), so that the last lines are not lost.
 
+#![forbid(unsafe_code)]
+
 mod encode;
 mod journal;
 mod last_words;

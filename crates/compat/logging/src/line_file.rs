@@ -4,27 +4,34 @@
 //! that is impossible, or an earlier process has left such a part, the next line begins after a line break.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Seek as _, SeekFrom, Write as _};
-use std::os::{fd::AsRawFd as _, unix::fs::FileExt as _};
+use std::io::{self, ErrorKind};
+use std::os::{
+    fd::{AsFd, AsRawFd as _, BorrowedFd},
+    unix::fs::FileExt as _,
+};
 use std::time::Duration;
+
+use rustix::fs::{self, FileType, SeekFrom, Stat};
+use rustix::io::Errno;
 
 /// Rest before an output that does not let its writers wait is tried again. Another process that has
 /// it open may have made it so.
 const AGAIN: Duration = Duration::from_millis(5);
 
 pub(crate) struct LineFile {
-    file: File,
+    /// Written through its descriptor, which bypasses the lock and buffer of stdout and stderr.
+    file: Box<dyn AsFd + Send + Sync>,
     /// Whether it ends in the middle of a line.
     torn: bool,
 }
 
 impl LineFile {
-    pub(crate) fn new(file: File) -> LineFile {
-        LineFile { torn: ends_within_line(&file).unwrap_or(false), file }
+    pub(crate) fn new(file: impl AsFd + Send + Sync + 'static) -> LineFile {
+        LineFile { torn: ends_within_line(file.as_fd()).unwrap_or(false), file: Box::new(file) }
     }
 
-    pub(crate) fn metadata(&self) -> io::Result<std::fs::Metadata> {
-        self.file.metadata()
+    pub(crate) fn stat(&self) -> io::Result<Stat> {
+        Ok(fs::fstat(&self.file)?)
     }
 
     /// Writes whole lines; returns how many bytes the file took.
@@ -45,25 +52,26 @@ impl LineFile {
 
     /// Removes the bytes that were written last, unless another process has written after them.
     fn remove_last(&mut self, bytes: usize) -> io::Result<()> {
-        let (end, length) = (self.file.stream_position()?, self.file.metadata()?.len());
+        let (end, length) = (fs::tell(&self.file)?, self.stat()?.st_size as u64);
         let start = end.checked_sub(bytes as u64).filter(|_| end == length);
         let start = start.ok_or(ErrorKind::Unsupported)?;
-        self.file.set_len(start)?;
-        self.file.seek(SeekFrom::Start(start)).map(drop)
+        rustix::io::retry_on_intr(|| fs::ftruncate(&self.file, start))?;
+        fs::seek(&self.file, SeekFrom::Start(start))?;
+        Ok(())
     }
 
     fn write_some(&mut self, text: &[u8]) -> (usize, io::Result<()>) {
         let mut taken = 0;
         while taken < text.len() {
-            match self.file.write(&text[taken..]) {
+            match rustix::io::write(&self.file, &text[taken..]) {
                 Ok(0) => return (taken, Err(ErrorKind::WriteZero.into())),
                 Ok(bytes) => {
                     taken += bytes;
                     self.torn = text[taken - 1] != b'\n';
                 }
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => std::thread::sleep(AGAIN),
-                Err(error) => return (taken, Err(error)),
+                Err(Errno::INTR) => {}
+                Err(Errno::WOULDBLOCK) => std::thread::sleep(AGAIN),
+                Err(error) => return (taken, Err(error.into())),
             }
         }
         (taken, Ok(()))
@@ -71,13 +79,13 @@ impl LineFile {
 }
 
 /// Returns whether a regular file ends in the middle of a line.
-fn ends_within_line(file: &File) -> io::Result<bool> {
-    let found = file.metadata()?;
+fn ends_within_line(file: BorrowedFd<'_>) -> io::Result<bool> {
+    let found = fs::fstat(file)?;
     let mut last = [b'\n'];
-    if found.is_file() && found.len() > 0 {
+    if FileType::from_raw_mode(found.st_mode).is_file() && found.st_size > 0 {
         // The file itself is open only for writing.
         let readable = File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
-        readable.read_exact_at(&mut last, found.len() - 1)?;
+        readable.read_exact_at(&mut last, found.st_size as u64 - 1)?;
     }
     Ok(last != [b'\n'])
 }

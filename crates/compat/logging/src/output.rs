@@ -1,9 +1,8 @@
 //! Where lines go: stderr, stdout, files and the journal.
 
 use std::borrow::Cow;
-use std::fs::{File, OpenOptions};
+use std::fs::OpenOptions;
 use std::io;
-use std::os::fd::{FromRawFd as _, RawFd};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -80,22 +79,13 @@ fn write_journal(journal: &Journal, line: &Entry) {
 /// The one queue for stderr: what this process writes there keeps its order.
 pub(crate) fn stderr() -> &'static Arc<Queue> {
     static STDERR: OnceLock<Arc<Queue>> = OnceLock::new();
-    STDERR.get_or_init(|| standard(libc::STDERR_FILENO))
+    STDERR.get_or_init(|| Arc::new(Queue::new(Output::File(LineFile::new(io::stderr())))))
 }
 
 /// The one queue for stdout.
 fn stdout() -> &'static Arc<Queue> {
     static STDOUT: OnceLock<Arc<Queue>> = OnceLock::new();
-    STDOUT.get_or_init(|| standard(libc::STDOUT_FILENO))
-}
-
-/// An output of the process, without the lock that printing takes: what prints must not wait for
-/// the log.
-fn standard(descriptor: RawFd) -> Arc<Queue> {
-    // SAFETY: the descriptor is open for as long as the process lives, and the queue, which would
-    // close it, is never dropped.
-    let file = unsafe { File::from_raw_fd(descriptor) };
-    Arc::new(Queue::new(Output::File(LineFile::new(file))))
+    STDOUT.get_or_init(|| Arc::new(Queue::new(Output::File(LineFile::new(io::stdout())))))
 }
 
 /// The outputs of a log.

@@ -139,11 +139,11 @@ impl Rotating {
     /// Opens the path again if it no longer names the open file, because another program has moved or
     /// deleted that. Returns whether it did.
     pub fn reopen_if_moved(&mut self) -> io::Result<bool> {
-        let own = self.file.metadata()?;
-        let is_own = |found: fs::Metadata| (found.dev(), found.ino()) == (own.dev(), own.ino());
+        let own = self.file.stat()?;
+        let is_own = |found: fs::Metadata| (found.dev(), found.ino()) == (own.st_dev, own.st_ino);
         if fs::metadata(&self.names.path).is_ok_and(is_own) {
             // Another program may have truncated it.
-            self.bytes = own.len();
+            self.bytes = own.st_size as u64;
             return Ok(false);
         }
         let file = append_to(&self.names)?;

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use chrono::{Local, TimeZone as _};
 use go_text::time::rfc3339;
 
 /// Appends the local time of this machine; `Z` where it is UTC, else the offset as `+hhmm`.
@@ -37,11 +38,8 @@ fn write_at_offset(out: &mut String, unix_seconds: i64, micros: u32, offset_seco
 
 /// Seconds east of UTC at this moment, by the machine's time zone.
 fn local_offset(unix_seconds: i64) -> i64 {
-    // SAFETY: `tm` is plain data for which all zeroes are a valid value (its pointer may be null).
-    let mut parts: libc::tm = unsafe { std::mem::zeroed() };
-    // SAFETY: both pointers are valid for the call, and the function keeps neither.
-    let filled = unsafe { libc::localtime_r(&unix_seconds, &mut parts) };
-    if filled.is_null() { 0 } else { parts.tm_gmtoff }
+    let time = Local.timestamp_opt(unix_seconds, 0).single();
+    time.map_or(0, |time| time.offset().local_minus_utc().into())
 }
 
 #[cfg(test)]

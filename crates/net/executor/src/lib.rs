@@ -5,6 +5,8 @@
 //! results by the batch ([`JobBatch`]). Work that blocks or takes long goes to [`blocking`] or to
 //! [`Workers`]. The threads of an embedded member belong to a [`FaultDomain`].
 
+#![deny(unsafe_code)]
+
 mod fault_domain;
 mod isolated;
 mod migration;

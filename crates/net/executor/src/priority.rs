@@ -10,6 +10,9 @@
 
 use std::mem::size_of;
 
+use rustix::process::{getpriority_process, setpriority_process};
+use rustix::time::{ClockId, clock_gettime};
+
 /// Time slice of the threads that a short request passes through.
 const SHORT_NANOS: u64 = 200_000;
 /// Time slice of long-running work. The longer it is, the more often a short request is picked first.
@@ -17,7 +20,7 @@ const SHORT_NANOS: u64 = 200_000;
 /// on waking has to wait until the slice is over.
 const LONG_NANOS: u64 = 3_000_000;
 /// Nice value of work that nobody waits for.
-const NICENESS: libc::c_int = 10;
+const NICENESS: i32 = 10;
 
 /// Marks this thread as doing long-running work: threads with a shorter slice preempt it, and it keeps
 /// a full share of the CPU. It should call [`yield_now`] regularly.
@@ -33,23 +36,19 @@ pub fn set_background() {
 /// accounting and look now. `sched_yield` would do that too, but it also forfeits the rest of the slice,
 /// which leaves the caller less than a tenth of a CPU that it shares with a busy process.
 pub fn yield_now() {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the pointer is to a live structure of the right type.
-    let _unused = unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    let _unused = clock_gettime(ClockId::ThreadCPUTime);
 }
 
 /// Raises the nice value of this thread, and of those that it starts. Use it only for work that no client
 /// waits for.
 pub(crate) fn set_nice() {
-    // SAFETY: on Linux this changes the calling thread only.
-    let _best_effort =
-        unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS.max(niceness())) };
+    // On Linux, this changes only the calling thread.
+    let _best_effort = setpriority_process(None, NICENESS.max(niceness()));
 }
 
 /// Returns the nice value of this thread.
-pub fn niceness() -> libc::c_int {
-    // SAFETY: the call takes no pointers and changes nothing.
-    unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) }
+pub fn niceness() -> i32 {
+    getpriority_process(None).unwrap_or(0)
 }
 
 /// Makes this thread run soon after it wakes. Its share of the CPU does not change.
@@ -81,6 +80,7 @@ impl Drop for ShortSlice {
 }
 
 /// Sets the time slice of this thread; 0 restores the default.
+#[allow(unsafe_code, reason = "no library wraps sched_setattr")]
 fn set_slice(nanos: u64) {
     let Some(mut own) = attributes() else { return };
     if own.sched_policy != libc::SCHED_OTHER as u32 {
@@ -94,6 +94,7 @@ fn set_slice(nanos: u64) {
 }
 
 /// Reads the scheduling attributes of this thread.
+#[allow(unsafe_code, reason = "no library wraps sched_getattr")]
 fn attributes() -> Option<libc::sched_attr> {
     let mut own = libc::sched_attr {
         size: size_of::<libc::sched_attr>() as u32,
@@ -161,19 +162,12 @@ mod tests {
     #[test]
     fn background_work_keeps_its_share_beside_a_busy_thread() {
         fn cpu_time() -> Duration {
-            let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-            // SAFETY: the pointer is to a live structure of the right type.
-            unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
-            Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+            Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap()
         }
         fn pin_to_this_cpu() {
-            // SAFETY: all zeros are an empty set, and the kernel reads no more than its size.
-            let pinned = unsafe {
-                let mut set: libc::cpu_set_t = std::mem::zeroed();
-                libc::CPU_SET(libc::sched_getcpu() as usize, &mut set);
-                libc::sched_setaffinity(0, size_of_val(&set), &raw const set)
-            };
-            assert_eq!(pinned, 0);
+            let mut set = rustix::thread::CpuSet::new();
+            set.set(rustix::thread::sched_getcpu());
+            assert_eq!(rustix::thread::sched_setaffinity(None, &set), Ok(()));
         }
         static DONE: AtomicBool = AtomicBool::new(false);
         let work = thread::spawn(|| {

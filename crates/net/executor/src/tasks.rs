@@ -52,7 +52,7 @@ mod tests {
     use crate::{Cores, LongAnswer, priority};
 
     /// The name of this thread, and its niceness.
-    fn thread() -> (String, libc::c_int) {
+    fn thread() -> (String, i32) {
         (std::thread::current().name().unwrap_or_default().to_owned(), priority::niceness())
     }
 

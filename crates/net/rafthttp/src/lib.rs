@@ -10,6 +10,8 @@
 //! peer sends, memory grows only with bytes that really came, up to the limit of a message.
 //! Messages may be lost or, between two ways, overtake each other: raft expects no better.
 
+#![forbid(unsafe_code)]
+
 pub mod codec;
 pub mod config;
 pub mod dial;

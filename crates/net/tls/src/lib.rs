@@ -9,6 +9,8 @@
 //! (sessions are never resumed where certificates matter); a handshake has a deadline and one of a
 //! bounded number of places; nothing that a stranger sends can panic.
 
+#![deny(unsafe_code)]
+
 mod accept;
 mod chain;
 mod connect;
@@ -29,6 +31,7 @@ mod policy;
 mod proxy;
 mod read_ahead;
 mod reload;
+#[allow(unsafe_code, reason = "no library wraps gethostbyaddr_r")]
 mod remote;
 pub mod self_signed;
 mod shared_lookup;

@@ -3,11 +3,12 @@
 use std::{
     io::{self, IoSlice},
     net::SocketAddr,
+    os::fd::{AsFd as _, BorrowedFd},
     pin::Pin,
     task::{Context, Poll},
 };
 
-use socket2::SockRef;
+use rustix::net::{RecvFlags, recv};
 use tokio::{
     io::{AsyncRead, AsyncWrite, Interest, ReadBuf},
     net::{TcpStream, UnixStream},
@@ -65,19 +66,15 @@ impl Socket {
 
     /// Waits for the first byte and leaves it there; `None` at the end.
     pub(crate) async fn first_byte(&self) -> io::Result<Option<u8>> {
-        let mut byte = [std::mem::MaybeUninit::uninit()];
-        let count = match self {
-            Socket::Tcp(stream) => {
-                let peek = || SockRef::from(stream).peek(&mut byte);
-                stream.async_io(Interest::READABLE, peek).await?
-            }
-            Socket::Unix(stream) => {
-                let peek = || SockRef::from(stream).peek(&mut byte);
-                stream.async_io(Interest::READABLE, peek).await?
-            }
+        let peek = |socket: BorrowedFd<'_>| {
+            let mut byte = [0];
+            let (count, _) = recv(socket, &mut byte, RecvFlags::PEEK)?;
+            Ok((count > 0).then_some(byte[0]))
         };
-        // SAFETY: `peek` wrote as many bytes as it says.
-        Ok((count > 0).then(|| unsafe { byte[0].assume_init() }))
+        match self {
+            Socket::Tcp(tcp) => tcp.async_io(Interest::READABLE, || peek(tcp.as_fd())).await,
+            Socket::Unix(unix) => unix.async_io(Interest::READABLE, || peek(unix.as_fd())).await,
+        }
     }
 }
 
