@@ -1,4 +1,4 @@
-//! Completion scripts, made by clap_complete from the tables of commands.
+//! Generates shell completion scripts from the command tables, with `clap_complete`.
 
 use clap::{Arg, ArgAction, Command as Clap, builder::PossibleValuesParser};
 use clap_complete::{Shell, generate};
@@ -8,7 +8,7 @@ use super::{
     flag::{Flag, Kind},
 };
 
-/// The script for a shell that the command's choices name.
+/// Returns the script for `shell`, which the caller has validated.
 pub fn script<R>(root: &'static Command<R>, shell: &str) -> Vec<u8> {
     let shell = match shell {
         "bash" => Shell::Bash,
@@ -17,12 +17,12 @@ pub fn script<R>(root: &'static Command<R>, shell: &str) -> Vec<u8> {
         _ => Shell::PowerShell,
     };
     let mut out = Vec::new();
-    generate(shell, &mut described(root), root.name(), &mut out);
+    generate(shell, &mut to_clap(root), root.name(), &mut out);
     out
 }
 
-/// The command as clap describes it. Only names, values and help texts matter here.
-fn described<R>(command: &'static Command<R>) -> Clap {
+/// Converts a command to clap's form. Only names, values and help texts are needed.
+fn to_clap<R>(command: &'static Command<R>) -> Clap {
     let mut clap = Clap::new(command.name()).about(command.short);
     clap = clap.args(command.flags.iter().map(|flag| argument(flag, false)));
     clap = clap.args(command.persistent.iter().map(|flag| argument(flag, true)));
@@ -30,9 +30,9 @@ fn described<R>(command: &'static Command<R>) -> Clap {
         let choices = PossibleValuesParser::new(command.choices);
         clap = clap.arg(Arg::new("choice").value_parser(choices));
     }
-    // `help` is a command of ours.
+    // The tables have their own `help` command.
     clap = clap.disable_help_subcommand(true);
-    clap.subcommands(command.children.iter().map(|child| described(child)))
+    clap.subcommands(command.children.iter().map(|child| to_clap(child)))
 }
 
 fn argument(flag: &'static Flag, global: bool) -> Arg {

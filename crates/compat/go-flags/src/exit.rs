@@ -1,8 +1,7 @@
-//! How a command ends: exit codes, and what is said on standard error.
+//! The result of a command: its exit code and its message for standard error.
 
 use std::{error::Error, fmt, io, process::ExitCode};
 
-/// How a command ended.
 pub type Outcome = Result<(), Failure>;
 
 /// Exit codes of etcdctl and etcdutl.
@@ -11,19 +10,15 @@ pub type Outcome = Result<(), Failure>;
 pub enum Code {
     /// Any failure without a code of its own.
     Error = 1,
-    /// No usable connection.
     BadConnection = 2,
-    /// Unusable standard input of `txn` and `watch`.
+    /// Invalid standard input for `txn` or `watch`.
     InvalidInput = 3,
     /// A known flag with a value that is not supported.
     BadFeature = 4,
-    /// The command was stopped.
     Interrupted = 5,
-    /// Unusable arguments.
     BadArgs = 128,
 }
 
-/// Why a command failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     code: u8,
@@ -31,32 +26,28 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// A failure with this code and message.
     pub fn new(code: Code, message: impl ToString) -> Failure {
         Failure { code: code as u8, message: message.to_string() }
     }
 
-    /// A failure without a code of its own.
     pub fn error(message: impl ToString) -> Failure {
         Failure::new(Code::Error, message)
     }
 
-    /// A failure about which all was said.
+    /// Creates a failure without a message, for an error that has already been reported.
     pub fn silent(code: u8) -> Failure {
         Failure { code, message: String::new() }
     }
 
-    /// Unusable arguments.
     pub fn bad_args(message: impl ToString) -> Failure {
         Failure::new(Code::BadArgs, message)
     }
 
-    /// A value that is not supported.
     pub fn bad_feature(message: impl ToString) -> Failure {
         Failure::new(Code::BadFeature, message)
     }
 
-    /// Says what is left to say on standard error; the exit code of the process.
+    /// Prints the message, if any, to standard error and returns the exit code.
     pub fn exit(&self) -> ExitCode {
         if !self.message.is_empty() {
             eprintln!("Error: {self}");
@@ -64,17 +55,15 @@ impl Failure {
         ExitCode::from(self.code)
     }
 
-    /// The failure with another exit code.
     pub fn with_code(self, code: u8) -> Failure {
         Failure { code, ..self }
     }
 
-    /// The exit code.
     pub fn code(&self) -> u8 {
         self.code
     }
 
-    /// The text after `Error: `; empty when all was said.
+    /// Returns the text that follows `Error: `. It is empty for a silent failure.
     pub fn message(&self) -> &str {
         &self.message
     }
@@ -86,12 +75,12 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Any error is a failure. One of standard output is taken for what it is: when a pipe's reader goes,
-/// the tool ends quietly.
+/// Converts any error. An I/O error is assumed to come from writing to standard output, and a
+/// broken pipe makes the tool exit silently.
 impl<E: Error + 'static> From<E> for Failure {
     fn from(error: E) -> Failure {
         match (&error as &dyn Error).downcast_ref::<io::Error>() {
-            // What a shell reports of a process that SIGPIPE ended.
+            // The status that a shell reports for a process killed by SIGPIPE.
             Some(error) if error.kind() == io::ErrorKind::BrokenPipe => Failure::silent(141),
             Some(error) => Failure::error(format!("write to standard output: {error}")),
             None => Failure::error(error),

@@ -1,4 +1,5 @@
-//! From words to a command: the first word that is no flag, and no value of one, names a child.
+//! Finds the command that a command line names. At each level, the first word that is neither a
+//! flag nor a flag's value selects a subcommand.
 
 use super::{
     Command, Group,
@@ -6,23 +7,22 @@ use super::{
     parse::long_behind_one_dash,
 };
 
-/// No command of that name.
+/// The error for an unknown command.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Unknown {
-    /// The word.
     pub word: String,
-    /// Names that it may have been meant to be.
+    /// Similar command names to suggest.
     pub similar: Vec<&'static str>,
 }
 
-/// A command, and the words that are left for it.
+/// The path to a command, and the remaining words.
 type Found<R> = (Vec<&'static Command<R>>, Vec<Vec<u8>>);
 
-/// The path to the command that `words` name, and the words without those names.
+/// Returns the path to the command that `words` name, and the words without the command names.
 ///
-/// cobra takes a flag that it does not know yet to have a value in the next word. Where that leads to
-/// no command, or to one that does not know the flag, a flag of a command further on is read as that
-/// command reads it. `--version` alone is the command of that name.
+/// cobra assumes that an unknown flag takes the next word as its value. If that leads to no
+/// command, or to one that lacks the flag, the search is repeated with the flags of all
+/// subcommands. `--version` without a command selects the `version` command.
 pub fn find<R>(root: &'static Command<R>, words: &[Vec<u8>]) -> Result<Found<R>, Unknown> {
     let found = find_with(root, words, |path| known_flags(path));
     if let Ok((path, words)) = &found
@@ -34,23 +34,23 @@ pub fn find<R>(root: &'static Command<R>, words: &[Vec<u8>]) -> Result<Found<R>,
         words.remove(at);
         return Ok((vec![root, version], words));
     }
-    if found.as_ref().is_ok_and(|found| is_meant(found)) {
+    if found.as_ref().is_ok_and(|found| is_complete(found)) {
         return found;
     }
-    let with_those_below = |path: &[&'static Command<R>]| {
+    let with_subcommand_flags = |path: &[&'static Command<R>]| {
         let mut flags = known_flags(path);
         let command = path.last().expect("a path begins with the root");
         command.children.iter().for_each(|child| add_all(&mut flags, child));
         flags
     };
-    match find_with(root, words, with_those_below) {
-        Ok(other) if is_meant(&other) => Ok(other),
+    match find_with(root, words, with_subcommand_flags) {
+        Ok(other) if is_complete(&other) => Ok(other),
         _ => found,
     }
 }
 
-/// Whether words lead to a command that does something, and that knows their long flags.
-fn is_meant<R>((path, words): &Found<R>) -> bool {
+/// Returns whether the result is a leaf command that accepts all the long flags.
+fn is_complete<R>((path, words): &Found<R>) -> bool {
     let flags = known_flags(path);
     let knows = |word: &Vec<u8>| {
         let word = String::from_utf8_lossy(word);
@@ -91,7 +91,7 @@ fn find_with<R>(
     }
 }
 
-/// The flags that the last command of `path` knows.
+/// Returns the flags that the last command of `path` accepts.
 pub(crate) fn known_flags<R>(path: &[&'static Command<R>]) -> Flags {
     let mut flags = Flags::default();
     let (command, above) = path.split_last().expect("a path begins with the root");
@@ -104,7 +104,7 @@ pub(crate) fn known_flags<R>(path: &[&'static Command<R>]) -> Flags {
     flags
 }
 
-/// Where the first word stands that is neither a flag nor the value of one.
+/// Returns the index of the first word that is neither a flag nor a flag's value.
 fn first_argument(words: &[Vec<u8>], flags: &Flags) -> Option<usize> {
     let mut at = 0;
     while at < words.len() {
@@ -131,7 +131,7 @@ fn first_argument(words: &[Vec<u8>], flags: &Flags) -> Option<usize> {
     None
 }
 
-/// The child of this name, or the only one whose name begins so.
+/// Finds a subcommand by its name or by an unambiguous prefix.
 pub(crate) fn child<R>(command: &'static Command<R>, word: &str) -> Option<&'static Command<R>> {
     let mut candidates = Vec::new();
     for child in command.children {
@@ -148,7 +148,7 @@ pub(crate) fn child<R>(command: &'static Command<R>, word: &str) -> Option<&'sta
     }
 }
 
-/// Children whose names are at most two edits away, or begin with the word.
+/// Returns the subcommands whose names start with the word or are at most two edits away.
 fn similar<R>(command: &'static Command<R>, word: &str) -> Vec<&'static str> {
     let word = word.to_lowercase();
     let mut names: Vec<_> = command
@@ -162,7 +162,7 @@ fn similar<R>(command: &'static Command<R>, word: &str) -> Vec<&'static str> {
     names
 }
 
-/// The number of characters to insert, drop or replace (Levenshtein).
+/// Returns the Levenshtein distance.
 pub(crate) fn distance(left: &str, right: &str) -> usize {
     let right: Vec<char> = right.chars().collect();
     let mut row: Vec<usize> = (0..=right.len()).collect();
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn edits_between_words() {
+    fn distance_counts_edits() {
         for (left, right, edits) in
             [("gte", "get", 2), ("get", "get", 0), ("", "ab", 2), ("kitten", "sitting", 3)]
         {

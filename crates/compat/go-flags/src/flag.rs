@@ -1,4 +1,4 @@
-//! Flags: their tables, and the values that a command line gives them.
+//! Flag definitions, and the values that a command line gives them.
 
 use std::time::Duration;
 
@@ -8,25 +8,19 @@ use go_text::{duration::GoDuration, number, quote::quote, words};
 /// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// True or false; the flag alone means true.
+    /// A boolean. The flag without a value means true.
     Bool,
-    /// Text.
     Text,
-    /// A signed integer.
     Int,
-    /// An integer without a sign.
     Uint,
-    /// An integer of 32 bits without a sign.
     Uint32,
-    /// A duration with units.
     Duration,
-    /// A comma-separated list; repeated flags add to it.
+    /// A comma-separated list. Repeating the flag extends it.
     List,
-    /// A list to which each time that the flag is given adds one text.
+    /// A list to which each occurrence of the flag adds one string.
     Texts,
 }
 
-/// One flag.
 #[derive(Debug)]
 pub struct Flag {
     name: &'static str,
@@ -35,68 +29,65 @@ pub struct Flag {
     default: &'static str,
     help: &'static str,
     hints: &'static [&'static str],
-    /// The value of the flag alone, when it may stand without one; a value then follows `=`.
+    /// The value if the flag is given without one. If set, an explicit value must follow `=`.
     alone: Option<&'static str>,
     others: &'static [&'static str],
 }
 
 impl Flag {
-    /// A flag whose default is the zero value of its kind.
+    /// Creates a flag whose default is the zero value of its kind.
     pub const fn new(name: &'static str, kind: Kind, help: &'static str) -> Flag {
         Flag { name, short: None, kind, default: "", help, hints: &[], alone: None, others: &[] }
     }
 
-    /// The flag with a one-letter form.
     pub const fn short(mut self, letter: char) -> Flag {
         self.short = Some(letter);
         self
     }
 
-    /// The flag with a default.
     pub const fn default(mut self, value: &'static str) -> Flag {
         self.default = value;
         self
     }
 
-    /// The flag with values to offer.
+    /// Sets the values that shell completion offers.
     pub const fn hints(mut self, values: &'static [&'static str]) -> Flag {
         self.hints = values;
         self
     }
 
-    /// The flag with a value for when it stands alone.
+    /// Makes the value optional, with `value` as the one that the bare flag means.
     pub const fn alone(mut self, value: &'static str) -> Flag {
         self.alone = Some(value);
         self
     }
 
-    /// The flag with names that it has elsewhere.
+    /// Sets alternative names.
     pub const fn others(mut self, names: &'static [&'static str]) -> Flag {
         self.others = names;
         self
     }
 
-    /// All its names, the one to ask for first.
+    /// Returns the primary name, followed by the alternative names.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         std::iter::once(self.name).chain(self.others.iter().copied())
     }
 
-    /// Whether no value follows the flag as a word of its own.
+    /// Returns whether the flag can be given without a value, so that it does not consume the next
+    /// word.
     pub fn stands_alone(&self) -> bool {
         self.value_alone().is_some()
     }
 
-    /// The value of the flag alone.
     pub(crate) fn value_alone(&self) -> Option<&'static str> {
         if self.kind == Kind::Bool { Some("true") } else { self.alone }
     }
 
-    /// Whether the text is a value of this flag; the error says what is wrong with it.
+    /// Validates a value without storing it.
     pub fn check(&self, text: &str) -> Result<(), String> {
         self.read(text).map(drop)
     }
 
-    /// Reads one value.
     fn read(&self, text: &str) -> Result<Value, String> {
         Ok(match self.kind {
             Kind::Bool => Value::Bool(number::parse_bool(text)?),
@@ -110,7 +101,7 @@ impl Flag {
         })
     }
 
-    /// The value when the flag is not given.
+    /// Returns the default value.
     fn initial(&self) -> Value {
         let zero = match self.kind {
             Kind::Bool => "false",
@@ -122,7 +113,7 @@ impl Flag {
         self.read(text).expect("defaults of the tables are well-formed")
     }
 
-    /// The flag as messages name it: `-w, --write-out`.
+    /// Formats the flag for error messages: `-w, --write-out`.
     fn spelled(&self) -> String {
         match self.short {
             Some(short) => format!("-{short}, --{}", self.name),
@@ -130,38 +121,34 @@ impl Flag {
         }
     }
 
-    /// Without dashes.
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// One letter, when there is one.
     pub(crate) fn letter(&self) -> Option<char> {
         self.short
     }
 
-    /// The type of its value.
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// The default as it would be typed; empty for the zero value.
+    /// Returns the default as it would be typed. It is empty for the zero value.
     pub fn default_text(&self) -> &'static str {
         self.default
     }
 
-    /// For the help.
     pub fn help(&self) -> &'static str {
         self.help
     }
 
-    /// Values to offer where the shell completes; any are allowed.
+    /// Returns the values that shell completion offers. Other values are valid too.
     pub fn offered(&self) -> &'static [&'static str] {
         self.hints
     }
 
-    /// Other names. Help shows them where Go's own dialect is spoken; for cobra they are those of other
-    /// tools and releases, which are understood and not shown.
+    /// Returns the alternative names. Help shows them in the [`crate::go`] dialect. In the cobra
+    /// dialect, they are hidden aliases from other tools and releases.
     pub fn other_names(&self) -> &'static [&'static str] {
         self.others
     }
@@ -170,7 +157,6 @@ impl Flag {
 /// The help flag that every command has.
 pub const HELP: Flag = Flag::new("help", Kind::Bool, "help for the command").short('h');
 
-/// A flag's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Value {
     Bool(bool),
@@ -194,7 +180,6 @@ impl std::fmt::Display for Value {
     }
 }
 
-/// A flag and what it is set to.
 #[derive(Clone, Debug)]
 struct Slot {
     flag: &'static Flag,
@@ -203,21 +188,19 @@ struct Slot {
     inherited: bool,
 }
 
-/// The flags that a command knows, with their values.
+/// The flags that a command accepts, with their values.
 #[derive(Clone, Debug, Default)]
 pub struct Flags {
     slots: Vec<Slot>,
 }
 
 impl Flags {
-    /// The flags of some tables.
     pub fn of(tables: &[&'static [Flag]]) -> Flags {
         let mut flags = Flags::default();
         tables.iter().for_each(|table| flags.add(table, false));
         flags
     }
 
-    /// All of them.
     pub(crate) fn all(&self) -> impl Iterator<Item = &'static Flag> {
         self.slots.iter().map(|slot| slot.flag)
     }
@@ -227,7 +210,7 @@ impl Flags {
         self.slots.extend(others.slots);
     }
 
-    /// Adds flags with their defaults; a name that is already there keeps its first meaning.
+    /// Adds flags with their defaults, except those whose names are already present.
     pub fn add(&mut self, flags: &'static [Flag], inherited: bool) {
         for flag in flags {
             if self.find(flag.name).is_none() {
@@ -237,17 +220,16 @@ impl Flags {
         }
     }
 
-    /// The flag of this name.
     pub fn find(&self, name: &str) -> Option<&'static Flag> {
         self.slots.iter().find(|slot| slot.flag.name == name).map(|slot| slot.flag)
     }
 
-    /// The flag that has this among its names.
+    /// Finds a flag by its primary or an alternative name.
     pub(crate) fn named(&self, name: &str) -> Option<&'static Flag> {
         self.all().find(|flag| flag.names().any(|own| own == name))
     }
 
-    /// The flag that a name is meant to be, which may be written with `_` or be that of another tool.
+    /// Finds a flag leniently: by any of its names, ignoring case, and with `_` for `-`.
     pub(crate) fn meant(&self, name: &str) -> Option<&'static Flag> {
         self.find(name).or_else(|| {
             let name = name.replace('_', "-").to_lowercase();
@@ -257,28 +239,27 @@ impl Flags {
         })
     }
 
-    /// The flag whose name is most like this one.
+    /// Returns a flag with a similar name, to suggest after a typo.
     pub(crate) fn similar(&self, name: &str) -> Option<&'static Flag> {
         let near = self.all().map(|flag| (distance(name, flag.name), flag));
         let (edits, flag) = near.min_by_key(|(edits, _)| *edits)?;
         (edits <= 2 && edits * 2 < name.len()).then_some(flag)
     }
 
-    /// The flag of this letter.
     pub fn find_short(&self, short: char) -> Option<&'static Flag> {
         let own = self.all().find(|flag| flag.short == Some(short));
         let letter = short.to_string();
         own.or_else(|| self.all().find(|flag| flag.others.contains(&&*letter)))
     }
 
-    /// Sets a flag; the error is worded for the command line.
+    /// Sets a flag. The error has cobra's text, which names the flag and the value.
     pub fn set(&mut self, flag: &'static Flag, text: &str) -> Result<(), String> {
         self.take(flag, text).map_err(|why| {
             format!("invalid argument {} for {} flag: {why}", quote(text), quote(flag.spelled()))
         })
     }
 
-    /// Sets a flag; the error says what is wrong with the value.
+    /// Like [`Flags::set`], but the error has only the reason.
     pub(crate) fn take(&mut self, flag: &'static Flag, text: &str) -> Result<(), String> {
         let value = flag.read(text)?;
         let slot = self.slot_mut(flag.name);
@@ -290,8 +271,7 @@ impl Flags {
         Ok(())
     }
 
-    /// Names of the flags that the command has from those above it, sorted, with whether each was
-    /// set.
+    /// Returns the flags inherited from parent commands, sorted by name, and whether each was set.
     pub fn inherited(&self) -> Vec<(&'static Flag, bool)> {
         let mut flags: Vec<_> = self
             .slots
@@ -308,12 +288,11 @@ impl Flags {
         self.slot(name).changed
     }
 
-    /// The value as Go prints it.
+    /// Formats the value as Go prints it.
     pub fn shown(&self, name: &str) -> String {
         self.slot(name).value.to_string()
     }
 
-    /// The value of a [`Kind::Bool`] flag.
     pub fn bool(&self, name: &str) -> bool {
         match self.slot(name).value {
             Value::Bool(value) => value,
@@ -321,7 +300,6 @@ impl Flags {
         }
     }
 
-    /// The value of a [`Kind::Text`] flag.
     pub fn text(&self, name: &str) -> &str {
         match &self.slot(name).value {
             Value::Text(value) => value,
@@ -329,7 +307,6 @@ impl Flags {
         }
     }
 
-    /// The value of a [`Kind::Int`] flag.
     pub fn int(&self, name: &str) -> i64 {
         match self.slot(name).value {
             Value::Int(value) => value,
@@ -337,7 +314,6 @@ impl Flags {
         }
     }
 
-    /// The value of a [`Kind::Uint`] or [`Kind::Uint32`] flag.
     pub fn uint(&self, name: &str) -> u64 {
         match self.slot(name).value {
             Value::Uint(value) => value,
@@ -345,12 +321,11 @@ impl Flags {
         }
     }
 
-    /// The value of a [`Kind::Duration`] flag; a negative one becomes zero.
+    /// Returns the value of a [`Kind::Duration`] flag. A negative value becomes zero.
     pub fn duration(&self, name: &str) -> Duration {
         self.signed_duration(name).to_std()
     }
 
-    /// The value of a [`Kind::Duration`] flag as it was given.
     pub fn signed_duration(&self, name: &str) -> GoDuration {
         match self.slot(name).value {
             Value::Duration(value) => value,

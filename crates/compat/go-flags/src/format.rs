@@ -1,11 +1,10 @@
-//! The formats of `--write-out`, and the table that one of them is.
+//! The output formats of `--write-out`, and the table renderer.
 
 use crate::exit::Failure;
 
-/// How a tool shows what it found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// Lines for people, the default.
+    /// Human-readable lines. This is the default.
     Simple,
     /// `"Name" : value` lines.
     Fields,
@@ -13,12 +12,10 @@ pub enum Format {
     Json,
     /// The encoded response.
     Protobuf,
-    /// A table with lines around its cells.
     Table,
 }
 
 impl Format {
-    /// The format of this name.
     pub fn named(name: &str) -> Result<Format, Failure> {
         Ok(match name {
             "simple" => Format::Simple,
@@ -30,13 +27,13 @@ impl Format {
         })
     }
 
-    /// The failure of the format of this name, which cannot show something.
+    /// Returns the error for a format that a command does not support.
     pub fn unsupported(name: &str) -> Failure {
         Failure::bad_feature(format!("{name} not supported as output format"))
     }
 }
 
-/// Lines around cells, headings centred, values to the right.
+/// Renders a table with borders, centered headings and right-aligned cells.
 pub fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let width = |text: &str| text.chars().count();
     let mut widths: Vec<_> = headings.iter().map(|heading| width(heading)).collect();

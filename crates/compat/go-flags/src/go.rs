@@ -1,9 +1,9 @@
-//! The dialect of Go's own `flag` package: one or two dashes are the same, the first argument ends the
-//! flags, and a value may be a word of its own unless the flag is a switch.
+//! The dialect of Go's `flag` package. One and two dashes are equivalent, the first positional
+//! argument ends the flags, and a flag that is not a boolean may take the next word as its value.
 //!
-//! Command lines of Go's app library move flags before arguments first ([`parse_reordered`]). A flag
-//! behind an argument is found then, unless a switch stands before the argument: what follows a flag is
-//! taken for its value when the arguments are moved, switch or not.
+//! Go's `urfave/cli` library first moves flags in front of arguments ([`parse_reordered`]). While
+//! doing so it treats the word after any flag as its value, even after a boolean. So a flag after
+//! an argument is recognized, unless a boolean flag directly precedes that argument.
 
 use std::{collections::VecDeque, fmt};
 
@@ -14,30 +14,28 @@ use super::flag::{Flag, Flags, Kind};
 /// The words of a command line that are still to be read.
 pub type Words = VecDeque<Vec<u8>>;
 
-/// The flags of a program, and the place of their values.
+/// The flags of a program, and the storage for their values.
 pub trait FlagSet {
-    /// One of the flags.
     type Flag: Copy;
 
     /// Looks a flag up by a name without dashes.
     fn find(&self, name: &str) -> Option<Self::Flag>;
 
-    /// Whether the flag alone means `true`.
+    /// Returns whether the flag is a boolean, which needs no value.
     fn is_switch(flag: Self::Flag) -> bool;
 
-    /// Stores the value of a flag that was given as `name`, or says why it is no valid one.
+    /// Stores the value of a flag that was given as `name`, or returns why it is invalid.
     fn set(&mut self, flag: Self::Flag, name: &str, value: &str) -> Result<(), String>;
 
-    /// Rewrites the next words, where a flag is expected, into a form that Go reads.
+    /// Rewrites the next words into a form that Go accepts. It is called wherever a flag may start.
     fn normalize(&mut self, _words: &mut Words) {}
 }
 
-/// A mistake in a command line. It is displayed in Go's words.
+/// A command-line error, which is displayed with Go's text.
 #[derive(Debug)]
 pub enum Mistake {
     /// No flag has this name.
     Undefined(String),
-    /// Any other mistake, with its text.
     Other(String),
 }
 
@@ -50,7 +48,7 @@ impl fmt::Display for Mistake {
     }
 }
 
-/// Takes flags from the front of `words`, up to the first argument, `--` or mistake.
+/// Consumes flags from the front of `words`, up to the first argument, `--` or error.
 pub fn read<S: FlagSet>(flags: &mut S, words: &mut Words) -> Result<(), Mistake> {
     let next = |words: &mut Words| Some(String::from_utf8_lossy(&words.pop_front()?).into_owned());
     loop {
@@ -81,22 +79,19 @@ pub fn read<S: FlagSet>(flags: &mut S, words: &mut Words) -> Result<(), Mistake>
     }
 }
 
-/// The result of reading a command line by a table of flags.
 #[derive(Debug, Default)]
 pub struct Parsed {
-    /// The flags.
     pub flags: Flags,
-    /// What is left.
+    /// The positional arguments.
     pub args: Vec<Vec<u8>>,
-    /// How many plain arguments stand before `--`, if it is there.
+    /// The number of arguments before `--`, if it was given.
     pub before_dash: Option<usize>,
-    /// Why the line is not understood.
     pub error: Option<String>,
-    /// That a flag was given by two of its names.
+    /// The error if a flag was given under two of its names.
     pub twice: Option<String>,
 }
 
-/// Reads a line whose flags stand before its arguments.
+/// Parses a command line whose flags precede its arguments.
 pub fn parse(flags: Flags, words: &[Vec<u8>]) -> Parsed {
     let mut given = Given { flags, names: Vec::new() };
     let mut words = Words::from(words.to_vec());
@@ -105,13 +100,13 @@ pub fn parse(flags: Flags, words: &[Vec<u8>]) -> Parsed {
     Parsed { flags: given.flags, args: words.into(), before_dash: None, error, twice }
 }
 
-/// Reads a line whose flags may stand behind its arguments.
+/// Parses a command line whose flags may follow its arguments.
 pub fn parse_reordered(flags: Flags, words: &[Vec<u8>]) -> Parsed {
     let (words, before_dash) = reorder(&flags, words);
     Parsed { before_dash, ..parse(flags, &words) }
 }
 
-/// The flags of a table, and the names that they were given by.
+/// The flags, and the names under which they were given.
 struct Given {
     flags: Flags,
     names: Vec<String>,
@@ -143,8 +138,8 @@ fn twice(flag: &Flag, seen: &[String]) -> Option<String> {
     Some(format!("Cannot use two forms of the same flag: {second} {first}"))
 }
 
-/// Moves flags, and what may be their values, before arguments; `--` comes to stand before all
-/// arguments.
+/// Moves flags and their possible values in front of the arguments, and `--` between the two
+/// groups.
 fn reorder(flags: &Flags, words: &[Vec<u8>]) -> (Vec<Vec<u8>>, Option<usize>) {
     let mut moved: Vec<Vec<u8>> = Vec::new();
     let mut left: Vec<Vec<u8>> = Vec::new();
@@ -209,12 +204,12 @@ mod tests {
     }
 
     #[test]
-    fn flags_before_and_behind_arguments() {
+    fn flags_may_precede_or_follow_arguments() {
         let parsed = args("k v --ttl 0x10 -sort", &["k", "v"]);
         assert_eq!(parsed.flags.int("ttl"), 16);
         assert!(parsed.flags.bool("sort") && !parsed.flags.bool("recursive"));
         assert!(args("-r k", &["k"]).flags.bool("recursive"));
-        // What follows a switch is taken for its value, so the second switch stays an argument.
+        // The word after a boolean moves with it, and then ends the flags.
         assert!(!args("--sort k --recursive", &["k", "--recursive"]).flags.bool("recursive"));
         assert_eq!(args("k", &["k"]).flags.duration("timeout"), Duration::from_secs(2));
         let parsed = args("u --roles a,c --roles=b", &["u"]);
@@ -222,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn words_behind_dashes_are_arguments() {
+    fn words_after_a_double_dash_are_arguments() {
         assert_eq!(args("k -- -v --sort", &["k", "-v", "--sort"]).before_dash, Some(1));
         assert_eq!(args("-- k", &["k"]).before_dash, Some(0));
         assert_eq!(args("k -5", &["k", "-5"]).before_dash, None);
@@ -230,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood() {
+    fn errors_match_go() {
         for (line, error) in [
             ("--nope", "flag provided but not defined: -nope"),
             ("-=x", "bad flag syntax: -=x"),

@@ -1,14 +1,13 @@
-//! Command lines in Go's two dialects, from tables. As cobra reads them: commands by name or unambiguous
-//! prefix, flags anywhere after the command that knows them, usage and errors in cobra's shape. As Go's own
-//! package reads flags: [`go`].
+//! Table-driven command-line parsing in Go's two dialects. The crate root implements cobra's: a
+//! command is selected by its name or an unambiguous prefix, flags may appear anywhere after it,
+//! and help and errors have cobra's format. [`go`] implements the dialect of Go's `flag` package.
 //!
-//! A command is a [`Command`] in a table; nothing else registers it. What a command line means is
-//! an [`Invocation`]. Both know the type `R` that a tool's commands return; those of most tools end
-//! with an [`Outcome`].
+//! Commands are declared as static [`Command`] values, and parsing produces an [`Invocation`]. Both
+//! are generic over the return type `R` of a tool's commands, which is usually [`Outcome`].
 //!
-//! What cobra refuses is understood where it can only mean one thing (`-keys-only`, `--data_dir`, a
-//! flag's name in another tool, a flag before its command, `-100` as a value); whatever cobra reads
-//! means what it means there.
+//! Every command line that cobra accepts has the same meaning here. Some that it rejects are
+//! accepted if they are unambiguous: `-keys-only`, `--data_dir`, another tool's name for a flag, a
+//! flag before its command, and `-100` as a value.
 
 #![forbid(unsafe_code)]
 
@@ -38,18 +37,13 @@ pub use read::{Asked, Misused, read};
 /// Headings under which the root lists its commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Group {
-    /// Reading and writing keys.
     KeyValue,
-    /// Members and their storage.
     Maintenance,
-    /// Locks and elections.
     Concurrency,
-    /// Users and roles.
     Authentication,
-    /// Everything else.
     Utility,
-    /// What etcdctl does not have. Their names may not be shortened, so that whatever was
-    /// unambiguous for etcdctl still is.
+    /// Commands that only oxetcd has. They cannot be abbreviated, so that every prefix that is
+    /// unambiguous in etcd's tools stays so.
     Own,
 }
 
@@ -64,7 +58,6 @@ impl Group {
         Group::Own,
     ];
 
-    /// The heading.
     pub fn title(self) -> &'static str {
         match self {
             Group::KeyValue => "Key-value commands",
@@ -77,15 +70,14 @@ impl Group {
     }
 }
 
-/// Runs words that another tool understands.
+/// Runs another tool with the given arguments.
 pub type Forward = fn(Vec<Vec<u8>>) -> ExitCode;
 
-/// One command. [`Command::BASE`] has the rest of what most leave alone.
+/// A command, which is declared with the `const` constructors and builder methods below.
 pub struct Command<R: 'static = Outcome> {
     usage: &'static str,
     short: &'static str,
     long: &'static str,
-    /// Examples for the help.
     example: &'static str,
     group: Option<Group>,
     flags: &'static [Flag],
@@ -93,14 +85,14 @@ pub struct Command<R: 'static = Outcome> {
     children: &'static [&'static Command<R>],
     run: Option<fn(&Invocation<R>) -> R>,
     forward: Option<Forward>,
-    /// The only words that its single argument may be; empty for any arguments.
+    /// The allowed values of its single argument. If empty, arguments are not restricted.
     choices: &'static [&'static str],
-    /// Whether the flags of this command stay out of the help: another command lists them.
+    /// Whether the help omits this command's flags, because the `options` command lists them.
     flags_apart: bool,
 }
 
 impl<R> Command<R> {
-    /// A command without anything.
+    /// An empty command.
     pub const BASE: Command<R> = Command {
         usage: "",
         short: "",
@@ -116,12 +108,12 @@ impl<R> Command<R> {
         flags_apart: false,
     };
 
-    /// A command that has only its texts so far.
+    /// Creates a command without a handler or subcommands.
     pub const fn named(usage: &'static str, short: &'static str) -> Command<R> {
         Command { usage, short, ..Command::BASE }
     }
 
-    /// A command that does something.
+    /// Creates a command with a handler.
     pub const fn new(
         usage: &'static str,
         short: &'static str,
@@ -130,7 +122,7 @@ impl<R> Command<R> {
         Command { usage, short, run: Some(run), ..Command::BASE }
     }
 
-    /// A command that has others below it.
+    /// Creates a command that only groups subcommands.
     pub const fn parent(
         usage: &'static str,
         short: &'static str,
@@ -139,103 +131,91 @@ impl<R> Command<R> {
         Command { usage, short, children, ..Command::BASE }
     }
 
-    /// The command with a text of its own for its help.
+    /// Sets the description for the command's own help.
     pub const fn long(self, long: &'static str) -> Command<R> {
         Command { long, ..self }
     }
 
-    /// The command with examples.
     pub const fn example(self, example: &'static str) -> Command<R> {
         Command { example, ..self }
     }
 
-    /// The command below a heading.
     pub const fn group(self, group: Group) -> Command<R> {
         Command { group: Some(group), ..self }
     }
 
-    /// The command with flags.
     pub const fn flags(self, flags: &'static [Flag]) -> Command<R> {
         Command { flags, ..self }
     }
 
-    /// The command with flags that those below it have, too.
+    /// Sets flags that subcommands inherit.
     pub const fn persistent(self, persistent: &'static [Flag]) -> Command<R> {
         Command { persistent, ..self }
     }
 
-    /// The command with a single argument that must be one of these.
+    /// Requires exactly one argument, which must be one of `choices`.
     pub const fn choices(self, choices: &'static [&'static str]) -> Command<R> {
         Command { choices, ..self }
     }
 
-    /// The first word of the usage.
     pub fn name(&self) -> &'static str {
         self.usage.split(' ').next().unwrap_or(self.usage)
     }
 
-    /// The command with its function.
     pub const fn runs(self, run: fn(&Invocation<R>) -> R) -> Command<R> {
         Command { run: Some(run), ..self }
     }
 
-    /// The command with its words passed on to another tool.
+    /// Passes the remaining words to another tool without parsing them.
     pub const fn forwards(self, forward: Forward) -> Command<R> {
         Command { forward: Some(forward), ..self }
     }
 
-    /// The command with its flags left out of the help.
     pub const fn flags_apart(self) -> Command<R> {
         Command { flags_apart: true, ..self }
     }
 
-    /// Name and arguments: `get [options] <key> [range_end]`.
+    /// Returns the name and arguments: `get [options] <key> [range_end]`.
     pub fn usage(&self) -> &'static str {
         self.usage
     }
 
-    /// One line for lists of commands.
+    /// Returns the one-line description for lists of commands.
     pub fn short(&self) -> &'static str {
         self.short
     }
 
-    /// For the command's own help; empty when `short` will do.
+    /// Returns the description for the command's own help. If it is empty, `short` is used.
     pub fn long_text(&self) -> &'static str {
         self.long
     }
 
-    /// The heading at the root.
     pub fn heading(&self) -> Option<Group> {
         self.group
     }
 
-    /// Flags of this command.
     pub fn own_flags(&self) -> &'static [Flag] {
         self.flags
     }
 
-    /// Flags of this command and all below it.
     pub fn persistent_flags(&self) -> &'static [Flag] {
         self.persistent
     }
 
-    /// Commands below it.
     pub fn children(&self) -> &'static [&'static Command<R>] {
         self.children
     }
 
-    /// Its function; none when it only has children.
     pub fn run(&self) -> Option<fn(&Invocation<R>) -> R> {
         self.run
     }
 
-    /// The function that takes all its words as they stand, flags included, instead of `run`.
     pub fn forward(&self) -> Option<Forward> {
         self.forward
     }
 }
 
-/// A command line that was understood.
+/// A parsed command line.
 pub struct Invocation<R: 'static = Outcome> {
     path: Vec<&'static Command<R>>,
     flags: Flags,
@@ -244,49 +224,48 @@ pub struct Invocation<R: 'static = Outcome> {
 }
 
 impl<R> Invocation<R> {
-    /// The command.
     pub fn command(&self) -> &'static Command<R> {
         self.path.last().expect("a path begins with the root")
     }
 
-    /// An argument as text.
+    /// Returns an argument as a string, replacing invalid UTF-8.
     pub fn arg(&self, at: usize) -> String {
         String::from_utf8_lossy(&self.args[at]).into_owned()
     }
 
-    /// Joins a line in Go's own dialect with the flags that stood before its command.
+    /// Combines a command line parsed in the [`go`] dialect with the flags that preceded its
+    /// command.
     pub fn of_go(path: Vec<&'static Command<R>>, mut flags: Flags, parsed: go::Parsed) -> Self {
         flags.join(parsed.flags);
         Invocation { path, flags, args: parsed.args, before_dash: parsed.before_dash }
     }
 
-    /// From the root to the command.
+    /// Returns the commands from the root to the invoked one.
     pub fn path(&self) -> &[&'static Command<R>] {
         &self.path
     }
 
-    /// Values of the flags, the root's included.
+    /// Returns the values of all flags, including inherited ones.
     pub fn flags(&self) -> &Flags {
         &self.flags
     }
 
-    /// Arguments without flags.
     pub fn args(&self) -> &[Vec<u8>] {
         &self.args
     }
 
-    /// How many of the arguments stood before `--`, if it was given.
+    /// Returns the number of arguments before `--`, if it was given.
     pub fn before_dash(&self) -> Option<usize> {
         self.before_dash
     }
 }
 
-/// The names of a path: `etcdctl member add`.
+/// Joins the names of a path: `etcdctl member add`.
 pub fn path_text<R>(path: &[&'static Command<R>]) -> String {
     path.iter().map(|command| command.name()).collect::<Vec<_>>().join(" ")
 }
 
-/// Why the argument of a command with fixed choices is none of them.
+/// Returns the error if a command with fixed choices did not get exactly one of them.
 fn refused_choice<R>(invocation: &Invocation<R>) -> Option<String> {
     let choices = invocation.command().choices;
     if choices.is_empty() {
@@ -301,8 +280,8 @@ fn refused_choice<R>(invocation: &Invocation<R>) -> Option<String> {
         .then(|| format!("invalid argument \"{argument}\" for \"{path}\""))
 }
 
-/// The flag that was meant by words that a command without arguments ignores: `member list write
-/// out=table`.
+/// Returns a hint if a command without arguments got words that spell one of its flags, as in
+/// `member list write out=table`.
 pub fn flag_without_dashes<R>(invocation: &Invocation<R>) -> Option<String> {
     if invocation.command().usage.contains(' ') || invocation.before_dash.is_some() {
         return None;

@@ -1,4 +1,4 @@
-//! From a command's words to the values of its flags and its arguments.
+//! Parses a command's flags and arguments in cobra's dialect.
 
 use super::{
     Command, Invocation,
@@ -6,7 +6,7 @@ use super::{
     flag::{Flag, Flags},
 };
 
-/// Reads the words that follow the names of `path`. Flags may stand anywhere before `--`.
+/// Parses the words that remain after the command names. Flags may appear anywhere before `--`.
 pub fn parse<R>(
     path: Vec<&'static Command<R>>,
     words: &[Vec<u8>],
@@ -17,8 +17,8 @@ pub fn parse<R>(
     let mut words = words.iter();
     while let Some(word) = words.next() {
         let text = String::from_utf8_lossy(word);
-        // `put k -v`: behind a key stands a value more often than a flag that no command has.
-        let or_text = |why: String| match !args.is_empty() && why.starts_with("unknown ") {
+        // In `put k -v`, the unknown flag is probably meant as a value, so suggest `--`.
+        let with_hint = |why: String| match !args.is_empty() && why.starts_with("unknown ") {
             true if !why.ends_with(')') => {
                 format!("{why} (to pass it as an argument, put -- before it)")
             }
@@ -27,22 +27,23 @@ pub fn parse<R>(
         if text == "--" {
             before_dash = Some(args.len());
             args.extend(words.by_ref().cloned());
-        } else if !text.starts_with('-') || text == "-" || is_no_flag(&text, &flags) {
+        } else if !text.starts_with('-') || text == "-" || is_dashed_argument(&text, &flags) {
             args.push(word.clone());
         } else if let Some(long) = text.strip_prefix("--") {
-            set_long(&mut flags, &text, long, &mut words).map_err(or_text)?;
+            set_long(&mut flags, &text, long, &mut words).map_err(with_hint)?;
         } else if let Some(long) = long_behind_one_dash(&text, &flags) {
-            set_long(&mut flags, &text, long, &mut words).map_err(or_text)?;
+            set_long(&mut flags, &text, long, &mut words).map_err(with_hint)?;
         } else {
-            set_short(&mut flags, &text[1..], &mut words).map_err(or_text)?;
+            set_short(&mut flags, &text[1..], &mut words).map_err(with_hint)?;
         }
     }
     Ok(Invocation { path, flags, args, before_dash })
 }
 
-/// Whether a word that begins with a dash is a text none the less: `-100`, `-----BEGIN KEY-----`. No
-/// name of a flag begins with a digit or has a blank in it; but flags may have been quoted together.
-fn is_no_flag(word: &str, flags: &Flags) -> bool {
+/// Returns whether a word that starts with a dash is nevertheless an argument, like `-100` or
+/// `-----BEGIN KEY-----`. No flag's name starts with a digit or contains a space. A word that
+/// starts like a known flag is not an argument, because it may be several flags quoted together.
+fn is_dashed_argument(word: &str, flags: &Flags) -> bool {
     if let Some(long) = word.strip_prefix("--") {
         let name = long.split('=').next().unwrap_or(long);
         let first = name.split(char::is_whitespace).next().unwrap_or(name);
@@ -52,7 +53,8 @@ fn is_no_flag(word: &str, flags: &Flags) -> bool {
     first.is_some_and(|c| c.is_ascii_digit() || c.is_whitespace())
 }
 
-/// The name in `-keys-only`: long names behind one dash are what Go's own flags look like.
+/// Returns the name in a long flag with a single dash, such as `-keys-only`, which is the style of
+/// Go's `flag` package.
 pub(crate) fn long_behind_one_dash<'a>(word: &'a str, flags: &Flags) -> Option<&'a str> {
     let long = word.strip_prefix('-')?;
     let name = long.split('=').next().unwrap_or(long);
@@ -95,7 +97,7 @@ fn unknown(name: &str, flags: &Flags) -> String {
         flags.similar(name).map(|flag: &Flag| format!(" (did you mean --{}?)", flag.name()));
     format!("unknown flag: --{name}{}", meant.unwrap_or_default())
 }
-/// One or more one-letter flags in one word; the last may have its value in it.
+/// Parses one or more short flags in one word. The last may be followed by its value.
 fn set_short(flags: &mut Flags, letters: &str, words: &mut Words<'_>) -> Result<(), String> {
     let mut rest = letters;
     while let Some(letter) = rest.chars().next() {

@@ -1,10 +1,10 @@
-//! Asking for a password: what is typed does not show.
+//! Prompts for passwords without echoing them.
 
 use std::io::{self, IsTerminal, Read, Write};
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-/// Asks on standard output, reads a line from standard input.
+/// Prints a prompt to standard output, and reads a password from standard input.
 pub fn password(question: &str) -> io::Result<String> {
     let mut out = io::stdout();
     out.write_all(question.as_bytes())?;
@@ -16,7 +16,7 @@ pub fn password(question: &str) -> io::Result<String> {
     Ok(line?.trim().to_owned())
 }
 
-/// Reads `name[:password]`; asks for the password when there is none.
+/// Splits `name[:password]`, and prompts for the password if it is missing.
 pub fn name_and_password(question: &str, text: &str) -> io::Result<(String, String)> {
     match text.split_once(':') {
         Some((name, password)) => Ok((name.to_owned(), password.to_owned())),
@@ -24,7 +24,7 @@ pub fn name_and_password(question: &str, text: &str) -> io::Result<(String, Stri
     }
 }
 
-/// A line without its end, byte by byte, so that what follows is left for others.
+/// Reads a line byte by byte, so that no later input is consumed. The line ending is removed.
 fn line(input: &mut dyn Read) -> io::Result<String> {
     let mut line = Vec::new();
     let mut byte = [0];
@@ -34,7 +34,7 @@ fn line(input: &mut dyn Read) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&line).trim_end_matches('\r').to_owned())
 }
 
-/// A terminal that does not echo, until dropped.
+/// Disables the terminal's echo until it is dropped.
 struct Hidden(Option<Termios>);
 
 impl Hidden {
@@ -46,7 +46,7 @@ impl Hidden {
         let Ok(before) = tcgetattr(&input) else { return Hidden(None) };
         let mut silent = before.clone();
         silent.local_modes -= LocalModes::ECHO;
-        // A terminal that cannot be silenced shows what is typed; better than not asking.
+        // If echo cannot be disabled, prompt anyway.
         let _ = tcsetattr(&input, OptionalActions::Now, &silent);
         Hidden(Some(before))
     }
@@ -55,7 +55,7 @@ impl Hidden {
 impl Drop for Hidden {
     fn drop(&mut self) {
         if let Some(before) = &self.0 {
-            // There is nothing left to try.
+            // A failure to restore the terminal cannot be handled.
             let _ = tcsetattr(io::stdin(), OptionalActions::Now, before);
         }
     }

@@ -1,43 +1,40 @@
-//! From the words of a command line to what they ask for.
+//! The entry point of the cobra dialect: turns a command line into an action.
 
 use super::{Command, Forward, Invocation, find, parse, refused_choice, secret, usage};
 
 /// What a command line asks for.
 pub enum Asked<R: 'static> {
-    /// To run a command.
     Run(fn(&Invocation<R>) -> R, Invocation<R>),
-    /// To let another tool have the words.
+    /// Pass the words to another tool.
     Forward(Forward, Vec<Vec<u8>>),
-    /// To show the help of the last command of this path.
+    /// Show the help of the last command of this path.
     Help(Vec<&'static Command<R>>),
 }
 
-/// Why a command line makes no sense.
+/// A usage error.
 #[derive(Debug)]
 pub struct Misused {
-    /// What is wrong.
     pub message: String,
-    /// How it is to be, shown below.
+    /// The usage text to print after the message.
     pub usage: String,
 }
 
 impl Misused {
-    /// A command that was called in a wrong way.
     pub fn new<R>(path: &[&'static Command<R>], message: String) -> Misused {
         Misused { message, usage: usage::usage(path) }
     }
 }
 
-/// Finds the command that `words` name, and reads what follows its name.
+/// Finds the command that `words` name, and parses its flags and arguments.
 pub fn read<R>(root: &'static Command<R>, words: &[Vec<u8>]) -> Result<Asked<R>, Misused> {
-    understand(root, words).map_err(|misused| match secret::check_word(&misused.message) {
+    find_and_parse(root, words).map_err(|misused| match secret::check_word(&misused.message) {
         Ok(()) => misused,
-        // The message quotes a word that is out of place.
+        // The message quotes a misplaced word that looks like a secret.
         Err(message) => Misused { message, ..misused },
     })
 }
 
-fn understand<R>(root: &'static Command<R>, words: &[Vec<u8>]) -> Result<Asked<R>, Misused> {
+fn find_and_parse<R>(root: &'static Command<R>, words: &[Vec<u8>]) -> Result<Asked<R>, Misused> {
     let (path, words) = find(root, words).map_err(|unknown| Misused {
         message: usage::unknown(root, &unknown),
         usage: format!("Run '{} --help' for usage.", root.name()),

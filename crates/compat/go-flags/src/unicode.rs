@@ -1,4 +1,4 @@
-//! Text files as editors save them: with a mark of the byte order in front, or in UTF-16.
+//! Reads input that has a byte order mark, as some editors and shells write it.
 
 use std::io::{self, BufRead, Cursor};
 
@@ -6,7 +6,8 @@ const UTF_8: &[u8] = b"\xef\xbb\xbf";
 const LITTLE: &[u8] = b"\xff\xfe";
 const BIG: &[u8] = b"\xfe\xff";
 
-/// Reads `input` on as UTF-8 without a mark; text without one is passed on as it is.
+/// Strips a byte order mark, and converts UTF-16 to UTF-8. Input without a mark is returned
+/// unchanged.
 pub fn as_utf8<'a>(mut input: Box<dyn BufRead + 'a>) -> io::Result<Box<dyn BufRead + 'a>> {
     let start = input.fill_buf()?;
     if start.starts_with(UTF_8) {
@@ -42,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_come_off_and_utf_16_becomes_utf_8() {
+    fn byte_order_marks_are_stripped_and_utf_16_is_converted() {
         let text = "put é \u{1f600}\r\n";
         let units = |order: fn(u16) -> [u8; 2]| -> Vec<u8> {
             "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(order).collect()
@@ -55,7 +56,7 @@ mod tests {
         ] {
             assert_eq!(read(bytes).unwrap(), text.as_bytes());
         }
-        // What has no mark is not judged.
+        // Input without a mark is not validated.
         assert_eq!(read(b"\xff\x00\xfe".to_vec()).unwrap(), b"\xff\x00\xfe");
         assert!(read(b"\xff\xfe\x00\xd8".to_vec()).is_err());
     }

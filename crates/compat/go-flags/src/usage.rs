@@ -1,4 +1,4 @@
-//! Help and usage in cobra's shape.
+//! Formats help and usage texts like cobra.
 
 use super::{
     Command, Group,
@@ -7,7 +7,7 @@ use super::{
     path_text,
 };
 
-/// The help of the last command of `path`.
+/// Returns the help of the last command of `path`.
 pub fn help<R>(path: &[&'static Command<R>]) -> String {
     let command = path.last().expect("a path begins with the root");
     let about = if command.long.is_empty() { command.short } else { command.long };
@@ -22,7 +22,7 @@ pub fn help<R>(path: &[&'static Command<R>]) -> String {
     help
 }
 
-/// The usage of the last command of `path`.
+/// Returns the usage of the last command of `path`.
 pub fn usage<R>(path: &[&'static Command<R>]) -> String {
     let command = path.last().expect("a path begins with the root");
     let mut out = String::from("Usage:");
@@ -64,11 +64,11 @@ fn own<R>(command: &'static Command<R>) -> impl Iterator<Item = &'static Flag> {
     command.flags.iter().chain(command.persistent).chain(std::iter::once(&HELP))
 }
 
-/// How the command is called: names, arguments, and that it has flags.
+/// Returns the line that shows how to call the command.
 fn use_line<R>(path: &[&'static Command<R>]) -> String {
     let (command, above) = path.split_last().expect("a path begins with the root");
     let line = format!("{} {}", path_text(above), command.usage);
-    // A command with fixed choices is written as it is.
+    // As in cobra, a command with fixed choices gets no `[flags]`.
     if command.choices.is_empty() { format!("{line} [flags]") } else { line }
 }
 
@@ -91,7 +91,7 @@ fn children<R>(command: &'static Command<R>) -> String {
     groups.collect()
 }
 
-/// A line for each flag, sorted by name, descriptions in a column.
+/// Formats one line for each flag, sorted by name, with aligned descriptions.
 pub fn flag_usages(flags: &[&Flag], command: &str) -> String {
     let mut flags = flags.to_vec();
     flags.sort_by_key(|flag| flag.name());
@@ -135,7 +135,7 @@ fn default(flag: &Flag) -> String {
     }
 }
 
-/// What is said of a word that names no command.
+/// Formats the error for an unknown command.
 pub fn unknown<R>(root: &Command<R>, unknown: &Unknown) -> String {
     let mut out = format!("unknown command \"{}\" for \"{}\"", unknown.word, root.name());
     if !unknown.similar.is_empty() {
@@ -147,7 +147,7 @@ pub fn unknown<R>(root: &Command<R>, unknown: &Unknown) -> String {
     out
 }
 
-/// The path that `help WORDS` asks about; `None` when there is no such command.
+/// Returns the path of the command that `help WORDS` refers to, if it exists.
 pub fn topic<R>(root: &'static Command<R>, words: &[Vec<u8>]) -> Option<Vec<&'static Command<R>>> {
     let mut path = vec![root];
     for word in words {
@@ -161,7 +161,7 @@ pub fn topic<R>(root: &'static Command<R>, words: &[Vec<u8>]) -> Option<Vec<&'st
     Some(path)
 }
 
-/// Every flag of the root, for the `options` command.
+/// Formats the root's persistent flags, for the `options` command.
 pub fn global_flags<R>(root: &'static Command<R>) -> String {
     flag_usages(&root.persistent.iter().collect::<Vec<_>>(), root.name())
 }

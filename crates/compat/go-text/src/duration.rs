@@ -1,6 +1,6 @@
-//! Durations as Go writes and reads them (`1h30m`, `100ms`, `1.5s`), counted in nanoseconds.
+//! Parses and formats durations like Go (`1h30m`, `100ms`, `1.5s`).
 //!
-//! A duration is signed, as in Go: `--corrupt-check-time=-1s` is accepted by etcd.
+//! Durations are signed, as in Go, because etcd accepts flags such as `--corrupt-check-time=-1s`.
 
 use std::fmt;
 use std::time::Duration;
@@ -20,45 +20,39 @@ const UNITS: [(&str, u64); 8] = [
 
 const MAGNITUDE_MAX: u64 = 1 << 63;
 
-/// A length of time in nanoseconds that reads and shows itself as Go's `time.Duration`.
+/// A signed number of nanoseconds, like Go's `time.Duration`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GoDuration(i64);
 
 impl GoDuration {
-    /// No time at all.
     pub const ZERO: GoDuration = GoDuration(0);
 
-    /// A duration of this many nanoseconds.
     pub const fn from_nanos(nanos: i64) -> GoDuration {
         GoDuration(nanos)
     }
 
-    /// A duration of this many milliseconds.
     pub const fn from_millis(millis: i64) -> GoDuration {
         GoDuration(millis * 1_000_000)
     }
 
-    /// A duration of this many seconds.
     pub const fn from_secs(secs: i64) -> GoDuration {
         GoDuration(secs * 1_000_000_000)
     }
 
-    /// The number of nanoseconds.
     pub const fn nanos(self) -> i64 {
         self.0
     }
 
-    /// Whether this is exactly zero, which many flags read as "the default" or "off".
     pub const fn is_zero(self) -> bool {
         self.0 == 0
     }
 
-    /// The standard library's duration; a negative one becomes zero.
+    /// Converts to a `Duration`. A negative value becomes zero.
     pub fn to_std(self) -> Duration {
         Duration::from_nanos(u64::try_from(self.0).unwrap_or(0))
     }
 
-    /// Reads Go's syntax. The error is the text of Go's `time.ParseDuration`.
+    /// Parses Go's syntax, with the error texts of `time.ParseDuration`.
     pub fn parse(text: &str) -> Result<GoDuration, String> {
         let invalid = || format!("time: invalid duration {}", quote(text));
         let (negative, mut rest) = match text.as_bytes().first() {
@@ -108,7 +102,8 @@ fn extended(text: &str) -> Option<GoDuration> {
     (!text.is_empty()).then_some(GoDuration(total))
 }
 
-/// Returns one of Go's units and how many of it a unit has. A capital `M` is refused, since it may mean months.
+/// Converts a unit to a multiple of one of Go's units. A capital `M` is rejected, since it may mean
+/// months.
 fn unit_of_time(unit: &str) -> Option<(&'static str, i64)> {
     if unit == "M" {
         return None;
@@ -126,7 +121,7 @@ fn unit_of_time(unit: &str) -> Option<(&'static str, i64)> {
     })
 }
 
-/// Reads one `number unit` and returns its nanoseconds and what follows.
+/// Parses one number with its unit. Returns the nanoseconds and the rest of the input.
 fn parse_term<'a>(whole: &str, term: &'a str) -> Result<(u64, &'a str), String> {
     let invalid = || format!("time: invalid duration {}", quote(whole));
     let split_digits = |s: &'a str| s.split_at(s.bytes().take_while(u8::is_ascii_digit).count());
@@ -157,7 +152,7 @@ fn parse_term<'a>(whole: &str, term: &'a str) -> Result<(u64, &'a str), String> 
     Ok((nanos, rest))
 }
 
-/// The nanoseconds of the digits after the point; digits beyond 63 bits are dropped.
+/// Converts the digits after the decimal point to nanoseconds. Digits beyond 63 bits are ignored.
 fn fraction_nanos(digits: &str, unit: u64) -> u64 {
     let mut value: u64 = 0;
     let mut scale: f64 = 1.0;
@@ -230,7 +225,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     nanos.map(Duration::from_nanos).map_err(|_| "the duration must not be negative".to_owned())
 }
 
-/// Writes `1.5ms`, `2m3s`: below a second in its largest fitting unit, with all digits.
+/// Formats a duration like Go: `1.5ms`, `2m3s`.
 pub fn format(duration: Duration) -> String {
     GoDuration::from(duration).to_string()
 }
@@ -240,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_read_as_in_go() {
+    fn parsing_matches_go() {
         let cases: &[(&str, i64)] = &[
             ("0", 0),
             ("-0", 0),
@@ -275,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_gos() {
+    fn errors_match_go() {
         let cases = [
             ("", "time: invalid duration \"\""),
             ("3", "time: missing unit in duration \"3\""),
@@ -293,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn display_is_gos() {
+    fn formatting_matches_go() {
         let cases = [
             (0, "0s"),
             (1, "1ns"),
@@ -313,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_reads_back() {
+    fn formatted_durations_round_trip() {
         for power in 0..52 {
             for nanos in [(1_i64 << power) + 12_345, -(1 << power) - 1, (1 << power) * 3] {
                 let shown = GoDuration(nanos).to_string();

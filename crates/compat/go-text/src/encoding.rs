@@ -1,4 +1,4 @@
-//! The encodings in which editors and shells save text files.
+//! Decodes text files in the encodings that editors and shells commonly produce.
 
 /// Decodes UTF-8 or UTF-16, with or without a byte order mark. The error never quotes the text.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
@@ -13,7 +13,8 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
         [0xef, 0xbb, 0xbf, rest @ ..] => narrow(rest),
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        // A text has no zero bytes, and a key begins with a letter of one byte.
+        // UTF-16 without a byte order mark: text has no NUL characters, and starts with an ASCII
+        // character.
         [first, 0, ..] if *first != 0 => wide(bytes, u16::from_le_bytes),
         [0, first, ..] if *first != 0 => wide(bytes, u16::from_be_bytes),
         _ => narrow(bytes),

@@ -1,10 +1,10 @@
-//! Errors of the system in Go's words.
+//! Formats OS errors like Go.
 
 use std::{ffi::OsStr, io, os::unix::ffi::OsStrExt, path::Path};
 
 use super::quote::quote;
 
-/// The text of an error number: the C library's, its first letter small.
+/// Returns the C library's text for an error, with a lowercase first letter and without the code.
 pub fn system(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or(&text);
@@ -13,7 +13,7 @@ pub fn system(error: &io::Error) -> String {
     first.into_iter().chain(letters).collect()
 }
 
-/// A failed operation on a file: `open x: no such file or directory`.
+/// Formats a failed file operation: `open x: no such file or directory`.
 pub fn file(action: &str, path: &Path, error: &io::Error) -> String {
     let path = path.to_string_lossy();
     if crate::secret::is_in(&path) {
@@ -22,7 +22,7 @@ pub fn file(action: &str, path: &Path, error: &io::Error) -> String {
     format!("{action} {path}: {}", system(error))
 }
 
-/// Why a program could not be started.
+/// Formats a failure to start a program, like `os/exec`.
 pub fn start(program: &OsStr, error: &io::Error) -> String {
     if error.kind() == io::ErrorKind::NotFound && !program.as_bytes().contains(&b'/') {
         let name = quote(program.as_bytes());

@@ -1,21 +1,19 @@
-//! The escapes of URLs (`%2F`), as `net/url` writes and reads them.
+//! Percent-encoding of URLs, like Go's `net/url`.
 
 use super::quote::quote;
 
-/// The part of a URL that a text is escaped for.
+/// The part of a URL, which determines the characters that are escaped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// A user, or a password.
+    /// A user name or password.
     User,
     /// A host, with its port.
     Host,
     /// The zone of an IPv6 address.
     Zone,
-    /// A whole path.
     Path,
-    /// A name or a value of a query, or of a form: a blank is `+`.
+    /// A name or value in a query or form. A space is written as `+`.
     Query,
-    /// What follows `#`.
     Fragment,
 }
 
@@ -32,7 +30,6 @@ fn must_escape(byte: u8, part: Part) -> bool {
     }
 }
 
-/// Escapes what may not stand in this part.
 pub fn escape(text: impl AsRef<[u8]>, part: Part) -> String {
     let mut out = String::with_capacity(text.as_ref().len());
     for &byte in text.as_ref() {
@@ -45,7 +42,7 @@ pub fn escape(text: impl AsRef<[u8]>, part: Part) -> String {
     out
 }
 
-/// Undoes the escapes of a part. The error is Go's.
+/// Decodes a percent-encoded part, with Go's error texts.
 pub fn unescape(text: impl AsRef<[u8]>, part: Part) -> Result<Vec<u8>, String> {
     let in_host = matches!(part, Part::Host | Part::Zone);
     let mut out = Vec::with_capacity(text.as_ref().len());
@@ -70,7 +67,8 @@ pub fn unescape(text: impl AsRef<[u8]>, part: Part) -> Result<Vec<u8>, String> {
     Ok(out)
 }
 
-/// Whether a byte may come escaped: of a host only what is no ASCII, and the `%` before a zone.
+/// Returns whether a byte may be percent-encoded. In a host, only non-ASCII bytes and the `%`
+/// before a zone may be.
 fn may_be_escaped(byte: u8, part: Part) -> bool {
     match part {
         Part::Host => byte >= 0x80 || byte == b'%',
@@ -104,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_gos() {
+    fn errors_match_go() {
         for (text, part, error) in [
             ("a%", Part::Path, "invalid URL escape \"%\""),
             ("a%2", Part::Path, "invalid URL escape \"%2\""),

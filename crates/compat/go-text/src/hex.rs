@@ -1,12 +1,12 @@
-//! Bytes as hexadecimal digits, as `encoding/hex` writes them.
+//! Hexadecimal encoding, like Go's `encoding/hex`.
 
 use std::fmt::Write;
 
-/// Two lower-case digits for each byte.
+/// Encodes each byte as two lowercase digits.
 pub fn encode(bytes: &[u8]) -> String {
     let mut digits = String::with_capacity(2 * bytes.len());
     for byte in bytes {
-        write!(digits, "{byte:02x}").expect("a String takes everything");
+        write!(digits, "{byte:02x}").expect("writing to a String cannot fail");
     }
     digits
 }

@@ -1,18 +1,17 @@
-//! JSON as Go's `encoding/json` writes it: members in the order given, bytes in base 64, and
-//! `<`, `>`, `&` escaped in texts.
+//! Writes JSON like Go's `encoding/json`: members keep their order, bytes are base64, and `<`, `>`
+//! and `&` are escaped in strings.
 
 use std::fmt::{Display, Write as _};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
-/// An object under construction. Plain methods leave out zero values, as `omitempty` does; those
-/// named `_always` write them.
+/// A JSON object that is being written. Methods omit zero values, like `omitempty`, unless their
+/// name ends in `_always`.
 pub struct Object<'a> {
     out: &'a mut String,
     first: bool,
 }
 
-/// Writes one object.
 pub fn object(out: &mut String, fill: impl FnOnce(&mut Object<'_>)) {
     out.push('{');
     let mut object = Object { out, first: true };
@@ -20,7 +19,6 @@ pub fn object(out: &mut String, fill: impl FnOnce(&mut Object<'_>)) {
     object.out.push('}');
 }
 
-/// Writes a list.
 pub fn array<T>(
     out: &mut String,
     items: impl IntoIterator<Item = T>,
@@ -36,32 +34,32 @@ pub fn array<T>(
     out.push(']');
 }
 
-/// What is escaped beside quotes, backslashes and control characters.
+/// The escapes of a JSON library, in addition to quotes, backslashes and control characters.
 #[derive(Clone, Copy, Debug)]
 pub struct Escapes {
-    /// `\b` and `\f` are written so, and not by their numbers.
+    /// Write `\b` and `\f` instead of `\u0008` and `\u000c`.
     pub short: bool,
-    /// `<`, `>`, `&` and the separators of lines and paragraphs, which HTML and scripts trip over.
+    /// Escape `<`, `>`, `&`, U+2028 and U+2029, which are unsafe in HTML and scripts.
     pub html: bool,
-    /// U+FFFD, which stands for a byte that is no part of a character.
+    /// Escape U+FFFD, which replaces invalid UTF-8.
     pub replacement: bool,
 }
 
 impl Escapes {
-    /// Those of `encoding/json`.
+    /// Like `encoding/json`.
     pub const JSON: Escapes = Escapes { short: true, html: true, replacement: false };
-    /// Those of the log (zap).
+    /// Like zap, etcd's logger.
     pub const LOG: Escapes = Escapes { short: false, html: false, replacement: false };
-    /// Those of messages as JSON (`protojson`).
+    /// Like `protojson`.
     pub const MESSAGE: Escapes = Escapes { short: true, html: false, replacement: false };
-    /// Those of the v2 store (`encoding/json` before Go 1.22).
+    /// Like `encoding/json` before Go 1.22, which the v2 store imitates.
     pub const V2_STORE: Escapes = Escapes { short: false, html: true, replacement: true };
 }
 
-/// Appends a text in quotes, with the escapes of one of the libraries that etcd writes JSON with.
+/// Appends a quoted string with the given escapes.
 pub fn string(out: &mut String, text: &str, escapes: Escapes) {
     out.push('"');
-    // Up to here the text is written.
+    // The length of the prefix of `text` that has been appended.
     let mut written = 0;
     for (at, c) in text.char_indices() {
         let escape = match c {
@@ -80,7 +78,7 @@ pub fn string(out: &mut String, text: &str, escapes: Escapes) {
         out.push_str(&text[written..at]);
         written = at + c.len_utf8();
         match escape {
-            "" => write!(out, "\\u{:04x}", u32::from(c)).expect("a string takes everything"),
+            "" => write!(out, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail"),
             escape => out.push_str(escape),
         }
     }
@@ -88,12 +86,12 @@ pub fn string(out: &mut String, text: &str, escapes: Escapes) {
     out.push('"');
 }
 
-/// Writes a text.
+/// Appends a quoted string with the escapes of `encoding/json`.
 pub fn text(out: &mut String, text: &str) {
     string(out, text, Escapes::JSON);
 }
 
-/// Writes bytes in base 64.
+/// Appends bytes as a quoted base64 string.
 pub fn bytes(out: &mut String, bytes: &[u8]) {
     out.push('"');
     base64(out, bytes);
@@ -115,68 +113,57 @@ impl Object<'_> {
         self.out
     }
 
-    /// A number that is left out when zero.
     pub fn number<N: Display + Default + PartialEq>(&mut self, name: &str, value: N) {
         if value != N::default() {
             self.number_always(name, value);
         }
     }
 
-    /// A number.
     pub fn number_always(&mut self, name: &str, value: impl Display) {
         let value = value.to_string();
         self.name(name).push_str(&value);
     }
 
-    /// A truth value that is left out when false.
     pub fn flag(&mut self, name: &str, value: bool) {
         if value {
             self.flag_always(name, value);
         }
     }
 
-    /// A truth value.
     pub fn flag_always(&mut self, name: &str, value: bool) {
         self.name(name).push_str(if value { "true" } else { "false" });
     }
 
-    /// A text that is left out when empty.
     pub fn text(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
             self.text_always(name, value);
         }
     }
 
-    /// A text.
     pub fn text_always(&mut self, name: &str, value: &str) {
         text(self.name(name), value);
     }
 
-    /// Bytes that are left out when empty.
     pub fn bytes(&mut self, name: &str, value: &[u8]) {
         if !value.is_empty() {
             bytes(self.name(name), value);
         }
     }
 
-    /// An object.
     pub fn object(&mut self, name: &str, fill: impl FnOnce(&mut Object<'_>)) {
         object(self.name(name), fill);
     }
 
-    /// `null`.
     pub fn null(&mut self, name: &str) {
         self.name(name).push_str("null");
     }
 
-    /// A list that is left out when empty.
     pub fn list<T>(&mut self, name: &str, items: &[T], each: impl Fn(&mut String, &T)) {
         if !items.is_empty() {
             self.list_always(name, items, each);
         }
     }
 
-    /// A list.
     pub fn list_always<T>(&mut self, name: &str, items: &[T], each: impl Fn(&mut String, &T)) {
         array(self.name(name), items, each);
     }

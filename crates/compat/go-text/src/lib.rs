@@ -1,5 +1,5 @@
-//! Values as Go's standard library writes and reads them. Scripts parse what etcd's tools print, so the
-//! exact forms belong to their interface.
+//! Parses and formats values like Go's standard library. Scripts parse the output of etcd's tools,
+//! so the exact formats are part of their interface.
 
 #![forbid(unsafe_code)]
 

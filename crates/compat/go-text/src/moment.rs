@@ -1,10 +1,10 @@
-//! Points in time to the nanosecond, as `time.Time` has them in JSON (RFC 3339).
+//! Parses and formats times with nanosecond precision, like `time.Time` in Go's JSON (RFC 3339).
 
 use super::time::rfc3339;
 
 const SECOND_NS: i64 = 1_000_000_000;
 
-/// A number of nanoseconds since 1970 in UTC, with as many digits after the point as it takes.
+/// Formats Unix nanoseconds in UTC, without trailing zeros in the fraction.
 pub fn format(unix_ns: i64) -> String {
     let (seconds, ns) = (unix_ns.div_euclid(SECOND_NS), unix_ns.rem_euclid(SECOND_NS));
     let mut text = rfc3339(seconds, None).expect("64 bits of nanoseconds end in the year 2262");
@@ -15,7 +15,7 @@ pub fn format(unix_ns: i64) -> String {
     text
 }
 
-/// The nanoseconds since 1970 of a text; `None` if it is no time.
+/// Parses a time into Unix nanoseconds. Returns `None` if it is invalid.
 pub fn parse(text: &str) -> Option<i128> {
     let (date_and_time, rest) = text.split_at_checked(19)?;
     let bytes = date_and_time.as_bytes();
@@ -39,14 +39,14 @@ pub fn parse(text: &str) -> Option<i128> {
     Some(i128::from(seconds) * i128::from(SECOND_NS) + i128::from(ns))
 }
 
-/// Seconds east of UTC.
+/// Parses a time zone offset into seconds east of UTC.
 fn offset(zone: &str) -> Option<i64> {
     if zone == "Z" {
         return Some(0);
     }
     let sign = if zone.starts_with('-') { -1 } else { 1 };
     let (hours, minutes) = zone.strip_prefix(['+', '-'])?.split_once(':')?;
-    // More digits could name more seconds than 64 bits hold.
+    // Longer numbers could overflow.
     if (hours.len(), minutes.len()) != (2, 2) {
         return None;
     }
@@ -58,7 +58,8 @@ fn number(digits: &str) -> Option<i64> {
     is_number.then(|| digits.parse().ok())?
 }
 
-/// Days since 1970 of a date. Years are counted from March, so that a leap day is the last.
+/// Converts a date to days since 1970. Years are counted from March, so that the leap day comes
+/// last.
 fn days(year: i64, month: i64, day: i64) -> Option<i64> {
     let is_leap_year = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
     let last = match month {
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn invalid_times_are_rejected() {
         for bad in [
             "",
             "x",

@@ -1,20 +1,17 @@
-//! Numbers and truth values as `strconv` reads them, errors included.
+//! Parses numbers and booleans like Go's `strconv`, with the same errors.
 
 use std::fmt;
 
 use super::quote::quote;
 
-/// Why a text is no number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NumberError {
-    /// The text is no number of this kind.
     Syntax,
-    /// The number does not fit.
     Range,
 }
 
 impl NumberError {
-    /// The words of Go's `flag` package; those of `strconv` are shown by `Display`.
+    /// Returns the text that Go's `flag` package uses. `Display` gives that of `strconv`.
     pub fn flag_text(self) -> &'static str {
         match self {
             NumberError::Syntax => "parse error",
@@ -32,18 +29,17 @@ impl fmt::Display for NumberError {
     }
 }
 
-/// An integer in base 10 or 16 without a prefix, or in the base of its prefix when `base` is 0. The
-/// error is worded as that of Go's `ParseInt`.
+/// Parses an integer like Go's `ParseInt`. If `base` is 0, a prefix such as `0x` selects the base.
 pub fn parse_int(text: &str, base: u32) -> Result<i64, String> {
     int(text, base).map_err(|why| failure("ParseInt", text, why))
 }
 
-/// An integer without a sign and not above `max`; the error is worded as that of Go's `ParseUint`.
+/// Parses an unsigned integer of at most `max`, like Go's `ParseUint`.
 pub fn parse_uint(text: &str, base: u32, max: u64) -> Result<u64, String> {
     uint(text, base, max).map_err(|why| failure("ParseUint", text, why))
 }
 
-/// An integer, as [`parse_int`] reads it.
+/// Like [`parse_int`], but returns a typed error.
 pub fn int(text: &str, base: u32) -> Result<i64, NumberError> {
     let (negative, digits) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
@@ -55,8 +51,8 @@ pub fn int(text: &str, base: u32) -> Result<i64, NumberError> {
     Ok(if negative { magnitude.wrapping_neg() } else { magnitude })
 }
 
-/// An integer without a sign and not above `max`. A first digit that makes it too large ends the
-/// reading, whatever follows.
+/// Like [`parse_uint`], but returns a typed error. As in Go, an overflow is reported even if an
+/// invalid character follows.
 pub fn uint(text: &str, base: u32, max: u64) -> Result<u64, NumberError> {
     let (radix, digits) = if base == 0 { split_base(text) } else { (base, text) };
     if digits.is_empty() {
@@ -74,7 +70,7 @@ pub fn uint(text: &str, base: u32, max: u64) -> Result<u64, NumberError> {
     Ok(value)
 }
 
-/// The base that a prefix `0x`, `0o`, `0b` or `0` chooses, and what follows it.
+/// Splits off a prefix `0x`, `0o`, `0b` or `0`, and returns the base and the digits.
 fn split_base(text: &str) -> (u32, &str) {
     match text.as_bytes() {
         [b'0', b'x' | b'X', _, ..] => (16, &text[2..]),
@@ -85,26 +81,26 @@ fn split_base(text: &str) -> (u32, &str) {
     }
 }
 
-/// Underscores may stand between digits, and between a prefix and the first digit.
+/// Underscores are allowed between digits, and between a prefix and the first digit.
 fn underscores_separate_digits(digits: &str, has_prefix: bool) -> bool {
     let begins_well = has_prefix || !digits.starts_with('_');
     begins_well && !digits.ends_with('_') && !digits.contains("__")
 }
 
-/// The digits of an id in hex, which may come with the `0x` of other tools, or with the comma that
-/// follows it in a list: `awk '{print $1}'` leaves it there.
+/// Strips a leading `0x` and a trailing comma from a hexadecimal ID. Other tools print the former,
+/// and `awk '{print $1}'` leaves the latter when it reads etcdctl's lists.
 pub fn hex_digits(text: &str) -> &str {
     let text = text.strip_suffix(',').unwrap_or(text);
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
     digits.filter(|digits| digits.starts_with(|c: char| c.is_ascii_hexdigit())).unwrap_or(text)
 }
 
-/// `1`, `t`, `T`, `true`, `TRUE`, `True` and their opposites.
+/// Parses `1`, `t`, `T`, `true`, `TRUE`, `True` and their opposites, like Go's `ParseBool`.
 pub fn parse_bool(text: &str) -> Result<bool, String> {
     truth(text).ok_or_else(|| failure("ParseBool", text, NumberError::Syntax))
 }
 
-/// A truth value, as [`parse_bool`] reads it.
+/// Like [`parse_bool`], but without an error text.
 pub fn truth(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),

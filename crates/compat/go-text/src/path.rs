@@ -1,6 +1,6 @@
-//! Paths as Go's `path` package and its HTTP router clean them.
+//! Cleans paths like Go's `path` package and its HTTP router.
 
-/// Returns the path from the root, without empty parts, `.` and `..`.
+/// Returns an absolute path without empty segments, `.` and `..`.
 pub fn clean(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
@@ -15,7 +15,7 @@ pub fn clean(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// Cleans a path, but keeps a slash at its end.
+/// Like [`clean`], but keeps a trailing slash.
 pub fn canonical(path: &str) -> String {
     let mut clean = clean(path);
     if path.ends_with('/') && clean != "/" {

@@ -1,8 +1,8 @@
-//! `%q`: text in double quotes with Go's escapes, both ways.
+//! Quotes and unquotes strings like Go's `%q` and `strconv.Unquote`.
 
 use std::{borrow::Cow, fmt::Write};
 
-/// `bytes` in double quotes; what is no UTF-8 becomes `\xNN`.
+/// Quotes `bytes`. Invalid UTF-8 is written as `\xNN`.
 pub fn quote(bytes: impl AsRef<[u8]>) -> String {
     let mut out = String::from("\"");
     for chunk in bytes.as_ref().utf8_chunks() {
@@ -10,7 +10,7 @@ pub fn quote(bytes: impl AsRef<[u8]>) -> String {
             push(&mut out, c);
         }
         for byte in chunk.invalid() {
-            write!(out, "\\x{byte:02x}").expect("a String takes everything");
+            write!(out, "\\x{byte:02x}").expect("writing to a String cannot fail");
         }
     }
     out.push('"');
@@ -39,13 +39,13 @@ pub fn shell_word(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// A list of texts as `%q` writes a slice: `["a" "b"]`.
+/// Formats a list as `%q` formats a slice: `["a" "b"]`.
 pub fn quote_list<T: AsRef<[u8]>>(texts: &[T]) -> String {
     let quoted: Vec<_> = texts.iter().map(quote).collect();
     format!("[{}]", quoted.join(" "))
 }
 
-/// Whether the bytes are UTF-8 of characters that can be shown.
+/// Returns whether the bytes are valid UTF-8 with only printable characters.
 pub fn is_printable_text(bytes: impl AsRef<[u8]>) -> bool {
     std::str::from_utf8(bytes.as_ref()).is_ok_and(|text| text.chars().all(is_printable))
 }
@@ -63,20 +63,20 @@ fn push(out: &mut String, c: char) {
         '\x0b' => out.push_str("\\v"),
         c if is_printable(c) => out.push(c),
         c if c < ' ' || c == '\x7f' => {
-            write!(out, "\\x{:02x}", u32::from(c)).expect("a String takes everything");
+            write!(out, "\\x{:02x}", u32::from(c)).expect("writing to a String cannot fail");
         }
         c if u32::from(c) < 0x10000 => {
-            write!(out, "\\u{:04x}", u32::from(c)).expect("a String takes everything");
+            write!(out, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail");
         }
-        c => write!(out, "\\U{:08x}", u32::from(c)).expect("a String takes everything"),
+        c => write!(out, "\\U{:08x}", u32::from(c)).expect("writing to a String cannot fail"),
     }
 }
 
-/// Whether a character shows itself. Those that move or turn text do not.
+/// Returns whether a character is printable: a letter, mark, number, punctuation, symbol or the
+/// ASCII space. Control characters, including those that change the text direction, are not.
 ///
-/// Go's and Rust's notions agree, up to their versions of Unicode: letters, marks, numbers,
-/// punctuation, symbols and the ASCII space. Behind another character a mark is not escaped for
-/// being one.
+/// Go and Rust agree on this, apart from their Unicode versions. The character is tested after an
+/// `a`, because Rust escapes a combining mark at the start of a string.
 pub fn is_printable(c: char) -> bool {
     if c.is_ascii() {
         return (' '..='~').contains(&c);
@@ -85,7 +85,7 @@ pub fn is_printable(c: char) -> bool {
     text.escape_debug().eq(text.chars())
 }
 
-/// The bytes of a literal in double quotes or backquotes, quotes included in `literal`.
+/// Decodes a literal that is enclosed in double quotes or backquotes.
 pub fn unquote(literal: &str) -> Option<Vec<u8>> {
     if let Some(raw) = literal.strip_prefix('`') {
         let raw = raw.strip_suffix('`')?;
@@ -104,7 +104,7 @@ pub fn unquote(literal: &str) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// The bytes of a literal that may go on over several lines.
+/// Like [`unquote`], but the literal may contain newlines.
 pub fn unquote_lines(literal: &str) -> Option<Vec<u8>> {
     match literal.starts_with('"') {
         true => unquote(&literal.replace('\n', "\\n")),
@@ -112,7 +112,7 @@ pub fn unquote_lines(literal: &str) -> Option<Vec<u8>> {
     }
 }
 
-/// What follows a backslash.
+/// Decodes the escape sequence after a backslash.
 fn unescape(chars: &mut std::str::Chars<'_>, out: &mut Vec<u8>) -> Option<()> {
     let c = chars.next()?;
     let simple = match c {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn as_go_quotes() {
+    fn quoting_matches_go() {
         for (bytes, quoted) in [
             (&b"plain"[..], r#""plain""#),
             (b"a\"b\\c\n\t\x00\x7f", r#""a\"b\\c\n\t\x00\x7f""#),

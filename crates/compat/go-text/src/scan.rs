@@ -1,17 +1,14 @@
-//! The comparison of a transaction as `fmt.Sscanf` reads it: `"key") OP "value"`.
+//! Parses the comparison `"key") OP "value"` of `etcdctl txn`, which etcd reads with `fmt.Sscanf`.
 
 use super::quote::unquote_lines;
 
-/// What was read before the text ended or did not fit.
+/// The parts that were parsed before the input ended or stopped matching.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Scanned {
-    /// The quoted key.
     pub key: Vec<u8>,
-    /// The operator.
     pub op: String,
-    /// The quoted value.
     pub value: Vec<u8>,
-    /// Whether all three were there.
+    /// Whether all three parts were found.
     pub complete: bool,
 }
 
@@ -40,7 +37,8 @@ pub fn comparison(text: &str) -> Scanned {
     scanned
 }
 
-/// Reads key, operator and value however they are quoted and spaced. `None` if anything else is there.
+/// Like [`comparison`], but accepts any quoting and spacing. Returns `None` if there is anything
+/// else in the input.
 pub fn loose_comparison(text: &str) -> Option<Scanned> {
     let (key, rest) = word(text, |c| c == ')')?;
     let rest = rest.trim_start().strip_prefix(')')?.trim_start();
@@ -52,7 +50,7 @@ pub fn loose_comparison(text: &str) -> Option<Scanned> {
     complete.then(|| Scanned { key, op: op.to_owned(), value, complete })
 }
 
-/// A text in any quotes, or one without blanks and quotes up to where it `ends`.
+/// Reads a quoted string, or a bare word that stops at whitespace or where `ends` is true.
 fn word(text: &str, ends: fn(char) -> bool) -> Option<(Vec<u8>, &str)> {
     let text = text.trim_start();
     if let Some(rest) = text.strip_prefix('\'') {
@@ -68,7 +66,7 @@ fn word(text: &str, ends: fn(char) -> bool) -> Option<(Vec<u8>, &str)> {
     is_plain.then(|| (word.into(), rest))
 }
 
-/// A literal in quotes at the beginning of `text`, after blanks, and what follows it.
+/// Reads a quoted literal after optional whitespace, and returns it with the rest of the input.
 fn quoted(text: &str) -> Option<(Vec<u8>, &str)> {
     let text = text.trim_start();
     let quote = text.chars().next().filter(|c| ['"', '`'].contains(c))?;
@@ -99,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn three_parts_or_what_came_before() {
+    fn parts_are_parsed_until_the_first_mismatch() {
         check(r#""k") = "v""#, "k", "=", "v", true);
         check(r#" "k\n")   !=  `v` more"#, "k\n", "!=", "v", true);
         check(r#""a) b") > "1""#, "a) b", ">", "1", true);

@@ -1,6 +1,6 @@
 //! Formats sizes as the tables of etcdctl show them, and parses sizes for all flags and commands.
 
-/// `999 B`, `1.2 kB`, `20 MB`.
+/// Formats a size with decimal units: `999 B`, `1.2 kB`, `20 MB`.
 pub fn bytes(size: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
     if size < 10 {
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn two_digits_at_least() {
+    fn sizes_are_formatted_with_at_least_two_digits() {
         for (size, text) in [
             (0, "0 B"),
             (9, "9 B"),

@@ -1,7 +1,7 @@
-//! Times in UTC as RFC 3339 has them.
+//! Formats times in UTC according to RFC 3339.
 
-/// `2026-11-21T08:25:35Z`, with `micros` `...35.364551Z`, of a number of seconds since 1970; `None`
-/// outside the years 0 to 9999.
+/// Formats Unix seconds as `2026-11-21T08:25:35Z`, or with `micros` as `...35.364551Z`. Returns
+/// `None` outside the years 0 to 9999.
 pub fn rfc3339(seconds: i64, micros: Option<u32>) -> Option<String> {
     let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
     let (year, month, day) = date(days)?;
@@ -10,7 +10,7 @@ pub fn rfc3339(seconds: i64, micros: Option<u32>) -> Option<String> {
     Some(format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z"))
 }
 
-/// The date of a day since 1970, in the Gregorian calendar: eras of 400 years, years from March.
+/// Converts days since 1970 to a Gregorian date, using eras of 400 years that start in March.
 fn date(days: i64) -> Option<(i64, i64, i64)> {
     if !(-719_528..=2_932_896).contains(&days) {
         return None;
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_those_of_the_calendar() {
+    fn times_follow_the_gregorian_calendar() {
         for (seconds, text) in [
             (0, "1970-01-01T00:00:00Z"),
             (951_826_154, "2000-02-29T12:09:14Z"),

@@ -1,8 +1,8 @@
-//! One URL, read and shown as Go's `net/url` does, because etcd's errors, sorting and member ids
-//! are made of that text.
+//! Parses and formats URLs like Go's `net/url`, because etcd's error texts, sort orders and member
+//! IDs depend on the exact text.
 //!
-//! [`Parts`] cuts a text into the parts of a URL and joins them again. [`Url`] also checks each part, as
-//! Go does today.
+//! [`Parts`] only splits and joins a URL. [`Url`] also validates each part, like current versions
+//! of Go.
 
 use core::net::{IpAddr, Ipv6Addr};
 use std::fmt;
@@ -15,12 +15,11 @@ use crate::quote::quote;
 pub struct Parts {
     /// The scheme in lower case; empty when there is none.
     pub scheme: String,
-    /// The text after a scheme that no slash follows.
+    /// The text after the scheme, if it does not start with a slash.
     opaque: String,
     user: Option<String>,
     /// The host, with its port if there is one.
     pub host: String,
-    /// The path.
     pub path: String,
     /// The query, without its question mark.
     pub query: Option<String>,
@@ -30,7 +29,7 @@ pub struct Parts {
 }
 
 impl Parts {
-    /// Cuts a text into parts, without checking them. The error is Go's reason.
+    /// Splits a URL without validating its parts. Errors have Go's texts.
     pub fn split(text: &str) -> Result<Parts, String> {
         if text.bytes().any(|b| b < b' ' || b == 0x7f) {
             return Err("net/url: invalid control character in URL".to_string());
@@ -71,14 +70,14 @@ impl Parts {
 /// A checked URL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Url {
-    /// The parts as Go shows them.
+    /// The parts in the form that Go prints.
     shown: Parts,
     host: String,
     path: String,
 }
 
 impl Url {
-    /// Reads a URL. The error is the text of Go's `url.Parse`.
+    /// Parses a URL, with the error texts of Go's `url.Parse`.
     pub fn parse(text: &str) -> Result<Url, String> {
         let (main, fragment) = text.split_once('#').unwrap_or((text, ""));
         let named = |whole: &str, error: String| format!("parse {}: {error}", quote(whole));
@@ -95,17 +94,16 @@ impl Url {
         Url { shown, host: host.to_string(), path: String::new() }
     }
 
-    /// The scheme in lower case; empty when there is none.
     pub fn scheme(&self) -> &str {
         &self.shown.scheme
     }
 
-    /// The `host:port` part; for a unix URL the first part of the socket's path.
+    /// Returns `host:port`. For a Unix URL, this is the first part of the socket's path.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// The path with its escapes resolved.
+    /// Returns the percent-decoded path.
     pub fn path(&self) -> &str {
         &self.path
     }
@@ -120,12 +118,10 @@ impl Url {
         split_host(&self.host).1
     }
 
-    /// Whether traffic on this URL is encrypted (`https` and `unixs`).
     pub fn is_tls(&self) -> bool {
         matches!(self.scheme(), "https" | "unixs")
     }
 
-    /// Whether this names a unix socket (`unix` and `unixs`).
     pub fn is_unix(&self) -> bool {
         matches!(self.scheme(), "unix" | "unixs")
     }
@@ -158,7 +154,7 @@ fn split_scheme(raw: &str) -> Result<(&str, &str), String> {
     Ok(("", raw))
 }
 
-/// Checks a user and its password, and returns them as Go shows them.
+/// Validates `user[:password]`, and returns it in the form that Go prints.
 fn parse_user(user: &str) -> Result<String, String> {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || b"-._:~!$&'()*+,;=%@".contains(&b);
     if !user.bytes().all(allowed) {
@@ -209,7 +205,7 @@ fn parse_ip_literal(host: &str) -> Result<String, String> {
     Ok(format!("[{name}]{port}"))
 }
 
-/// Checks the text behind a host: nothing, or a colon and digits. The error is Go's reason.
+/// Validates the text after a host, which must be empty or a colon followed by digits.
 pub fn check_port(colon_port: &str) -> Result<(), String> {
     let digits = colon_port.strip_prefix(':');
     if colon_port.is_empty() || digits.is_some_and(|d| d.bytes().all(|b| b.is_ascii_digit())) {
@@ -228,7 +224,7 @@ fn split_host(host: &str) -> (&str, &str) {
     (bare.unwrap_or(name), port)
 }
 
-/// Undoes the escapes of a part that has to be text.
+/// Percent-decodes a part that must be valid UTF-8.
 fn unescape(text: &str, part: Part) -> Result<String, String> {
     let bytes = escape::unescape(text, part)?;
     String::from_utf8(bytes).map_err(|_| format!("invalid URL escape {}", quote(text)))
@@ -275,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_and_text_survive() {
+    fn urls_are_split_and_printed_like_in_go() {
         let cases = [
             // text, shown, scheme, host, hostname, port, path
             ("http://a:1", "http://a:1", "http", "a:1", "a", "1", ""),
@@ -307,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_gos() {
+    fn errors_match_go() {
         let cases = [
             ("127.0.0.1:1", "first path segment in URL cannot contain colon"),
             (":1", "missing protocol scheme"),

@@ -1,22 +1,22 @@
-//! Words of a line of interactive input, and of a list in a flag.
+//! Splits lines of interactive input into words, and flag values into lists.
 
 use super::quote::unquote_lines;
 
-/// Splits a line as the interactive commands do: words between blanks, in single quotes as they
-/// stand, in double quotes with Go's escapes. `None` when an escape is malformed.
+/// Splits a line like etcdctl's interactive commands. Words are separated by whitespace. Single
+/// quotes enclose literal text, and double quotes allow Go's escapes. A quote inside a bare word is
+/// part of that word.
 ///
-/// A word begins where none has begun: quotes within a word are part of it, but a quote that ends
-/// a bare word of more than one character begins the next.
+/// Returns `None` if an escape is malformed.
 pub fn split(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     split_open(line).map(|(words, _)| words)
 }
 
-/// Whether a quote begins a word and none ends it: such a quote is passed over.
+/// Returns whether the line has an unterminated quote, which [`split`] skips.
 pub fn has_open_quote(line: &[u8]) -> bool {
     split_open(line).is_some_and(|(_, open)| open)
 }
 
-/// The words, and whether a quote was passed over.
+/// Returns the words, and whether an unterminated quote was skipped.
 fn split_open(line: &[u8]) -> Option<(Vec<Vec<u8>>, bool)> {
     let mut words = Vec::new();
     let mut open = false;
@@ -41,7 +41,7 @@ fn split_open(line: &[u8]) -> Option<(Vec<Vec<u8>>, bool)> {
     Some((words, open))
 }
 
-/// Where a double-quoted word ends that begins here.
+/// Returns the length of the double-quoted word at the start of `text`.
 fn double_quoted(text: &[u8]) -> Option<usize> {
     if text.first() != Some(&b'"') {
         return None;
@@ -58,7 +58,7 @@ fn double_quoted(text: &[u8]) -> Option<usize> {
     None
 }
 
-/// Where a single-quoted word ends that begins here.
+/// Returns the length of the single-quoted word at the start of `text`.
 fn single_quoted(text: &[u8]) -> Option<usize> {
     if text.first() != Some(&b'\'') {
         return None;
@@ -66,20 +66,20 @@ fn single_quoted(text: &[u8]) -> Option<usize> {
     text[1..].iter().position(|byte| *byte == b'\'').map(|at| at + 2)
 }
 
-/// Where a bare word ends that begins here: at a blank, and before a quote at its very end.
+/// Returns the length of the unquoted word at the start of `text`.
 fn bare(text: &[u8]) -> Option<usize> {
     let blank = |byte: &u8| b"\t\n\x0c\r ".contains(byte);
     let quote = |byte: &u8| b"'\"".contains(byte);
     if text.first().is_none_or(|byte| blank(byte) || quote(byte)) {
         return None;
     }
-    // One character, then any but blanks, then perhaps one that is neither blank nor quote: the
-    // greedy middle takes everything up to the blank, quotes included.
+    // etcd's regular expression is greedy, so it matches up to the next whitespace, including
+    // quotes.
     let end = text.iter().position(blank).unwrap_or(text.len());
     Some(end)
 }
 
-/// The elements of a comma-separated list; an element may stand in double quotes, doubled within.
+/// Splits a comma-separated list. As in CSV, an element may be quoted, and `""` is a literal quote.
 pub fn list(text: &str) -> Vec<String> {
     let mut elements = Vec::new();
     let mut element = String::new();
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quote_without_an_end_is_open() {
+    fn unterminated_quotes_are_detected() {
         for line in ["put a \"b", "put a 'b", "put a '", "put a \"b\\\""] {
             assert!(has_open_quote(line.as_bytes()), "{line}");
         }

@@ -1,4 +1,5 @@
-//! One log line as text: etcd's JSON, or its console form with the fields as JSON behind.
+//! Encodes a log line in etcd's JSON format, or in its console format, which ends with the fields
+//! as JSON.
 
 use std::fmt::Write as _;
 use std::time::SystemTime;
@@ -8,10 +9,9 @@ use go_text::json::{self, Escapes};
 use super::notice::Severity;
 use super::timestamp::write_timestamp;
 
-/// Begins a text that is a list of texts in JSON.
+/// Marks a string field whose remainder is a JSON list of strings. See [`crate::strings`].
 pub(crate) const LIST_MARK: char = '\u{1}';
 
-/// The form of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
     Json,
@@ -19,7 +19,7 @@ pub(crate) enum Format {
 }
 
 impl Format {
-    /// Reads `--log-format`. The error is etcd's.
+    /// Parses `--log-format`, with etcd's error text.
     pub(crate) fn parse(text: &str) -> Result<Format, String> {
         match text {
             "" | "json" => Ok(Format::Json),
@@ -29,17 +29,17 @@ impl Format {
     }
 }
 
-/// What every line has.
+/// The parts of a line that precede its fields.
 pub(crate) struct Head<'a> {
     pub(crate) severity: Severity,
     pub(crate) at: SystemTime,
-    /// Empty for the logger without a name.
+    /// Empty for the root logger.
     pub(crate) logger: &'a str,
     pub(crate) caller: Option<(&'static str, u32)>,
     pub(crate) message: &'a str,
 }
 
-/// A line under construction: its fields, encoded.
+/// The encoded fields of a line that is being built.
 pub(crate) struct Line {
     format: Format,
     fields: String,
@@ -50,7 +50,7 @@ impl Line {
         Line { format, fields: String::new() }
     }
 
-    /// A field with a text; one marked as a list becomes a list.
+    /// Adds a string field, or a list if the string starts with [`LIST_MARK`].
     pub(crate) fn text(&mut self, name: &str, text: &str) {
         let list = text.strip_prefix(LIST_MARK);
         match list.and_then(|json| serde_json::from_str::<Vec<String>>(json).ok()) {
@@ -62,7 +62,6 @@ impl Line {
         }
     }
 
-    /// A field with a list of texts.
     pub(crate) fn texts(&mut self, name: &str, texts: &[String]) {
         self.key(name);
         self.fields.push('[');
@@ -75,13 +74,13 @@ impl Line {
         self.fields.push(']');
     }
 
-    /// A field whose value is JSON as it stands: a number or a boolean.
+    /// Adds a number or a boolean, without quotes.
     pub(crate) fn raw(&mut self, name: &str, value: impl std::fmt::Display) {
         self.key(name);
-        write!(self.fields, "{value}").expect("a string takes everything");
+        write!(self.fields, "{value}").expect("writing to a String cannot fail");
     }
 
-    /// A field with a number; what JSON has no number for is a text.
+    /// Adds a float. NaN and the infinities are written as strings, because JSON lacks them.
     pub(crate) fn float(&mut self, name: &str, value: f64) {
         if value.is_finite() {
             return self.raw(name, value);
@@ -94,7 +93,7 @@ impl Line {
         self.text(name, text);
     }
 
-    /// The whole line with its end.
+    /// Returns the complete line, including the newline.
     pub(crate) fn finish(self, head: &Head<'_>) -> String {
         let mut out = String::with_capacity(160 + self.fields.len());
         match self.format {
@@ -137,12 +136,12 @@ impl Line {
             out.push_str(head.logger);
         }
         if let Some((file, line)) = head.caller {
-            write!(out, "\t{}:{line}", short_file(file)).expect("a string takes everything");
+            write!(out, "\t{}:{line}", short_file(file)).expect("writing to a String cannot fail");
         }
         out.push('\t');
         out.push_str(head.message);
         if !self.fields.is_empty() {
-            write!(out, "\t{{{}}}", self.fields).expect("a string takes everything");
+            write!(out, "\t{{{}}}", self.fields).expect("writing to a String cannot fail");
         }
     }
 
@@ -159,12 +158,12 @@ impl Line {
     }
 }
 
-/// The last folder and the file; the crate's name where the folder is only `src`.
+/// Shortens a source path to `directory/file`. The crate's directory is used instead of `src`.
 pub(crate) fn short_file(path: &str) -> String {
     let mut parts = path.rsplit(['/', '\\']);
     let file = parts.next().unwrap_or_default();
     match parts.find(|part| *part != "src") {
-        Some(folder) => format!("{folder}/{file}"),
+        Some(dir) => format!("{dir}/{file}"),
         None => file.to_string(),
     }
 }
@@ -178,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn callers_are_a_folder_and_a_file() {
+    fn a_caller_is_shortened_to_its_directory_and_file() {
         assert_eq!(
             short_file("crates/server/member-runtime/src/threads/apply_loop.rs"),
             "threads/apply_loop.rs"

@@ -1,7 +1,7 @@
-//! `--log-outputs=systemd/journal`: lines as datagrams to the journal, in its native protocol: a
-//! field a line, `NAME=value`.
+//! `--log-outputs=systemd/journal`: sends each line to the journal as a datagram of `NAME=value`
+//! fields, which is its native protocol.
 //!
-//! A line that the journal does not take goes to stderr.
+//! A line that cannot be sent is written to stderr.
 
 use std::io;
 use std::os::unix::net::UnixDatagram;
@@ -11,12 +11,10 @@ use go_text::error;
 
 use super::notice::Severity;
 
-/// The output that means the systemd journal.
+/// The value of `--log-outputs` that selects the systemd journal.
 pub const JOURNAL: &str = "systemd/journal";
-/// Where the journal listens.
 pub(crate) const SOCKET: &str = "/run/systemd/journal/socket";
 
-/// A connection to the journal.
 pub(crate) struct Journal {
     socket: UnixDatagram,
     /// The program's name.
@@ -24,14 +22,14 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Connects. The error is etcd's.
+    /// Connects to the journal's socket. Errors have etcd's text.
     pub(crate) fn open(path: &str) -> Result<Journal, String> {
         connect(Path::new(path)).map_err(|error| {
             format!("can't find journal (dial unixgram {path}: connect: {})", error::system(&error))
         })
     }
 
-    /// Sends one line; `package` is the folder of the file that says it.
+    /// Sends one line. `package` is the directory of the source file that logged it.
     pub(crate) fn send(&self, severity: Severity, package: &str, line: &str) -> io::Result<()> {
         let (priority, line) = (priority(severity), line.trim_end_matches('\n'));
         let mut datagram = format!("PRIORITY={priority}\n").into_bytes();
@@ -50,7 +48,7 @@ fn connect(path: &Path) -> io::Result<Journal> {
     Ok(Journal { socket, identifier: identifier.to_string_lossy().into_owned() })
 }
 
-/// A field; a value of several lines comes with its length.
+/// Appends a field. A value that contains newlines is prefixed with its length.
 fn push(datagram: &mut Vec<u8>, name: &str, value: &str) {
     datagram.extend_from_slice(name.as_bytes());
     if value.contains('\n') {
@@ -63,7 +61,7 @@ fn push(datagram: &mut Vec<u8>, name: &str, value: &str) {
     datagram.push(b'\n');
 }
 
-/// The level in syslog's numbers.
+/// Returns the syslog priority of a level.
 fn priority(severity: Severity) -> u8 {
     match severity {
         Severity::DPanic | Severity::Panic | Severity::Fatal => 2,
@@ -94,14 +92,14 @@ mod tests {
     }
 
     #[test]
-    fn values_of_several_lines_have_a_length() {
+    fn multiline_values_are_length_prefixed() {
         let mut datagram = Vec::new();
         push(&mut datagram, "MESSAGE", "a\nb");
         assert_eq!(datagram, b"MESSAGE\n\x03\0\0\0\0\0\0\0a\nb\n");
     }
 
     #[test]
-    fn without_a_journal_the_error_is_etcds() {
+    fn a_missing_journal_gives_the_same_error_as_etcd() {
         let error = Journal::open("/nope/socket").err().expect("no journal");
         let why = "dial unixgram /nope/socket: connect: no such file or directory";
         assert_eq!(error, format!("can't find journal ({why})"));

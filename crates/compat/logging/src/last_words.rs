@@ -1,5 +1,5 @@
-//! The last lines of a process: they are written before it ends, for as long as that takes a
-//! reasonable time. An output that takes nothing must not keep a process that is to end.
+//! Flushes the log before the process exits or after a panic. The wait is bounded, so that a
+//! blocked output cannot keep the process alive.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::panic::PanicHookInfo;
@@ -12,22 +12,20 @@ use super::notice::Severity;
 use super::output::stderr;
 use super::queue::{Entry, PATIENCE};
 
-/// The log of the process.
 static INSTALLED: OnceLock<Logger> = OnceLock::new();
 
-/// Waits until every line logged so far is written, or an output takes none for a second. To be
-/// called before the process ends.
+/// Waits up to a second until all lines logged so far are written. Call it before the process
+/// exits.
 pub fn written() {
     let deadline = Instant::now() + PATIENCE;
     if let Some(logger) = INSTALLED.get() {
         logger.wait_written(deadline);
     }
-    // Last: the journal's lines go there if the journal is gone.
+    // Stderr is flushed last, because lines that the journal rejects are redirected there.
     stderr().wait_written(deadline);
 }
 
-/// Writes a text that is no line of the log to stderr, behind the log's, and waits as [`written`]
-/// does.
+/// Writes plain text to stderr after the queued log lines, and then waits like [`written`].
 pub fn last_words(text: &str) {
     if !text.is_empty() {
         stderr().push(Entry::new(Severity::Fatal, None, text.to_owned()), Format::Json);
@@ -35,22 +33,22 @@ pub fn last_words(text: &str) {
     written();
 }
 
-/// Writes a line to stderr and waits as [`written`] does: for tools, whose lines stand between other
+/// Writes a line to stderr and waits like [`written`], which keeps it in order with a tool's other
 /// output.
 pub fn to_stderr(line: &str) {
     stderr().push(Entry::new(Severity::Info, None, line.to_owned()), Format::Json);
     written();
 }
 
-/// Notes the log of the process. Panics go the same way as its lines from now on: the standard
-/// library would wait for stderr for ever, and the process, which is of no use any more, with it.
+/// Registers the logger of the process, and routes panic messages through the stderr queue. The
+/// default panic hook would block forever on a stalled stderr, and keep the failed process alive.
 pub(super) fn install(logger: &Logger) {
     if INSTALLED.set(logger.clone()).is_ok() {
         std::panic::set_hook(Box::new(|info| last_words(&report(info))));
     }
 }
 
-/// What the standard library says of a panic.
+/// Formats a panic like the default hook.
 fn report(info: &PanicHookInfo<'_>) -> String {
     let thread = std::thread::current();
     let name = thread.name().unwrap_or("<unnamed>");

@@ -1,4 +1,4 @@
-//! `tracing` events as lines of the log.
+//! The `tracing` layer that turns events into log lines.
 
 use std::fmt::{self, Debug};
 use std::time::SystemTime;
@@ -13,14 +13,14 @@ use super::encode::{Head, Line};
 use super::logger::Logger;
 use super::notice::Severity;
 
-/// What a `tracing` target starts with to name a logger.
+/// The prefix of a `tracing` target that names a logger, as in `logger:raft`.
 pub const LOGGER_PREFIX: &str = "logger:";
 
-/// Crates whose chatter below a warning is about their inner life and is never logged.
+/// Libraries whose events below the warning level describe their internals and are never logged.
 const CHATTY: [&str; 8] =
     ["h2", "hyper", "hyper_util", "mio", "rustls", "tokio_util", "tonic", "tower"];
 
-/// Writes every event that the log's level lets through. Spans are passed over.
+/// Logs every event at or above the configured level, and ignores spans.
 pub struct LogLayer {
     logger: Logger,
 }
@@ -33,7 +33,8 @@ impl LogLayer {
 
 impl<S: Subscriber> Layer<S> for LogLayer {
     fn enabled(&self, metadata: &Metadata<'_>, _context: Context<'_, S>) -> bool {
-        // An error may turn out to be fatal: that is known only once its fields are seen.
+        // An error event may have `severity = "fatal"`, which is known only once its fields are
+        // visited.
         let lowest = self.logger.0.lowest.min(Severity::Error);
         let krate = metadata.target().split("::").next().unwrap_or_default();
         let severity = severity(metadata.level());
@@ -70,7 +71,7 @@ impl<S: Subscriber> Layer<S> for LogLayer {
     }
 }
 
-/// The level of an event; `tracing`'s lowest level has no place in etcd's log.
+/// Maps a `tracing` level to etcd's, which has no equivalent of `TRACE`.
 fn severity(level: &Level) -> Option<Severity> {
     Some(match *level {
         Level::ERROR => Severity::Error,

@@ -1,16 +1,16 @@
-//! etcd's log lines, written by whatever the program says through `tracing`.
+//! Writes the program's `tracing` events in etcd's log format.
 //!
-//! A line has `level`, `ts`, `logger`, `caller`, `msg` and then the fields, as JSON or in the
-//! console form. What `tracing` has no word for:
-//! - a target that starts with [`LOGGER_PREFIX`] names the logger: `target: "logger:raft"`;
-//! - an error with the field `severity = "fatal"` (or `dpanic`, `panic`) has that level;
-//! - a list of texts is given as `%logging::strings(&list)`;
-//! - a duration in Go's form is a [`go_text::duration::GoDuration`] given with `%`.
+//! A line has `level`, `ts`, `logger`, `caller` and `msg`, followed by the event's fields, in the
+//! JSON or console format. These conventions express what `tracing` lacks:
+//! - A target that starts with [`LOGGER_PREFIX`] names the logger: `target: "logger:raft"`.
+//! - An error with the field `severity = "fatal"` (or `dpanic`, `panic`) is logged at that level.
+//! - A list of strings is passed as `%logging::strings(&list)`.
+//! - A duration in Go's format is a [`go_text::duration::GoDuration`] passed with `%`.
 //!
-//! Of equal lines, the first hundred of a second are written and then every hundredth.
+//! Repeated lines are sampled: each second, the first 100 are written and then every 100th.
 //!
-//! Who logs never waits for an output ([`queue`]). What ends the process ends it through
-//! [`last_words`], [`written`] or [`fatal!`](crate::fatal), so that the last lines are not lost.
+//! Logging never blocks on an output ([`queue`]). Code that exits the process must therefore call
+//! [`last_words`], [`written`] or [`fatal!`](crate::fatal), or the last lines may be lost.
 
 #![forbid(unsafe_code)]
 
@@ -41,7 +41,7 @@ pub use queue::{PATIENCE, lines_lost};
 pub use rotate::Rotating;
 pub use settings::LogConfig;
 
-/// Checks a value of `--log-rotation-config-json`. The error is etcd's.
+/// Validates `--log-rotation-config-json`, with etcd's error texts.
 pub fn check_rotation(json: &str) -> Result<(), String> {
     rotate_options::Options::parse(json).map(drop)
 }
@@ -62,7 +62,7 @@ pub fn check_rotation_strictly(json: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// A time as the log writes it.
+/// Formats a time like the `ts` field of a log line.
 pub fn timestamp(time: SystemTime) -> String {
     let mut text = String::new();
     timestamp::write_timestamp(&mut text, time);
@@ -70,13 +70,13 @@ pub fn timestamp(time: SystemTime) -> String {
 }
 
 impl Logger {
-    /// A layer that writes `tracing` events to this log.
+    /// Returns a layer that writes `tracing` events to this log.
     pub fn layer(&self) -> LogLayer {
         LogLayer::new(self.clone())
     }
 
-    /// Makes this log the one of the whole process, and has panics told without waiting for ever.
-    /// Does nothing when there is one already.
+    /// Makes this the global logger, and installs a panic hook that cannot block forever. Does
+    /// nothing if a logger is already installed.
     pub fn install(&self) {
         use tracing_subscriber::prelude::*;
         last_words::install(self);
@@ -85,15 +85,14 @@ impl Logger {
     }
 }
 
-/// Shows a list of texts so that the log writes it as a list: `urls = %strings(&urls)`.
+/// Formats strings so that the log writes them as a JSON list: `urls = %strings(&urls)`.
 pub fn strings<T: AsRef<str>>(texts: &[T]) -> impl std::fmt::Display + use<T> {
     let texts: Vec<&str> = texts.iter().map(AsRef::as_ref).collect();
     let json = serde_json::to_string(&texts).expect("a list of texts is JSON");
     format!("{}{json}", encode::LIST_MARK)
 }
 
-/// Logs a line of level fatal and ends the process with status 1, as etcd does where it cannot go
-/// on.
+/// Logs a line at level `fatal`, flushes the log and exits with status 1, as etcd does.
 #[macro_export]
 macro_rules! fatal {
     ($($arg:tt)+) => {{

@@ -1,7 +1,8 @@
-//! A file, pipe or terminal that takes whole lines.
+//! Writes whole lines to a file, pipe or terminal.
 //!
-//! When a write fails in the middle of a line, as on a full disk, that part is removed from the file. Where
-//! that is impossible, or an earlier process has left such a part, the next line begins after a line break.
+//! When a write fails in the middle of a line, as on a full disk, the partial line is truncated. If
+//! that is impossible, or an earlier process left a partial line, the next write starts with a
+//! newline.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -14,14 +15,14 @@ use std::time::Duration;
 use rustix::fs::{self, FileType, SeekFrom, Stat};
 use rustix::io::Errno;
 
-/// Rest before an output that does not let its writers wait is tried again. Another process that has
-/// it open may have made it so.
-const AGAIN: Duration = Duration::from_millis(5);
+/// The pause before retrying a write that would block. Another process that shares the descriptor
+/// may have made it non-blocking.
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 pub(crate) struct LineFile {
     /// Written through its descriptor, which bypasses the lock and buffer of stdout and stderr.
     file: Box<dyn AsFd + Send + Sync>,
-    /// Whether it ends in the middle of a line.
+    /// Whether the file ends with a partial line.
     torn: bool,
 }
 
@@ -34,20 +35,20 @@ impl LineFile {
         Ok(fs::fstat(&self.file)?)
     }
 
-    /// Writes whole lines; returns how many bytes the file took.
+    /// Writes whole lines, and returns the number of bytes written even if there was an error.
     pub(crate) fn write(&mut self, lines: &[u8]) -> (usize, io::Result<()>) {
         if self.torn
             && let (_, Err(error)) = self.write_some(b"\n")
         {
             return (0, Err(error));
         }
-        let (taken, result) = self.write_some(lines);
-        let whole = lines[..taken].iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-        if result.is_err() && whole < taken && self.remove_last(taken - whole).is_ok() {
+        let (written, result) = self.write_some(lines);
+        let whole = lines[..written].iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
+        if result.is_err() && whole < written && self.remove_last(written - whole).is_ok() {
             self.torn = false;
             return (whole, result);
         }
-        (taken, result)
+        (written, result)
     }
 
     /// Removes the bytes that were written last, unless another process has written after them.
@@ -61,20 +62,20 @@ impl LineFile {
     }
 
     fn write_some(&mut self, text: &[u8]) -> (usize, io::Result<()>) {
-        let mut taken = 0;
-        while taken < text.len() {
-            match rustix::io::write(&self.file, &text[taken..]) {
-                Ok(0) => return (taken, Err(ErrorKind::WriteZero.into())),
+        let mut written = 0;
+        while written < text.len() {
+            match rustix::io::write(&self.file, &text[written..]) {
+                Ok(0) => return (written, Err(ErrorKind::WriteZero.into())),
                 Ok(bytes) => {
-                    taken += bytes;
-                    self.torn = text[taken - 1] != b'\n';
+                    written += bytes;
+                    self.torn = text[written - 1] != b'\n';
                 }
                 Err(Errno::INTR) => {}
-                Err(Errno::WOULDBLOCK) => std::thread::sleep(AGAIN),
-                Err(error) => return (taken, Err(error.into())),
+                Err(Errno::WOULDBLOCK) => std::thread::sleep(RETRY_DELAY),
+                Err(error) => return (written, Err(error.into())),
             }
         }
-        (taken, Ok(()))
+        (written, Ok(()))
     }
 }
 
@@ -95,14 +96,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_not_joined_to_half_of_another() {
+    fn a_line_is_not_appended_to_a_partial_line() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("log");
         let mut file = LineFile::new(File::create(&path).expect("a file"));
         for text in ["whole\n", "half of one", "next\n", "last\n"] {
-            let (taken, result) = file.write(text.as_bytes());
-            result.expect("room");
-            assert_eq!(taken, text.len());
+            let (written, result) = file.write(text.as_bytes());
+            result.expect("free space");
+            assert_eq!(written, text.len());
         }
         let text = std::fs::read_to_string(&path).expect("the log");
         assert_eq!(text, "whole\nhalf of one\nnext\nlast\n");

@@ -1,4 +1,4 @@
-//! An open log: what decides whether a line is written, in which form, and where.
+//! The logger, which filters lines by level, formats them and passes them to its outputs.
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
@@ -25,7 +25,7 @@ pub(super) struct Core {
 }
 
 impl Logger {
-    /// Opens the outputs. The error is etcd's.
+    /// Opens the configured outputs. Errors have etcd's texts.
     pub fn open(config: &LogConfig) -> Result<Logger, String> {
         let lowest = Severity::parse(&config.level)
             .ok_or_else(|| format!("unrecognized level: {}", quote(&config.level)))?;
@@ -38,7 +38,8 @@ impl Logger {
         Ok(Logger(Arc::new(Core { lowest, format, outputs, sampler: Sampler::new() })))
     }
 
-    /// The log from before the configuration is known: JSON from level info on stderr.
+    /// Returns the logger that is used until the configuration is loaded: JSON on stderr, at level
+    /// `info`.
     pub fn stderr() -> Logger {
         Logger(Arc::new(Core {
             lowest: Severity::Info,
@@ -48,7 +49,6 @@ impl Logger {
         }))
     }
 
-    /// Writes one line.
     pub fn write(&self, notice: &Notice) {
         if notice.severity < self.0.lowest {
             return;
@@ -67,14 +67,14 @@ impl Logger {
         self.0.finish(&Head { severity: *severity, at, logger: "", caller, message }, line);
     }
 
-    /// Waits until every line is written, but not beyond `deadline`.
+    /// Waits until every queued line is written, or until `deadline`.
     pub fn wait_written(&self, deadline: Instant) {
         self.0.outputs.wait_written(deadline);
     }
 }
 
 impl Core {
-    /// Writes a line, unless too many have said the same.
+    /// Queues a line for all outputs, unless sampling drops it.
     pub(super) fn finish(&self, head: &Head<'_>, line: Line) {
         if self.sampler.admits(head.severity, head.message, head.at) {
             let file = head.caller.map(|(file, _)| file);

@@ -1,28 +1,22 @@
-//! A line to be logged: its level, message and fields.
+//! Log levels, and log lines that are held until the logger has been opened.
 
 use std::panic::Location;
 
-/// The level of a line, in etcd's order.
+/// A log level. The levels and their order are etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Details for developers.
     Debug,
-    /// Normal operation.
     Info,
-    /// Something to look at.
     Warn,
-    /// Something failed.
     Error,
-    /// A panic in development.
+    /// zap's level that panics only in development builds.
     DPanic,
-    /// The program panics.
     Panic,
-    /// The program ends.
     Fatal,
 }
 
 impl Severity {
-    /// Reads `--log-level`; the empty text is `info`.
+    /// Parses `--log-level`. An empty string means `info`.
     pub fn parse(text: &str) -> Option<Severity> {
         Some(match text.to_ascii_lowercase().as_str() {
             "debug" => Severity::Debug,
@@ -36,7 +30,6 @@ impl Severity {
         })
     }
 
-    /// The word in a line.
     pub fn name(self) -> &'static str {
         match self {
             Severity::Debug => "debug",
@@ -50,59 +43,47 @@ impl Severity {
     }
 }
 
-/// A field's value in a [`Notice`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// A text.
     Text(String),
-    /// A list of texts.
     Texts(Vec<String>),
-    /// A number.
     Number(u64),
 }
 
-/// A line to be logged once the log is open: what parsing the configuration has to say.
+/// A line that is logged later, once the logger is open. Parsing the configuration produces these.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Notice {
-    /// The level.
     pub severity: Severity,
-    /// The message.
     pub message: String,
-    /// Names and values, in order.
     pub fields: Vec<(&'static str, Value)>,
-    /// Where it was said.
     pub caller: &'static Location<'static>,
-    /// Whether etcd says it before its log is configured: such a line goes to stderr as JSON.
+    /// Whether etcd logs this line before it configures its logger. It then goes to stderr as JSON.
     pub early: bool,
 }
 
 impl Notice {
-    /// A line without fields, said here.
+    /// Creates a notice without fields, attributed to the caller.
     #[track_caller]
     pub fn new(severity: Severity, message: impl Into<String>) -> Notice {
         let caller = Location::caller();
         Notice { severity, message: message.into(), fields: Vec::new(), caller, early: false }
     }
 
-    /// Adds a text field.
     pub fn text(mut self, name: &'static str, value: impl Into<String>) -> Notice {
         self.fields.push((name, Value::Text(value.into())));
         self
     }
 
-    /// Adds a field with a list of texts.
     pub fn texts(mut self, name: &'static str, values: Vec<String>) -> Notice {
         self.fields.push((name, Value::Texts(values)));
         self
     }
 
-    /// Adds a field with a number.
     pub fn number(mut self, name: &'static str, value: u64) -> Notice {
         self.fields.push((name, Value::Number(value)));
         self
     }
 
-    /// Marks the line as one from before the log is configured.
     pub fn early(mut self) -> Notice {
         self.early = true;
         self

@@ -1,4 +1,4 @@
-//! Where lines go: stderr, stdout, files and the journal.
+//! The destinations of log lines: stderr, stdout, files and the journal.
 
 use std::borrow::Cow;
 use std::fs::OpenOptions;
@@ -18,23 +18,22 @@ use super::rotate::Rotating;
 use super::rotate_options::Options;
 use go_text::url::Url;
 
-/// One place for lines.
 pub(crate) enum Output {
     File(LineFile),
     Rotating(Box<Rotating>),
     Journal(Journal),
 }
 
-/// An output did not take all lines.
-pub(crate) struct Refused {
-    /// How many it took.
-    pub(crate) taken: usize,
+/// A write that failed, possibly after some of its lines.
+pub(crate) struct WriteError {
+    /// The number of lines that were written completely.
+    pub(crate) written: usize,
     pub(crate) error: io::Error,
 }
 
 impl Output {
-    /// Writes these lines, and waits for as long as that takes.
-    pub(crate) fn write(&mut self, lines: &[Entry]) -> Result<(), Refused> {
+    /// Writes the lines, blocking for as long as the output does.
+    pub(crate) fn write(&mut self, lines: &[Entry]) -> Result<(), WriteError> {
         let (bytes, result) = match self {
             Output::File(file) => file.write(&text(lines)),
             Output::Rotating(file) => file.write(&text(lines)),
@@ -43,11 +42,10 @@ impl Output {
                 return Ok(());
             }
         };
-        result.map_err(|error| Refused { taken: whole(lines, bytes), error })
+        result.map_err(|error| WriteError { written: complete_lines(lines, bytes), error })
     }
 }
 
-/// The text of all lines.
 fn text(lines: &[Entry]) -> Cow<'_, [u8]> {
     match lines {
         [line] => Cow::Borrowed(line.text.as_bytes()),
@@ -58,8 +56,8 @@ fn text(lines: &[Entry]) -> Cow<'_, [u8]> {
     }
 }
 
-/// How many of the lines are within so many bytes.
-fn whole(lines: &[Entry], bytes: usize) -> usize {
+/// Returns how many of the lines fit completely within the first `bytes` bytes.
+fn complete_lines(lines: &[Entry], bytes: usize) -> usize {
     let ends = lines.iter().scan(0, |end, line| {
         *end += line.text.len();
         Some(*end)
@@ -67,28 +65,26 @@ fn whole(lines: &[Entry], bytes: usize) -> usize {
     ends.take_while(|end| *end <= bytes).count()
 }
 
-/// Sends a line to the journal, or to stderr if the journal does not take it.
+/// Sends a line to the journal, or to stderr if that fails.
 fn write_journal(journal: &Journal, line: &Entry) {
     let file = line.file.map(short_file).unwrap_or_default();
-    let package = file.rsplit_once('/').map_or(".", |(folder, _)| folder);
+    let package = file.rsplit_once('/').map_or(".", |(dir, _)| dir);
     if journal.send(line.severity, package, &line.text).is_err() {
         stderr().push(line.clone(), Format::Json);
     }
 }
 
-/// The one queue for stderr: what this process writes there keeps its order.
+/// Returns the process-wide queue for stderr. Sharing it keeps all lines in order.
 pub(crate) fn stderr() -> &'static Arc<Queue> {
     static STDERR: OnceLock<Arc<Queue>> = OnceLock::new();
     STDERR.get_or_init(|| Arc::new(Queue::new(Output::File(LineFile::new(io::stderr())))))
 }
 
-/// The one queue for stdout.
 fn stdout() -> &'static Arc<Queue> {
     static STDOUT: OnceLock<Arc<Queue>> = OnceLock::new();
     STDOUT.get_or_init(|| Arc::new(Queue::new(Output::File(LineFile::new(io::stdout())))))
 }
 
-/// The outputs of a log.
 pub(crate) struct Outputs(Vec<Arc<Queue>>);
 
 impl Outputs {
@@ -96,8 +92,8 @@ impl Outputs {
         Outputs(vec![Arc::clone(stderr())])
     }
 
-    /// Opens `--log-outputs`; files are appended to, and rotated with these options. The error is
-    /// etcd's.
+    /// Opens `--log-outputs`. Files are appended to, and rotated if `rotation` is set. Errors have
+    /// etcd's texts.
     pub(crate) fn open(names: &[String], rotation: Option<&Options>) -> Result<Outputs, String> {
         let mut names: Vec<&str> = names.iter().map(String::as_str).collect();
         if names.contains(&JOURNAL) {
@@ -131,7 +127,7 @@ impl Outputs {
         Err(errors.join("; "))
     }
 
-    /// Has one line written everywhere, and waits for none of it.
+    /// Queues a line for every output, without blocking.
     pub(crate) fn write(&self, line: Entry, format: Format) {
         let Some((last, others)) = self.0.split_last() else { return };
         for output in others {
@@ -140,7 +136,7 @@ impl Outputs {
         last.push(line, format);
     }
 
-    /// Waits until every line is written, but not beyond `deadline`.
+    /// Waits until every queued line is written, or until `deadline`.
     pub(crate) fn wait_written(&self, deadline: Instant) {
         self.0.iter().for_each(|output| output.wait_written(deadline));
     }
@@ -166,7 +162,7 @@ fn open_one(name: &str, rotation: Option<&Options>) -> Result<Arc<Queue>, String
     Ok(Arc::new(Queue::new(output)))
 }
 
-/// A name that is no absolute path is a URL: of a file, or relative.
+/// Returns the path of an output that is a `file://` URL or a relative path.
 fn file_of_url(name: &str) -> Result<String, String> {
     let url = Url::parse(name).map_err(|e| format!("can't parse {} as a URL: {e}", quote(name)))?;
     match url.scheme() {
@@ -199,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_etcds() {
+    fn errors_match_etcd() {
         let error = |name: &str| Outputs::open(&[name.to_string()], None).err().expect("not a log");
         let missing = "open sink \"/nope/x\": open /nope/x: no such file or directory";
         assert_eq!(error("/nope/x"), missing);

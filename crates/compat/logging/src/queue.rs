@@ -1,9 +1,9 @@
-//! A bounded queue of lines before each output, and the thread that writes them: a pipe that nobody
-//! reads, a disk that hangs or is full costs lines, and never a moment of the thread that logs.
+//! A bounded queue and a writer thread for each output. An unread pipe or a stalled or full disk
+//! causes lines to be dropped, but never blocks the thread that logs.
 //!
-//! What does not fit is lost and counted. Once half of the queue is free again, a line says how many
-//! there were, in the place where they are missing; until then further lines are lost too, so that
-//! an output that is merely slow has whole stretches of the log.
+//! Dropped lines are counted. Once the queue is half empty again, a warning with their number is
+//! inserted where they are missing. Until then all new lines are dropped too, so that a slow output
+//! gets contiguous runs of lines.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,37 +16,37 @@ use go_text::error;
 
 use super::encode::{Format, Head, Line};
 use super::notice::Severity;
-use super::output::{Output, Refused};
+use super::output::{Output, WriteError};
 
-/// What may wait for one output, in bytes of memory: some thousand lines.
+/// The memory that one queue may use, which is enough for a few thousand lines.
 const BYTES_MAX: usize = 1 << 20;
-/// What is written at once. Up to this size a pipe takes all or nothing (`PIPE_BUF`), so that lines
-/// of several processes do not mix, and an end in the middle leaves no half of a line.
+/// The size of one write. Pipe writes up to this size are atomic (`PIPE_BUF`), so lines of several
+/// processes do not interleave, and an exit leaves no partial line.
 const CHUNK_BYTES: usize = 4096;
-/// Rest after a write: lines that come in quick succession are written together, and need not wake
-/// the thread each.
-const REST: Duration = Duration::from_millis(1);
+/// The pause after emptying the queue. It batches lines that arrive in quick succession, and saves
+/// a wake-up for each.
+const BATCH_DELAY: Duration = Duration::from_millis(1);
 
-/// How long an end waits for the outputs: a disk that is busy takes the lines in that time, and no
-/// supervisor notices the delay.
+/// How long an exiting process waits for its outputs. It is enough for a busy disk, and too short
+/// to matter to a supervisor.
 pub const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Lines lost by all outputs of this process.
 static LOST: AtomicU64 = AtomicU64::new(0);
 
-/// How many log lines this process has lost, because an output did not take them.
+/// Returns the number of log lines that this process has dropped because an output was blocked or
+/// failed.
 pub fn lines_lost() -> u64 {
     LOST.load(Ordering::Relaxed)
 }
 
-/// A finished line, and what the journal wants to know of it.
+/// An encoded line, with the metadata that the journal needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) severity: Severity,
     pub(crate) file: Option<&'static str>,
     pub(crate) text: String,
-    /// How many lost lines this one tells of.
-    tells_of: u64,
+    /// If this is a warning about dropped lines, their number.
+    reported_losses: u64,
 }
 
 impl Entry {
@@ -56,10 +56,10 @@ impl Entry {
             std::borrow::Cow::Owned(redacted) => redacted,
             std::borrow::Cow::Borrowed(_) => text,
         };
-        Entry { severity, file, text, tells_of: 0 }
+        Entry { severity, file, text, reported_losses: 0 }
     }
 
-    fn of_lost(lines: u64, error: Option<&io::Error>, format: Format) -> Entry {
+    fn loss_warning(lines: u64, error: Option<&io::Error>, format: Format) -> Entry {
         let here = Location::caller();
         let mut line = Line::new(format);
         line.raw("lines", lines);
@@ -74,7 +74,7 @@ impl Entry {
             message: "dropped log lines because the log output was blocked or failed",
         };
         let text = line.finish(&head);
-        Entry { severity: Severity::Warn, file: Some(here.file()), text, tells_of: lines }
+        Entry { severity: Severity::Warn, file: Some(here.file()), text, reported_losses: lines }
     }
 
     fn bytes(&self) -> usize {
@@ -82,34 +82,35 @@ impl Entry {
     }
 }
 
-/// The way to one output. Its thread begins with the first line and ends with the queue.
+/// The queue of one output. Its thread starts with the first line, and exits when the queue is
+/// dropped.
 pub(crate) struct Queue(Arc<Shared>);
 
 struct Shared {
-    /// Held by the thread for as long as it runs.
+    /// Locked by the writer thread for as long as it runs.
     output: Mutex<Output>,
     state: Mutex<State>,
-    /// Tells the thread of lines, or of the end.
-    lines_came: Condvar,
-    /// Tells those who wait that everything is written.
+    /// Wakes the writer thread when a line is queued or the queue is closed.
+    has_work: Condvar,
+    /// Notified when the queue has been written completely.
     written: Condvar,
 }
 
 struct State {
     lines: VecDeque<Entry>,
-    /// Of the lines, and of those being written.
+    /// The memory used by `lines` and by the chunk that is being written.
     bytes: usize,
-    /// Lines that were lost and are not told of yet.
+    /// The number of dropped lines that have not been reported yet.
     lost: u64,
-    /// Why the output refused what it was last given.
-    refused: Option<io::Error>,
-    /// The form of the lines.
+    /// The error of the last write, if it failed.
+    write_error: Option<io::Error>,
+    /// The format for the warning about dropped lines.
     format: Format,
     thread: Thread,
     closed: bool,
-    /// How many wait for everything to be written.
+    /// The number of threads in `wait_written`.
     waiting: usize,
-    /// Whether one of them gave up, and nothing was written since.
+    /// Whether `wait_written` has timed out and no write has completed since.
     given_up: bool,
 }
 
@@ -126,7 +127,7 @@ impl Queue {
             lines: VecDeque::new(),
             bytes: 0,
             lost: 0,
-            refused: None,
+            write_error: None,
             format: Format::Json,
             thread: Thread::NotStarted,
             closed: false,
@@ -136,12 +137,13 @@ impl Queue {
         Queue(Arc::new(Shared {
             output: Mutex::new(output),
             state: Mutex::new(state),
-            lines_came: Condvar::new(),
+            has_work: Condvar::new(),
             written: Condvar::new(),
         }))
     }
 
-    /// Takes a line, or loses it where there is no room. The last words of a process always fit.
+    /// Queues a line, or drops it if the queue is full. Lines at level `dpanic` and above are never
+    /// dropped.
     pub(crate) fn push(&self, entry: Entry, format: Format) {
         let mut state = self.0.state();
         state.format = format;
@@ -151,19 +153,19 @@ impl Queue {
             state.lose(&entry);
             return;
         }
-        state.tell_of_lost();
+        state.report_lost();
         state.add(entry);
         match state.thread {
             Thread::Busy => {}
             Thread::Asleep => {
                 state.thread = Thread::Busy;
                 drop(state);
-                self.0.lines_came.notify_one();
+                self.0.has_work.notify_one();
             }
             Thread::NotStarted => {
                 let shared = Arc::clone(&self.0);
                 let thread = std::thread::Builder::new().name("log".to_owned());
-                // Where there can be no thread now, the next line tries again.
+                // If the thread cannot be started, the next line tries again.
                 if thread.spawn(move || shared.write_lines()).is_ok() {
                     state.thread = Thread::Busy;
                 }
@@ -171,8 +173,8 @@ impl Queue {
         }
     }
 
-    /// Waits until everything is written, but not beyond `deadline`, nor again for an output that
-    /// has taken nothing since somebody waited in vain.
+    /// Waits until the queue is written, or until `deadline`. Returns immediately if an earlier
+    /// wait timed out and the output has made no progress since.
     pub(crate) fn wait_written(&self, deadline: Instant) {
         let mut state = self.0.state();
         state.waiting += 1;
@@ -193,7 +195,7 @@ impl Drop for Queue {
     fn drop(&mut self) {
         self.wait_written(Instant::now() + PATIENCE);
         self.0.state().closed = true;
-        self.0.lines_came.notify_one();
+        self.0.has_work.notify_one();
     }
 }
 
@@ -202,19 +204,20 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes what comes until the queue is closed.
+    /// Runs the writer thread until the queue is closed.
     fn write_lines(&self) {
         let mut output = self.output.lock().unwrap_or_else(PoisonError::into_inner);
         let mut chunk = Vec::new();
         while self.take(&mut chunk) {
             let result = output.write(&chunk);
             if !self.done(&mut chunk, result) {
-                std::thread::sleep(REST);
+                std::thread::sleep(BATCH_DELAY);
             }
         }
     }
 
-    /// Waits for lines and takes some of them; `false` when there will be none.
+    /// Waits for lines and moves some into `chunk`. Returns `false` once the queue is closed and
+    /// empty.
     fn take(&self, chunk: &mut Vec<Entry>) -> bool {
         let mut state = self.state();
         while state.lines.is_empty() {
@@ -222,7 +225,7 @@ impl Shared {
                 return false;
             }
             state.thread = Thread::Asleep;
-            state = self.lines_came.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self.has_work.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
         state.thread = Thread::Busy;
         let mut bytes = 0;
@@ -235,21 +238,22 @@ impl Shared {
         true
     }
 
-    /// Notes that these lines were written, or how many of them; returns whether there are more.
-    fn done(&self, chunk: &mut Vec<Entry>, result: Result<(), Refused>) -> bool {
+    /// Records the result of writing `chunk`, and returns whether more lines are queued.
+    fn done(&self, chunk: &mut Vec<Entry>, result: Result<(), WriteError>) -> bool {
         let mut state = self.state();
-        let taken = result.as_ref().map_or_else(|refused| refused.taken, |()| chunk.len());
+        let written =
+            result.as_ref().map_or_else(|write_error| write_error.written, |()| chunk.len());
         for (at, entry) in chunk.drain(..).enumerate() {
             state.bytes -= entry.bytes();
-            if at >= taken {
+            if at >= written {
                 state.lose(&entry);
             }
         }
         state.given_up = false;
-        state.refused = result.err().map(|refused| refused.error);
-        // An output that refuses is tried again with the next line.
-        if state.refused.is_none() && state.bytes <= BYTES_MAX / 2 {
-            state.tell_of_lost();
+        state.write_error = result.err().map(|write_error| write_error.error);
+        // After an error, the output is not retried until the next line is logged.
+        if state.write_error.is_none() && state.bytes <= BYTES_MAX / 2 {
+            state.report_lost();
         }
         if state.bytes == 0 && state.waiting > 0 {
             self.written.notify_all();
@@ -260,16 +264,17 @@ impl Shared {
 
 impl State {
     fn lose(&mut self, entry: &Entry) {
-        // A line that told of lost ones had them counted before.
-        self.lost += entry.tells_of.max(1);
-        LOST.fetch_add(u64::from(entry.tells_of == 0), Ordering::Relaxed);
+        // If the entry is itself a warning about dropped lines, those are already counted in
+        // `LOST`.
+        self.lost += entry.reported_losses.max(1);
+        LOST.fetch_add(u64::from(entry.reported_losses == 0), Ordering::Relaxed);
     }
 
-    /// Puts the line that tells of lost ones where they are missing.
-    fn tell_of_lost(&mut self) {
+    /// Queues the warning about dropped lines, if there are any.
+    fn report_lost(&mut self) {
         if self.lost > 0 {
             let lines = std::mem::take(&mut self.lost);
-            self.add(Entry::of_lost(lines, self.refused.as_ref(), self.format));
+            self.add(Entry::loss_warning(lines, self.write_error.as_ref(), self.format));
         }
     }
 

@@ -1,9 +1,9 @@
-//! `--enable-log-rotation`: a log file that makes way when it is full, and what becomes of the old
-//! ones. Names, sizes and options are those of lumberjack, which etcd uses: the file `etcd.log` becomes
+//! `--enable-log-rotation`: rotates a log file when it is full, and removes or compresses old
+//! files. Names, sizes and options follow lumberjack, which etcd uses: `etcd.log` is renamed to
 //! `etcd-2026-01-02T15-04-05.000.log`.
 //!
-//! Invariants: a line is never split between files; a line larger than a file has one of its own;
-//! only files that are named as this module names them are removed or compressed.
+//! Invariants: a line is never split between files, an oversized line gets its own file, and only
+//! files with names of this pattern are removed or compressed.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -20,27 +20,26 @@ use super::timestamp::for_file_name;
 
 const MEBIBYTE: u64 = 1 << 20;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// What a compressed file's name ends with.
 const GZ: &str = ".gz";
-/// Of a file that is new.
+/// The permissions of a newly created log file.
 const MODE: u32 = 0o600;
 
-/// The log file, and where its predecessors are.
+/// A log file that is rotated by size.
 pub struct Rotating {
     names: Arc<Names>,
     options: Options,
     bytes_max: u64,
     file: LineFile,
     bytes: u64,
-    /// Held while old files are looked after, which takes a thread of its own.
+    /// Held by the background thread that removes and compresses old files.
     tidying: Arc<Mutex<()>>,
     rotation_error: Option<io::Error>,
 }
 
-/// How the files are named: `folder/stem-TIME.extension`.
+/// The parts of a rotated file's name: `dir/stem-TIME.extension`.
 struct Names {
     path: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     prefix: String,
     extension: String,
 }
@@ -52,20 +51,20 @@ impl Names {
             Some(dot) => name.split_at(dot),
             None => (name.as_str(), ""),
         };
-        let folder = match path.parent() {
-            Some(folder) if !folder.as_os_str().is_empty() => folder.to_owned(),
+        let dir = match path.parent() {
+            Some(dir) if !dir.as_os_str().is_empty() => dir.to_owned(),
             _ => PathBuf::from("."),
         };
         let (prefix, extension) = (format!("{stem}-"), extension.to_owned());
-        Names { path: path.to_owned(), folder, prefix, extension }
+        Names { path: path.to_owned(), dir, prefix, extension }
     }
 
     fn old(&self, now: SystemTime, local: bool) -> PathBuf {
         let stamp = for_file_name(now, local);
-        self.folder.join(format!("{}{stamp}{}", self.prefix, self.extension))
+        self.dir.join(format!("{}{stamp}{}", self.prefix, self.extension))
     }
 
-    /// The time in a name of ours, and whether the file is compressed.
+    /// If `name` is that of a rotated file, returns its timestamp and whether it is compressed.
     fn stamp<'a>(&self, name: &'a str) -> Option<(&'a str, bool)> {
         let rest = name.strip_prefix(&self.prefix)?;
         let (rest, compressed) = match rest.strip_suffix(GZ) {
@@ -77,7 +76,6 @@ impl Names {
     }
 }
 
-/// Whether it has the shape of a time in a name.
 fn is_stamp(text: &str) -> bool {
     let shape = b"0000-00-00T00-00-00.000";
     text.len() == shape.len()
@@ -99,7 +97,7 @@ impl Rotating {
         Rotating::open(path, options)
     }
 
-    /// Opens the file, or begins a new one where it is full already.
+    /// Opens the file for appending, and rotates it if it is already full.
     pub(crate) fn open(path: &Path, options: Options) -> io::Result<Rotating> {
         let names = Names::new(path);
         let file = append_to(&names)?;
@@ -123,12 +121,12 @@ impl Rotating {
         Ok(log)
     }
 
-    /// Writes some lines, into a new file where they do not fit into this one; returns how many bytes
-    /// it took.
+    /// Writes lines, after rotating the file if they would not fit. Returns the number of bytes
+    /// written even if there was an error.
     pub fn write(&mut self, lines: &[u8]) -> (usize, io::Result<()>) {
         let length = lines.len() as u64;
         if self.bytes > 0 && self.bytes.saturating_add(length) > self.bytes_max {
-            // Where there can be no other file, this one goes on.
+            // If the rotation fails, the current file keeps growing.
             self.rotation_error = self.rotate().err();
         }
         let (taken, result) = self.file.write(lines);
@@ -136,8 +134,8 @@ impl Rotating {
         (taken, result)
     }
 
-    /// Opens the path again if it no longer names the open file, because another program has moved or
-    /// deleted that. Returns whether it did.
+    /// Reopens the path if another program has moved or deleted the open file. Returns whether it
+    /// did.
     pub fn reopen_if_moved(&mut self) -> io::Result<bool> {
         let own = self.file.stat()?;
         let is_own = |found: fs::Metadata| (found.dev(), found.ino()) == (own.st_dev, own.st_ino);
@@ -173,14 +171,14 @@ impl Rotating {
             let _as_before = fs::rename(&old, path);
         })?;
         self.file = LineFile::new(new);
-        // Only root may give files away; a log of another owner is better than none.
+        // Only root may change the owner. A failure is no reason to stop logging.
         let _own = std::os::unix::fs::chown(path, Some(before.uid()), Some(before.gid()));
         self.bytes = 0;
         self.tidy();
         Ok(())
     }
 
-    /// Removes and compresses old files, beside what logs.
+    /// Removes and compresses old files on a background thread.
     fn tidy(&self) {
         if !self.options.tidies() {
             return;
@@ -189,7 +187,7 @@ impl Rotating {
         let tidying = Arc::clone(&self.tidying);
         let work = move || {
             let _one = tidying.lock().unwrap_or_else(PoisonError::into_inner);
-            // There is no place to say what went wrong; the next rotation tries again.
+            // The error cannot be logged from here. The next rotation tries again.
             let _again = tidy(&names, &options, SystemTime::now());
         };
         let _next_time = std::thread::Builder::new().name("log-rotation".into()).spawn(work);
@@ -197,13 +195,13 @@ impl Rotating {
 }
 
 fn append_to(names: &Names) -> io::Result<File> {
-    DirBuilder::new().recursive(true).mode(0o755).create(&names.folder)?;
+    DirBuilder::new().recursive(true).mode(0o755).create(&names.dir)?;
     OpenOptions::new().append(true).create(true).mode(MODE).open(&names.path)
 }
 
 fn tidy(names: &Names, options: &Options, now: SystemTime) -> io::Result<()> {
     let mut old = Vec::new();
-    for entry in fs::read_dir(&names.folder)? {
+    for entry in fs::read_dir(&names.dir)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         let Some((stamp, compressed)) = names.stamp(&name) else { continue };
@@ -211,7 +209,7 @@ fn tidy(names: &Names, options: &Options, now: SystemTime) -> io::Result<()> {
             old.push((stamp.to_owned(), compressed, entry.path()));
         }
     }
-    // Newest first. Times in names sort as texts do.
+    // Newest first. The timestamps sort lexicographically.
     old.sort_by(|a, b| b.0.cmp(&a.0));
     let mut times: Vec<String> = old.iter().map(|(stamp, ..)| stamp.clone()).collect();
     times.dedup();
@@ -236,7 +234,7 @@ fn tidy(names: &Names, options: &Options, now: SystemTime) -> io::Result<()> {
     result
 }
 
-/// Replaces a file by one that is compressed. What an earlier attempt left is written anew.
+/// Replaces a file by its gzip archive, overwriting any partial archive from an earlier attempt.
 fn compress(path: &Path) -> io::Result<()> {
     let mut compressed = path.as_os_str().to_owned();
     compressed.push(GZ);
@@ -276,8 +274,8 @@ mod tests {
         Options::parse(json).expect("good options")
     }
 
-    fn names_in(folder: &Path) -> Vec<String> {
-        let entries = fs::read_dir(folder).expect("a folder");
+    fn names_in(dir: &Path) -> Vec<String> {
+        let entries = fs::read_dir(dir).expect("a directory");
         let name = |entry: io::Result<fs::DirEntry>| entry.expect("an entry").file_name();
         let mut names: Vec<String> =
             entries.map(|entry| name(entry).to_string_lossy().into_owned()).collect();
@@ -286,14 +284,14 @@ mod tests {
     }
 
     #[test]
-    fn a_full_file_makes_way() {
+    fn a_full_file_is_rotated() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("new/etcd.log");
         let mut log = Rotating::open(&path, options("{\"maxsize\": 1}")).expect("a log");
         let mut line = vec![b'x'; 400 * 1024];
         line.push(b'\n');
         for _ in 0..3 {
-            log.write(&line).1.expect("room");
+            log.write(&line).1.expect("free space");
         }
         let names = names_in(&dir.path().join("new"));
         assert_eq!(names.len(), 2, "{names:?}");
@@ -306,12 +304,12 @@ mod tests {
     }
 
     #[test]
-    fn a_start_goes_on_with_the_file_unless_it_is_full() {
+    fn opening_appends_to_the_file_unless_it_is_full() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("log");
         fs::write(&path, "before\n").expect("a file");
         let mut log = Rotating::open(&path, options("{}")).expect("a log");
-        log.write(b"after\n").1.expect("room");
+        log.write(b"after\n").1.expect("free space");
         assert_eq!(fs::read_to_string(&path).expect("the log"), "before\nafter\n");
         fs::write(&path, vec![b'x'; MEBIBYTE as usize]).expect("a file");
         Rotating::open(&path, options("{\"maxsize\": 1}")).expect("a log");
@@ -328,7 +326,7 @@ mod tests {
         fs::rename(&path, &moved).expect("a move");
         fs::write(&path, "new\n").expect("a file");
         assert!(log.reopen_if_moved().expect("the new file"));
-        log.write(b"line\n").1.expect("room");
+        log.write(b"line\n").1.expect("free space");
         assert_eq!(fs::read_to_string(&path).expect("the log"), "new\nline\n");
         fs::remove_file(&path).expect("a removal");
         fs::create_dir(&path).expect("an obstacle");
@@ -343,13 +341,13 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (path, moved) = (dir.path().join("log"), dir.path().join("moved"));
         let mut log = Rotating::open(&path, options("{\"maxsize\": 1}")).expect("a log");
-        log.write(&vec![b'\n'; MEBIBYTE as usize]).1.expect("room");
+        log.write(&vec![b'\n'; MEBIBYTE as usize]).1.expect("free space");
         fs::rename(&path, &moved).expect("a move");
-        log.write(b"\n").1.expect("room");
+        log.write(b"\n").1.expect("free space");
         assert!(log.rotation_error().is_some());
         assert_eq!(fs::metadata(&moved).expect("the log").len(), MEBIBYTE + 1);
         fs::rename(&moved, &path).expect("a move");
-        log.write(b"\n").1.expect("room");
+        log.write(b"\n").1.expect("free space");
         assert!(log.rotation_error().is_none());
     }
 
@@ -374,7 +372,8 @@ mod tests {
         let (dir, names) = make(&[1, 3]);
         tidy(&names, &options("{\"maxage\": 2, \"compress\": true}"), now).expect("tidied");
         assert_eq!(names_in(dir.path()), ["a-1970-04-10T00-00-00.000.log.gz", "a-2020.log"]);
-        let file = File::open(dir.path().join("a-1970-04-10T00-00-00.000.log.gz")).expect("it");
+        let file =
+            File::open(dir.path().join("a-1970-04-10T00-00-00.000.log.gz")).expect("the archive");
         let mut text = String::new();
         flate2::read::GzDecoder::new(file).read_to_string(&mut text).expect("gzip");
         assert_eq!(text, "text");

@@ -1,13 +1,13 @@
-//! `--log-rotation-config-json`, and what Go's JSON says of one that is wrong.
+//! Parses `--log-rotation-config-json`, with the error texts of Go's `encoding/json`.
 
 use serde_json::Value;
 
 use go_text::quote::quote;
 
-/// Megabytes of a file when nothing is said.
-const MEGABYTES: u64 = 100;
+/// The default of `maxsize`.
+const DEFAULT_MEGABYTES: u64 = 100;
 
-/// When a file is full, and which old ones stay. Zero is no limit, but for the size.
+/// When to rotate a file, and which old files to keep. For `days` and `backups`, 0 means no limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Options {
     pub(crate) megabytes: u64,
@@ -18,15 +18,15 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Reads the flag. The error is etcd's. As in Go, the case of names does not matter, unknown
-    /// names are passed over, and null changes nothing.
+    /// Parses the flag. As in Go, names are case-insensitive, and unknown names and null values are
+    /// ignored.
     pub(crate) fn parse(json: &str) -> Result<Options, String> {
         let syntax = |error: &serde_json::Error| {
             format!("improperly formatted log rotation config: {}", go_syntax(json, error))
         };
         let value: Value = serde_json::from_str(json).map_err(|error| syntax(&error))?;
         let mut options = Options {
-            megabytes: MEGABYTES,
+            megabytes: DEFAULT_MEGABYTES,
             days: 0,
             backups: 0,
             local_time: false,
@@ -48,7 +48,7 @@ impl Options {
                 "maxsize" => {
                     options.megabytes = match number("maxsize", value)? {
                         size if size > 0 => size.unsigned_abs(),
-                        _ => MEGABYTES,
+                        _ => DEFAULT_MEGABYTES,
                     }
                 }
                 "maxage" => {
@@ -58,15 +58,15 @@ impl Options {
                     let backups = number("maxbackups", value)?.max(0);
                     options.backups = usize::try_from(backups).unwrap_or(0);
                 }
-                "localtime" => options.local_time = truth("localtime", value)?,
-                "compress" => options.compress = truth("compress", value)?,
+                "localtime" => options.local_time = boolean("localtime", value)?,
+                "compress" => options.compress = boolean("compress", value)?,
                 _ => {}
             }
         }
         Ok(options)
     }
 
-    /// Whether anything is done with old files.
+    /// Returns whether old files are ever removed or compressed.
     pub(crate) fn tidies(&self) -> bool {
         self.days > 0 || self.backups > 0 || self.compress
     }
@@ -79,7 +79,7 @@ fn number(name: &str, value: &Value) -> Result<i64, String> {
     }
 }
 
-fn truth(name: &str, value: &Value) -> Result<bool, String> {
+fn boolean(name: &str, value: &Value) -> Result<bool, String> {
     match value {
         Value::Null => Ok(false),
         value => value.as_bool().ok_or_else(|| wrong_kind(name, value, "bool")),
@@ -98,7 +98,7 @@ fn kind(value: &Value) -> String {
     match value {
         Value::Null => "null".into(),
         Value::Bool(_) => "bool".into(),
-        // Go shows a number that does not fit.
+        // Go's error includes the number.
         Value::Number(number) => format!("number {number}"),
         Value::String(_) => "string".into(),
         Value::Array(_) => "array".into(),
@@ -106,7 +106,7 @@ fn kind(value: &Value) -> String {
     }
 }
 
-/// What Go says where the JSON ends to be JSON.
+/// Translates a syntax error of `serde_json` into Go's text.
 fn go_syntax(json: &str, error: &serde_json::Error) -> String {
     let line = json.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
     let at = line.as_bytes().get(error.column().saturating_sub(1)).copied();
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_etcds() {
+    fn errors_match_etcd() {
         let invalid = |rest: &str| format!("invalid log rotation config: json: {rest}");
         let format = |rest: &str| format!("improperly formatted log rotation config: {rest}");
         let field = "into Go struct field logRotationConfig.Logger.maxsize of type int";

@@ -1,7 +1,7 @@
-//! Sampling: of equal lines in one second the first hundred pass, then every hundredth.
+//! Samples repeated log lines: each second, the first 100 are written and then every 100th.
 //!
-//! Lines are equal when level and message are; fields do not count. Messages share a fixed number
-//! of counters, as in etcd's logger, so that memory does not grow with what is logged.
+//! Lines count as repeats if their level and message match, regardless of their fields. As in
+//! etcd's logger, messages are hashed onto a fixed number of counters, which bounds memory use.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -28,7 +28,7 @@ impl Sampler {
         Sampler { counters: (0..COUNTERS).map(|_| Counter::default()).collect() }
     }
 
-    /// Whether this line is written.
+    /// Counts a line and returns whether to write it.
     pub(crate) fn admits(&self, severity: Severity, message: &str, now: SystemTime) -> bool {
         let micros = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
         let now = u64::try_from(micros).unwrap_or(u64::MAX);
@@ -39,7 +39,7 @@ impl Sampler {
 }
 
 impl Counter {
-    /// Counts a line and returns its number within the running second.
+    /// Counts a line and returns its number within the current second.
     fn count(&self, now: u64) -> u64 {
         let resets_at = self.resets_at_micros.load(Ordering::Relaxed);
         if now < resets_at {
@@ -71,7 +71,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_hundred_a_second_then_each_hundredth() {
+    fn the_first_100_lines_of_a_second_pass_and_then_every_100th() {
         let sampler = Sampler::new();
         let start = UNIX_EPOCH + Duration::from_secs(1_000);
         let written = |at: SystemTime, lines: usize| {

@@ -1,4 +1,4 @@
-//! The settings of the log.
+//! The logger's configuration and its defaults.
 
 pub(crate) const DEFAULT_ROTATION: &str = "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \
                                 \"localtime\": false, \"compress\": false}";
@@ -8,15 +8,11 @@ pub(crate) const DEFAULT_ROTATION: &str = "{\"maxsize\": 100, \"maxage\": 0, \"m
 pub struct LogConfig {
     /// `--logger`: only `zap`.
     pub logger: String,
-    /// `--log-level`.
     pub level: String,
     /// `--log-format`: `json` or `console`.
     pub format: String,
-    /// `--log-outputs`.
     pub outputs: Vec<String>,
-    /// `--enable-log-rotation`.
     pub rotation: bool,
-    /// `--log-rotation-config-json`.
     pub rotation_json: String,
 }
 

@@ -1,4 +1,4 @@
-//! Lines as they stand in a file.
+//! Tests that log to a file and compare its lines.
 
 use std::time::{Duration, Instant};
 
@@ -8,15 +8,16 @@ use super::*;
 use crate::LogConfig;
 use go_text::duration::GoDuration;
 
-/// Runs `say` with a log of this level and format, and returns what it wrote without the times.
-fn logged(level: &str, format: &str, say: impl FnOnce()) -> Vec<String> {
+/// Runs `emit` with a logger of this level and format, and returns the lines with times and line
+/// numbers masked.
+fn logged(level: &str, format: &str, emit: impl FnOnce()) -> Vec<String> {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("log").display().to_string();
     let outputs = vec![path.clone()];
     let (level, format) = (level.to_string(), format.to_string());
     let config = LogConfig { level, format, outputs, ..LogConfig::default() };
     let logger = Logger::open(&config).expect("a log in a file");
-    tracing::subscriber::with_default(tracing_subscriber::registry().with(logger.layer()), say);
+    tracing::subscriber::with_default(tracing_subscriber::registry().with(logger.layer()), emit);
     close(logger);
     let text = std::fs::read_to_string(&path).expect("the log");
     text.lines().map(without_time_and_line).collect()
@@ -87,7 +88,7 @@ fn console_lines_are_tabbed() {
 
 #[test]
 fn the_level_decides_what_is_written() {
-    let say = || {
+    let emit = || {
         tracing::trace!("trace");
         tracing::debug!("debug");
         tracing::debug!(target: "h2::proto", "chatter");
@@ -96,7 +97,7 @@ fn the_level_decides_what_is_written() {
         tracing::error!(severity = "fatal", "fatal");
     };
     let messages = |level| {
-        let lines = logged(level, "json", say);
+        let lines = logged(level, "json", emit);
         let message = |line: &String| {
             let line: serde_json::Value = serde_json::from_str(line).expect("JSON");
             assert!(line.get("severity").is_none());
@@ -131,7 +132,7 @@ fn errors_show_their_causes() {
 }
 
 #[test]
-fn a_forged_list_stays_a_text() {
+fn a_forged_list_is_logged_as_a_string() {
     let lines = logged("info", "json", || tracing::info!(key = "\u{1}{\"a\":1}", "m"));
     assert!(lines[0].ends_with(r#""key":"\u0001{\"a\":1}"}"#), "{lines:?}");
 }

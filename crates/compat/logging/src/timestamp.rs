@@ -1,4 +1,4 @@
-//! The time of a line: `2006-01-02T15:04:05.000000Z0700` in local time.
+//! Formats the timestamps of log lines: `2006-01-02T15:04:05.000000Z0700` in local time.
 
 use std::fmt::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -6,14 +6,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use chrono::{Local, TimeZone as _};
 use go_text::time::rfc3339;
 
-/// Appends the local time of this machine; `Z` where it is UTC, else the offset as `+hhmm`.
+/// Appends the local time, followed by `Z` in UTC and by the offset as `+hhmm` elsewhere.
 pub(crate) fn write_timestamp(out: &mut String, now: SystemTime) {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let seconds = i64::try_from(since.as_secs()).unwrap_or(i64::MAX);
     write_at_offset(out, seconds, since.subsec_micros(), local_offset(seconds));
 }
 
-/// A time as it stands in the names of old log files: `2006-01-02T15-04-05.000`, in UTC or local.
+/// Formats a time for the name of a rotated file: `2006-01-02T15-04-05.000`, in UTC or local time.
 pub(crate) fn for_file_name(now: SystemTime, local: bool) -> String {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let seconds = i64::try_from(since.as_secs()).unwrap_or(i64::MAX);
@@ -33,10 +33,11 @@ fn write_at_offset(out: &mut String, unix_seconds: i64, micros: u32, offset_seco
     out.pop();
     let sign = if offset_seconds < 0 { '-' } else { '+' };
     let minutes = offset_seconds.abs() / 60;
-    write!(out, "{sign}{:02}{:02}", minutes / 60, minutes % 60).expect("a string takes everything");
+    write!(out, "{sign}{:02}{:02}", minutes / 60, minutes % 60)
+        .expect("writing to a String cannot fail");
 }
 
-/// Seconds east of UTC at this moment, by the machine's time zone.
+/// Returns the local time zone's offset at this time, in seconds east of UTC.
 fn local_offset(unix_seconds: i64) -> i64 {
     let time = Local.timestamp_opt(unix_seconds, 0).single();
     time.map_or(0, |time| time.offset().local_minus_utc().into())
@@ -53,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_of_all_kinds() {
+    fn dates_are_formatted_in_utc() {
         assert_eq!(at(0, 0, 0), "1970-01-01T00:00:00.000000Z");
         assert_eq!(at(951_782_400, 5, 0), "2000-02-29T00:00:00.000005Z");
         assert_eq!(at(1_709_251_199, 999_999, 0), "2024-02-29T23:59:59.999999Z");

@@ -1,4 +1,4 @@
-//! JSON to an encoded message.
+//! Converts JSON to an encoded protobuf message.
 
 use std::borrow::Cow;
 
@@ -14,10 +14,10 @@ use crate::protojson::{
     token::{Token, Tokens, Value},
 };
 
-/// Digits of the longest number that is looked at.
+/// The maximum number of digits in a number.
 const DIGITS_MAX: usize = 400;
 
-/// Encodes what one JSON value says as a message.
+/// Converts one JSON value to an encoded message of the given type.
 pub fn decode(schema: &Message, json: &[u8]) -> Result<Vec<u8>, Error> {
     let mut out = Vec::with_capacity(json.len());
     let mut tokens = Tokens::new(json);
@@ -69,7 +69,7 @@ fn read_message(
     }
 }
 
-/// Refuses a second value of a field, or of the oneof that it is in.
+/// Rejects a second value for a field or for its oneof.
 fn check_once(
     field: &'static Field,
     token: &Token<'_>,
@@ -115,7 +115,7 @@ fn read_field(
         return Ok(());
     }
     loop {
-        // Numbers go one by one; a decoder takes them as well as packed ones.
+        // Repeated numbers are not packed. Protobuf decoders accept both forms.
         read_value(field, tokens, out, depth)?;
         let next = tokens.next()?;
         match next.value {
@@ -163,15 +163,14 @@ fn put_bytes(field: &Field, bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// What a token says.
 enum Scalar<'a> {
     Number(u64),
     Bytes(Cow<'a, [u8]>),
-    /// The name of an enum that nobody knows.
+    /// An unknown enum name, which is ignored.
     Unknown,
 }
 
-/// The value of a token, if it is one of this kind.
+/// Converts a token to a value of `kind`. Returns `None` if it is not valid for that type.
 fn scalar<'a>(kind: Kind, token: &'a Token<'_>) -> Option<Scalar<'a>> {
     Some(match (kind, &token.value) {
         (Kind::Bool, Value::Bool(value)) => Scalar::Number(u64::from(*value)),
@@ -192,7 +191,7 @@ fn scalar<'a>(kind: Kind, token: &'a Token<'_>) -> Option<Scalar<'a>> {
     })
 }
 
-/// A whole number, plain or in a string, perhaps with a fraction of zeros or an exponent.
+/// Parses an integer, which may be quoted and may have a fraction or an exponent.
 fn number(token: &Token<'_>) -> Option<i128> {
     let text = match &token.value {
         Value::Number => std::str::from_utf8(token.raw).ok()?,
@@ -227,7 +226,7 @@ fn number(token: &Token<'_>) -> Option<i128> {
     Some(if negative { -value } else { value })
 }
 
-/// `whole.fraction` times ten to the `exponent`, if that is a whole number of a size that fits.
+/// Returns `whole.fraction * 10^exponent`, if that is an integer and does not overflow.
 fn whole_number(whole: &str, fraction: &str, exponent: i64) -> Option<i128> {
     if whole.len() + fraction.len() > DIGITS_MAX {
         return None;
@@ -245,7 +244,7 @@ fn whole_number(whole: &str, fraction: &str, exponent: i64) -> Option<i128> {
     significant.parse::<i128>().ok()?.checked_mul(10_i128.checked_pow(power)?)
 }
 
-/// Bytes of either base64 alphabet, with padding or without.
+/// Decodes standard or URL-safe base64, with or without padding.
 fn base64(text: &str) -> Option<Vec<u8>> {
     const RULES: GeneralPurposeConfig = GeneralPurposeConfig::new()
         .with_decode_allow_trailing_bits(true)
@@ -253,7 +252,7 @@ fn base64(text: &str) -> Option<Vec<u8>> {
     const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, RULES);
     const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, RULES);
     let engine = if text.contains(['-', '_']) { URL_SAFE } else { STANDARD };
-    // Padding belongs to lengths that need it.
+    // If there is padding, it must be complete.
     if !text.len().is_multiple_of(4) && text.ends_with('=') {
         return None;
     }
@@ -263,7 +262,7 @@ fn base64(text: &str) -> Option<Vec<u8>> {
     engine.decode(text.replace(['\r', '\n'], "")).ok()
 }
 
-/// Passes over one value, whatever it is.
+/// Skips one value of any type.
 fn skip(tokens: &mut Tokens<'_>) -> Result<(), Error> {
     let mut depth = 0_usize;
     loop {

@@ -1,4 +1,4 @@
-//! An encoded message to JSON.
+//! Converts an encoded protobuf message to JSON.
 
 use crate::json::{self, Escapes};
 use prost::{
@@ -9,10 +9,10 @@ use prost::{
 
 use crate::protojson::{Error, Field, Kind, Message};
 
-/// Messages inside messages that are followed; generated decoders stop there as well.
+/// The maximum nesting of messages, which is also the limit of prost's decoders.
 pub(crate) const DEPTH_MAX: u32 = 100;
 
-/// A value as it lies on the wire.
+/// A field's value in the wire format.
 #[derive(Clone, Copy)]
 pub(crate) enum Raw<'a> {
     Number(u64),
@@ -26,7 +26,8 @@ pub fn encode(schema: &Message, message: &[u8]) -> Result<String, Error> {
     Ok(out)
 }
 
-/// Reads a message's values in the order of its fields; also returns the depth that is left.
+/// Returns a message's values in the order in which its fields are declared, and the remaining
+/// depth.
 pub(crate) fn enter<'a>(
     schema: &Message,
     bytes: &'a [u8],
@@ -74,8 +75,8 @@ fn write_message(
     Ok(())
 }
 
-/// The known fields of a message, each with its place in the table. Of several values of a field that
-/// has one, or of the fields of a oneof, it gives the last.
+/// Returns the values of a message's known fields, each with its index in the schema. For a
+/// singular field or a oneof, only the last value is kept.
 fn read_fields<'a>(
     schema: &Message,
     mut bytes: &'a [u8],
@@ -94,7 +95,7 @@ fn read_fields<'a>(
                     values.push((index, Raw::Bytes(value)));
                     continue;
                 }
-                // Numbers of a repeated field, packed.
+                // A packed repeated field.
                 while value.has_remaining() {
                     values.push((index, Raw::Number(encoding::decode_varint(&mut value)?)));
                 }
@@ -122,12 +123,12 @@ fn keep_last(schema: &Message, values: &mut Vec<(usize, Raw<'_>)>) {
     values.reverse();
 }
 
-/// The next length and as many bytes.
+/// Reads a length-delimited value.
 fn take<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], DecodeError> {
     let length = encoding::decode_varint(bytes)?;
     let split = usize::try_from(length).ok().and_then(|length| bytes.split_at_checked(length));
     let Some((value, rest)) = split else {
-        // The error of the library for a length beyond the end.
+        // Provoke prost's own error for a truncated value.
         return Err(encoding::skip_field(
             WireType::LengthDelimited,
             1,
@@ -176,14 +177,14 @@ pub(crate) fn write_value(
     Ok(())
 }
 
-/// Puts quotes around what needs no escapes.
+/// Quotes a string that needs no escaping.
 fn quote(text: &str, out: &mut String) {
     out.push('"');
     out.push_str(text);
     out.push('"');
 }
 
-/// Writes a JSON string.
+/// Appends a JSON string with the escapes of `protojson`.
 pub fn write_string(text: &str, out: &mut String) {
     json::string(out, text, Escapes::MESSAGE);
 }

@@ -14,7 +14,7 @@ const HEAD_BYTES_MAX: usize = 20;
 /// their declaration and no packed numbers. It holds at most one string at a time.
 #[derive(Debug)]
 pub struct Encoder {
-    /// The messages that have begun and not ended, from the outermost.
+    /// The messages that are still open, outermost first.
     open: Vec<Open>,
     /// The beginning of a field that has not arrived completely.
     pending: Vec<u8>,
@@ -52,7 +52,6 @@ fn malformed() -> Error {
 }
 
 impl Encoder {
-    /// Begins a message.
     pub fn new(schema: &'static Message) -> Encoder {
         let open = vec![Open { schema, end: u64::MAX, last: None }];
         Encoder { open, pending: Vec::new(), position: 0 }

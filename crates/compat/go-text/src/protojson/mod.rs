@@ -1,13 +1,12 @@
-//! Protocol messages as JSON and back, by the rules of etcd's gateway: proto field names out, either
-//! name in, 64-bit numbers as strings, bytes as base64, default values left out, unknown fields and
-//! unknown enum names passed over.
+//! Converts protobuf messages to and from JSON like etcd's gateway. Output uses the proto field
+//! names, and input may also use camel case. 64-bit numbers are strings, bytes are base64, default
+//! values are omitted, and unknown fields and enum names are ignored.
 //!
-//! Works on encoded messages and tables of their fields ([`METHODS`], generated from the `.proto`
-//! files), with no type of its own for any message. Pure: no clock, thread or socket. The texts of
-//! errors are those that etcd's clients get from Go's JSON libraries (`docs/internals/spec/http.md`,
-//! section 3.2).
+//! The conversion works on encoded messages and on schema tables ([`METHODS`], generated from the
+//! `.proto` files), so it needs no message types. It does no I/O. Errors have the texts that etcd's
+//! clients get from Go's JSON libraries (`docs/internals/spec/http.md`, section 3.2).
 //!
-//! Invariants: what [`decode`] gives is a well-formed encoded message; [`encode`] gives one line.
+//! Invariants: [`decode`] returns a well-formed message, and [`encode`] returns a single line.
 
 mod decode;
 mod encode;
@@ -25,7 +24,7 @@ pub use splitter::Splitter;
 pub use tables::METHODS;
 pub use text::text;
 
-/// What the messages of the services look like.
+/// The schemas of the services and their messages.
 #[rustfmt::skip]
 mod tables {
     use super::{Enum, Field, Kind, Message, Method};
@@ -33,12 +32,12 @@ mod tables {
     include!("generated/tables.rs");
 }
 
-/// The method with this path, `/package.Service/Method`.
+/// Looks up a method by its path, `/package.Service/Method`.
 pub fn method(path: &str) -> Option<&'static Method> {
     METHODS.iter().find(|method| method.path == path)
 }
 
-/// Why something is not what was expected: a text for the client.
+/// A conversion error, with the text for the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error(pub(crate) String);
 

@@ -1,76 +1,55 @@
-//! The form of the tables: messages, their fields, methods.
+//! The types of the generated schema tables.
 
-/// A method of a service.
 #[derive(Debug)]
 pub struct Method {
     /// `/package.Service/Method`.
     pub path: &'static str,
-    /// What it takes.
     pub input: &'static Message,
-    /// What it gives.
     pub output: &'static Message,
-    /// Whether it takes a stream of messages.
     pub client_streams: bool,
-    /// Whether it gives a stream of messages.
     pub server_streams: bool,
 }
 
-/// A message: its fields in the order of their declaration.
+/// A message type, with its fields in declaration order.
 #[derive(Debug)]
 pub struct Message {
-    /// The fields.
     pub fields: &'static [Field],
 }
 
-/// A field of a message.
 #[derive(Debug)]
 pub struct Field {
-    /// Its number on the wire.
     pub number: u32,
-    /// Its name in the `.proto` file.
+    /// The name in the `.proto` file.
     pub name: &'static str,
     /// The name in camel case.
     pub json_name: &'static str,
-    /// Whether it has any number of values.
     pub repeated: bool,
-    /// The oneof that it belongs to; its value then shows even if it is the default.
+    /// The oneof that contains the field. Such a field is written even if it has the default value.
     pub oneof: Option<&'static str>,
-    /// What its values are.
     pub kind: Kind,
 }
 
-/// What a value is.
+/// The type of a field.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
-    /// `bool`
     Bool,
-    /// `int32`
     Int32,
-    /// `int64`
     Int64,
-    /// `uint32`
     Uint32,
-    /// `uint64`
     Uint64,
-    /// `string`
     String,
-    /// `bytes`
     Bytes,
-    /// One of some names.
     Enum(&'static Enum),
-    /// A message.
     Message(&'static Message),
 }
 
-/// The names of an enum and their numbers.
 #[derive(Debug)]
 pub struct Enum {
-    /// Each name with its number.
     pub values: &'static [(&'static str, i32)],
 }
 
 impl Kind {
-    /// The name of the type in the `.proto` language, for errors.
+    /// Returns the type's name in the `.proto` language, for errors.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Bool => "bool",
@@ -85,26 +64,25 @@ impl Kind {
         }
     }
 
-    /// Whether values have a length before them on the wire.
+    /// Returns whether the wire type is length-delimited.
     pub(crate) fn is_delimited(self) -> bool {
         matches!(self, Kind::String | Kind::Bytes | Kind::Message(_))
     }
 }
 
 impl Enum {
-    /// The number of a name.
     pub(crate) fn number(&self, name: &str) -> Option<i32> {
         self.values.iter().find(|(known, _)| *known == name).map(|(_, number)| *number)
     }
 
-    /// The first name of a number.
+    /// Returns the first name that has this number.
     pub(crate) fn name(&self, number: i32) -> Option<&'static str> {
         self.values.iter().find(|(_, known)| *known == number).map(|(name, _)| *name)
     }
 }
 
 impl Message {
-    /// The field that a JSON object calls `name`.
+    /// Looks up a field by its proto or JSON name.
     pub(crate) fn by_name(&self, name: &str) -> Option<&'static Field> {
         self.fields.iter().find(|field| field.json_name == name || field.name == name)
     }

@@ -1,35 +1,32 @@
-//! Cuts a stream of bytes into JSON values, as Go's `encoding/json` does: values follow each other
-//! with or without white space, and whatever is no JSON is named with that library's texts.
+//! Splits a byte stream into JSON values, like the decoder of Go's `encoding/json`. Whitespace
+//! between values is optional, and syntax errors have that library's texts.
 //!
-//! Invariant: a value that comes out is valid JSON but for the UTF-8 and the surrogates in its
-//! strings, which nobody has looked at.
+//! Invariant: each value is valid JSON, except that UTF-8 and surrogates in strings are not
+//! checked.
 
 use crate::quote::quote;
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::protojson::Error;
 
-/// Arrays and objects in each other that are followed.
+/// The maximum nesting of arrays and objects.
 const DEPTH_MAX: usize = 10_000;
 
-/// What the next byte may be.
+/// What the scanner expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// A value.
     Value,
     /// A value, or the end of an empty array.
     ValueOrEnd,
     /// The key of an object, or its end when it is empty.
     KeyOrEnd,
-    /// The key of an object.
     Key,
-    /// What comes after a value.
+    /// A separator or closing bracket after a value.
     After,
     String,
     Escape,
-    /// Hexadecimal digits that are still to come.
+    /// Inside `\u`, with the number of remaining digits.
     Unicode(u8),
-    /// After a minus.
     Minus,
     /// After a leading zero.
     Zero,
@@ -39,11 +36,11 @@ enum State {
     Exponent,
     ExponentSign,
     ExponentDigits,
-    /// The rest of `true`, `false` or `null`: what, and how much of it has come.
+    /// Inside `true`, `false` or `null`, with the number of bytes matched so far.
     Word(&'static str, usize),
 }
 
-/// What is open.
+/// An enclosing array, or the position within an enclosing object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Open {
     Key,
@@ -51,20 +48,19 @@ enum Open {
     Array,
 }
 
-/// Bytes in, values out.
+/// An incremental scanner that takes bytes and returns complete JSON values.
 #[derive(Debug)]
 pub struct Splitter {
     buffer: BytesMut,
-    /// Bytes of `buffer` that were looked at.
+    /// The number of bytes of `buffer` that have been scanned.
     seen: usize,
-    /// Whether a value has begun.
     begun: bool,
     state: State,
     open: Vec<Open>,
     failed: Option<Error>,
 }
 
-/// What a byte does to the value that it is in.
+/// The effect of one byte on the current value.
 enum Step {
     More,
     /// The value ends with this byte.
@@ -87,17 +83,16 @@ impl Default for Splitter {
 }
 
 impl Splitter {
-    /// Takes the next bytes of the stream.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// How many bytes wait for the end of their value.
+    /// Returns the number of buffered bytes.
     pub fn pending(&self) -> usize {
         self.buffer.len()
     }
 
-    /// The next value, if all of it has come. After an error there is nothing more.
+    /// Returns the next value if it is complete. An error is permanent.
     pub fn next_value(&mut self) -> Result<Option<Bytes>, Error> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
@@ -123,7 +118,7 @@ impl Splitter {
         Ok(None)
     }
 
-    /// The last value of a stream that has ended.
+    /// Returns the last value at the end of the stream.
     pub fn finish(&mut self) -> Result<Option<Bytes>, Error> {
         if let Some(value) = self.next_value()? {
             return Ok(Some(value));
@@ -131,7 +126,7 @@ impl Splitter {
         if !self.begun {
             return Ok(None);
         }
-        // Only a number can end with its stream.
+        // Only a number needs the end of the stream to terminate it.
         if self.open.is_empty() && self.number_may_end() {
             return Ok(Some(self.cut(self.seen)));
         }
@@ -181,7 +176,6 @@ impl Splitter {
         Ok(Step::More)
     }
 
-    /// The first byte of a value.
     fn begin(&mut self, byte: u8) -> Result<Step, Error> {
         match byte {
             b'{' => self.open(Open::Key, State::KeyOrEnd),
@@ -205,13 +199,11 @@ impl Splitter {
         self.go(state)
     }
 
-    /// The end of an array or object.
     fn close(&mut self) -> Result<Step, Error> {
         self.open.pop();
         self.end()
     }
 
-    /// The last byte of a value.
     fn end(&mut self) -> Result<Step, Error> {
         if self.open.is_empty() {
             return Ok(Step::Last);
@@ -219,7 +211,7 @@ impl Splitter {
         self.go(State::After)
     }
 
-    /// The first byte after a value that is in another.
+    /// Handles the first byte after a nested value.
     fn after(&mut self, byte: u8) -> Result<Step, Error> {
         let Some(open) = self.open.last_mut() else { return Ok(Step::Past) };
         match (*open, byte) {
@@ -295,7 +287,7 @@ fn unexpected(byte: u8, place: &str) -> Error {
     Error(format!("invalid character {} {place}", quoted(byte)))
 }
 
-/// A byte in the form in which Go writes it in errors.
+/// Quotes a byte as Go does in its errors.
 fn quoted(byte: u8) -> String {
     match byte {
         b'\'' => "'\\''".to_owned(),

@@ -1,4 +1,4 @@
-//! Messages there and back, texts of errors as the real etcd 3.7.1 gives them, anything at all.
+//! Tests of round trips, of arbitrary input, and of error texts taken from etcd 3.7.1.
 
 use api::etcdserverpb::{
     Compare, MemberAddRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader,
@@ -50,7 +50,7 @@ fn requests_are_read_under_either_name() {
 }
 
 #[test]
-fn what_does_not_fit_is_named_with_its_place() {
+fn errors_have_the_line_and_column() {
     for (json, text) in [
         (r#"{"key":"***"}"#, r#"(line 1:8): invalid value for bytes field key: "***""#),
         (r#"{"key":"YQ","limit":"x"}"#, r#"(line 1:21): invalid value for int64 field limit: "x""#),
@@ -133,7 +133,7 @@ fn a_message_too_deep_is_refused() {
 }
 
 #[test]
-fn answers_leave_out_defaults() {
+fn default_values_are_omitted() {
     let header = ResponseHeader { cluster_id: u64::MAX, revision: 2, ..Default::default() };
     let response = RangeResponse { header: Some(header), ..Default::default() };
     assert_eq!(
@@ -158,7 +158,7 @@ fn answers_leave_out_defaults() {
 #[test]
 fn lists_of_strings_keep_empty_ones() {
     let path = "/etcdserverpb.Cluster/MemberAdd";
-    // etcd's own names, not those that style guides want.
+    // etcd's field names do not follow the protobuf style guide.
     let json = br#"{"peerURLs":["","http://a"],"isLearner":true,"is_learner":false}"#;
     let request = MemberAddRequest::decode(&decode(input(path), json).unwrap()[..]).unwrap();
     assert_eq!(request.peer_urls, ["", "http://a"]);
@@ -180,7 +180,7 @@ fn split(text: &str) -> Result<Vec<String>, String> {
 }
 
 #[test]
-fn values_are_cut_where_they_end() {
+fn a_stream_is_split_into_values() {
     let found = split(" {\"a\":[1,-0.5e+3, {}]}\n{}[]1 2\"\\u00e9\"true null ").unwrap();
     assert_eq!(
         found,
@@ -191,7 +191,7 @@ fn values_are_cut_where_they_end() {
 }
 
 #[test]
-fn broken_json_is_named_as_go_names_it() {
+fn syntax_errors_match_go() {
     for (text, error) in [
         ("{\"key\":", "unexpected EOF"),
         ("{\"key\":x}", "invalid character 'x' looking for beginning of value"),
@@ -218,7 +218,7 @@ fn broken_json_is_named_as_go_names_it() {
 }
 
 proptest! {
-    /// Whatever comes in, an error or an answer comes out, and what comes out is JSON.
+    /// Arbitrary bytes cause no panic, and any output is valid JSON.
     #[test]
     fn nothing_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200), pick in 0..METHODS.len()) {
         let method = &METHODS[pick];
@@ -233,9 +233,8 @@ proptest! {
         }
     }
 
-    /// What is written can be read, and says the same.
     #[test]
-    fn there_and_back(
+    fn messages_round_trip(
         key in proptest::collection::vec(any::<u8>(), 0..20),
         limit in any::<i64>(),
         order in 0..4_i32,
@@ -248,10 +247,11 @@ proptest! {
         prop_assert_eq!(range(&json), Ok(request));
     }
 
-    /// JSON-like noise is cut and read without a panic, and cut as another library would.
+    /// JSON-like input is split in the same way as by `serde_json`.
     #[test]
-    fn noise_is_judged_as_by_another_library(text in "[{\\[\"][\\[\\]{}:,\"a1.e+\\- \\\\ntrul]{0,12}") {
-        // That library looks at what follows a number or a word; Go's does not.
+    fn splitting_agrees_with_serde_json(text in "[{\\[\"][\\[\\]{}:,\"a1.e+\\- \\\\ntrul]{0,12}") {
+        // The input starts with a bracket or quote, because only `serde_json` checks what follows a
+        // top-level number or literal.
         let mut splitter = Splitter::default();
         splitter.push(text.as_bytes());
         let first = splitter.next_value().and_then(|value| match value {

@@ -1,4 +1,4 @@
-//! An encoded message in protobuf's text form, on one line, for the log.
+//! Formats an encoded message in protobuf's text format, on one line, for the log.
 
 use crate::protojson::{
     Error, Field, Kind, Message,
@@ -55,7 +55,7 @@ fn write_value(field: &Field, value: Raw<'_>, out: &mut String, depth: u32) -> R
     Ok(())
 }
 
-/// A text in quotes; bytes that are no UTF-8 as numbers.
+/// Appends a quoted string. Bytes that are not valid UTF-8 are written as `\xNN`.
 fn quote(bytes: &[u8], out: &mut String) {
     out.push('"');
     for chunk in bytes.utf8_chunks() {

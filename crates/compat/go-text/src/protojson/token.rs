@@ -1,24 +1,20 @@
-//! Tokens of one JSON value, with their places for errors.
+//! Tokenizes one JSON value, and keeps positions for error messages.
 //!
-//! The value is known to be valid but for its strings (see [`crate::protojson::Splitter`]): a broken structure
-//! is an error here all the same, never a panic.
+//! The [`crate::protojson::Splitter`] has normally validated everything but the strings. Invalid
+//! structure is nevertheless reported as an error, and never causes a panic.
 
 use std::borrow::Cow;
 
 use crate::protojson::Error;
 
-/// A piece of JSON.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Token<'a> {
-    /// Where it begins.
+    /// The byte offset of the token.
     pub(crate) at: usize,
-    /// Its text.
     pub(crate) raw: &'a [u8],
-    /// What it is.
     pub(crate) value: Value<'a>,
 }
 
-/// What a token is.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Value<'a> {
     /// One of `{}[],:`.
@@ -30,7 +26,6 @@ pub(crate) enum Value<'a> {
     End,
 }
 
-/// Reads tokens.
 pub(crate) struct Tokens<'a> {
     text: &'a [u8],
     at: usize,
@@ -41,7 +36,7 @@ impl<'a> Tokens<'a> {
         Tokens { text, at: 0 }
     }
 
-    /// The next token, left where it is.
+    /// Returns the next token without consuming it.
     pub(crate) fn peek(&mut self) -> Result<Token<'a>, Error> {
         let at = self.at;
         let token = self.next();
@@ -49,7 +44,6 @@ impl<'a> Tokens<'a> {
         token
     }
 
-    /// The next token.
     pub(crate) fn next(&mut self) -> Result<Token<'a>, Error> {
         while self.text.get(self.at).is_some_and(|byte| b" \t\r\n".contains(byte)) {
             self.at += 1;
@@ -79,7 +73,8 @@ impl<'a> Tokens<'a> {
         Ok(Token { at, raw: &rest[..length], value })
     }
 
-    /// A string, with its quotes at `at`.
+    /// Reads the string whose opening quote is at `at`. Returns its length in the input and its
+    /// value.
     fn string(&self, at: usize) -> Result<(usize, Value<'a>), Error> {
         let body = &self.text[at + 1..];
         let plain = body.iter().position(|byte| matches!(byte, b'"' | b'\\'));
@@ -103,7 +98,7 @@ impl<'a> Tokens<'a> {
                 return Ok((length, Value::String(Cow::Owned(text))));
             }
             let Some((c, length)) = unescape(rest) else {
-                // Half of a pair, with less behind it than the other half takes.
+                // A surrogate, with too few bytes left for the second half of its pair.
                 if hex(rest).is_some() && rest.len() < 12 {
                     return Err(Error("proto: unexpected EOF".to_owned()));
                 }
@@ -116,23 +111,20 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// An error about what is at `at`.
     pub(crate) fn error(&self, at: usize, what: &str) -> Error {
-        Error(format!("proto: ({}): {what}", self.place(at)))
+        Error(format!("proto: ({}): {what}", self.location(at)))
     }
 
-    /// An error about the form of the text at `at`.
     pub(crate) fn syntax(&self, at: usize, what: &str) -> Error {
-        Error(format!("proto: syntax error ({}): {what}", self.place(at)))
+        Error(format!("proto: syntax error ({}): {what}", self.location(at)))
     }
 
-    /// The error for a token that should not be where it is.
     pub(crate) fn unexpected(&self, token: &Token<'_>) -> Error {
         let raw = String::from_utf8_lossy(token.raw);
         self.syntax(token.at, &format!("unexpected token {raw}"))
     }
 
-    fn place(&self, at: usize) -> String {
+    fn location(&self, at: usize) -> String {
         let before = &self.text[..at];
         let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
         let start = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |i| i + 1);
@@ -141,7 +133,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// The character that an escape stands for, and the length of the escape.
+/// Decodes an escape sequence, and returns the character and the sequence's length.
 fn unescape(text: &[u8]) -> Option<(char, usize)> {
     let simple = match text.get(1)? {
         b'"' => '"',
@@ -157,7 +149,7 @@ fn unescape(text: &[u8]) -> Option<(char, usize)> {
             if let Some(c) = char::from_u32(first) {
                 return Some((c, 6));
             }
-            // One half of a character beyond the first 65,536.
+            // A surrogate pair.
             let second = hex(&text[6..])?;
             let both = (0xd800..0xdc00).contains(&first) && (0xdc00..0xe000).contains(&second);
             let code = 0x10000 + ((first.wrapping_sub(0xd800)) << 10) + (second & 0x3ff);
@@ -168,7 +160,7 @@ fn unescape(text: &[u8]) -> Option<(char, usize)> {
     Some((simple, 2))
 }
 
-/// The number in `\u` and four digits.
+/// Parses `\uXXXX`.
 fn hex(text: &[u8]) -> Option<u32> {
     let digits = text.strip_prefix(b"\\u")?.get(..4)?;
     let digits = std::str::from_utf8(digits).ok().filter(|d| !d.starts_with('+'))?;
