@@ -61,8 +61,9 @@ pub struct FaultDomain {
 }
 
 impl FaultDomain {
-    /// Creates a domain without threads. `is_restart` says that the previous one ended with
-    /// [`Cause::Restart`]. Each thread calls `on_enter` first, and keeps the result until it exits.
+    /// Creates a domain without threads. `is_restart` means that the previous domain was shut down
+    /// with [`Cause::Restart`]. Each thread calls `on_enter` first, and keeps the result until it
+    /// exits.
     pub fn new(
         is_restart: bool,
         on_enter: impl Fn() -> Box<dyn Any> + Send + Sync + 'static,
@@ -227,7 +228,7 @@ mod tests {
     use super::*;
     use crate::Cores;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     fn domain() -> Arc<FaultDomain> {
         FaultDomain::new(false, || Box::new(()))
@@ -253,7 +254,7 @@ mod tests {
                 halt()
             };
             domain.spawn::<()>(thread::Builder::new(), work).unwrap();
-            let (cause, threads) = domain.wait(PATIENCE);
+            let (cause, threads) = domain.wait(TIMEOUT);
             assert!(matches!(&cause, Cause::Failed(text) if text.ends_with("panicked: broken")));
             assert_eq!(threads, 0);
         }
@@ -269,6 +270,6 @@ mod tests {
         domain.shut_down(Cause::Stopped);
         assert_eq!(domain.wait(Duration::from_millis(10)), (Cause::Removed, 1));
         drop(release);
-        assert_eq!(domain.wait(PATIENCE), (Cause::Removed, 0));
+        assert_eq!(domain.wait(TIMEOUT), (Cause::Removed, 0));
     }
 }

@@ -1,8 +1,8 @@
-//! The threads that serve connections, and those that do slow work beside them.
+//! The threads that serve connections, and the pools for slow work.
 //!
-//! Each thread of [`Cores`] has a runtime of its own and keeps its connections. A connection with a large
-//! response moves to a background thread until that is sent ([`LongAnswer`]). Other threads hand over
-//! results by the batch ([`JobBatch`]). Work that blocks or takes long goes to [`blocking`] or to
+//! Each thread of [`Cores`] has its own runtime and owns its connections. A connection with a large
+//! response moves to a background thread until the response is sent ([`LongAnswer`]). Other threads
+//! deliver results in batches ([`JobBatch`]). Blocking or long-running work goes to [`blocking`] or
 //! [`Workers`]. The threads of an embedded member belong to a [`FaultDomain`].
 
 #![deny(unsafe_code)]

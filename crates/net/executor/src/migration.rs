@@ -1,12 +1,10 @@
-//! Moves connections with a long answer off the threads that serve everybody.
+//! Moves a connection to a background thread while it sends a large response.
 //!
-//! A thread that sends lists has used up what it has of the processors when a short request comes to
-//! it, and has others of its connections to poll first. So a connection moves to a thread for such
-//! ones when it begins a long answer, and back when that is sent. It is the same task all the while:
-//! the same future, polled elsewhere.
+//! A thread that sends large responses uses up its share of the CPU, and delays the short requests
+//! of its other connections. So a connection leaves its *home* thread when a large response begins,
+//! and returns once it is sent. The same future is polled throughout, on one runtime or the other.
 //!
-//! Invariant: a future is polled once after each move, so that nothing that happened meanwhile is
-//! missed.
+//! Invariant: the future is polled once after each move, so no wake-up is lost.
 
 use std::{
     cell::RefCell,
@@ -28,20 +26,21 @@ use crate::{
 };
 
 thread_local! {
-    /// The long answers of the connection that this thread is polling.
+    /// The number of large responses of the connection that this thread is polling.
     static POLLED: RefCell<Option<Arc<AtomicUsize>>> = const { RefCell::new(None) };
 }
 
-/// A long answer, until it is sent or dropped.
+/// A guard that keeps a connection on its background thread while a large response is sent.
 #[derive(Debug)]
 pub struct LongAnswer(Arc<AtomicUsize>);
 
 impl LongAnswer {
-    /// Says that the connection that is being polled begins a long answer. `None` outside of one.
+    /// Marks the start of a large response on the current connection. Returns `None` outside of a
+    /// connection's task.
     pub fn begin() -> Option<LongAnswer> {
-        let answers = POLLED.with_borrow(Clone::clone)?;
-        answers.fetch_add(1, Ordering::Relaxed);
-        Some(LongAnswer(answers))
+        let large_responses = POLLED.with_borrow(Clone::clone)?;
+        large_responses.fetch_add(1, Ordering::Relaxed);
+        Some(LongAnswer(large_responses))
     }
 }
 
@@ -51,21 +50,19 @@ impl Drop for LongAnswer {
     }
 }
 
-/// The task of a connection that moves.
+/// Wraps a connection's future, and respawns it on the other runtime when it has to move.
 pub(crate) struct MigratingConnection {
     work: Task,
-    /// Long answers that it has under way.
-    answers: Arc<AtomicUsize>,
-    /// The thread that it belongs to, and that for long answers.
+    /// The number of large responses in progress.
+    large_responses: Arc<AtomicUsize>,
     home: Handle,
     away: Arc<Away>,
     is_away: bool,
 }
 
 impl MigratingConnection {
-    /// A connection that is polled at home first.
     pub(crate) fn new(work: Task, home: Handle, away: Arc<Away>) -> MigratingConnection {
-        MigratingConnection { work, answers: Arc::default(), home, away, is_away: false }
+        MigratingConnection { work, large_responses: Arc::default(), home, away, is_away: false }
     }
 }
 
@@ -79,30 +76,30 @@ impl Future for MigratingConnection {
         if self.is_away {
             priority::yield_now();
         }
-        let before = POLLED.replace(Some(self.answers.clone()));
+        let before = POLLED.replace(Some(self.large_responses.clone()));
         let polled = fault_domain::guard(|| self.work.as_mut().poll(cx));
         POLLED.set(before);
         if polled.is_ready() {
             return Poll::Ready(());
         }
-        let has_long = self.answers.load(Ordering::Relaxed) > 0;
+        let has_long = self.large_responses.load(Ordering::Relaxed) > 0;
         let has_long = Shortcut::Migration.forced().unwrap_or(has_long);
         if has_long == self.is_away {
             return Poll::Pending;
         }
-        let there = if has_long { self.away.runtime(&self.home) } else { Some(self.home.clone()) };
+        let target = if has_long { self.away.runtime(&self.home) } else { Some(self.home.clone()) };
         // Without a background thread, the response is sent from here.
-        let Some(there) = there else { return Poll::Pending };
+        let Some(target) = target else { return Poll::Pending };
         Shortcut::Migration.count();
         let next = MigratingConnection {
             work: std::mem::replace(&mut self.work, Box::pin(async {})),
-            answers: self.answers.clone(),
+            large_responses: self.large_responses.clone(),
             home: self.home.clone(),
             away: self.away.clone(),
             is_away: has_long,
         };
-        // After its end a runtime drops what it is given.
-        drop(there.spawn(next));
+        // A runtime that has shut down drops the task.
+        drop(target.spawn(next));
         Poll::Ready(())
     }
 }

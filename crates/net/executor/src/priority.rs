@@ -1,12 +1,13 @@
 //! Scheduling hints that let short requests overtake long-running work.
 //!
-//! All threads that serve a member keep the nice value of the process. A higher one would rank a thread below
-//! every other process on the host, and one busy neighbour would then starve whoever waits for that
-//! thread or for a lock that it holds. Threads differ in their *time slice* instead, which changes when
-//! a thread runs but not its share of the CPU: since Linux 6.12, a waking thread preempts one that has
-//! a longer slice.
+//! All threads that serve a member keep the nice value of the process. A higher value would rank a
+//! thread below every other process on the host, so one busy process could starve the requests that
+//! wait for that thread or its locks. Threads differ in their *time slice* instead, which changes
+//! when a thread runs but not its share of the CPU: since Linux 6.12, a waking thread preempts one
+//! that has a longer slice.
 //!
-//! A new thread inherits the slice of its parent. Kernels that do not know or allow a hint ignore it.
+//! A new thread inherits the slice of its parent. Kernels that do not support or allow a hint
+//! ignore it.
 
 use std::mem::size_of;
 
@@ -19,7 +20,7 @@ const SHORT_NANOS: u64 = 200_000;
 /// It stays below one timer tick at 250 Hz, because before Linux 6.17 a thread that could not preempt
 /// on waking has to wait until the slice is over.
 const LONG_NANOS: u64 = 3_000_000;
-/// Nice value of work that nobody waits for.
+/// The nice value of work that no client waits for.
 const NICENESS: i32 = 10;
 
 /// Marks this thread as doing long-running work: threads with a shorter slice preempt it, and it keeps
@@ -88,8 +89,8 @@ fn set_slice(nanos: u64) {
     }
     own.sched_flags = 0;
     own.sched_runtime = nanos;
-    // SAFETY: the system reads a live structure of the size that stands in it, and changes this
-    // thread, whose number 0 stands for, alone.
+    // SAFETY: the pointer must refer to `size` readable bytes. `own` is a live `sched_attr` whose
+    // `size` came from the kernel and is at most that of the struct. Thread ID 0 is the caller.
     let _same_as_before = unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const own, 0) };
 }
 
@@ -106,7 +107,7 @@ fn attributes() -> Option<libc::sched_attr> {
         sched_deadline: 0,
         sched_period: 0,
     };
-    // SAFETY: the system writes at most as many bytes as it is told that the structure has.
+    // SAFETY: the kernel writes at most `own.size` bytes, which is the size of `own`.
     let got = unsafe { libc::syscall(libc::SYS_sched_getattr, 0, &raw mut own, own.size, 0) };
     (got == 0).then_some(own)
 }
@@ -126,7 +127,7 @@ mod tests {
     }
 
     /// Runs `work` on a new thread and returns that thread's time slice afterwards.
-    fn there(work: fn()) -> Option<u64> {
+    fn slice_after(work: fn()) -> Option<u64> {
         let thread = thread::spawn(move || {
             work();
             slice()
@@ -160,7 +161,7 @@ mod tests {
 
     /// Compares the CPU time of two threads on one CPU, so other load on the machine does not matter.
     #[test]
-    fn background_work_keeps_its_share_beside_a_busy_thread() {
+    fn background_work_keeps_its_cpu_share_alongside_a_busy_thread() {
         fn cpu_time() -> Duration {
             Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap()
         }
@@ -191,12 +192,12 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_is_prompt_for_a_while() {
+    fn a_short_slice_lasts_until_its_guard_is_dropped() {
         let before = slice();
-        let prompt = ShortSlice::begin();
+        let guard = ShortSlice::begin();
         assert!(slice() == Some(SHORT_NANOS) || slice() == before);
-        assert_eq!(there(set_normal_slice), before);
-        drop(prompt);
+        assert_eq!(slice_after(set_normal_slice), before);
+        drop(guard);
         assert_eq!(slice(), before);
     }
 }

@@ -107,29 +107,29 @@ mod tests {
     fn items_are_handled_on_their_thread() {
         let count = 3;
         let cores = Cores::start(count).unwrap();
-        let (told, heard) = std::sync::mpsc::channel();
-        let (queues_told, queues) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let (queue_sender, queues) = std::sync::mpsc::channel();
         for _ in 0..count {
-            let queues_told = queues_told.clone();
+            let queue_sender = queue_sender.clone();
             cores.spawn(move || async move {
-                queues_told.send((ThreadQueue::current(), std::thread::current().id())).unwrap();
+                queue_sender.send((ThreadQueue::current(), std::thread::current().id())).unwrap();
                 std::future::pending::<()>().await;
             });
         }
         let mut batch = JobBatch::default();
-        batch.add(None, (told.clone(), std::thread::current().id()));
+        batch.add(None, (sender.clone(), std::thread::current().id()));
         for _ in 0..count {
             let (queue, thread) = queues.recv().unwrap();
-            batch.add(queue.clone(), (told.clone(), thread));
-            batch.add(queue, (told.clone(), thread));
+            batch.add(queue.clone(), (sender.clone(), thread));
+            batch.add(queue, (sender.clone(), thread));
         }
         assert_eq!(batch.0.len(), 1 + count);
-        batch.deliver(|(told, thread)| {
-            told.send(thread == std::thread::current().id()).unwrap();
+        batch.deliver(|(sender, thread)| {
+            sender.send(thread == std::thread::current().id()).unwrap();
         });
-        drop(told);
+        drop(sender);
         for _ in 0..1 + 2 * count {
-            assert!(heard.recv().unwrap());
+            assert!(receiver.recv().unwrap());
         }
     }
 }

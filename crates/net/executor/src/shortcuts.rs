@@ -1,9 +1,9 @@
 //! The switch that forces shortcuts on or off, for tests and measurements.
 //!
-//! A *shortcut* runs work on another thread than the usual one when that pays
-//! (`docs/internals/request-paths.md`). `OXETCD_SHORTCUTS=stand-in=never,inline=random` overrides whether
-//! it pays, but never whether it is correct. The uses of the named shortcuts are counted in the server
-//! log, which outlasts a killed process.
+//! A *shortcut* runs work on a different thread than usual when that is faster
+//! (`docs/internals/request-paths.md`). `OXETCD_SHORTCUTS=stand-in=never,inline=random` overrides
+//! that heuristic, but never a condition that correctness depends on. Uses of the named shortcuts
+//! are counted in the server log, which survives a killed process.
 
 use std::sync::{
     LazyLock,

@@ -1,8 +1,8 @@
-//! Tasks and blocking work that connections begin.
+//! Spawns tasks and blocking work on behalf of a connection.
 //!
-//! A connection with a large response is polled by a background thread. A task spawned there would stay
-//! there and queue behind other large responses, and a blocking thread started there would inherit its
-//! long time slice. Both therefore start on the connection's home thread.
+//! A connection with a large response is polled by a background thread. A task spawned there would
+//! stay there and queue behind other large responses, and a blocking thread started there would
+//! inherit its long time slice. Both therefore start on the connection's home thread.
 
 use std::{cell::RefCell, future::Future};
 
@@ -14,13 +14,13 @@ use tokio::{
 use crate::fault_domain::{guard, guard_task};
 
 thread_local! {
-    /// On a thread for long answers: the runtime that its connections come back to.
-    static HOMEWARD: RefCell<Option<Handle>> = const { RefCell::new(None) };
+    /// On a background thread, the runtime of the corresponding home thread.
+    static HOME: RefCell<Option<Handle>> = const { RefCell::new(None) };
 }
 
-/// Has this thread send what it is asked to spawn to `runtime`.
-pub(crate) fn send_home(runtime: Handle) {
-    HOMEWARD.set(Some(runtime));
+/// Makes [`spawn`] and [`blocking`] use `runtime` when they are called on this thread.
+pub(crate) fn set_home(runtime: Handle) {
+    HOME.set(Some(runtime));
 }
 
 /// Runs a task on the home thread of the current connection, or on the current runtime outside of a
@@ -29,7 +29,7 @@ pub fn spawn<F>(work: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send> + Send + 'static,
 {
-    HOMEWARD.with_borrow(Clone::clone).unwrap_or_else(Handle::current).spawn(guard_task(work))
+    HOME.with_borrow(Clone::clone).unwrap_or_else(Handle::current).spawn(guard_task(work))
 }
 
 /// Runs `work` on a thread that may block. Fails when the member stops.
@@ -37,8 +37,8 @@ pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
     let work = move || guard(work);
-    let homeward = HOMEWARD.with_borrow(Clone::clone);
-    match homeward {
+    let home = HOME.with_borrow(Clone::clone);
+    match home {
         None => Handle::current().spawn_blocking(work).await,
         Some(home) => home.spawn(async { Handle::current().spawn_blocking(work).await }).await?,
     }
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
     use crate::{Cores, LongAnswer, priority};
 
-    /// The name of this thread, and its niceness.
+    /// Returns the name and nice value of this thread.
     fn thread() -> (String, i32) {
         (std::thread::current().name().unwrap_or_default().to_owned(), priority::niceness())
     }
@@ -60,18 +60,18 @@ mod tests {
     fn work_begun_during_a_large_response_runs_at_home_and_nothing_is_niced() {
         let (_, usual) = thread();
         let cores = Cores::start(2).unwrap();
-        let (told, heard) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         cores.spawn(move || async move {
             for is_long in [false, true] {
                 let _long = is_long.then(LongAnswer::begin);
                 tokio::task::yield_now().await;
                 let task = spawn(async { thread() }).await.unwrap();
                 let blocking = blocking(thread).await.unwrap();
-                told.send((is_long, thread(), task, blocking)).unwrap();
+                sender.send((is_long, thread(), task, blocking)).unwrap();
             }
         });
         for _ in 0..2 {
-            let (is_long, (connection, niceness), task, blocking) = heard.recv().unwrap();
+            let (is_long, (connection, niceness), task, blocking) = receiver.recv().unwrap();
             assert_eq!(connection.starts_with("long-"), is_long, "{connection}");
             assert!(task.0.starts_with("client-"), "{task:?}");
             assert_eq!([niceness, task.1, blocking.1], [usual; 3]);

@@ -1,7 +1,9 @@
-//! Threads that serve clients: each has a runtime of its own and owns the connections it was given.
+//! The threads that serve clients. Each has its own runtime and owns the connections assigned to
+//! it.
 //!
-//! What a connection's task wakes is on the same thread; nothing is stolen, and a batch of answers is
-//! written by one thread in one go. A thread starts when a connection arrives while all others have one.
+//! There is no work stealing: a connection's tasks wake each other on one thread, which also writes
+//! a batch of responses at once. A new thread starts when a connection arrives and no thread is
+//! free.
 
 use std::{
     future::Future,
@@ -23,14 +25,13 @@ use tokio::{
 
 use crate::{fault_domain, migration::MigratingConnection, priority, queue, tasks};
 
-/// The task of a connection.
 pub(crate) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
-/// Makes a task; called on the thread that runs it.
+/// Creates a task. It is called on the thread that will run the task.
 type MakeTask = Box<dyn FnOnce() -> Task + Send>;
 
-/// Tasks that have their turn before a thread looks at its sockets and at what other threads have for
-/// it. The library's own numbers, 61 and 31, are long waits when each task has much to send.
-const TURNS: u32 = 8;
+/// The number of task polls between checks for I/O events and for tasks from other threads. Tokio's
+/// defaults, 61 and 31, cause long delays when each task has much to send.
+const POLL_INTERVAL: u32 = 8;
 /// The pause before another attempt to start a background thread that the system has refused.
 const START_RETRY: Duration = Duration::from_secs(1);
 
@@ -81,7 +82,7 @@ impl Drop for Detached {
     }
 }
 
-/// Counts a task while it is there.
+/// Decrements a thread's connection count when dropped.
 struct Counted(Arc<AtomicUsize>);
 
 impl Drop for Counted {
@@ -121,7 +122,7 @@ impl Cores {
             };
             Box::pin(MigratingConnection::new(Box::pin(work), home, away))
         });
-        // A thread that has ended has ended the process with it.
+        // Sending fails only if the thread has panicked, which stops the member.
         let _ended = least.core.new.send(task);
     }
 }
@@ -142,7 +143,7 @@ impl Away {
             let home = home.clone();
             let begin = move || {
                 priority::set_background();
-                tasks::send_home(home);
+                tasks::set_home(home);
             };
             *core = Core::start(format!("long-{}", self.number), begin).ok();
             *self.failed_at.lock() = core.is_none().then(Instant::now);
@@ -155,12 +156,12 @@ impl Core {
     fn start(name: String, begin: impl FnOnce() + Send + 'static) -> Result<Core> {
         let runtime = fault_domain::inherit(&mut tokio::runtime::Builder::new_current_thread())
             .enable_all()
-            .event_interval(TURNS)
-            .global_queue_interval(TURNS)
+            .event_interval(POLL_INTERVAL)
+            .global_queue_interval(POLL_INTERVAL)
             .build()
             .context("failed to start a runtime for client connections")?;
         let handle = runtime.handle().clone();
-        let (new, mut taken) = mpsc::unbounded_channel::<MakeTask>();
+        let (new, mut new_tasks) = mpsc::unbounded_channel::<MakeTask>();
         let detached = Detached(Some(runtime));
         let work = move || {
             let detached = detached;
@@ -170,7 +171,7 @@ impl Core {
             let here = runtime.handle();
             runtime.block_on(async {
                 here.spawn(async move { queue.run().await });
-                while let Some(make) = taken.recv().await {
+                while let Some(make) = new_tasks.recv().await {
                     here.spawn(make());
                 }
             });
@@ -208,31 +209,31 @@ mod tests {
     #[test]
     fn threads_start_with_connections_up_to_the_limit_and_share_them_out() {
         let cores = Cores::start(3).unwrap();
-        let (told, heard) = std::sync::mpsc::channel();
+        let (report, reports) = std::sync::mpsc::channel();
         for threads in [1, 2, 3, 3, 3, 3] {
-            let told = told.clone();
+            let report = report.clone();
             cores.spawn(move || async move {
-                told.send(std::thread::current().id()).unwrap();
+                report.send(std::thread::current().id()).unwrap();
                 std::future::pending::<()>().await;
             });
             assert_eq!(cores.homes.lock().len(), threads);
         }
-        drop(told);
+        drop(report);
         let mut counts = std::collections::HashMap::new();
         for _ in 0..6 {
-            *counts.entry(heard.recv().unwrap()).or_insert(0) += 1;
+            *counts.entry(reports.recv().unwrap()).or_insert(0) += 1;
         }
         assert_eq!(counts.len(), 3);
         assert!(cores.homes.lock().iter().all(|home| home.away.core.lock().is_none()));
         assert!(counts.values().all(|count| *count == 2));
         drop(cores);
-        assert!(heard.recv().is_err(), "every task was dropped");
+        assert!(reports.recv().is_err(), "every task was dropped");
     }
 
     #[tokio::test]
-    async fn a_task_with_a_long_answer_is_elsewhere_until_that_is_sent() {
+    async fn a_task_runs_on_the_background_thread_while_it_has_a_large_response() {
         let cores = Cores::start(2).unwrap();
-        let (told, mut heard) = mpsc::unbounded_channel();
+        let (report, mut reports) = mpsc::unbounded_channel();
         assert!(LongAnswer::begin().is_none());
         cores.spawn(move || async move {
             let name = || std::thread::current().name().unwrap_or_default().to_owned();
@@ -241,7 +242,7 @@ mod tests {
                 (0..begin).for_each(|_| held.push(LongAnswer::begin().unwrap()));
                 drop(held.drain(..end));
                 tokio::task::yield_now().await;
-                told.send((name(), held.len())).unwrap();
+                report.send((name(), held.len())).unwrap();
             }
             // A wake-up that comes while the task moves to another thread is not lost.
             let (sender, receiver) = tokio::sync::oneshot::channel();
@@ -251,10 +252,10 @@ mod tests {
             });
             let _long = LongAnswer::begin();
             receiver.await.unwrap();
-            told.send((name(), 1)).unwrap();
+            report.send((name(), 1)).unwrap();
         });
         let mut seen = Vec::new();
-        while let Some((name, held)) = heard.recv().await {
+        while let Some((name, held)) = reports.recv().await {
             assert!(name.starts_with(if held > 0 { "long-" } else { "client-" }), "{name} {held}");
             seen.push(held);
         }

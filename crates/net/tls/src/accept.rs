@@ -1,4 +1,4 @@
-//! Accepting connections with and without TLS.
+//! Accepts connections with and without TLS.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use crate::{
     crl::RevocationList,
     error::{Error, Rejected},
     expiry::{self, Clients, Expiry},
-    handshakes::{Handshakes, PATIENCE},
+    handshakes::{GRACE_PERIOD, Handshakes},
     identity::{PeerIdentity, VerifiedCertificate},
     notes::{CertificateNames, Notes, OneCertificate, noting},
     parts,
@@ -25,43 +25,41 @@ use crate::{
     remote,
     stream::UNSENT_BYTES_MAX,
     stream::{Socket, Stream},
-    verifier::{Allowed, Checks, OfClients},
+    verifier::{Allowed, Checks, ClientVerifier},
 };
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// What a listener with TLS is made of.
+/// The TLS settings of a listener.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
     /// The certificate chain in PEM.
     pub cert_file: PathBuf,
-    /// Its key in PEM.
+    /// The private key in PEM.
     pub key_file: PathBuf,
-    /// The authorities that sign client certificates. Given, it makes clients show one.
+    /// The CAs that sign client certificates. Setting it makes a client certificate mandatory.
     pub trusted_ca_file: Option<PathBuf>,
-    /// Whether clients must show a certificate; without a file, one that the system trusts.
+    /// Whether clients must present a certificate. Without a CA file, the system's CAs are trusted.
     pub client_cert_auth: bool,
-    /// The list of revoked certificates.
     pub crl_file: Option<PathBuf>,
     /// Which verified certificates are accepted.
     pub allowed: Allowed,
-    /// Whether a client's certificate must name the address that it connects from, if it names any.
+    /// Whether the client's address must match the names or addresses in its certificate, if it has
+    /// any.
     pub check_remote_address: bool,
-    /// Versions and cipher suites.
     pub policy: Policy,
-    /// The protocols offered by ALPN, the preferred one first.
+    /// The ALPN protocols, in order of preference.
     pub protocols: Vec<&'static str>,
-    /// How long a handshake may take.
     pub handshake_timeout: Duration,
-    /// How many handshakes may be under way.
+    /// The maximum number of concurrent handshakes.
     pub handshakes_max: usize,
-    /// How often files are looked at, at most.
+    /// The minimum time between checks for changed files.
     pub reload_interval: Duration,
 }
 
 impl ServerOptions {
-    /// A listener with this certificate that asks clients for none.
+    /// Returns options that do not request client certificates.
     pub fn new(cert_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) -> ServerOptions {
         ServerOptions {
             cert_file: cert_file.into(),
@@ -80,7 +78,7 @@ impl ServerOptions {
     }
 }
 
-/// Accepts connections; cheap to clone, and clones share their limits and their files.
+/// Accepts connections. Clones are cheap, and share the handshake limit and the loaded files.
 #[derive(Clone)]
 pub struct Acceptor {
     tls: Option<Arc<Tls>>,
@@ -101,7 +99,7 @@ impl Acceptor {
         Acceptor { tls: None, plain: true }
     }
 
-    /// Accepts connections with TLS only. Reads all files.
+    /// Accepts only TLS connections. Fails if a file cannot be loaded.
     pub fn tls(options: ServerOptions) -> Result<Acceptor, Error> {
         let (interval, handshakes_max) = (options.reload_interval, options.handshakes_max);
         let handshake_timeout = options.handshake_timeout;
@@ -109,37 +107,34 @@ impl Acceptor {
         let tls = Tls {
             config: Reloading::new(Files::open(options)?, interval),
             clients: Clients::default(),
-            handshakes: Arc::new(Handshakes::new(handshakes_max, PATIENCE)),
+            handshakes: Arc::new(Handshakes::new(handshakes_max, GRACE_PERIOD)),
             handshake_timeout,
             check_remote_address,
         };
         Ok(Acceptor { tls: Some(Arc::new(tls)), plain: false })
     }
 
-    /// Accepts connections without TLS too: the first byte tells them apart.
+    /// Returns an acceptor that also accepts plain connections. The first byte distinguishes them.
     pub fn or_plain(&self) -> Acceptor {
         Acceptor { tls: self.tls.clone(), plain: true }
     }
 
-    /// Whether connections with TLS are accepted.
     pub fn is_tls(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// Whether connections without TLS are accepted.
     pub fn is_plain(&self) -> bool {
         self.plain
     }
 
-    /// Lists the certificates that the next connection would meet, and those that clients use.
+    /// Lists the certificates that are currently loaded, and those that clients have presented.
     pub async fn expiries(&self) -> Vec<Expiry> {
         let Some(tls) = &self.tls else { return Vec::new() };
         [tls.config.current().await.expiries.clone(), tls.clients.expiries()].concat()
     }
 
-    /// Makes a connection of a socket: waits for its first byte where that matters, and for the
-    /// handshake. Takes as long as the other side likes only as long as nobody speaks TLS; so call
-    /// it off the loop that accepts sockets.
+    /// Detects the protocol and performs the TLS handshake, if any. If plain connections are
+    /// accepted, there is no timeout on the first byte, so do not await this in the accept loop.
     pub async fn accept(
         &self,
         socket: impl Into<Socket>,
@@ -165,14 +160,14 @@ impl Acceptor {
 
 impl Tls {
     async fn accept(&self, socket: Socket) -> Result<(Stream, PeerIdentity), Rejected> {
-        let place = self.handshakes.enter().await;
+        let slot = self.handshakes.enter().await;
         let accepted = tokio::select! {
-            accepted = tokio::time::timeout(self.handshake_timeout, self.shake_hands(socket)) => {
+            accepted = tokio::time::timeout(self.handshake_timeout, self.handshake(socket)) => {
                 accepted.unwrap_or(Err((Error::HandshakeTimeout.into(), None)))
             }
-            () = place.evicted() => Err((Error::HandshakeTimeout.into(), None)),
+            () = slot.evicted() => Err((Error::HandshakeTimeout.into(), None)),
         };
-        drop(place);
+        drop(slot);
         match accepted {
             Ok(accepted) => Ok(accepted),
             Err((rejected, socket)) => {
@@ -184,8 +179,8 @@ impl Tls {
         }
     }
 
-    /// A refusal comes with the socket if there is something on its way to the other side.
-    async fn shake_hands(
+    /// An error includes the socket if it must be closed with [`linger`].
+    async fn handshake(
         &self,
         socket: Socket,
     ) -> Result<(Stream, PeerIdentity), (Rejected, Option<Socket>)> {
@@ -193,7 +188,7 @@ impl Tls {
         match first {
             None => return Err((Error::Closed.into(), None)),
             Some(HANDSHAKE_RECORD) => {}
-            // Go says nothing to somebody who speaks another protocol.
+            // Like Go, send no alert to a client that speaks another protocol.
             Some(_) => return Err((Error::not_tls().into(), Some(socket))),
         }
         let config = self.config.current().await;
@@ -221,21 +216,22 @@ impl Tls {
             });
             return Err((Rejected { error, server_name: notes.server_name, names }, None));
         }
-        identity.certificate = identity.certificate.map(|shown| self.clients.note(shown));
+        identity.certificate =
+            identity.certificate.map(|certificate| self.clients.note(certificate));
         Ok((Stream::Accepted(Box::new(stream)), identity))
     }
 }
 
-/// Lets the other side read why it is refused: closing a socket with unread bytes would take that
-/// away from it.
+/// Drains the socket briefly before closing it. Closing with unread data would reset the
+/// connection, and the client might not receive the alert.
 async fn linger(mut socket: Socket) {
-    const PATIENCE: Duration = Duration::from_millis(500);
+    const GRACE_PERIOD: Duration = Duration::from_millis(500);
     const UNREAD_MAX: u64 = 64 * 1024;
     let drain = async {
         socket.shutdown().await?;
         tokio::io::copy(&mut (&mut socket).take(UNREAD_MAX), &mut tokio::io::sink()).await
     };
-    let _whatever_comes = tokio::time::timeout(PATIENCE, drain).await;
+    let _ignored = tokio::time::timeout(GRACE_PERIOD, drain).await;
 }
 
 fn identify(
@@ -254,7 +250,7 @@ fn identify(
     Ok(PeerIdentity { remote: socket.remote_address(), is_tls: true, certificate })
 }
 
-/// The files of a listener.
+/// The reloadable files of a listener.
 struct Files {
     options: ServerOptions,
     key_pair: Part<CertifiedKey>,
@@ -262,8 +258,8 @@ struct Files {
     revoked: Option<Part<RevocationList>>,
 }
 
-/// A configuration made of them.
-struct Made {
+/// The rustls configuration built from the current files.
+struct Loaded {
     config: Arc<ServerConfig>,
     verifies_clients: bool,
     expiries: Vec<Expiry>,
@@ -272,17 +268,19 @@ struct Made {
 impl Files {
     fn open(options: ServerOptions) -> Result<Files, Error> {
         let key_pair = parts::key_pair(&options.cert_file, &options.key_file)?;
-        let asks = options.trusted_ca_file.is_some() || options.client_cert_auth;
-        let roots = asks.then(|| parts::roots(options.trusted_ca_file.as_deref())).transpose()?;
+        let verifies_clients = options.trusted_ca_file.is_some() || options.client_cert_auth;
+        let roots = verifies_clients
+            .then(|| parts::roots(options.trusted_ca_file.as_deref()))
+            .transpose()?;
         let revoked = options.crl_file.as_deref().map(parts::revoked).transpose()?;
         Ok(Files { options, key_pair, roots, revoked })
     }
 }
 
 impl Source for Files {
-    type Made = Made;
+    type Loaded = Loaded;
 
-    fn make(&self) -> Made {
+    fn build(&self) -> Loaded {
         let policy = &self.options.policy;
         let builder = ServerConfig::builder_with_provider(policy.provider())
             .with_protocol_versions(policy.versions())
@@ -295,7 +293,7 @@ impl Source for Files {
                     revoked: self.revoked.as_ref().map(Part::value),
                     allowed: self.options.allowed.clone(),
                 };
-                let verifier: Arc<dyn ClientCertVerifier> = Arc::new(OfClients(checks));
+                let verifier: Arc<dyn ClientCertVerifier> = Arc::new(ClientVerifier(checks));
                 builder.with_client_cert_verifier(verifier)
             }
         };
@@ -304,18 +302,19 @@ impl Source for Files {
         config.alpn_protocols =
             self.options.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         if self.roots.is_some() {
-            // A resumed session would bring a certificate back that is no longer good.
+            // A resumed session would skip the check of a certificate that has since expired or
+            // been revoked.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
         let expiries = expiry::of_parts(Some(&self.key_pair), self.roots.as_ref());
-        Made { config: Arc::new(config), verifies_clients: self.roots.is_some(), expiries }
+        Loaded { config: Arc::new(config), verifies_clients: self.roots.is_some(), expiries }
     }
 
     fn refresh(&mut self) -> bool {
         let mut changed = self.key_pair.refresh(|_| Ok(()));
         if let Some(roots) = &mut self.roots {
-            changed |= roots.refresh(parts::some_roots);
+            changed |= roots.refresh(parts::require_roots);
         }
         if let Some(revoked) = &mut self.revoked {
             changed |= revoked.refresh(|_| Ok(()));

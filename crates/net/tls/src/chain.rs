@@ -1,17 +1,17 @@
-//! Whether a certificate leads to an authority that is trusted.
+//! Verifies that a certificate chains to a trusted CA.
 //!
-//! `webpki` decides. A few things are added so that what etcd accepts is accepted, and what it
-//! refuses is refused:
+//! `webpki` does the verification. These additions make it accept and reject the same certificates
+//! as etcd:
 //!
-//! - **Authorities are looked at.** webpki takes a root's word whatever its certificate says, and
-//!   does not read what keys are for. Go, hence etcd, refuses a root that is expired, made for
-//!   another purpose or too far away, and any authority whose key is not for signing certificates.
-//! - **Purposes.** "Any" is one, as in Go.
-//! - **Direct signatures.** webpki does not take certificates of version 1 (which `openssl x509
-//!   -req` makes) and authorities in the place of a server or client (`--auto-tls`). Such a
-//!   certificate is accepted if it is itself one of the trusted ones, or one of them signed it
-//!   directly; its dates, its purposes and its critical extensions are checked here, and an
-//!   authority that constrains names is left to webpki alone.
+//! - **CA certificates are checked.** webpki trusts a root regardless of its contents, and ignores
+//!   key usage. Go rejects a root that is expired, has the wrong extended key usage or whose path
+//!   length is exceeded, and any CA whose key usage does not allow signing certificates.
+//! - **The extended key usage "any" is accepted**, as in Go.
+//! - **Directly signed certificates.** webpki rejects version 1 certificates (which `openssl x509
+//!   -req` creates) and CA certificates that a server or client presents as its own (`--auto-tls`).
+//!   Such a certificate is accepted if it is itself trusted, or if a trusted CA without name
+//!   constraints signed it directly. Its validity period, extended key usage and critical
+//!   extensions are then checked here.
 
 use std::{
     io,
@@ -36,27 +36,27 @@ use crate::{
     x509::{ANY_PURPOSE, Certificate, Purpose},
 };
 
-/// The authorities that are trusted.
+/// A set of trusted CAs.
 #[derive(Debug, Default)]
 pub(crate) struct Roots {
-    /// Their certificates, each at the place of its anchor.
+    /// The certificates, in the same order as `anchors`.
     certificates: Vec<CertificateDer<'static>>,
     anchors: Vec<TrustAnchor<'static>>,
     subjects: Vec<DistinguishedName>,
-    /// Whether this stands for the system's CAs, which are read only when a certificate is verified.
+    /// Whether this is a placeholder for the system's CAs, which are loaded on first use.
     is_system: bool,
 }
 
 /// Returns whether reading the system's CAs again may succeed, as after a lack of file descriptors.
-fn may_pass(error: &rustls_native_certs::ErrorKind) -> bool {
+fn is_transient(error: &rustls_native_certs::ErrorKind) -> bool {
     use io::ErrorKind::{IsADirectory, NotADirectory, NotFound, PermissionDenied};
     matches!(error, rustls_native_certs::ErrorKind::Io { inner, .. }
         if !matches!(inner.kind(), NotFound | PermissionDenied | IsADirectory | NotADirectory))
 }
 
 impl Roots {
-    /// Reads a bundle of certificates in PEM. A bundle without any is no error, as in etcd; a file
-    /// that holds something else is one.
+    /// Loads a PEM bundle. As in etcd, an empty bundle is not an error, but a file with only other
+    /// PEM blocks is.
     pub(crate) fn load(path: &Path) -> Result<Roots, Error> {
         let pem = std::fs::read(path).map_err(|error| Error::reading(path, &error))?;
         // Like etcd, accept the other labels that OpenSSL gives to a certificate.
@@ -85,7 +85,7 @@ impl Roots {
         Roots { is_system: true, ..Roots::default() }
     }
 
-    /// Returns the system's CAs. They are read once, unless an error that may pass has hidden some.
+    /// Returns the system's CAs. They are cached, unless a transient error has hidden some.
     fn read_system() -> Arc<Roots> {
         static SYSTEM: OnceLock<Arc<Roots>> = OnceLock::new();
         if let Some(roots) = SYSTEM.get() {
@@ -97,7 +97,7 @@ impl Roots {
             // A certificate that cannot be used is no reason to fail.
             let _unusable = roots.add(certificate);
         }
-        if let Some(error) = loaded.errors.iter().find(|error| may_pass(&error.kind)) {
+        if let Some(error) = loaded.errors.iter().find(|error| is_transient(&error.kind)) {
             tracing::warn!(%error, "failed to read some of the system's CA certificates");
             return Arc::new(roots);
         }
@@ -118,23 +118,21 @@ impl Roots {
         Ok(())
     }
 
-    /// Whether it is known that there is no CA at all.
+    /// Returns whether no CA is trusted. This is never true for the system's CAs.
     pub(crate) fn is_empty(&self) -> bool {
         self.anchors.is_empty() && !self.is_system
     }
 
-    /// Their certificates.
     pub(crate) fn certificates(&self) -> &[CertificateDer<'static>] {
         &self.certificates
     }
 
-    /// Their names, for a client that has several certificates to choose from.
+    /// Returns the names of the CAs, which help a client choose among its certificates.
     pub(crate) fn subjects(&self) -> &[DistinguishedName] {
         &self.subjects
     }
 
-    /// Whether `leaf`, with the help of the other certificates that were sent, leads to one of
-    /// these.
+    /// Verifies that `leaf` chains to one of these CAs, possibly through `intermediates`.
     pub(crate) fn verify(
         &self,
         leaf: &CertificateDer<'_>,
@@ -174,21 +172,21 @@ impl Roots {
             .map_err(certificate_error)
     }
 
-    /// Checks what webpki leaves out of a path that it found.
+    /// Applies the checks that webpki omits to a path that it has built.
     fn check_path(
         &self,
         path: &webpki::VerifiedPath<'_>,
         now: UnixTime,
         purpose: Purpose,
     ) -> Result<(), webpki::Error> {
-        let mut authorities = 0;
-        for authority in path.intermediate_certificates() {
-            let der = authority.der();
-            let authority = Certificate::parse(&der).map_err(|_| webpki::Error::BadDer)?;
-            if !authority.may_issue() {
+        let mut ca_count = 0;
+        for ca in path.intermediate_certificates() {
+            let der = ca.der();
+            let ca = Certificate::parse(&der).map_err(|_| webpki::Error::BadDer)?;
+            if !ca.may_issue() {
                 return Err(webpki::Error::EndEntityUsedAsCa);
             }
-            authorities += 1;
+            ca_count += 1;
         }
         let at = self.anchors.iter().position(|anchor| anchor == path.anchor());
         let root = &self.certificates[at.expect("a path ends at one of the anchors given")];
@@ -199,7 +197,7 @@ impl Roots {
         if !root.may_issue() {
             return Err(webpki::Error::EndEntityUsedAsCa);
         }
-        if !root.allows_below(authorities) {
+        if !root.allows_below(ca_count) {
             return Err(webpki::Error::PathLenConstraintViolated);
         }
         if root.serves(purpose) { Ok(()) } else { Err(webpki::Error::UnknownIssuer) }
@@ -228,7 +226,7 @@ impl Roots {
     }
 }
 
-/// Without any stated purpose a certificate serves all.
+/// A certificate without an extended key usage is valid for every purpose.
 impl ExtendedKeyUsageValidator for Purpose {
     fn validate(&self, stated: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
         let (any, own) = (KeyPurposeId::new(ANY_PURPOSE), KeyPurposeId::new(self.oid()));
@@ -249,12 +247,11 @@ impl ExtendedKeyUsageValidator for Purpose {
     }
 }
 
-/// The time as certificates give it.
 pub(crate) fn seconds(now: UnixTime) -> i64 {
     i64::try_from(now.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// webpki's reason in rustls' terms, which decide the alert that the other side gets.
+/// Converts a webpki error to the rustls error that determines which alert is sent.
 fn certificate_error(error: webpki::Error) -> CertificateError {
     use webpki::Error as E;
     match error {
@@ -270,8 +267,8 @@ fn certificate_error(error: webpki::Error) -> CertificateError {
         E::PathLenConstraintViolated => {
             other(Refusal::Chain("too many intermediates for path length constraint".to_owned()))
         }
-        // A namesake of the authority signed it, or it is an authority that nobody here knows: Go
-        // takes these for an unknown authority too.
+        // The issuer only shares its name with a trusted CA, or the leaf is an untrusted CA. Go
+        // reports both as an unknown authority.
         E::UnknownIssuer | E::InvalidSignatureForPublicKey | E::CaUsedAsEndEntity => {
             CertificateError::UnknownIssuer
         }
@@ -286,7 +283,7 @@ fn certificate_error(error: webpki::Error) -> CertificateError {
     }
 }
 
-/// Says why a signature with this AlgorithmIdentifier is not verified, with Go's names.
+/// Returns Go's error text for an unsupported signature algorithm, given its AlgorithmIdentifier.
 fn signature_refusal(algorithm: &[u8]) -> &'static str {
     let oid = Reader::new(algorithm).and_then(|mut fields| fields.expect(Tag::ObjectIdentifier));
     match oid.unwrap_or_default() {
@@ -301,7 +298,7 @@ fn signature_refusal(algorithm: &[u8]) -> &'static str {
     }
 }
 
-/// A reason that rustls has no word for.
+/// Wraps a reason for which rustls has no error variant.
 pub(crate) fn other(refusal: Refusal) -> CertificateError {
     CertificateError::Other(OtherError(Arc::new(refusal)))
 }

@@ -1,4 +1,4 @@
-//! Opening connections with and without TLS.
+//! Opens connections with and without TLS.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -32,10 +32,10 @@ use crate::{
     read_ahead::ReadAhead,
     reload::{INTERVAL, Part, Reloading, Source},
     stream::{Socket, Stream},
-    verifier::{Allowed, Checks, OfServers},
+    verifier::{Allowed, Checks, ServerVerifier},
 };
 
-/// Idle time after which a connection is probed.
+/// The idle time before TCP keepalive probes, and the interval between them.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
 /// Whether a connection is encrypted.
@@ -47,31 +47,29 @@ pub enum Scheme {
     Tls,
 }
 
-/// What connections are opened with.
+/// The settings for outgoing connections.
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
-    /// The authorities that sign server certificates; the system's if there is no file.
+    /// The CAs that sign server certificates. If `None`, the system's CAs are trusted.
     pub trusted_ca_file: Option<PathBuf>,
-    /// The own certificate chain and its key, shown to servers that ask.
+    /// The certificate chain and key to present if the server requests them.
     pub key_pair: Option<(PathBuf, PathBuf)>,
-    /// The name that the server's certificate must have, if it is not that of the host.
+    /// The name to verify in the server's certificate, instead of the host.
     pub server_name: Option<String>,
-    /// Whether a server's certificate is taken as it is. The connection is encrypted then, and
-    /// nobody knows with whom.
+    /// Whether to accept any server certificate. The connection is then encrypted but not
+    /// authenticated.
     pub insecure_skip_verify: bool,
     /// Which verified certificates are accepted.
     pub allowed: Allowed,
-    /// Versions and cipher suites.
     pub policy: Policy,
-    /// The protocols asked for by ALPN; none asks for nothing.
+    /// The ALPN protocols to offer. If empty, ALPN is not used.
     pub protocols: Vec<&'static str>,
-    /// The own address to connect from.
+    /// The source address to bind.
     pub local_address: Option<IpAddr>,
-    /// How long connecting may take, without the handshake.
+    /// The timeout for connecting, excluding the handshake.
     pub dial_timeout: Duration,
-    /// How long the handshake may take.
     pub handshake_timeout: Duration,
-    /// How often files are looked at, at most.
+    /// The minimum time between checks for changed files.
     pub reload_interval: Duration,
 }
 
@@ -109,7 +107,7 @@ struct Inner {
 }
 
 impl Connector {
-    /// Opens connections with and without TLS. Reads all files.
+    /// Creates a connector for both plain and TLS connections. Fails if a file cannot be loaded.
     pub fn new(options: ClientOptions) -> Result<Connector, Error> {
         let mut connector = Inner::plain(&options);
         let interval = options.reload_interval;
@@ -117,27 +115,27 @@ impl Connector {
         Ok(Connector { inner: Arc::new(connector) })
     }
 
-    /// Opens connections without TLS only; of the options, only those that concern all connections
-    /// count, and no file is read.
+    /// Creates a connector for plain connections only. It ignores the TLS options and reads no
+    /// files.
     pub fn plain(options: &ClientOptions) -> Connector {
         Connector { inner: Arc::new(Inner::plain(options)) }
     }
 
-    /// Copies the connector with another name that servers' certificates must have.
+    /// Returns a copy that verifies `name` in server certificates.
     pub fn with_server_name(&self, name: &str) -> Connector {
         let mut inner = Inner::clone(&self.inner);
         inner.server_name = Some(name.to_owned());
         Connector { inner: Arc::new(inner) }
     }
 
-    /// Lists the certificates that the next connection would be opened with.
+    /// Lists the certificates that are currently loaded.
     pub async fn expiries(&self) -> Vec<Expiry> {
         let Some(config) = &self.inner.config else { return Vec::new() };
         config.current().await.expiries.clone()
     }
 
-    /// Connects to `host`, a name or an address (in brackets or not), at `port`: tries each of its
-    /// addresses, IPv4 first. An empty host is this machine, `localhost` in a certificate.
+    /// Connects to a host name or IP address (optionally in brackets), trying IPv4 addresses first.
+    /// An empty host means this machine, and is verified as `localhost`.
     pub async fn connect(&self, scheme: Scheme, host: &str, port: u16) -> Result<Stream, Error> {
         let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
         let socket = self.inner.dial(host, port).await?;
@@ -166,13 +164,13 @@ impl Connector {
         self.inner.secure(scheme, host.trim_matches(['[', ']']), socket).await
     }
 
-    /// Begins TLS with `host` on a socket that leads there, such as a tunnel through a proxy.
+    /// Performs the TLS handshake with `host` on a connected socket, such as a proxy tunnel.
     pub async fn secure(&self, host: &str, socket: Socket) -> Result<Stream, Error> {
         self.inner.secure(Scheme::Tls, host.trim_matches(['[', ']']), socket).await
     }
 
-    /// Connects to a unix socket. A server with TLS must have a certificate for `server_name` of the
-    /// options, or else for `localhost`.
+    /// Connects to a Unix socket. With TLS, the certificate must be valid for the configured
+    /// `server_name`, or by default for `localhost`.
     pub async fn connect_unix(&self, scheme: Scheme, path: &Path) -> Result<Stream, Error> {
         let failed = |reason: String| Error::Dial { address: path.display().to_string(), reason };
         let timeout = self.inner.dial_timeout;
@@ -209,7 +207,7 @@ impl Inner {
         let mut last = timed_out();
         let count = addresses.len();
         for (at, address) in addresses.into_iter().enumerate() {
-            // Each address gets its share of the time that is left.
+            // The remaining time is divided among the remaining addresses.
             let share = (deadline - Instant::now()) / u32::try_from(count - at).unwrap_or(u32::MAX);
             match tokio::time::timeout(share, self.dial_one(address)).await {
                 Ok(Ok(stream)) => return Ok(stream),
@@ -240,28 +238,28 @@ impl Inner {
         let name = self.server_name.as_deref().unwrap_or(host);
         let name = ServerName::try_from(name.to_owned())
             .map_err(|_| Error::Options(format!("tls: {name:?} is not a valid server name")))?;
-        let shake_hands = async {
+        let handshake = async {
             let config = config.current().await.config.clone();
             let connecting = TlsConnector::from(config).connect(name, ReadAhead::new(socket));
             let (connected, mut notes) = noting(connecting).await;
             connected.map_err(|error| Error::of_handshake(error, &mut notes))
         };
-        match tokio::time::timeout(self.handshake_timeout, shake_hands).await {
+        match tokio::time::timeout(self.handshake_timeout, handshake).await {
             Err(_) => Err(Error::HandshakeTimeout),
             Ok(stream) => Ok(Stream::Opened(Box::new(stream?))),
         }
     }
 }
 
-/// The files of a client.
+/// The reloadable files of a client.
 struct Files {
     options: ClientOptions,
     key_pair: Option<Part<CertifiedKey>>,
     roots: Option<Part<Roots>>,
 }
 
-/// A configuration made of them.
-struct Made {
+/// The rustls configuration built from the current files.
+struct Loaded {
     config: Arc<ClientConfig>,
     expiries: Vec<Expiry>,
 }
@@ -278,13 +276,13 @@ impl Files {
 }
 
 impl Source for Files {
-    type Made = Made;
+    type Loaded = Loaded;
 
-    fn make(&self) -> Made {
+    fn build(&self) -> Loaded {
         let policy = &self.options.policy;
         let verifier: Arc<dyn ServerCertVerifier> = Arc::new(match &self.roots {
-            None => OfServers::Unverified,
-            Some(roots) => OfServers::Verified(Checks {
+            None => ServerVerifier::Unverified,
+            Some(roots) => ServerVerifier::Verified(Checks {
                 roots: roots.value(),
                 revoked: None,
                 allowed: self.options.allowed.clone(),
@@ -304,16 +302,16 @@ impl Source for Files {
         };
         config.alpn_protocols =
             self.options.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
-        // A resumed session would not show the server's certificate again.
+        // A resumed session would skip the verification of the server's certificate.
         config.resumption = Resumption::disabled();
         let expiries = expiry::of_parts(self.key_pair.as_ref(), self.roots.as_ref());
-        Made { config: Arc::new(config), expiries }
+        Loaded { config: Arc::new(config), expiries }
     }
 
     fn refresh(&mut self) -> bool {
         let mut changed = self.key_pair.as_mut().is_some_and(|pair| pair.refresh(|_| Ok(())));
         if self.options.trusted_ca_file.is_some() {
-            changed |= self.roots.as_mut().is_some_and(|roots| roots.refresh(parts::some_roots));
+            changed |= self.roots.as_mut().is_some_and(|roots| roots.refresh(parts::require_roots));
         }
         changed
     }

@@ -1,8 +1,8 @@
-//! The list of revoked certificates (`--client-crl-file`, `--peer-crl-file`).
+//! Parses certificate revocation lists (`--client-crl-file`, `--peer-crl-file`).
 //!
-//! etcd's rule: a connection is refused when the serial number of any certificate that the other
-//! side sent is on the list, whoever signed either. Neither the list's signature nor its date is
-//! looked at; the file is as trusted as the other ones.
+//! As in etcd, a connection is rejected if the list has the serial number of any certificate that
+//! the peer sent, regardless of the issuer. The list's signature and dates are not checked: the
+//! file is trusted like the CA file.
 
 use std::collections::BTreeSet;
 
@@ -13,14 +13,13 @@ use crate::{
     x509::significant,
 };
 
-/// The serial numbers of a list.
 #[derive(Debug, Default)]
 pub(crate) struct RevocationList {
     serials: BTreeSet<Vec<u8>>,
 }
 
 impl RevocationList {
-    /// Reads a list in DER, which is all that etcd takes, or in PEM.
+    /// Parses a list in DER or PEM. etcd accepts only DER.
     pub(crate) fn parse(file: &[u8]) -> Result<RevocationList, Malformed> {
         if Reader::new(file)?.next_tag() == Some(Tag::Sequence) {
             return parse_der(file);
@@ -50,7 +49,7 @@ fn parse_der(der: &[u8]) -> Result<RevocationList, Malformed> {
     if !skip_time(&mut fields)? {
         return Err(Malformed);
     }
-    // The time of the next list may be left out.
+    // `nextUpdate` is optional.
     skip_time(&mut fields)?;
     let mut serials = BTreeSet::new();
     if let Some(revoked) = fields.optional(Tag::Sequence)? {
@@ -66,7 +65,7 @@ fn parse_der(der: &[u8]) -> Result<RevocationList, Malformed> {
     Ok(RevocationList { serials })
 }
 
-/// Passes over a time; whether there was one.
+/// Skips the next element if it is a time, and returns whether it was.
 fn skip_time(fields: &mut Reader<'_>) -> Result<bool, Malformed> {
     let is_time = matches!(fields.next_tag(), Some(Tag::UtcTime | Tag::GeneralizedTime));
     if is_time {
@@ -78,24 +77,24 @@ fn skip_time(fields: &mut Reader<'_>) -> Result<bool, Malformed> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::authority::Authority;
+    use crate::tests::ca::Ca;
 
     #[test]
     fn serial_numbers_are_found() {
-        let authority = Authority::new("ca");
-        let list = authority.revocation_list(&[1, 0x80, 0xffff_ffff]);
+        let ca = Ca::new("ca");
+        let list = ca.revocation_list(&[1, 0x80, 0xffff_ffff]);
         let read = RevocationList::parse(&list).unwrap();
         for serial in [&[1][..], &[0x80], &[0xff; 4]] {
             assert!(read.contains(serial));
         }
         assert!(!read.contains(&[2]) && !read.contains(&[]));
-        let none = RevocationList::parse(&authority.revocation_list(&[])).unwrap();
+        let none = RevocationList::parse(&ca.revocation_list(&[])).unwrap();
         assert!(none.serials.is_empty());
     }
 
     #[test]
-    fn a_piece_of_a_list_is_none() {
-        let list = Authority::new("ca").revocation_list(&[1, 2, 3]);
+    fn a_truncated_list_is_rejected() {
+        let list = Ca::new("ca").revocation_list(&[1, 2, 3]);
         for end in 0..list.len() {
             assert!(RevocationList::parse(&list[..end]).is_err(), "{end}");
         }

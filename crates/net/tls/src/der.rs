@@ -7,7 +7,7 @@ use x509_cert::der::{
 
 pub use x509_cert::der::{Tag, TagNumber};
 
-/// The bytes are not DER, or not what was expected.
+/// The bytes are not valid DER, or do not have the expected structure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
@@ -17,32 +17,27 @@ impl From<der::Error> for Malformed {
     }
 }
 
-/// A context-specific tag.
 pub const fn context(number: TagNumber, constructed: bool) -> Tag {
     Tag::ContextSpecific { constructed, number }
 }
 
-/// Reads elements from a slice.
 #[derive(Clone, Debug)]
 pub struct Reader<'a>(SliceReader<'a>);
 
 impl<'a> Reader<'a> {
-    /// A reader of all of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Result<Reader<'a>, Malformed> {
         Ok(Reader(SliceReader::new(bytes)?))
     }
 
-    /// Whether everything is read.
     pub fn is_empty(&self) -> bool {
         self.0.is_finished()
     }
 
-    /// Fails unless everything is read.
+    /// Fails if any bytes remain.
     pub fn end(self) -> Result<(), Malformed> {
         Ok(self.0.finish()?)
     }
 
-    /// The tag of the next element.
     pub fn next_tag(&self) -> Option<Tag> {
         Tag::peek(&self.0).ok()
     }
@@ -52,13 +47,13 @@ impl<'a> Reader<'a> {
         Ok(T::decode(&mut self.0)?)
     }
 
-    /// Tag and contents of the next element.
+    /// Reads the next element, and returns its tag and contents.
     pub fn element(&mut self) -> Result<(Tag, &'a [u8]), Malformed> {
         let element = AnyRef::decode(&mut self.0)?;
         Ok((element.tag(), element.value()))
     }
 
-    /// The contents of the next element, which must have this tag.
+    /// Reads the contents of the next element, which must have this tag.
     pub fn expect(&mut self, tag: Tag) -> Result<&'a [u8], Malformed> {
         match self.element()? {
             (found, contents) if found == tag => Ok(contents),
@@ -66,27 +61,27 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The contents of the next element if it has this tag.
+    /// Reads the contents of the next element if it has this tag.
     pub fn optional(&mut self, tag: Tag) -> Result<Option<&'a [u8]>, Malformed> {
         (self.next_tag() == Some(tag)).then(|| self.expect(tag)).transpose()
     }
 
-    /// A reader of the contents of the next element, which must have this tag.
+    /// Like [`Reader::expect`], but returns a reader of the contents.
     pub fn inside(&mut self, tag: Tag) -> Result<Reader<'a>, Malformed> {
         Reader::new(self.expect(tag)?)
     }
 
-    /// The next element with its header.
+    /// Reads the next element, including its tag and length.
     pub fn whole(&mut self) -> Result<&'a [u8], Malformed> {
         Ok(self.0.tlv_bytes()?)
     }
 
-    /// A BIT STRING of whole bytes.
+    /// Reads a BIT STRING without unused bits.
     pub fn bits(&mut self) -> Result<&'a [u8], Malformed> {
         BitStringRef::decode(&mut self.0)?.as_bytes().ok_or(Malformed)
     }
 
-    /// A BOOLEAN that is `false` when absent.
+    /// Reads a BOOLEAN that defaults to `false`.
     pub fn optional_bool(&mut self) -> Result<bool, Malformed> {
         Ok(self.decode::<Option<bool>>()?.unwrap_or(false))
     }

@@ -1,4 +1,4 @@
-//! What can go wrong, in the words of Go's `crypto/tls` and `crypto/x509`, which stand in etcd's log.
+//! TLS errors, with the texts of Go's `crypto/tls` and `crypto/x509` that appear in etcd's log.
 
 use std::{io, path::Path};
 
@@ -9,39 +9,31 @@ use rustls::{
 
 use crate::notes::{CertificateNames, Notes};
 
-/// A failure of the set-up or of a connection.
+/// An error in the configuration or in establishing a connection.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The options contradict each other or name something unknown; the text is etcd's.
+    /// The options are invalid or contradictory. The text is etcd's.
     #[error("{0}")]
     Options(String),
-    /// A file cannot be read, or holds something else.
+    /// A file cannot be read or parsed.
     #[error("{0}")]
     File(String),
-    /// The connection ended before the handshake did.
+    /// The connection was closed during the handshake.
     #[error("EOF")]
     Closed,
-    /// A handshake took too long, or its place was needed for another one.
+    /// A handshake timed out, or was evicted to free a slot for another.
     #[error("tls: handshake timed out")]
     HandshakeTimeout,
-    /// A connection could not be opened in time.
     #[error("dial tcp {0}: i/o timeout")]
     DialTimeout(String),
-    /// A connection could not be opened.
     #[error("dial tcp {address}: {reason}")]
-    Dial {
-        /// Where to.
-        address: String,
-        /// Why not.
-        reason: String,
-    },
+    Dial { address: String, reason: String },
     /// A client spoke TLS to a listener that does not.
     #[error("received a TLS handshake on a listener without TLS; use an http:// URL")]
     TlsWithoutConfig,
-    /// The handshake failed.
     #[error("{}", handshake_text(.0))]
     Handshake(rustls::Error),
-    /// A client's certificate does not name the address that it connects from.
+    /// The client's address does not match its certificate.
     #[error("{0}")]
     Address(String),
     /// The connection failed during the handshake.
@@ -50,24 +42,24 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the other side just went away, which is not worth a warning.
+    /// Returns whether the peer merely disconnected, which does not deserve a warning.
     pub fn is_closed(&self) -> bool {
         matches!(self, Error::Closed)
     }
 
-    /// A file that could not be read, as Go says it.
+    /// Formats a file error as Go does.
     pub(crate) fn reading(path: &Path, error: &io::Error) -> Error {
         let verb = if error.kind() == io::ErrorKind::IsADirectory { "read" } else { "open" };
         Error::File(format!("{verb} {}: {}", path.display(), io_text(error)))
     }
 
-    /// The first byte is not that of a handshake.
+    /// Returns the error for a first byte that does not start a TLS handshake.
     pub(crate) fn not_tls() -> Error {
         let reason = rustls::InvalidMessage::InvalidContentType;
         Error::Handshake(rustls::Error::InvalidMessage(reason))
     }
 
-    /// What a handshake ended with, of which there are these notes.
+    /// Converts the error of a failed handshake. A reason recorded in `notes` takes precedence.
     pub(crate) fn of_handshake(error: io::Error, notes: &mut Notes) -> Error {
         if let Some(refused) = notes.refused.take() {
             return Error::Handshake(refused.into());
@@ -82,15 +74,14 @@ impl Error {
     }
 }
 
-/// A connection that a listener refused, with what is known of the other side.
+/// A connection that a listener rejected, with details about the client for the log.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
 pub struct Rejected {
-    /// Why.
     pub error: Error,
-    /// The name that the client asked for, if it did.
+    /// The server name (SNI) that the client requested, or an empty string.
     pub server_name: String,
-    /// What the certificate is made out to, if an authority vouches for it.
+    /// The names in the client's certificate, if its chain was verified.
     pub names: Option<CertificateNames>,
 }
 
@@ -100,21 +91,21 @@ impl From<Error> for Rejected {
     }
 }
 
-/// Why a certificate that its chain allows is refused all the same.
+/// The reasons for rejecting a certificate that rustls has no error for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
-    /// It is on the list of revoked ones; the serial number in hexadecimal.
+    /// The certificate is revoked. The field is its serial number in hexadecimal.
     #[error("transport: certificate serial {0} revoked")]
     Revoked(String),
-    /// Neither its common name nor its names are on the list of those allowed.
+    /// The certificate has none of the allowed common names or host names.
     #[error("client certificate authentication failed")]
     NotAllowed,
-    /// Another reason from the verification of chains, and of servers' names.
+    /// Verification of the chain or of the server's name failed.
     #[error("x509: {0}")]
     Chain(String),
 }
 
-/// An operating system's error in the words that C and Go have for it.
+/// Returns the text of an OS error as Go prints it: without the code, and not capitalized.
 pub(crate) fn io_text(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();
@@ -139,7 +130,7 @@ fn handshake_text(error: &rustls::Error) -> String {
             "tls: first record does not look like a TLS handshake".to_owned()
         }
         rustls::Error::PeerIncompatible(
-            // Of a client that is as old the extension is missing first.
+            // A client older than TLS 1.2 fails the check for this extension first.
             PeerIncompatible::SignatureAlgorithmsExtensionRequired
             | PeerIncompatible::Tls12NotOffered
             | PeerIncompatible::Tls12NotOfferedOrEnabled,
@@ -197,13 +188,13 @@ fn certificate_text(error: &CertificateError) -> String {
     format!("{PREFIX}{reason}")
 }
 
-/// A time as Go shows it, in UTC.
+/// Formats a time in UTC as Go's errors do.
 fn utc(time: &UnixTime) -> String {
     let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
     rfc3339(seconds, None).unwrap_or_default()
 }
 
-/// Go's names of the alerts that a client answers with.
+/// Returns Go's name for an alert.
 fn alert_text(alert: AlertDescription) -> String {
     let text = match alert {
         AlertDescription::BadCertificate => "bad certificate",
@@ -229,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_without_a_common_version_are_named_so() {
+    fn clients_without_a_common_version_get_the_error_of_go() {
         let text = |why| handshake_text(&rustls::Error::PeerIncompatible(why));
         let unsupported = "tls: client offered only unsupported versions";
         assert_eq!(text(PeerIncompatible::Tls12NotOffered), unsupported);

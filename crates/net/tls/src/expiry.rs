@@ -1,4 +1,5 @@
-//! The ends of the certificates in use: own ones, those of authorities, and those that clients show.
+//! Tracks when the certificates in use expire: the member's own, the CAs, and those that clients
+//! present.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
@@ -9,56 +10,53 @@ use tokio::time::Instant;
 use crate::{chain::Roots, identity::VerifiedCertificate, reload::Part, x509::Certificate};
 
 const DAY: i64 = 24 * 60 * 60;
-/// The end of a certificate is near this long before, but not before the last third of its life, when
-/// tools renew those that live for days.
+/// A certificate expires *soon* within this time, but only in the last third of its lifetime, which
+/// is when tools renew short-lived certificates.
 const SOON: i64 = 30 * DAY;
-/// It is urgent this long before, but not before the last tenth.
+/// Expiry is *urgent* within this time, but only in the last tenth of the lifetime.
 const URGENT: i64 = 7 * DAY;
-/// Certificates of clients that are remembered, those that end first: each becomes a series of metrics.
+/// The most client certificates to track, because each becomes a metric series. Those that expire
+/// first are kept.
 const CLIENTS_MAX: usize = 64;
-/// A client's certificate is forgotten after this long without a connection: it was replaced.
+/// A client certificate that has had no connection for this long is assumed to have been replaced.
 const CLIENT_MEMORY: Duration = Duration::from_secs(60 * 60);
 
-/// The part that a certificate plays.
+/// The role of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// This side shows it.
+    /// This process presents it.
     Own,
-    /// This side trusts it.
+    /// A trusted CA.
     Authority,
-    /// A client has shown it.
+    /// A client has presented it.
     Client,
 }
 
-/// How near the end of a certificate is.
+/// How soon a certificate expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
-    /// Far.
     Fine,
     /// Within 30 days.
     Soon,
     /// Within 7 days.
     Urgent,
-    /// Past.
     Expired,
 }
 
-/// A certificate and its end.
+/// The validity period of a certificate in use.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Expiry {
-    /// Its part.
     pub kind: Kind,
-    /// The file that it was read from; empty for a client's.
+    /// The file that it was loaded from. Empty for a client certificate.
     pub file: String,
-    /// The common name of its subject, which may be empty.
     pub common_name: String,
-    /// Its end, in unix seconds.
+    /// The time of expiry, in Unix seconds.
     pub not_after: i64,
     not_before: i64,
 }
 
 impl Expiry {
-    /// Reads the dates of a certificate; `None` if it is malformed.
+    /// Returns `None` if the certificate is malformed.
     pub(crate) fn read(kind: Kind, file: &Path, der: &[u8]) -> Option<Expiry> {
         let certificate = Certificate::parse(der).ok()?;
         Some(Expiry {
@@ -70,12 +68,11 @@ impl Expiry {
         })
     }
 
-    /// Returns the whole days left at `now`, in unix seconds; negative after the end.
+    /// Returns the whole days left at `now` (Unix seconds). The result is negative after expiry.
     pub fn days_left(&self, now: i64) -> i64 {
         (self.not_after - now).div_euclid(DAY)
     }
 
-    /// Says how near the end is at `now`.
     pub fn urgency(&self, now: i64) -> Urgency {
         let life = self.not_after - self.not_before;
         match self.not_after - now {
@@ -87,8 +84,8 @@ impl Expiry {
     }
 }
 
-/// Lists the certificates of a chain and of a file of authorities, as they were last read. Those of
-/// the system are left out, and so is an authority beside which its renewal stands.
+/// Lists the loaded certificate chain and CAs. It omits the system's CAs, and any CA whose file
+/// also has a renewal with the same common name.
 pub(crate) fn of_parts(
     own: Option<&Part<CertifiedKey>>,
     roots: Option<&Part<Roots>>,
@@ -106,19 +103,20 @@ pub(crate) fn of_parts(
     all
 }
 
-/// The certificates that clients are connected with, or were lately, by their end and serial number.
+/// The certificates of current and recent clients, keyed by expiry time and serial number.
 #[derive(Default)]
-pub(crate) struct Clients(Mutex<BTreeMap<(i64, Vec<u8>), Shown>>);
+pub(crate) struct Clients(Mutex<BTreeMap<(i64, Vec<u8>), Tracked>>);
 
-struct Shown {
-    /// Shared with the connections: it is in use while another reference exists.
+struct Tracked {
+    /// Each connection holds a clone, so the reference count shows whether it is in use.
     certificate: Arc<VerifiedCertificate>,
     used: Instant,
 }
 
 impl Clients {
-    /// Notes a certificate, and returns it for its connection to hold. One that lives for days is not
-    /// noted: a program renews it, and its connection may outlast it without harm.
+    /// Records a certificate, and returns the shared copy that its connection must hold.
+    /// Short-lived certificates are not tracked: they are renewed automatically, and a connection
+    /// may outlive one.
     pub(crate) fn note(&self, certificate: Arc<VerifiedCertificate>) -> Arc<VerifiedCertificate> {
         if certificate.not_after - certificate.not_before < SOON {
             return certificate;
@@ -127,23 +125,23 @@ impl Clients {
         let key = (certificate.not_after, certificate.serial.clone());
         let known = all.get(&key).filter(|known| known.certificate == certificate);
         let certificate = known.map_or(certificate, |known| known.certificate.clone());
-        all.insert(key, Shown { certificate: certificate.clone(), used });
+        all.insert(key, Tracked { certificate: certificate.clone(), used });
         if all.len() > CLIENTS_MAX {
             all.pop_last();
         }
         certificate
     }
 
-    /// Lists them, and forgets those that are no longer used.
+    /// Lists the tracked certificates, after removing those that are no longer used.
     pub(crate) fn expiries(&self) -> Vec<Expiry> {
         let mut all = self.0.lock();
-        all.retain(|_, shown| {
-            if Arc::strong_count(&shown.certificate) > 1 {
-                shown.used = Instant::now();
+        all.retain(|_, tracked| {
+            if Arc::strong_count(&tracked.certificate) > 1 {
+                tracked.used = Instant::now();
             }
-            shown.used.elapsed() < CLIENT_MEMORY
+            tracked.used.elapsed() < CLIENT_MEMORY
         });
-        let expiry = |Shown { certificate, .. }: &Shown| Expiry {
+        let expiry = |Tracked { certificate, .. }: &Tracked| Expiry {
             kind: Kind::Client,
             file: String::new(),
             common_name: certificate.common_name.clone(),
@@ -171,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_near_at_thirty_and_seven_days_and_later_for_short_lives() {
+    fn urgency_rises_at_30_and_7_days_or_later_for_short_lifetimes() {
         use Urgency::{Expired, Fine, Soon, Urgent};
         let (file, common_name) = (String::new(), String::new());
         let year =
@@ -184,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn clients_that_end_first_are_remembered_while_they_are_connected() {
+    async fn client_certificates_that_expire_first_are_tracked_while_in_use() {
         let clients = Clients::default();
         let ends = || clients.expiries().iter().map(|e| e.days_left(0)).collect::<Vec<_>>();
         let _connection = clients.note(lasting(40));

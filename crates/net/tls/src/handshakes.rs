@@ -1,54 +1,52 @@
-//! How many handshakes may be under way at once.
+//! Limits the number of concurrent TLS handshakes.
 //!
-//! A handshake costs memory and arithmetic before anything is known of the other side. So there is
-//! a number of places. When all are taken, the one that entered first gives its place up once it
-//! has had it for [`PATIENCE`]: connections that say nothing cannot keep others out, and those that
-//! make progress are done long before.
+//! A handshake uses memory and CPU before the client is authenticated, so each needs one of a fixed
+//! number of slots. When all are taken, the oldest handshake is evicted once it has had its slot
+//! for [`GRACE_PERIOD`]. Silent connections therefore cannot lock others out, while normal
+//! handshakes finish long before that.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
-/// How long a handshake may keep its place while others wait for one.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a handshake may keep its slot while others are waiting.
+pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(2);
 
-/// The places.
 pub(crate) struct Handshakes {
     max: usize,
-    patience: Duration,
-    inside: Mutex<Inside>,
-    /// Somebody left.
+    grace_period: Duration,
+    state: Mutex<State>,
+    /// Notified when a slot is released.
     freed: Notify,
 }
 
 #[derive(Default)]
-struct Inside {
+struct State {
     next: u64,
-    /// In the order of entering.
-    places: BTreeMap<u64, (Instant, Arc<Notify>)>,
+    /// The start time and eviction signal of each handshake, oldest first.
+    slots: BTreeMap<u64, (Instant, Arc<Notify>)>,
 }
 
-/// A place that was taken; dropping it leaves.
-pub(crate) struct Place {
+/// A slot, which is released when dropped.
+pub(crate) struct Slot {
     handshakes: Arc<Handshakes>,
     number: u64,
     evicted: Arc<Notify>,
 }
 
 impl Handshakes {
-    /// `max` places.
-    pub(crate) fn new(max: usize, patience: Duration) -> Handshakes {
-        assert!(max > 0, "there is a place for a handshake");
-        Handshakes { max, patience, inside: Mutex::default(), freed: Notify::new() }
+    pub(crate) fn new(max: usize, grace_period: Duration) -> Handshakes {
+        assert!(max > 0, "at least one handshake must be allowed");
+        Handshakes { max, grace_period, state: Mutex::default(), freed: Notify::new() }
     }
 
-    /// Takes a place, waiting for one if all are taken.
-    pub(crate) async fn enter(self: &Arc<Handshakes>) -> Place {
+    /// Acquires a slot, waiting if all are taken.
+    pub(crate) async fn enter(self: &Arc<Handshakes>) -> Slot {
         loop {
             let freed = self.freed.notified();
             let oldest_until = match self.try_enter() {
-                Ok(place) => return place,
+                Ok(slot) => return slot,
                 Err(until) => until,
             };
             tokio::select! {
@@ -58,37 +56,37 @@ impl Handshakes {
         }
     }
 
-    /// Takes a place, or says until when the oldest handshake may keep its own.
-    fn try_enter(self: &Arc<Handshakes>) -> Result<Place, Instant> {
+    /// Acquires a slot, or returns the time at which the oldest handshake can be evicted.
+    fn try_enter(self: &Arc<Handshakes>) -> Result<Slot, Instant> {
         let now = Instant::now();
-        let mut inside = self.inside.lock();
-        if inside.places.len() >= self.max {
-            let (entered, _) = inside.places.values().next().expect("all places are taken");
-            let until = *entered + self.patience;
+        let mut state = self.state.lock();
+        if state.slots.len() >= self.max {
+            let (entered, _) = state.slots.values().next().expect("all slots are taken");
+            let until = *entered + self.grace_period;
             if until > now {
                 return Err(until);
             }
-            let (_, (_, evicted)) = inside.places.pop_first().expect("all places are taken");
+            let (_, (_, evicted)) = state.slots.pop_first().expect("all slots are taken");
             evicted.notify_one();
         }
-        let number = inside.next;
-        inside.next += 1;
+        let number = state.next;
+        state.next += 1;
         let evicted = Arc::new(Notify::new());
-        inside.places.insert(number, (now, evicted.clone()));
-        Ok(Place { handshakes: self.clone(), number, evicted })
+        state.slots.insert(number, (now, evicted.clone()));
+        Ok(Slot { handshakes: self.clone(), number, evicted })
     }
 }
 
-impl Place {
-    /// Resolves when another handshake took this place.
+impl Slot {
+    /// Resolves when another handshake has taken this slot.
     pub(crate) async fn evicted(&self) {
         self.evicted.notified().await;
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        if self.handshakes.inside.lock().places.remove(&self.number).is_some() {
+        if self.handshakes.state.lock().slots.remove(&self.number).is_some() {
             self.handshakes.freed.notify_one();
         }
     }
@@ -99,25 +97,25 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_oldest_gives_way_only_after_a_while() {
-        let handshakes = Arc::new(Handshakes::new(2, PATIENCE));
+    async fn the_oldest_handshake_is_evicted_only_after_the_grace_period() {
+        let handshakes = Arc::new(Handshakes::new(2, GRACE_PERIOD));
         let (first, second) = (handshakes.enter().await, handshakes.enter().await);
         let before = Instant::now();
         let third = handshakes.enter().await;
-        assert!(Instant::now() - before >= PATIENCE);
+        assert!(Instant::now() - before >= GRACE_PERIOD);
         first.evicted().await;
-        // The place of an evicted one is not freed again when it leaves.
+        // Dropping an evicted slot does not release it a second time.
         drop(first);
-        assert_eq!(handshakes.inside.lock().places.len(), 2);
+        assert_eq!(handshakes.state.lock().slots.len(), 2);
         drop(second);
         let _fourth = handshakes.enter().await;
-        assert_eq!(handshakes.inside.lock().places.len(), 2);
+        assert_eq!(handshakes.state.lock().slots.len(), 2);
         drop(third);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_freed_place_is_taken_at_once() {
-        let handshakes = Arc::new(Handshakes::new(1, PATIENCE));
+    async fn a_released_slot_is_reused_immediately() {
+        let handshakes = Arc::new(Handshakes::new(1, GRACE_PERIOD));
         let first = handshakes.enter().await;
         let waiting = tokio::spawn({
             let handshakes = handshakes.clone();

@@ -1,20 +1,19 @@
-//! Whether a certificate is made out to a host, by the rules of Go's `VerifyHostname`: addresses
-//! against addresses, names against names with a wildcard for the leftmost label only. The common
-//! name does not count.
+//! Matches a host against a certificate, like Go's `VerifyHostname`. An IP address must be among
+//! its IP addresses, and a name among its DNS names, where only the leftmost label may be a
+//! wildcard. The common name is ignored.
 
 use std::net::IpAddr;
 
 use crate::x509::Certificate;
 
-/// A certificate of so many names or more has them counted, not shown.
+/// From this many names on, an error gives their number instead of listing them.
 const NAMES_SHOWN_MAX: usize = 100;
 
-/// Whether `certificate` names `host`, a name or an address (in brackets or not).
+/// Returns whether `certificate` is valid for a host name or IP address (optionally in brackets).
 pub(crate) fn names_host(certificate: &Certificate<'_>, host: &str) -> bool {
     is_among(&certificate.dns_names, &certificate.ip_addresses, host)
 }
 
-/// Whether one of a certificate's names or addresses stands for `host`.
 pub(crate) fn is_among(names: &[String], addresses: &[IpAddr], host: &str) -> bool {
     let unwrapped = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     if let Ok(address) = unwrapped.unwrap_or(host).parse::<IpAddr>() {
@@ -23,8 +22,8 @@ pub(crate) fn is_among(names: &[String], addresses: &[IpAddr], host: &str) -> bo
     names.iter().any(|pattern| matches(pattern, host))
 }
 
-/// Why `certificate` does not name `host`, in Go's words: they say which names would do.
-pub(crate) fn why_not(certificate: &Certificate<'_>, host: &str) -> String {
+/// Returns Go's error text for a certificate that is not valid for `host`.
+pub(crate) fn mismatch_error(certificate: &Certificate<'_>, host: &str) -> String {
     let (addresses, names) = (&certificate.ip_addresses, &certificate.dns_names);
     let is_named_nowhere_else = addresses.is_empty() && names.is_empty();
     if is_named_nowhere_else && certificate.common_name().is_ok_and(|name| matches(&name, host)) {
@@ -49,7 +48,7 @@ pub(crate) fn why_not(certificate: &Certificate<'_>, host: &str) -> String {
     }
 }
 
-/// Whether a name of a certificate stands for `host`.
+/// Returns whether a DNS name from a certificate matches `host`.
 fn matches(pattern: &str, host: &str) -> bool {
     if !is_valid(host, false) || !is_valid(pattern, true) {
         return !host.is_empty() && pattern.eq_ignore_ascii_case(host) && host != ".";
@@ -64,7 +63,7 @@ fn matches(pattern: &str, host: &str) -> bool {
         })
 }
 
-/// Whether the text looks like a host name; a pattern may begin with a `*` label.
+/// Returns whether `text` is a well-formed host name. A pattern may start with a `*` label.
 fn is_valid(text: &str, is_pattern: bool) -> bool {
     let text = if is_pattern { text } else { text.strip_suffix('.').unwrap_or(text) };
     !text.is_empty()
@@ -83,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wildcards_stand_for_one_label_at_the_left() {
+    fn a_wildcard_matches_only_the_leftmost_label() {
         for (pattern, host) in [
             ("etcd.example", "ETCD.example"),
             ("*.example", "a.example"),

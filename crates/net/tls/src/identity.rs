@@ -1,4 +1,4 @@
-//! Who is at the other end of a connection that was accepted.
+//! The identity of the client on an accepted connection.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -11,30 +11,25 @@ use crate::{
     x509::{Certificate, Purpose},
 };
 
-/// What is known of the other side.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerIdentity {
-    /// Where it connects from; none for a unix socket.
+    /// `None` for a Unix socket.
     pub remote: Option<SocketAddr>,
-    /// Whether the connection is encrypted.
     pub is_tls: bool,
-    /// The certificate that it showed, if it was asked for one. It is verified: an authority that
-    /// is trusted vouches for it, and it is neither revoked nor outside of those allowed.
+    /// The client's certificate, if one was requested. It chains to a trusted CA, is not revoked,
+    /// and has an allowed name.
     pub certificate: Option<Arc<VerifiedCertificate>>,
 }
 
-/// The facts of a verified certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedCertificate {
-    /// The common name of its subject, which may be empty.
+    /// May be empty.
     pub common_name: String,
-    /// The names that it is made out to.
     pub dns_names: Vec<String>,
-    /// The addresses that it is made out to.
     pub ip_addresses: Vec<IpAddr>,
-    /// Its serial number, without leading zeros.
+    /// The serial number, without leading zeros.
     pub serial: Vec<u8>,
-    /// Its beginning and its end, in unix seconds.
+    /// The validity period, in Unix seconds.
     pub(crate) not_before: i64,
     pub(crate) not_after: i64,
     /// Whether its extended key usage lets a server present it.
@@ -42,15 +37,15 @@ pub struct VerifiedCertificate {
 }
 
 impl PeerIdentity {
-    /// The common name of the certificate, if one was shown: the name of the user when
-    /// authentication is on. Empty for a certificate without a common name.
+    /// Returns the common name of the client's certificate, which is the user name when
+    /// authentication is enabled. It is empty if the certificate has none.
     pub fn common_name(&self) -> Option<&str> {
         Some(self.certificate.as_ref()?.common_name.as_str())
     }
 }
 
 impl VerifiedCertificate {
-    /// The facts of a certificate that was verified.
+    /// Extracts the fields of a certificate that the caller has verified.
     pub(crate) fn read(der: &[u8]) -> Result<VerifiedCertificate, Malformed> {
         let certificate = Certificate::parse(der)?;
         Ok(VerifiedCertificate {
@@ -69,7 +64,7 @@ impl VerifiedCertificate {
         self.allows_serving && !(self.dns_names.is_empty() && self.ip_addresses.is_empty())
     }
 
-    /// Returns whether it names `host`, which is a name or an address.
+    /// Returns whether it is valid for a host name or IP address.
     pub fn names_host(&self, host: &str) -> bool {
         host_name::is_among(&self.dns_names, &self.ip_addresses, host)
     }

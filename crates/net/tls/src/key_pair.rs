@@ -1,6 +1,6 @@
-//! A certificate chain and its key from PEM files, as Go's `tls.X509KeyPair` takes them: the first
-//! certificate is the own one, the key may be PKCS #1, PKCS #8 or SEC1 whatever its label says, and
-//! both may stand in one file among other things.
+//! Loads a certificate chain and its key from PEM files, like Go's `tls.X509KeyPair`. The first
+//! certificate is the leaf. The key may be PKCS #1, PKCS #8 or SEC 1 regardless of its label, and
+//! both may be in one file with other blocks.
 
 use std::{path::Path, sync::Arc};
 
@@ -15,16 +15,15 @@ use rustls::{
 
 use crate::{error::Error, key_limits::unsupported_key, x509::Certificate};
 
-/// What PEM says of a key with a password, in the label or, in the older form, in a header.
+/// Appears in the label of a password-protected key, or in a header in the legacy format.
 const ENCRYPTED: &[u8] = b"ENCRYPTED";
 
-/// Reads a pair from its files.
 pub(crate) fn load(cert_file: &Path, key_file: &Path) -> Result<CertifiedKey, Error> {
     let read = |path: &Path| std::fs::read(path).map_err(|error| Error::reading(path, &error));
     parse(&read(cert_file)?, &read(key_file)?).map_err(Error::File)
 }
 
-/// Reads a pair; the errors are Go's.
+/// Parses a pair, with Go's error texts.
 pub(crate) fn parse(cert_pem: &[u8], key_pem: &[u8]) -> Result<CertifiedKey, String> {
     let chain: Vec<CertificateDer<'static>> =
         CertificateDer::pem_slice_iter(cert_pem).filter_map(Result::ok).collect();
@@ -50,7 +49,7 @@ pub(crate) fn parse(cert_pem: &[u8], key_pem: &[u8]) -> Result<CertifiedKey, Str
     Ok(CertifiedKey::new(chain, key))
 }
 
-/// What a PEM file says that it holds, section by section.
+/// Returns the label of each block in a PEM file.
 pub(crate) fn labels(pem: &[u8]) -> Vec<&str> {
     let lines = pem.split(|byte| matches!(byte, b'\n' | b'\r'));
     let label = |line| {

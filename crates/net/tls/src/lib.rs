@@ -1,13 +1,15 @@
-//! TLS for listeners and connections, by etcd's rules (`client/pkg/transport`), on rustls and AWS-LC.
+//! TLS for listeners and outgoing connections, following etcd's `client/pkg/transport`, on rustls
+//! and AWS-LC.
 //!
-//! [`Acceptor`] turns accepted sockets into [`Stream`]s and says who is at the other end
-//! ([`PeerIdentity`]); [`Connector`] opens connections. Both read certificates, keys, authorities
-//! and lists of revoked certificates again when their files change. [`self_signed`] makes the
-//! certificates of `--auto-tls`.
+//! [`Acceptor`] turns an accepted socket into a [`Stream`] and a [`PeerIdentity`], and
+//! [`Connector`] opens connections. Both reload certificates, keys, CAs and revocation lists when
+//! their files change. [`self_signed`] generates the certificates for `--auto-tls`.
 //!
-//! Invariants: a certificate that is reported as verified was verified on that very connection
-//! (sessions are never resumed where certificates matter); a handshake has a deadline and one of a
-//! bounded number of places; nothing that a stranger sends can panic.
+//! Invariants:
+//! - A certificate that is reported as verified was verified on that connection. Sessions are never
+//!   resumed when certificates are checked.
+//! - Handshakes have a timeout, and their number is limited.
+//! - No input from the network causes a panic.
 
 #![deny(unsafe_code)]
 
@@ -57,7 +59,7 @@ pub use read_ahead::ReadAhead;
 pub use stream::{Socket, Stream};
 pub use verifier::Allowed;
 
-/// HTTP/2 as a protocol of ALPN.
+/// The ALPN name of HTTP/2.
 pub const HTTP2: &str = "h2";
-/// HTTP/1.1 as a protocol of ALPN.
+/// The ALPN name of HTTP/1.1.
 pub const HTTP1: &str = "http/1.1";

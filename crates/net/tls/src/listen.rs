@@ -1,5 +1,5 @@
-//! Listening as Go's `net.Listen` does: an address that stands for all (`0.0.0.0`, `[::]`, a port
-//! alone) serves IPv4 and IPv6 on one socket where the machine has both.
+//! Opens TCP listeners like Go's `net.Listen`. A wildcard address (`0.0.0.0`, `[::]` or only a
+//! port) serves IPv4 and IPv6 on one socket if the machine supports both.
 
 use std::{
     io,
@@ -15,26 +15,25 @@ use crate::{
     lookup::look_up,
 };
 
-/// Connections that may wait to be accepted.
 const BACKLOG: i32 = 4096;
-/// Idle time after which a connection is probed, and between probes.
+/// The idle time before TCP keepalive probes, and the interval between them.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
-/// How to listen.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ListenOptions {
-    /// Whether other processes may listen at the same address.
+    /// Whether to set `SO_REUSEPORT`.
     pub reuse_port: bool,
-    /// Whether `0.0.0.0` leaves IPv6 to others.
+    /// Whether `0.0.0.0` binds only IPv4.
     pub ipv4_alone: bool,
 }
 
-/// Listens at `host:port`; of a name's addresses at the first that is free. The error is Go's.
+/// Listens on `host:port`. If the host has several addresses, the first that can be bound is used.
+/// Errors have Go's texts.
 pub async fn listen(address: &str, options: ListenOptions) -> Result<TcpListener, Error> {
-    let mistaken = |why: &str| Error::Options(format!("listen tcp: address {address}: {why}"));
+    let invalid = |why: &str| Error::Options(format!("listen tcp: address {address}: {why}"));
     let (host, port) =
-        address.rsplit_once(':').ok_or_else(|| mistaken("missing port in address"))?;
-    let port: u16 = port.parse().map_err(|_| mistaken("invalid port"))?;
+        address.rsplit_once(':').ok_or_else(|| invalid("missing port in address"))?;
+    let port: u16 = port.parse().map_err(|_| invalid("invalid port"))?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let addresses = match host.is_empty() {
         true => vec![SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))],
@@ -42,7 +41,7 @@ pub async fn listen(address: &str, options: ListenOptions) -> Result<TcpListener
             .await
             .map_err(|error| Error::Options(format!("listen tcp: {error}")))?,
     };
-    let mut result = Err(mistaken("no address"));
+    let mut result = Err(invalid("no address"));
     for address in addresses {
         result = bind(address, options).map_err(|error| {
             Error::Options(format!("listen tcp {address}: bind: {}", io_text(&error)))
@@ -55,12 +54,12 @@ pub async fn listen(address: &str, options: ListenOptions) -> Result<TcpListener
 }
 
 fn bind(mut address: SocketAddr, options: ListenOptions) -> io::Result<TcpListener> {
-    if address.ip() == Ipv4Addr::UNSPECIFIED && !options.ipv4_alone && serves_both() {
+    if address.ip() == Ipv4Addr::UNSPECIFIED && !options.ipv4_alone && has_dual_stack() {
         address.set_ip(Ipv6Addr::UNSPECIFIED.into());
     }
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
-        // Whatever the machine's default is.
+        // Override the system's default.
         socket.set_only_v6(false)?;
     }
     // Always, as Go does: a restarted process must not wait for old connections to time out.
@@ -73,8 +72,8 @@ fn bind(mut address: SocketAddr, options: ListenOptions) -> io::Result<TcpListen
     TcpListener::from_std(socket.into())
 }
 
-/// Whether a socket of IPv6 can serve IPv4 here: a machine may have no IPv6 at all.
-fn serves_both() -> bool {
+/// Returns whether dual-stack sockets work. IPv6 may be disabled on this machine.
+fn has_dual_stack() -> bool {
     let probe = || {
         let socket = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP))?;
         socket.set_only_v6(false)?;
@@ -91,13 +90,13 @@ mod tests {
     use super::*;
     use crate::Socket;
 
-    /// Listens at a free port of this host.
+    /// Listens on a free port of `host`.
     async fn anywhere(host: &str) -> TcpListener {
         listen(&format!("{host}:0"), ListenOptions::default()).await.unwrap()
     }
 
     #[tokio::test]
-    async fn an_address_that_stands_for_all_serves_both_families() {
+    async fn a_wildcard_address_serves_ipv4_and_ipv6() {
         for host in ["0.0.0.0", "[::]", ""] {
             let listener = anywhere(host).await;
             let port = listener.local_addr().unwrap().port();
@@ -109,7 +108,7 @@ mod tests {
                 let opened = TcpStream::connect((client, port)).await.unwrap();
                 let (accepted, _) = listener.accept().await.unwrap();
                 let accepted = Socket::from(accepted);
-                // Not as an address of IPv6 that stands for one of IPv4.
+                // An IPv4 address is not reported as an IPv4-mapped IPv6 address.
                 assert_eq!(accepted.remote_address(), opened.local_addr().ok(), "{host}");
                 assert_eq!(accepted.local_address(), opened.peer_addr().ok(), "{host}");
             }
@@ -117,7 +116,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_address_serves_its_own_family_alone() {
+    async fn a_specific_address_serves_only_its_own_family() {
         for host in ["127.0.0.1", "localhost"] {
             assert_eq!(anywhere(host).await.local_addr().unwrap().ip(), Ipv4Addr::LOCALHOST);
         }
@@ -127,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn errors_are_gos() {
+    async fn errors_match_go() {
         let taken = anywhere("127.0.0.1").await;
         let address = taken.local_addr().unwrap().to_string();
         for (address, text) in [

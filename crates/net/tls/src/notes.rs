@@ -1,5 +1,5 @@
-//! What a handshake has shown of the other side by the time that it fails: rustls keeps no more than
-//! its error, which also decides what the other side is told.
+//! Collects details about the peer during a handshake, for the log. rustls returns only an error,
+//! and since that error also selects the alert, it cannot always carry the real reason.
 
 use std::{cell::RefCell, net::IpAddr, sync::Arc};
 
@@ -12,31 +12,28 @@ use rustls::{
 use crate::x509::Certificate;
 
 tokio::task_local! {
-    /// Of the handshake that the task is in.
+    /// The notes of the handshake that this task is performing.
     static NOTES: RefCell<Notes>;
 }
 
-/// Notes of one handshake.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
-    /// The name that the client asked for.
+    /// The server name (SNI) that the client requested.
     pub(crate) server_name: String,
-    /// The names of a certificate that was refused although its chain is good.
+    /// The names in a certificate that was rejected despite a valid chain.
     pub(crate) names: Option<CertificateNames>,
-    /// Why the certificate was refused.
+    /// Why the certificate was rejected.
     pub(crate) refused: Option<CertificateError>,
 }
 
-/// What a certificate is made out to.
+/// The subject alternative names of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateNames {
-    /// Addresses.
     pub ip_addresses: Vec<IpAddr>,
-    /// Names of hosts.
     pub dns_names: Vec<String>,
 }
 
-/// Shakes hands, and returns what was noted meanwhile.
+/// Runs a handshake, and returns its result with the notes that it recorded.
 pub(crate) async fn noting<F: Future>(handshake: F) -> (F::Output, Notes) {
     let noting = async {
         let result = handshake.await;
@@ -49,20 +46,21 @@ fn note(write: impl FnOnce(&mut Notes)) -> bool {
     NOTES.try_with(|notes| write(&mut notes.borrow_mut())).is_ok()
 }
 
-/// Notes the names of a certificate that is about to be refused.
+/// Records the names in a certificate that is about to be rejected.
 pub(crate) fn names(certificate: &Certificate<'_>) {
     let (ip_addresses, dns_names) =
         (certificate.ip_addresses.clone(), certificate.dns_names.clone());
     note(|notes| notes.names = Some(CertificateNames { ip_addresses, dns_names }));
 }
 
-/// Notes why a certificate is refused; returns the error that has rustls send the alert of `told`.
-pub(crate) fn refused(why: CertificateError, told: CertificateError) -> CertificateError {
+/// Records why a certificate is rejected, and returns `alert`, the error that selects the alert to
+/// send. Outside of [`noting`], it returns `why`.
+pub(crate) fn refused(why: CertificateError, alert: CertificateError) -> CertificateError {
     let noted = note(|notes| notes.refused = Some(why.clone()));
-    if noted { told } else { why }
+    if noted { alert } else { why }
 }
 
-/// Has one certificate for every name, and notes which was asked for.
+/// Presents the same certificate for every server name, and records the requested name.
 #[derive(Debug)]
 pub(crate) struct OneCertificate(pub(crate) Arc<CertifiedKey>);
 

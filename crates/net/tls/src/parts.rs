@@ -1,4 +1,4 @@
-//! The files of listeners and clients as parts that are read again.
+//! Loads certificates, keys, CAs and revocation lists as reloadable [`Part`]s.
 
 use std::path::Path;
 
@@ -12,17 +12,17 @@ use crate::{
     reload::Part,
 };
 
-/// Whether these files hold a certificate chain in PEM and its key.
+/// Checks that the files contain a PEM certificate chain and the matching key.
 pub fn check_key_pair(cert: &Path, key: &Path) -> Result<(), Error> {
     key_pair::load(cert, key).map(drop)
 }
 
-/// The common name of the first certificate in a file.
+/// Returns the common name of the first certificate in a file.
 pub fn common_name(cert: &Path) -> Result<String, Error> {
     own_certificate(cert).map(|certificate| certificate.common_name)
 }
 
-/// The facts of the first certificate in a file that this process is configured with.
+/// Parses the first certificate in a file from this process's configuration. It is not verified.
 pub fn own_certificate(cert: &Path) -> Result<VerifiedCertificate, Error> {
     let pem = std::fs::read(cert).map_err(|error| Error::reading(cert, &error))?;
     let failed = |text: &str| Error::File(text.to_owned());
@@ -32,13 +32,12 @@ pub fn own_certificate(cert: &Path) -> Result<VerifiedCertificate, Error> {
     VerifiedCertificate::read(&first).map_err(|_| failed("x509: malformed certificate"))
 }
 
-/// A certificate chain and its key.
 pub(crate) fn key_pair(cert: &Path, key: &Path) -> Result<Part<CertifiedKey>, Error> {
     let paths = vec![cert.to_path_buf(), key.to_path_buf()];
     Part::open("certificate and key", paths, |paths| key_pair::load(&paths[0], &paths[1]))
 }
 
-/// The authorities of this file, or those of the system.
+/// Loads the trusted CAs from `file`, or uses the system's if there is none.
 pub(crate) fn roots(file: Option<&Path>) -> Result<Part<Roots>, Error> {
     let paths = file.map(Path::to_path_buf).into_iter().collect();
     let roots = Part::open("trusted CA certificates", paths, |paths| match paths.first() {
@@ -52,12 +51,12 @@ pub(crate) fn roots(file: Option<&Path>) -> Result<Part<Roots>, Error> {
     Ok(roots)
 }
 
-/// A file that is being replaced may be empty for a moment.
-pub(crate) fn some_roots(roots: &Roots) -> Result<(), String> {
+/// Rejects a reloaded CA file without certificates, because a file can be empty while it is being
+/// replaced.
+pub(crate) fn require_roots(roots: &Roots) -> Result<(), String> {
     if roots.is_empty() { Err("the file contains no certificate".to_owned()) } else { Ok(()) }
 }
 
-/// A list of revoked certificates.
 pub(crate) fn revoked(file: &Path) -> Result<Part<RevocationList>, Error> {
     Part::open("revoked certificates", vec![file.to_path_buf()], |paths| {
         let path = &paths[0];

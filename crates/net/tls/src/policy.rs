@@ -1,9 +1,8 @@
-//! Which versions and cipher suites are spoken (`--cipher-suites`, `--tls-min-version`,
+//! Selects TLS versions and cipher suites (`--cipher-suites`, `--tls-min-version`,
 //! `--tls-max-version`).
 //!
-//! Suites are given by Go's names. As in Go, those of TLS 1.3 cannot be chosen: all three are
-//! always on. Suites that Go has and rustls has not (CBC, RSA key exchange, RC4, 3DES) are names
-//! that are known; they are left out with a warning.
+//! Suites have Go's names. As in Go, the three TLS 1.3 suites are always enabled. Suites that Go
+//! supports and rustls does not (CBC, RSA key exchange, RC4, 3DES) are skipped with a warning.
 
 use std::sync::{Arc, LazyLock};
 
@@ -19,8 +18,8 @@ use crate::error::Error;
 pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
     LazyLock::new(|| aws_lc_rs::default_provider().signature_verification_algorithms);
 
-/// Go's names of suites that there are, with their numbers.
-const BUILT: [(&str, CipherSuite); 8] = [
+/// The supported TLS 1.2 suites, by their names in Go.
+const SUPPORTED: [(&str, CipherSuite); 8] = [
     (
         "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
         CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
@@ -49,12 +48,12 @@ const BUILT: [(&str, CipherSuite); 8] = [
     ),
 ];
 
-/// Suites of TLS 1.3, which Go knows by name and does not let anybody choose.
-const OF_TLS13: [&str; 3] =
+/// The TLS 1.3 suites. Go accepts their names, but they cannot be disabled.
+const TLS13_SUITES: [&str; 3] =
     ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 
-/// Suites that Go has and this server has not.
-const UNBUILT: [&str; 16] = [
+/// The suites that Go supports and rustls does not.
+const UNSUPPORTED: [&str; 16] = [
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
     "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA",
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA",
@@ -87,8 +86,8 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// What these values of the flags mean: no suites stands for all, no version for the lowest or
-    /// highest there is.
+    /// Builds a policy from the values of the flags. An empty list allows all suites, and an empty
+    /// version imposes no bound.
     pub fn new(suites: &[String], min_version: &str, max_version: &str) -> Result<Policy, Error> {
         let (min, max) = (version(min_version)?.unwrap_or(12), version(max_version)?.unwrap_or(13));
         if min > max {
@@ -123,12 +122,11 @@ impl Policy {
         Ok(Policy { provider: Arc::new(provider), versions })
     }
 
-    /// The cryptography to build connections with.
     pub(crate) fn provider(&self) -> Arc<CryptoProvider> {
         self.provider.clone()
     }
 
-    /// The versions to speak; never empty.
+    /// Returns the enabled versions. There is at least one.
     pub(crate) fn versions(&self) -> &[&'static SupportedProtocolVersion] {
         &self.versions
     }
@@ -145,17 +143,17 @@ fn version(name: &str) -> Result<Option<u8>, Error> {
     }
 }
 
-/// The suites of `all` that are named, and all of TLS 1.3.
+/// Returns the suites of `all` that are named, and those of TLS 1.3.
 fn choose(
     all: &[SupportedCipherSuite],
     names: &[String],
 ) -> Result<Vec<SupportedCipherSuite>, Error> {
     let mut chosen = Vec::new();
     for name in names {
-        match BUILT.iter().find(|(built, _)| built == name) {
+        match SUPPORTED.iter().find(|(known, _)| known == name) {
             Some((_, suite)) => chosen.push(*suite),
-            None if OF_TLS13.contains(&name.as_str()) => {}
-            None if UNBUILT.contains(&name.as_str()) => {
+            None if TLS13_SUITES.contains(&name.as_str()) => {}
+            None if UNSUPPORTED.contains(&name.as_str()) => {
                 tracing::warn!("cipher-suite" = %name, "ignoring an unsupported cipher suite");
             }
             None => {
@@ -182,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn suites_are_chosen_by_gos_names() {
+    fn suites_are_selected_by_their_go_names() {
         assert_eq!(suites(&[], "", "").unwrap().len(), 9);
         assert_eq!(suites(&[], "TLS1.3", "").unwrap().len(), 3);
         assert_eq!(suites(&[], "TLS1.2", "TLS1.2").unwrap().len(), 6);
@@ -190,7 +188,7 @@ mod tests {
             ["TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256"];
         let one = [CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256];
         assert_eq!(suites(&both, "", "TLS1.2").unwrap(), one);
-        // Without a suite of TLS 1.2 that version is off.
+        // If no TLS 1.2 suite remains, that version is disabled.
         assert_eq!(suites(&["TLS_AES_128_GCM_SHA256"], "TLS1.2", "").unwrap().len(), 3);
         assert_eq!(suites(&["TLS_RSA_WITH_RC4_128_SHA"], "TLS1.2", "").unwrap().len(), 3);
     }
@@ -201,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_etcds() {
+    fn errors_match_etcd() {
         let cases: [(&[&str], &str, &str, &str); 5] = [
             (&["nope"], "", "", "unexpected TLS cipher suite \"nope\""),
             (

@@ -1,6 +1,6 @@
-//! Reads a busy socket in large pieces, for a TLS library that asks for 4 KiB at a time.
+//! Reads a busy socket in large chunks, because rustls asks for only 4 KiB at a time.
 //!
-//! Invariant: a connection that waits for bytes has no buffer.
+//! Invariant: an idle connection holds no buffer.
 
 use std::{
     io,
@@ -10,10 +10,10 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
-/// Four records of TLS: a sixteenth of the system calls, and it stays in the processor's cache.
+/// Four TLS records. This needs a sixteenth of the system calls, and still fits in the CPU cache.
 const AHEAD_BYTES: usize = 64 << 10;
 
-/// A socket, and bytes of it that were not asked for yet.
+/// A socket with a buffer of bytes that have been read but not yet consumed.
 #[derive(Debug)]
 pub struct ReadAhead<S> {
     socket: S,

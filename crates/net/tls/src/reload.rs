@@ -1,13 +1,12 @@
-//! Values read from files, read again when the files change.
+//! Reloads values when the files that they were loaded from change.
 //!
-//! A file has changed when its time, size, inode or device is another one. Whoever needs a value
-//! asks [`Reloading::current`]; at most once an interval that looks at the files, and reads those
-//! that changed, on a thread that may block. The asker waits for it, so that a list of revoked
-//! certificates holds from the first connection after its file changed on; others are not held up
-//! by a file system that hangs, because only one such look is ever under way.
+//! A file has changed if its times, size, inode or device differ. [`Reloading::current`] checks the
+//! files at most once per interval, on a blocking thread. The caller waits for that check, so a new
+//! revocation list applies to the connection that triggered it. Only one check runs at a time, so a
+//! stalled file system cannot tie up more threads.
 //!
-//! Invariant: a file that cannot be read or makes no sense changes nothing. What was read before
-//! stays, a warning says so once, and the file is tried again.
+//! Invariant: if a file cannot be read or parsed, the previous value stays in use. A warning is
+//! logged once, and the file is retried at each check.
 
 use std::{
     os::unix::fs::MetadataExt,
@@ -23,15 +22,15 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::error::Error;
 
-/// How often files are looked at.
+/// The default time between checks for changed files.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 
-/// What tells one state of a file from another; `None` while there is no such file.
+/// The device, inode, size, mtime and ctime of a file, or `None` if it does not exist.
 type Stamp = Option<(u64, u64, u64, (i64, i64), (i64, i64))>;
 
 /// One value and the files that it is read from.
 pub(crate) struct Part<T> {
-    /// What it is, for the log.
+    /// A description for the log.
     name: &'static str,
     paths: Vec<PathBuf>,
     load: fn(&[PathBuf]) -> Result<T, Error>,
@@ -41,7 +40,6 @@ pub(crate) struct Part<T> {
 }
 
 impl<T> Part<T> {
-    /// Reads the value for the first time.
     pub(crate) fn open(
         name: &'static str,
         paths: Vec<PathBuf>,
@@ -52,24 +50,23 @@ impl<T> Part<T> {
         Ok(Part { name, paths, load, stamps, value, failure: None })
     }
 
-    /// The value as it was last read.
     pub(crate) fn value(&self) -> Arc<T> {
         self.value.clone()
     }
 
-    /// The first of its files.
     pub(crate) fn path(&self) -> Option<&PathBuf> {
         self.paths.first()
     }
 
-    fn shown(&self) -> String {
+    fn joined_paths(&self) -> String {
         let paths: Vec<_> = self.paths.iter().map(|path| path.to_string_lossy()).collect();
         paths.join(", ")
     }
 
-    /// Reads the value again if its files changed and `accepts` the new one; whether it did.
+    /// Reloads the value if its files have changed and `accepts` allows the new one. Returns
+    /// whether it did.
     pub(crate) fn refresh(&mut self, accepts: fn(&T) -> Result<(), String>) -> bool {
-        // Taken before reading: what changes while it is read is seen the next time.
+        // The stamps are taken first, so that a change during the read is detected next time.
         let stamps = stamps(&self.paths);
         if stamps == self.stamps && self.failure.is_none() {
             return false;
@@ -78,7 +75,7 @@ impl<T> Part<T> {
         self.stamps = stamps;
         match loaded.and_then(|value| accepts(&value).map(|()| value)) {
             Ok(value) => {
-                tracing::info!(files = self.shown(), "reloaded {}", self.name);
+                tracing::info!(files = self.joined_paths(), "reloaded {}", self.name);
                 self.value = Arc::new(value);
                 self.failure = None;
                 true
@@ -86,7 +83,7 @@ impl<T> Part<T> {
             Err(error) => {
                 if self.failure.as_ref() != Some(&error) {
                     tracing::warn!(
-                        files = self.shown(),
+                        files = self.joined_paths(),
                         %error,
                         "failed to reload {}; the previous version stays in use", self.name
                     );
@@ -109,59 +106,54 @@ fn stamps(paths: &[PathBuf]) -> Vec<Stamp> {
     paths.iter().map(stamp).collect()
 }
 
-/// Something made of parts.
+/// A set of [`Part`]s from which a configuration is built.
 pub(crate) trait Source: Send + 'static {
-    /// What is made.
-    type Made: Send + Sync + 'static;
+    type Loaded: Send + Sync + 'static;
 
-    /// Makes it from the parts as they are.
-    fn make(&self) -> Self::Made;
+    fn build(&self) -> Self::Loaded;
 
-    /// Refreshes the parts; whether any changed.
+    /// Refreshes the parts, and returns whether any of them changed.
     fn refresh(&mut self) -> bool;
 }
 
-/// Something made of files that follows their changes.
+/// A configuration that is rebuilt when its files change.
 pub(crate) struct Reloading<S: Source> {
     source: Arc<Mutex<S>>,
-    made: Arc<RwLock<Arc<S::Made>>>,
-    /// When the files were looked at last.
-    looked: tokio::sync::Mutex<Instant>,
-    /// Whether a look is under way.
-    looking: Arc<AtomicBool>,
+    loaded: Arc<RwLock<Arc<S::Loaded>>>,
+    checked_at: tokio::sync::Mutex<Instant>,
+    is_checking: Arc<AtomicBool>,
     interval: Duration,
 }
 
 impl<S: Source> Reloading<S> {
-    /// Follows the files of `source`, looking at them once in `interval` at most.
     pub(crate) fn new(source: S, interval: Duration) -> Reloading<S> {
-        let made = Arc::new(RwLock::new(Arc::new(source.make())));
+        let loaded = Arc::new(RwLock::new(Arc::new(source.build())));
         Reloading {
             source: Arc::new(Mutex::new(source)),
-            made,
-            looked: tokio::sync::Mutex::new(Instant::now()),
-            looking: Arc::new(AtomicBool::new(false)),
+            loaded,
+            checked_at: tokio::sync::Mutex::new(Instant::now()),
+            is_checking: Arc::new(AtomicBool::new(false)),
             interval,
         }
     }
 
-    /// What the files say.
-    pub(crate) async fn current(&self) -> Arc<S::Made> {
-        let mut looked = self.looked.lock().await;
-        if looked.elapsed() >= self.interval && !self.looking.swap(true, Ordering::AcqRel) {
-            let (source, made) = (self.source.clone(), self.made.clone());
-            let looking = self.looking.clone();
-            let look = tokio::task::spawn_blocking(move || {
+    /// Returns the current configuration, after checking the files if the interval has passed.
+    pub(crate) async fn current(&self) -> Arc<S::Loaded> {
+        let mut checked_at = self.checked_at.lock().await;
+        if checked_at.elapsed() >= self.interval && !self.is_checking.swap(true, Ordering::AcqRel) {
+            let (source, loaded) = (self.source.clone(), self.loaded.clone());
+            let is_checking = self.is_checking.clone();
+            let check = tokio::task::spawn_blocking(move || {
                 let mut source = source.lock();
                 if source.refresh() {
-                    *made.write() = Arc::new(source.make());
+                    *loaded.write() = Arc::new(source.build());
                 }
-                looking.store(false, Ordering::Release);
+                is_checking.store(false, Ordering::Release);
             });
-            *looked = Instant::now();
-            look.await.expect("reading files does not panic");
+            *checked_at = Instant::now();
+            check.await.expect("reading files does not panic");
         }
-        drop(looked);
-        self.made.read().clone()
+        drop(checked_at);
+        self.loaded.read().clone()
     }
 }

@@ -1,8 +1,8 @@
 //! Checks that a peer connects from an address that its certificate names (etcd's `checkCertSAN`).
 //!
-//! A certificate without names passes. One with IP addresses passes if the peer's is among them.
-//! One with DNS names passes if the peer's address resolves to one of them (here a wildcard stands
-//! for any number of labels), or if one of them resolves to the peer's address.
+//! A certificate passes if it has no names at all, or if the peer's address is among its IP
+//! addresses. It also passes if one of its DNS names resolves to that address, or matches a reverse
+//! lookup of it. In the reverse lookup, a wildcard matches any number of labels.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -20,13 +20,12 @@ const FORWARD_LOOKUPS_MAX: usize = 16;
 
 static REVERSE_LOOKUPS: SharedLookups<IpAddr, Vec<String>> = SharedLookups::new();
 
-/// Checks the identity of a connection.
 pub(crate) async fn check(identity: &PeerIdentity) -> Result<(), Error> {
     let (Some(certificate), Some(remote)) = (&identity.certificate, identity.remote) else {
         return Ok(());
     };
     let address = remote.ip().to_canonical();
-    if names_nothing(certificate) || certificate.ip_addresses.contains(&address) {
+    if has_no_names(certificate) || certificate.ip_addresses.contains(&address) {
         return Ok(());
     }
     if certificate.dns_names.is_empty() {
@@ -47,7 +46,7 @@ pub(crate) async fn check(identity: &PeerIdentity) -> Result<(), Error> {
     Err(Error::Address(format!("tls: \"{address}\" does not match any of DNSNames [{names}]")))
 }
 
-fn names_nothing(certificate: &VerifiedCertificate) -> bool {
+fn has_no_names(certificate: &VerifiedCertificate) -> bool {
     certificate.ip_addresses.is_empty() && certificate.dns_names.is_empty()
 }
 
@@ -95,7 +94,7 @@ async fn forward_lookup(name: String) -> Vec<IpAddr> {
     addresses.iter().map(|address| address.ip().to_canonical()).collect()
 }
 
-/// The names of an address, from the file of hosts or from a name server.
+/// Returns the names of an address, from the hosts file or from DNS.
 fn reverse_lookup(address: IpAddr) -> Vec<String> {
     match address {
         IpAddr::V4(v4) => names_of(&v4.octets(), libc::AF_INET),
@@ -104,7 +103,7 @@ fn reverse_lookup(address: IpAddr) -> Vec<String> {
 }
 
 unsafe extern "C" {
-    /// The look-up of glibc and musl that yields aliases too, unlike `getnameinfo`.
+    /// The reverse lookup of glibc and musl. Unlike `getnameinfo`, it also returns aliases.
     fn gethostbyaddr_r(
         address: *const libc::c_void,
         length: libc::socklen_t,
@@ -117,18 +116,18 @@ unsafe extern "C" {
     ) -> libc::c_int;
 }
 
-/// All names of an address of this family.
+/// Returns the canonical name and the aliases of an address.
 fn names_of(octets: &[u8], family: libc::c_int) -> Vec<String> {
     const BUFFER_MAX: usize = 64 * 1024;
     let length = libc::socklen_t::try_from(octets.len()).expect("an address has 4 or 16 bytes");
     let mut buffer = vec![0; 4096];
     loop {
-        // SAFETY: all zeros is a value of this plain C structure, and nothing reads it before it
-        // is filled.
+        // SAFETY: `hostent` has only integers and raw pointers, for which zero is a valid value.
         let mut entry: libc::hostent = unsafe { std::mem::zeroed() };
         let mut result = std::ptr::null_mut();
         let mut error = 0;
-        // SAFETY: every pointer is to a live value of the type and length that is given with it.
+        // SAFETY: each pointer must be valid for the length passed with it. All refer to live
+        // locals or to `octets`, and the lengths are taken from those.
         let status = unsafe {
             gethostbyaddr_r(
                 octets.as_ptr().cast(),
@@ -148,17 +147,17 @@ fn names_of(octets: &[u8], family: libc::c_int) -> Vec<String> {
         if status != 0 || result.is_null() {
             return Vec::new();
         }
-        // SAFETY: on success `entry` points into `buffer`, which lives until the end of this turn.
+        // SAFETY: the lookup succeeded, and `buffer`, into which `entry` points, is still alive.
         return unsafe { texts(&entry) };
     }
 }
 
-/// The name and the aliases of an entry.
+/// Returns the name and the aliases in an entry.
 ///
 /// # Safety
-/// The entry was filled by a successful look-up, and its buffer is alive.
+/// `entry` must have been filled by a successful lookup whose buffer is still alive.
 unsafe fn texts(entry: &libc::hostent) -> Vec<String> {
-    // SAFETY: the entry's texts end with a zero byte.
+    // SAFETY: this is called only with non-null strings of the entry, which are NUL-terminated.
     let text = |text: *const libc::c_char| unsafe {
         std::ffi::CStr::from_ptr(text).to_string_lossy().into_owned()
     };
@@ -167,11 +166,11 @@ unsafe fn texts(entry: &libc::hostent) -> Vec<String> {
         names.push(text(entry.h_name));
     }
     let mut alias = entry.h_aliases;
-    // SAFETY: the list of aliases ends with a null pointer.
+    // SAFETY: `alias` points into the array of aliases, at or before its terminating null pointer.
     while !alias.is_null() && !unsafe { *alias }.is_null() {
-        // SAFETY: as above.
+        // SAFETY: the loop condition has just read the same element.
         names.push(text(unsafe { *alias }));
-        // SAFETY: the end was not reached.
+        // SAFETY: this element is not the terminator, so the array has another one.
         alias = unsafe { alias.add(1) };
     }
     names
@@ -200,11 +199,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn names_are_looked_up_both_ways() {
+    async fn names_match_by_forward_or_reverse_lookup() {
         assert!(check(&["seven.example"], &[]).await);
         assert!(!check(&["eight.example"], &["seven.example."]).await);
         assert!(check(&["eight.example"], &["other", "eight.example."]).await);
-        // A wildcard covers names of the address at any depth, and is never looked up itself.
+        // A wildcard matches reverse names at any depth, and is never resolved itself.
         assert!(check(&["*.svc"], &["a.b.svc."]).await);
         assert!(!check(&["*.svc"], &["svc."]).await);
         assert!(!check(&["*.seven.example"], &[]).await);

@@ -1,7 +1,8 @@
-//! Certificates made at start (`--auto-tls`, `--peer-auto-tls`): self-signed, kept in a folder and
-//! used again at the next start, until their end is near.
+//! Generates the self-signed certificates of `--auto-tls` and `--peer-auto-tls`. They are saved in
+//! a directory and reused until they are about to expire.
 //!
-//! As in etcd, but for the key: P-256 instead of P-521. A pair that an etcd left is used as it is.
+//! They match etcd's, except that the key uses P-256 instead of P-521. A pair that etcd generated
+//! is reused too.
 
 use std::{
     io::Write as _,
@@ -22,18 +23,15 @@ use crate::{
     expiry::{Expiry, Kind, Urgency},
 };
 
-/// The files of a pair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
-    /// The certificate.
     pub cert: PathBuf,
-    /// Its key.
     pub key: PathBuf,
 }
 
-/// The pair in `folder`, made for these hosts (names or addresses) if it is not there or ends soon,
-/// and valid for so many years of 365 days.
-pub fn open(folder: &Path, hosts: &[String], years: u64) -> Result<Files, Error> {
+/// Returns the key pair in `dir`. If it is missing or expires soon, generates one for `hosts`
+/// (names or IP addresses) that is valid for `years` years of 365 days.
+pub fn open(dir: &Path, hosts: &[String], years: u64) -> Result<Files, Error> {
     if years == 0 {
         let text = "selfSignedCertValidity is invalid,it should be greater than 0";
         return Err(Error::Options(text.to_owned()));
@@ -42,20 +40,20 @@ pub fn open(folder: &Path, hosts: &[String], years: u64) -> Result<Files, Error>
     std::fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
-        .create(folder)
-        .map_err(|error| failed(folder, &error))?;
-    let folder = std::path::absolute(folder).map_err(|error| failed(folder, &error))?;
-    let files = Files { cert: folder.join("cert.pem"), key: folder.join("key.pem") };
+        .create(dir)
+        .map_err(|error| failed(dir, &error))?;
+    let dir = std::path::absolute(dir).map_err(|error| failed(dir, &error))?;
+    let files = Files { cert: dir.join("cert.pem"), key: dir.join("key.pem") };
     if !(files.cert.exists() && files.key.exists()) {
         files.replace(hosts, years)?;
-    } else if files.ends_soon() {
+    } else if files.expires_soon() {
         files.renew(hosts, years);
     }
     Ok(files)
 }
 
 impl Files {
-    /// Puts a new pair in the place of this one. Logs a failure, and returns whether it succeeded.
+    /// Replaces the pair with a new one. Logs the outcome, and returns whether it succeeded.
     pub fn renew(&self, hosts: &[String], years: u64) -> bool {
         let (replaced, path) = (self.replace(hosts, years), self.cert.display());
         match &replaced {
@@ -67,17 +65,18 @@ impl Files {
         replaced.is_ok()
     }
 
-    fn ends_soon(&self) -> bool {
+    fn expires_soon(&self) -> bool {
         let now = UnixTime::now().as_secs().cast_signed();
         let der = CertificateDer::from_pem_file(&self.cert).ok();
         let expiry = der.and_then(|der| Expiry::read(Kind::Own, &self.cert, &der));
         expiry.is_some_and(|expiry| expiry.urgency(now) != Urgency::Fine)
     }
 
-    /// Writes both files beside their places, then moves them there, the certificate last: after a
-    /// crash in between it is still missing or ends soon, and the next start makes both anew.
+    /// Writes both files under temporary names and then renames them, the certificate last. After a
+    /// crash in between, the certificate is still missing or about to expire, so the next start
+    /// replaces both.
     fn replace(&self, hosts: &[String], years: u64) -> Result<(), Error> {
-        let (cert, key) = make(hosts, years).map_err(|error| Error::File(error.to_string()))?;
+        let (cert, key) = generate(hosts, years).map_err(|error| Error::File(error.to_string()))?;
         let both = [(&self.key, key, 0o600), (&self.cert, cert, 0o666)];
         for (path, pem, mode) in &both {
             let new = path.with_extension("new");
@@ -94,7 +93,7 @@ impl Files {
     }
 }
 
-fn make(hosts: &[String], years: u64) -> Result<(String, String), rcgen::Error> {
+fn generate(hosts: &[String], years: u64) -> Result<(String, String), rcgen::Error> {
     let year = Duration::from_secs(365 * 24 * 60 * 60);
     let not_before = SystemTime::now();
     let validity = u32::try_from(years).ok().and_then(|years| year.checked_mul(years));

@@ -1,4 +1,4 @@
-//! A connection, encrypted or not, as one type.
+//! [`Stream`] and [`Socket`], which abstract over TLS or plain connections and TCP or Unix sockets.
 
 use std::{
     io::{self, IoSlice},
@@ -17,16 +17,13 @@ use tokio_rustls::{client, server};
 
 use crate::read_ahead::ReadAhead;
 
-/// Encrypted bytes that may wait for the kernel: all that a server's connection sends at once. With the
-/// library's 64 KiB that takes five system calls, and wakes the client for each.
+/// The limit on buffered ciphertext, which fits the largest write of a server connection. With the
+/// 64 KiB default of rustls, that write would take five system calls, and wake the client for each.
 pub(crate) const UNSENT_BYTES_MAX: usize = 288 << 10;
 
-/// The socket below a connection.
 #[derive(Debug)]
 pub enum Socket {
-    /// TCP.
     Tcp(TcpStream),
-    /// A unix socket.
     Unix(UnixStream),
 }
 
@@ -42,13 +39,13 @@ impl From<UnixStream> for Socket {
     }
 }
 
-/// An address of IPv4 as such, also on a socket that serves both families.
+/// Converts an IPv4-mapped address from a dual-stack socket to IPv4.
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
 impl Socket {
-    /// The other side's address; none for a unix socket.
+    /// Returns `None` for a Unix socket.
     pub fn remote_address(&self) -> Option<SocketAddr> {
         match self {
             Socket::Tcp(stream) => stream.peer_addr().ok().map(canonical),
@@ -56,7 +53,7 @@ impl Socket {
         }
     }
 
-    /// This side's address; none for a unix socket.
+    /// Returns `None` for a Unix socket.
     pub fn local_address(&self) -> Option<SocketAddr> {
         match self {
             Socket::Tcp(stream) => stream.local_addr().ok().map(canonical),
@@ -64,7 +61,7 @@ impl Socket {
         }
     }
 
-    /// Waits for the first byte and leaves it there; `None` at the end.
+    /// Waits for the first byte without consuming it. Returns `None` at the end of the stream.
     pub(crate) async fn first_byte(&self) -> io::Result<Option<u8>> {
         let peek = |socket: BorrowedFd<'_>| {
             let mut byte = [0];
@@ -78,7 +75,7 @@ impl Socket {
     }
 }
 
-/// Calls a method on whatever stream this is.
+/// Evaluates an expression with the pinned stream inside any variant.
 macro_rules! each {
     ($self:ident, $kind:ident: $($variant:ident)|+, $stream:ident => $call:expr) => {
         match $self.get_mut() {
@@ -142,21 +139,18 @@ macro_rules! forward {
 
 forward!(Socket: Tcp | Unix);
 
-/// A connection.
 #[derive(Debug)]
 pub enum Stream {
-    /// Without TLS.
     Plain(Socket),
-    /// With TLS, accepted.
+    /// The server side of a TLS connection.
     Accepted(Box<server::TlsStream<ReadAhead<Socket>>>),
-    /// With TLS, opened.
+    /// The client side of a TLS connection.
     Opened(Box<client::TlsStream<ReadAhead<Socket>>>),
 }
 
 forward!(Stream: Plain | Accepted | Opened);
 
 impl Stream {
-    /// The socket below.
     pub fn socket(&self) -> &Socket {
         match self {
             Stream::Plain(socket) => socket,
@@ -165,12 +159,11 @@ impl Stream {
         }
     }
 
-    /// Whether the connection is encrypted.
     pub fn is_tls(&self) -> bool {
         !matches!(self, Stream::Plain(_))
     }
 
-    /// The protocol that both sides chose, if they talked about it (ALPN).
+    /// Returns the protocol that was negotiated with ALPN, if any.
     pub fn protocol(&self) -> Option<&[u8]> {
         match self {
             Stream::Plain(_) => None,

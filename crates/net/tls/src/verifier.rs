@@ -1,4 +1,4 @@
-//! rustls' questions about certificates, answered by etcd's rules.
+//! Implements the certificate verifiers of rustls with etcd's rules.
 
 use std::sync::Arc;
 
@@ -14,21 +14,20 @@ use crate::{
     chain::{Roots, other},
     crl::RevocationList,
     error::Refusal,
-    host_name::{names_host, why_not},
+    host_name::{mismatch_error, names_host},
     notes,
     policy::ALGORITHMS,
     x509::{Certificate, Purpose},
 };
 
-/// Which certificates are accepted of those that an authority vouches for.
+/// Restricts which certificates are accepted after their chain has been verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Allowed {
-    /// All of them.
     #[default]
     All,
     /// Those with one of these common names (`--peer-cert-allowed-cn`).
     CommonNames(Vec<String>),
-    /// Those made out to one of these hosts (`--client-cert-allowed-hostname`).
+    /// Those that are valid for one of these hosts (`--client-cert-allowed-hostname`).
     Hosts(Vec<String>),
 }
 
@@ -44,7 +43,7 @@ impl Allowed {
     }
 }
 
-/// What a chain is checked against, for one state of the files.
+/// The CAs, revocations and allowed names that a chain is checked against.
 #[derive(Debug)]
 pub(crate) struct Checks {
     pub(crate) roots: Arc<Roots>,
@@ -90,7 +89,7 @@ impl Checks {
         let parsed = Certificate::parse(leaf).map_err(|_| CertificateError::BadEncoding)?;
         let host = name.to_str();
         if !names_host(&parsed, &host) {
-            return Err(other(Refusal::Chain(why_not(&parsed, &host))));
+            return Err(other(Refusal::Chain(mismatch_error(&parsed, &host))));
         }
         Ok(())
     }
@@ -99,9 +98,9 @@ impl Checks {
 /// An error for which rustls sends the alert `bad_certificate`.
 const BAD_CERTIFICATE: CertificateError = CertificateError::BadEncoding;
 
-/// An error for which rustls sends the alert that Go has for this one, which operators know from the
-/// other side's log. To servers Go says `bad_certificate` whatever is wrong.
-fn told_to_client(why: CertificateError) -> CertificateError {
+/// Returns an error for which rustls sends a client the same alert as Go would. To a server, Go
+/// always sends `bad_certificate`.
+fn alert_for_client(why: CertificateError) -> CertificateError {
     use CertificateError as E;
     match why {
         E::UnknownIssuer
@@ -113,20 +112,18 @@ fn told_to_client(why: CertificateError) -> CertificateError {
     }
 }
 
-/// A server's view of client certificates. A client must show one.
+/// Verifies client certificates, which are mandatory.
 #[derive(Debug)]
-pub(crate) struct OfClients(pub(crate) Checks);
+pub(crate) struct ClientVerifier(pub(crate) Checks);
 
-/// A client's view of server certificates.
 #[derive(Debug)]
-pub(crate) enum OfServers {
-    /// They are verified, and must name the server.
+pub(crate) enum ServerVerifier {
     Verified(Checks),
-    /// They are not (`--insecure-skip-tls-verify`, or a certificate made at start).
+    /// Any certificate is accepted (`--insecure-skip-tls-verify` or auto TLS).
     Unverified,
 }
 
-/// The questions about signatures, which both sides ask in the same words.
+/// Implements the signature methods, which are the same in both verifier traits.
 macro_rules! verify_signatures {
     () => {
         fn verify_tls12_signature(
@@ -153,7 +150,7 @@ macro_rules! verify_signatures {
     };
 }
 
-impl ClientCertVerifier for OfClients {
+impl ClientCertVerifier for ClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.0.roots.subjects()
     }
@@ -165,14 +162,14 @@ impl ClientCertVerifier for OfClients {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.0.verify(end_entity, intermediates, now, Purpose::Client);
-        verified.map_err(|why| notes::refused(why.clone(), told_to_client(why)))?;
+        verified.map_err(|why| notes::refused(why.clone(), alert_for_client(why)))?;
         Ok(ClientCertVerified::assertion())
     }
 
     verify_signatures!();
 }
 
-impl ServerCertVerifier for OfServers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -181,7 +178,7 @@ impl ServerCertVerifier for OfServers {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let OfServers::Verified(checks) = self {
+        if let ServerVerifier::Verified(checks) = self {
             let verified = checks.verify_server(end_entity, intermediates, server_name, now);
             verified.map_err(|why| notes::refused(why, BAD_CERTIFICATE))?;
         }
@@ -191,7 +188,7 @@ impl ServerCertVerifier for OfServers {
     verify_signatures!();
 }
 
-/// In TLS 1.2 a scheme may stand for keys of several kinds.
+/// In TLS 1.2, a signature scheme can be used with several key types.
 fn verify_tls12(
     message: &[u8],
     cert: &CertificateDer<'_>,
@@ -200,7 +197,7 @@ fn verify_tls12(
     verify_signature(message, cert, dss, usize::MAX)
 }
 
-/// In TLS 1.3 a scheme stands for one kind of key, and PKCS #1 signatures are gone.
+/// In TLS 1.3, a scheme implies one key type, and PKCS #1 signatures are forbidden.
 fn verify_tls13(
     message: &[u8],
     cert: &CertificateDer<'_>,
@@ -213,7 +210,7 @@ fn verify_tls13(
     verify_signature(message, cert, dss, 1)
 }
 
-/// rustls' own functions do not take certificates of version 1.
+/// Verifies a handshake signature. The functions of rustls for this reject version 1 certificates.
 fn verify_signature(
     message: &[u8],
     cert: &CertificateDer<'_>,

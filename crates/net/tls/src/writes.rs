@@ -1,6 +1,6 @@
-//! Reads that are looked at on their way, above writes that are not.
+//! A macro for stream wrappers that intercept only reads.
 
-/// Passes writes on to the field that has the connection.
+/// Implements `AsyncWrite` for a wrapper by delegating to one of its fields.
 #[macro_export]
 macro_rules! pass_writes_on {
     ($wrapper:ident.$stream:ident) => {

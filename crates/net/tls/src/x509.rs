@@ -30,12 +30,10 @@ const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 /// 2.5.29.37.0, any purpose.
 pub(crate) const ANY_PURPOSE: &[u8] = &[0x55, 0x1d, 0x25, 0x00];
 
-/// What a certificate is presented for.
+/// The extended key usage that a certificate is verified for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// By a client to a server.
     Client,
-    /// By a server to a client.
     Server,
 }
 
@@ -49,7 +47,7 @@ impl Purpose {
     }
 }
 
-/// A certificate, read but not verified.
+/// A parsed certificate that has not been verified.
 #[derive(Clone, Debug)]
 pub(crate) struct Certificate<'a> {
     signed: &'a [u8],
@@ -67,15 +65,12 @@ pub(crate) struct Certificate<'a> {
     key: &'a [u8],
     /// Whether this is version 3, which has extensions.
     pub(crate) is_v3: bool,
-    /// Seconds since 1970 from which it is valid.
+    /// The start of the validity period, in Unix seconds.
     pub(crate) not_before: i64,
-    /// Seconds since 1970 until which it is valid.
+    /// The end of the validity period, in Unix seconds.
     pub(crate) not_after: i64,
-    /// The DNS names of its subject.
     pub(crate) dns_names: Vec<String>,
-    /// The addresses of its subject.
     pub(crate) ip_addresses: Vec<IpAddr>,
-    /// Whether it has name constraints.
     pub(crate) constrains_names: bool,
     /// Whether it has a critical extension that is not understood.
     pub(crate) has_unknown_critical: bool,
@@ -86,7 +81,6 @@ pub(crate) struct Certificate<'a> {
 }
 
 impl<'a> Certificate<'a> {
-    /// Reads a certificate.
     pub(crate) fn parse(der: &'a [u8]) -> Result<Certificate<'a>, Malformed> {
         let mut outer = Reader::new(der)?;
         let mut certificate = outer.inside(Tag::Sequence)?;
@@ -172,8 +166,8 @@ impl<'a> Certificate<'a> {
     }
 
     /// Whether its path length allows this many intermediate CAs below it.
-    pub(crate) fn allows_below(&self, authorities: usize) -> bool {
-        self.path_length.is_none_or(|most| authorities <= most)
+    pub(crate) fn allows_below(&self, ca_count: usize) -> bool {
+        self.path_length.is_none_or(|most| ca_count <= most)
     }
 
     /// Whether it may sign other certificates. Before version 3, every certificate may.
@@ -244,7 +238,7 @@ impl<'a> Certificate<'a> {
             rfc5280::ID_CE_BASIC_CONSTRAINTS => {
                 let mut fields = Reader::new(value)?.inside(Tag::Sequence)?;
                 self.is_ca = Some(fields.optional_bool()?);
-                self.path_length = fields.optional(Tag::Integer)?.map(small);
+                self.path_length = fields.optional(Tag::Integer)?.map(path_length);
                 fields.end()?;
             }
             rfc5280::ID_CE_NAME_CONSTRAINTS => self.constrains_names = true,
@@ -291,7 +285,7 @@ pub(crate) fn significant(integer: &[u8]) -> &[u8] {
 }
 
 /// An INTEGER as a path length. Values above 255 are treated as unlimited.
-fn small(integer: &[u8]) -> usize {
+fn path_length(integer: &[u8]) -> usize {
     match significant(integer) {
         [] => 0,
         [length] => usize::from(*length),

@@ -1,4 +1,4 @@
-//! What leads to a trusted authority, at given times.
+//! Tests of chain verification at fixed times.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use rcgen::{
 };
 
 use super::*;
-use crate::tests::authority::{Authority, Leaf, authority_params, testdata, testdata_pair};
+use crate::tests::ca::{Ca, Leaf, ca_params, testdata, testdata_pair};
 
 /// 2030-01-01.
 const NOW: u64 = 1_893_456_000;
@@ -30,7 +30,7 @@ fn is_client(roots: &Roots, leaf: &CertificateDer<'_>) -> bool {
 }
 
 #[test]
-fn a_trusted_certificate_vouches_for_itself_while_it_is_valid() {
+fn a_certificate_in_the_ca_file_is_accepted_while_it_is_valid() {
     let pair = testdata_pair("etcd-auto");
     let (own, roots) = (certificate(&pair.cert), roots(&pair.cert));
     assert!(roots.verify(&own, &[], at(NOW), Purpose::Server).is_ok());
@@ -40,7 +40,7 @@ fn a_trusted_certificate_vouches_for_itself_while_it_is_valid() {
 }
 
 #[test]
-fn version_1_is_taken_from_the_authority_itself_only() {
+fn version_1_is_accepted_only_if_a_trusted_ca_signed_it() {
     let leaf = certificate(&testdata_pair("v1-client").cert);
     assert!(is_client(&roots(&testdata("ca-rsa.crt")), &leaf));
     assert!(!is_client(&roots(&testdata("ca-ec.crt")), &leaf));
@@ -50,21 +50,21 @@ fn version_1_is_taken_from_the_authority_itself_only() {
 }
 
 #[test]
-fn an_authority_may_be_a_client() {
-    let root = Authority::new("root");
+fn a_ca_certificate_may_be_a_client_certificate() {
+    let root = Ca::new("root");
     let middle = root.issue(&Leaf { is_ca: true, ..Leaf::named("middle") });
     let middle = certificate(&middle.cert);
     assert!(is_client(&roots(&root.file()), &middle));
-    let stranger = Authority::new("root");
+    let stranger = Ca::new("root");
     assert!(!is_client(&roots(&stranger.file()), &middle));
 }
 
 #[test]
-fn a_leaf_signs_nobody() {
-    let root = Authority::new("root");
+fn a_trusted_leaf_is_not_a_ca() {
+    let root = Ca::new("root");
     let usages = vec![Usage::ServerAuth];
     let leaf = root.issue(&Leaf { usages, ..Leaf::named("leaf") });
-    // A file of authorities with a leaf in it trusts that leaf, and nothing that it might sign.
+    // A leaf in the CA file is trusted itself, but cannot act as a CA.
     let trusting = roots(&leaf.cert);
     assert!(trusting.verify(&certificate(&leaf.cert), &[], at(NOW), Purpose::Server).is_ok());
     let sibling = certificate(&root.issue(&Leaf::named("sibling")).cert);
@@ -72,31 +72,31 @@ fn a_leaf_signs_nobody() {
 }
 
 #[test]
-fn authorities_must_be_meant_to_sign() {
-    let root = Authority::new("root");
-    let way = |params: CertificateParams| {
+fn the_key_usage_of_an_intermediate_ca_is_checked() {
+    let root = Ca::new("root");
+    let is_accepted = |params: CertificateParams| {
         let middle = root.below_with(params);
         let leaf = certificate(&middle.issue(&Leaf::named("leaf")).cert);
         let middle = CertificateDer::from_pem_slice(middle.pem.as_bytes()).unwrap();
         roots(&root.file()).verify(&leaf, &[middle], at(NOW), Purpose::Client).is_ok()
     };
-    assert!(way(authority_params("middle")));
-    let mut keyless = authority_params("middle");
+    assert!(is_accepted(ca_params("middle")));
+    let mut keyless = ca_params("middle");
     keyless.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    assert!(!way(keyless));
-    let mut any = authority_params("middle");
+    assert!(!is_accepted(keyless));
+    let mut any = ca_params("middle");
     any.extended_key_usages = vec![Usage::Any];
-    assert!(way(any));
-    let mut other = authority_params("middle");
+    assert!(is_accepted(any));
+    let mut other = ca_params("middle");
     other.extended_key_usages = vec![Usage::ServerAuth];
-    assert!(!way(other));
+    assert!(!is_accepted(other));
 }
 
 #[test]
-fn a_root_may_be_too_far_away() {
-    let mut params = authority_params("root");
+fn the_path_length_of_a_root_is_enforced() {
+    let mut params = ca_params("root");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    let root = Authority::new("above").below_with(params);
+    let root = Ca::new("above").below_with(params);
     let direct = certificate(&root.issue(&Leaf::named("direct")).cert);
     assert!(is_client(&roots(&root.file()), &direct));
     let middle = root.below("middle");
@@ -107,10 +107,10 @@ fn a_root_may_be_too_far_away() {
 }
 
 #[test]
-fn what_is_critical_must_be_understood() {
-    let root = Authority::new("root");
+fn unknown_critical_extensions_are_rejected() {
+    let root = Ca::new("root");
     let with = |critical| {
-        let mut params = Authority::params(&Leaf::named("strange"));
+        let mut params = Ca::params(&Leaf::named("strange"));
         let mut extension = CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0]);
         extension.set_criticality(critical);
         params.custom_extensions.push(extension);
@@ -122,9 +122,9 @@ fn what_is_critical_must_be_understood() {
 }
 
 #[test]
-fn an_authority_that_constrains_names_is_held_to_that() {
-    let root = Authority::new("root");
-    let mut params = Authority::params(&Leaf { is_ca: true, ..Leaf::named("constrained") });
+fn name_constraints_are_enforced() {
+    let root = Ca::new("root");
+    let mut params = Ca::params(&Leaf { is_ca: true, ..Leaf::named("constrained") });
     params.name_constraints = Some(NameConstraints {
         permitted_subtrees: vec![GeneralSubtree::DnsName("good.example".to_owned())],
         excluded_subtrees: Vec::new(),
@@ -140,7 +140,7 @@ fn an_authority_that_constrains_names_is_held_to_that() {
     assert!(!is_client(&roots, &leaf(&["a.bad.example"], Usage::ClientAuth)));
     assert!(is_client(&roots, &leaf(&["a.good.example"], Usage::Any)));
     assert!(!is_client(&roots, &leaf(&["a.bad.example"], Usage::Any)));
-    // A certificate that only the direct way would take is refused.
+    // The fallback for directly signed certificates does not apply to a CA with name constraints.
     let leaf = Leaf { is_ca: true, ..Leaf::named("authority") };
     assert!(!is_client(&roots, &certificate(&constrained.issue(&leaf).cert)));
 }

@@ -1,33 +1,31 @@
-//! What either side is told of a certificate that is refused, and what the listener's log gets to
-//! know: as with Go's library, whose alerts stand in runbooks.
+//! Tests that a rejected certificate causes the same alerts and log details as in Go, since
+//! operators' runbooks refer to them.
 
 use rcgen::ExtendedKeyUsagePurpose as Usage;
 
 use super::{
-    authority::{Authority, Leaf},
+    ca::{Ca, Leaf},
     pair::{client, connect, connect_to, server, strict_server},
 };
 use crate::{Allowed, CertificateNames, ClientOptions, Policy, Rejected, ServerOptions};
 
-/// An alert as the side that it was sent to shows it.
-fn told(error: &str, alert: &str) -> bool {
-    // While the handshake lasts it is this library's error, afterwards one of reading.
+/// Returns whether an error ends with the name of this alert, ignoring case and spaces.
+fn is_alert(error: &str, alert: &str) -> bool {
+    // The alert is formatted by this crate during the handshake, and by rustls in a later read.
     let words: String = error.split(' ').flat_map(|word| word.chars()).collect();
     words.to_lowercase().ends_with(alert)
 }
 
 #[tokio::test]
 async fn clients_get_the_alerts_of_go() {
-    let authority = Authority::new("ca");
-    let other = Authority::new("other");
+    let ca = Ca::new("ca");
+    let other = Ca::new("other");
     let stranger = other.issue(&Leaf::named("a"));
-    let late = authority.issue(&Leaf { years: (2000, 2001), ..Leaf::named("late") });
-    let other_use =
-        authority.issue(&Leaf { usages: vec![Usage::ServerAuth], ..Leaf::named("use") });
-    let good = authority.issue(&Leaf { serial: 5, ..Leaf::named("good") });
-    let revoked =
-        ServerOptions { crl_file: Some(authority.revocations(&[5])), ..strict_server(&authority) };
-    let strict = || strict_server(&authority);
+    let late = ca.issue(&Leaf { years: (2000, 2001), ..Leaf::named("late") });
+    let other_use = ca.issue(&Leaf { usages: vec![Usage::ServerAuth], ..Leaf::named("use") });
+    let good = ca.issue(&Leaf { serial: 5, ..Leaf::named("good") });
+    let revoked = ServerOptions { crl_file: Some(ca.revocations(&[5])), ..strict_server(&ca) };
+    let strict = || strict_server(&ca);
     let hosts = Allowed::Hosts(vec!["nobody.example".to_owned()]);
     let names = Allowed::CommonNames(vec!["nobody".to_owned()]);
     for (server, pair, alert) in [
@@ -38,20 +36,20 @@ async fn clients_get_the_alerts_of_go() {
         (strict(), &late, "expired"),
         (strict(), &stranger, "unknownca"),
     ] {
-        let outcome = connect(server, client(&authority, Some(pair))).await;
+        let outcome = connect(server, client(&ca, Some(pair))).await;
         let error = outcome.opened.unwrap_err();
-        assert!(told(&error, alert), "{alert}: {error}");
+        assert!(is_alert(&error, alert), "{alert}: {error}");
     }
 }
 
 #[tokio::test]
-async fn servers_are_told_that_their_certificate_is_bad_whatever_is_wrong() {
-    let authority = Authority::new("ca");
+async fn servers_get_bad_certificate_for_any_verification_failure() {
+    let ca = Ca::new("ca");
     let old = Policy::new(&[], "", "TLS1.2").unwrap();
     for leaf in [Leaf { years: (2000, 2001), ..Leaf::default() }, Leaf::named("elsewhere")] {
         let leaf = Leaf { names: if leaf.years.0 == 2000 { &["127.0.0.1"] } else { &[] }, ..leaf };
-        let own = authority.issue(&leaf);
-        let options = ClientOptions { policy: old.clone(), ..client(&authority, None) };
+        let own = ca.issue(&leaf);
+        let options = ClientOptions { policy: old.clone(), ..client(&ca, None) };
         let outcome = connect(server(&own), options).await;
         let rejected = outcome.accepted.unwrap_err().to_string();
         assert_eq!(rejected, "remote error: tls: bad certificate");
@@ -59,12 +57,12 @@ async fn servers_are_told_that_their_certificate_is_bad_whatever_is_wrong() {
 }
 
 #[tokio::test]
-async fn clients_say_which_names_a_certificate_would_do_for() {
-    let authority = Authority::new("ca");
+async fn a_host_name_mismatch_lists_the_valid_names() {
+    let ca = Ca::new("ca");
     let many: &'static [&'static str] =
         (0..100).map(|n| &*format!("n{n}.example").leak()).collect::<Vec<_>>().leak();
     let legacy = "certificate relies on legacy Common Name field, use SANs instead";
-    // What etcdctl 3.7.1 shows of the same certificates.
+    // The expected texts are those that etcdctl 3.7.1 prints for the same certificates.
     for (common_name, names, host, expected) in [
         (
             "a",
@@ -93,8 +91,8 @@ async fn clients_say_which_names_a_certificate_would_do_for() {
         ("a", many, "localhost", "certificate is valid for 100 names, but none matched localhost"),
         ("localhost", &[], "localhost", legacy),
     ] {
-        let own = authority.issue(&Leaf { common_name, names, ..Leaf::default() });
-        let outcome = connect_to(host, server(&own), client(&authority, None)).await;
+        let own = ca.issue(&Leaf { common_name, names, ..Leaf::default() });
+        let outcome = connect_to(host, server(&own), client(&ca, None)).await;
         let error = outcome.opened.unwrap_err();
         let expected = format!("tls: failed to verify certificate: x509: {expected}");
         assert!(error.ends_with(&expected), "{error}");
@@ -102,16 +100,16 @@ async fn clients_say_which_names_a_certificate_would_do_for() {
 }
 
 #[tokio::test]
-async fn a_refusal_comes_with_the_names_that_an_authority_vouches_for() {
-    let authority = Authority::new("ca");
+async fn a_rejection_has_the_certificate_names_only_if_the_chain_is_valid() {
+    let ca = Ca::new("ca");
     let names = &["a.example", "10.0.0.1", "b.example"];
     let leaf = Leaf { names, ..Leaf::default() };
-    let refused = async |server: ServerOptions, of: &Authority| -> Rejected {
+    let refused = async |server: ServerOptions, of: &Ca| -> Rejected {
         let pair = of.issue(&leaf);
-        connect_to("localhost", server, client(&authority, Some(&pair))).await.accepted.unwrap_err()
+        connect_to("localhost", server, client(&ca, Some(&pair))).await.accepted.unwrap_err()
     };
-    let own = authority.issue(&Leaf { names: &["localhost"], ..Leaf::default() });
-    let strict = || ServerOptions { trusted_ca_file: Some(authority.file()), ..server(&own) };
+    let own = ca.issue(&Leaf { names: &["localhost"], ..Leaf::default() });
+    let strict = || ServerOptions { trusted_ca_file: Some(ca.file()), ..server(&own) };
     let shown = Some(CertificateNames {
         ip_addresses: vec!["10.0.0.1".parse().unwrap()],
         dns_names: vec!["a.example".to_owned(), "b.example".to_owned()],
@@ -121,10 +119,10 @@ async fn a_refusal_comes_with_the_names_that_an_authority_vouches_for() {
         ServerOptions { allowed: not_allowed, ..strict() },
         ServerOptions { check_remote_address: true, ..strict() },
     ] {
-        let rejected = refused(server, &authority).await;
+        let rejected = refused(server, &ca).await;
         assert_eq!((&rejected.names, rejected.server_name.as_str()), (&shown, "localhost"));
     }
-    let rejected = refused(strict(), &Authority::new("stranger")).await;
+    let rejected = refused(strict(), &Ca::new("stranger")).await;
     assert_eq!((rejected.names, rejected.server_name.as_str()), (None, "localhost"));
 }
 
@@ -147,7 +145,7 @@ async fn a_server_name_with_a_port_is_refused_with_the_remedy() {
     let (mut near, far) = tokio::net::UnixStream::pair().unwrap();
     near.write_all(&hello).await.unwrap();
     near.shutdown().await.unwrap();
-    let ca = Authority::new("ca");
+    let ca = Ca::new("ca");
     let acceptor = crate::Acceptor::tls(super::pair::server(&ca.issue(&Leaf::default()))).unwrap();
     let refusal = acceptor.accept(far).await.unwrap_err().to_string();
     assert!(refusal.contains("send a host name without a port"), "{refusal}");

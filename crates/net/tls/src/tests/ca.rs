@@ -1,4 +1,4 @@
-//! An authority that makes certificates for tests.
+//! A CA that issues certificates for tests.
 
 use std::{
     fs,
@@ -12,22 +12,18 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-/// A key and what it signs.
-pub(crate) struct Authority {
+pub(crate) struct Ca {
     issuer: Issuer<'static, KeyPair>,
-    /// Its own certificate.
     pub(crate) pem: String,
-    folder: TempDir,
+    dir: TempDir,
 }
 
-/// A certificate's files.
 #[derive(Clone, Debug)]
 pub(crate) struct Pair {
     pub(crate) cert: PathBuf,
     pub(crate) key: PathBuf,
 }
 
-/// What a certificate says.
 pub(crate) struct Leaf {
     pub(crate) common_name: &'static str,
     pub(crate) names: &'static [&'static str],
@@ -37,13 +33,13 @@ pub(crate) struct Leaf {
     pub(crate) is_ca: bool,
 }
 
-/// The parameters of an authority that its name may be set in.
-pub(crate) fn authority_params(name: &'static str) -> CertificateParams {
-    authority(name, (2020, 2120))
+/// Returns the default parameters of a CA certificate.
+pub(crate) fn ca_params(name: &'static str) -> CertificateParams {
+    ca_params_for(name, (2020, 2120))
 }
 
 impl Default for Leaf {
-    /// A certificate for servers on this machine and for clients.
+    /// Returns a certificate that is valid for clients and for servers on this machine.
     fn default() -> Leaf {
         Leaf {
             common_name: "leaf",
@@ -57,7 +53,7 @@ impl Default for Leaf {
 }
 
 impl Leaf {
-    /// One with a common name and no other name.
+    /// Returns a certificate with a common name and no alternative names.
     pub(crate) fn named(common_name: &'static str) -> Leaf {
         Leaf { common_name, names: &[], ..Leaf::default() }
     }
@@ -86,74 +82,71 @@ fn alternative(name: &str) -> SanType {
     }
 }
 
-fn authority(name: &'static str, years: (i32, i32)) -> CertificateParams {
+fn ca_params_for(name: &'static str, years: (i32, i32)) -> CertificateParams {
     let usages = Vec::new();
     Leaf { common_name: name, names: &[], usages, serial: 1, years, is_ca: true }.params()
 }
 
-impl Authority {
-    /// One that signs itself.
-    pub(crate) fn new(name: &'static str) -> Authority {
-        Authority::valid_in(name, (2020, 2120))
+impl Ca {
+    /// Creates a root CA.
+    pub(crate) fn new(name: &'static str) -> Ca {
+        Ca::valid_in(name, (2020, 2120))
     }
 
-    /// One that signs itself and is valid in these years.
-    pub(crate) fn valid_in(name: &'static str, years: (i32, i32)) -> Authority {
-        let (params, key) = (authority(name, years), KeyPair::generate().unwrap());
+    /// Creates a root CA that is valid between these years.
+    pub(crate) fn valid_in(name: &'static str, years: (i32, i32)) -> Ca {
+        let (params, key) = (ca_params_for(name, years), KeyPair::generate().unwrap());
         let pem = params.self_signed(&key).unwrap().pem();
-        Authority { issuer: Issuer::new(params, key), pem, folder: TempDir::new().unwrap() }
+        Ca { issuer: Issuer::new(params, key), pem, dir: TempDir::new().unwrap() }
     }
 
-    /// One below this one.
-    pub(crate) fn below(&self, name: &'static str) -> Authority {
-        self.below_with(authority(name, (2020, 2120)))
+    /// Creates an intermediate CA.
+    pub(crate) fn below(&self, name: &'static str) -> Ca {
+        self.below_with(ca_params_for(name, (2020, 2120)))
     }
 
-    /// One below this one with these parameters.
-    pub(crate) fn below_with(&self, params: CertificateParams) -> Authority {
+    pub(crate) fn below_with(&self, params: CertificateParams) -> Ca {
         let key = KeyPair::generate().unwrap();
         let pem = params.signed_by(&key, &self.issuer).unwrap().pem();
-        Authority { issuer: Issuer::new(params, key), pem, folder: TempDir::new().unwrap() }
+        Ca { issuer: Issuer::new(params, key), pem, dir: TempDir::new().unwrap() }
     }
 
-    /// A new certificate in files of its own.
     pub(crate) fn issue(&self, leaf: &Leaf) -> Pair {
         self.issue_with(leaf.params(), "")
     }
 
-    /// A new certificate, and this authority's behind it.
+    /// Issues a certificate whose file also contains this CA's certificate.
     pub(crate) fn issue_chain(&self, leaf: &Leaf) -> Pair {
         self.issue_with(leaf.params(), &self.pem)
     }
 
-    /// A new certificate with these parameters, and more in its file.
+    /// Issues a certificate, and appends `more` to its file.
     pub(crate) fn issue_with(&self, params: CertificateParams, more: &str) -> Pair {
         let key = KeyPair::generate().unwrap();
         let pem = params.signed_by(&key, &self.issuer).unwrap().pem() + more;
-        let count = fs::read_dir(self.folder.path()).unwrap().count();
-        let path = |end: &str| self.folder.path().join(format!("{count}.{end}"));
+        let count = fs::read_dir(self.dir.path()).unwrap().count();
+        let path = |end: &str| self.dir.path().join(format!("{count}.{end}"));
         let pair = Pair { cert: path("crt"), key: path("key") };
         fs::write(&pair.cert, pem).unwrap();
         fs::write(&pair.key, key.serialize_pem()).unwrap();
         pair
     }
 
-    /// The parameters of a leaf, to be changed.
     pub(crate) fn params(leaf: &Leaf) -> CertificateParams {
         leaf.params()
     }
 
-    /// A file with this authority's certificate.
+    /// Writes this CA's certificate to a file.
     pub(crate) fn file(&self) -> PathBuf {
         self.write("ca.crt", self.pem.as_bytes())
     }
 
-    /// A file with a list of revoked serial numbers.
+    /// Writes a revocation list to a file.
     pub(crate) fn revocations(&self, serials: &[u64]) -> PathBuf {
         self.write("revoked.crl", &self.revocation_list(serials))
     }
 
-    /// A list of revoked serial numbers in DER.
+    /// Returns a revocation list in DER.
     pub(crate) fn revocation_list(&self, serials: &[u64]) -> Vec<u8> {
         let revoked = |serial: &u64| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
@@ -172,20 +165,18 @@ impl Authority {
         params.signed_by(&self.issuer).unwrap().der().to_vec()
     }
 
-    /// A file in this authority's folder.
+    /// Writes a file in this CA's temporary directory.
     pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> PathBuf {
-        let path = self.folder.path().join(name);
+        let path = self.dir.path().join(name);
         fs::write(&path, bytes).unwrap();
         path
     }
 }
 
-/// A file of the folder `testdata`.
 pub(crate) fn testdata(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name)
 }
 
-/// A pair of the folder `testdata`.
 pub(crate) fn testdata_pair(name: &str) -> Pair {
     Pair { cert: testdata(&format!("{name}.crt")), key: testdata(&format!("{name}.key")) }
 }

@@ -1,9 +1,9 @@
-//! Files that change under running connections, and files that are wrong from the start.
+//! Tests of reloading changed files, and of invalid files at startup.
 
 use std::fs;
 
 use super::{
-    authority::{Authority, Leaf, Pair},
+    ca::{Ca, Leaf, Pair},
     pair::{client, exchange, listen, server, strict_server},
 };
 use crate::{Acceptor, ClientOptions, Connector, Scheme, ServerOptions, Stream, self_signed};
@@ -20,15 +20,15 @@ async fn open_with(connector: &Connector, port: u16) -> Result<Stream, String> {
     Ok(stream)
 }
 
-/// Puts the files of `new` in the place of `old`.
+/// Overwrites the files of `old` with those of `new`.
 fn replace(old: &Pair, new: &Pair) {
     fs::copy(&new.cert, &old.cert).unwrap();
     fs::copy(&new.key, &old.key).unwrap();
 }
 
 #[tokio::test]
-async fn certificates_change_under_running_connections() {
-    let (first, second) = (Authority::new("first"), Authority::new("second"));
+async fn certificates_are_reloaded_without_closing_connections() {
+    let (first, second) = (Ca::new("first"), Ca::new("second"));
     let pair = first.issue(&Leaf::default());
     let listening = listen(Acceptor::tls(server(&pair)).unwrap()).await;
     let port = listening.address.port();
@@ -39,7 +39,7 @@ async fn certificates_change_under_running_connections() {
     open(client(&second, None), port).await.unwrap();
     assert!(open(client(&first, None), port).await.is_err());
 
-    // A certificate without its key, or no certificate at all, changes nothing.
+    // A mismatched, invalid or missing certificate leaves the previous one in use.
     fs::write(&pair.cert, &second.pem).unwrap();
     open(client(&second, None), port).await.unwrap();
     fs::write(&pair.cert, "in the making").unwrap();
@@ -53,15 +53,15 @@ async fn certificates_change_under_running_connections() {
 }
 
 #[tokio::test]
-async fn authorities_change_under_running_connections() {
-    let (first, second) = (Authority::new("first"), Authority::new("second"));
+async fn cas_are_reloaded_without_closing_connections() {
+    let (first, second) = (Ca::new("first"), Ca::new("second"));
     let options = strict_server(&first);
     let file = options.trusted_ca_file.clone().unwrap();
     let listening = listen(Acceptor::tls(options).unwrap()).await;
     let port = listening.address.port();
     let (one, two) = (first.issue(&Leaf::named("one")), second.issue(&Leaf::named("two")));
     let (one, two) = (client(&first, Some(&one)), client(&first, Some(&two)));
-    // The clients' own file of authorities is the first authority's, which is about to change.
+    // The clients need their own copy of the CA file, because the server's is about to change.
     let trusted_ca_file = Some(first.write("of-clients.crt", first.pem.as_bytes()));
     let one = ClientOptions { trusted_ca_file: trusted_ca_file.clone(), ..one };
     let two = ClientOptions { trusted_ca_file, ..two };
@@ -83,28 +83,28 @@ async fn authorities_change_under_running_connections() {
 }
 
 #[tokio::test]
-async fn revocations_change_under_running_connections() {
-    let authority = Authority::new("ca");
-    let crl_file = authority.revocations(&[]);
-    let options = ServerOptions { crl_file: Some(crl_file.clone()), ..strict_server(&authority) };
+async fn revocations_are_reloaded_without_closing_connections() {
+    let ca = Ca::new("ca");
+    let crl_file = ca.revocations(&[]);
+    let options = ServerOptions { crl_file: Some(crl_file.clone()), ..strict_server(&ca) };
     let listening = listen(Acceptor::tls(options).unwrap()).await;
     let port = listening.address.port();
-    let pair = authority.issue(&Leaf { serial: 99, ..Leaf::named("bob") });
-    let options = client(&authority, Some(&pair));
+    let pair = ca.issue(&Leaf { serial: 99, ..Leaf::named("bob") });
+    let options = client(&ca, Some(&pair));
     let connector = Connector::new(options).unwrap();
     let mut old = open_with(&connector, port).await.unwrap();
-    authority.revocations(&[98, 99]);
+    ca.revocations(&[98, 99]);
     assert!(open_with(&connector, port).await.is_err());
     fs::write(&crl_file, "broken").unwrap();
     assert!(open_with(&connector, port).await.is_err());
-    authority.revocations(&[98]);
+    ca.revocations(&[98]);
     open_with(&connector, port).await.unwrap();
     exchange(&mut old).await.unwrap();
 }
 
 #[tokio::test]
-async fn clients_follow_their_files_too() {
-    let (first, second) = (Authority::new("first"), Authority::new("second"));
+async fn clients_reload_their_files() {
+    let (first, second) = (Ca::new("first"), Ca::new("second"));
     let listening = listen(Acceptor::tls(strict_server(&first)).unwrap()).await;
     let port = listening.address.port();
     let pair = second.issue(&Leaf::named("alice"));
@@ -120,16 +120,16 @@ async fn clients_follow_their_files_too() {
 }
 
 #[test]
-fn wrong_files_are_refused_at_the_start() {
-    let authority = Authority::new("ca");
-    let (one, two) = (authority.issue(&Leaf::default()), authority.issue(&Leaf::default()));
+fn invalid_files_are_rejected_at_startup() {
+    let ca = Ca::new("ca");
+    let (one, two) = (ca.issue(&Leaf::default()), ca.issue(&Leaf::default()));
     let error = |options: ServerOptions| Acceptor::tls(options).err().unwrap().to_string();
     let missing = std::path::PathBuf::from("/nowhere/x");
     assert_eq!(
         error(ServerOptions { cert_file: missing.clone(), ..server(&one) }),
         "open /nowhere/x: no such file or directory"
     );
-    let text = authority.write("text", b"no certificate");
+    let text = ca.write("text", b"no certificate");
     assert_eq!(
         error(ServerOptions { cert_file: text.clone(), ..server(&one) }),
         "tls: failed to find any PEM data in certificate input"
@@ -152,18 +152,18 @@ fn wrong_files_are_refused_at_the_start() {
         "tls: private key does not match public key"
     );
     let garbage = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
-    let garbage = authority.write("garbage.key", garbage.as_bytes());
+    let garbage = ca.write("garbage.key", garbage.as_bytes());
     assert_eq!(
         error(ServerOptions { key_file: garbage, ..server(&one) }),
         "tls: failed to parse private key"
     );
-    // Both forms of a key with a password.
+    // Both formats of a password-protected key.
     for (label, header) in [
         ("ENCRYPTED PRIVATE KEY", ""),
         ("RSA PRIVATE KEY", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\n"),
     ] {
         let pem = format!("-----BEGIN {label}-----\n{header}AAAA\n-----END {label}-----\n");
-        let key_file = authority.write("encrypted.key", pem.as_bytes());
+        let key_file = ca.write("encrypted.key", pem.as_bytes());
         let error = error(ServerOptions { key_file, ..server(&one) });
         assert!(error.contains("it is encrypted with a password"), "{error}");
     }
@@ -175,14 +175,14 @@ fn wrong_files_are_refused_at_the_start() {
     assert_eq!(error(ServerOptions { crl_file: Some(text.clone()), ..server(&one) }), expected);
     let of_key = error(ServerOptions { trusted_ca_file: Some(one.key.clone()), ..server(&one) });
     assert!(of_key.starts_with("x509: no certificate in "), "{of_key}");
-    // As in etcd: nobody can connect, but that is all.
+    // As in etcd, an empty CA file is accepted, although no client can then connect.
     assert!(Acceptor::tls(ServerOptions { trusted_ca_file: Some(text), ..server(&one) }).is_ok());
 }
 
 #[tokio::test]
 async fn self_signed_certificates_are_made_once() {
-    let folder = tempfile::TempDir::new().unwrap();
-    let path = folder.path().join("fixtures/client");
+    let dir = tempfile::TempDir::new().unwrap();
+    let path = dir.path().join("fixtures/client");
     let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned(), String::new()];
     let files = self_signed::open(&path, &hosts, 1).unwrap();
     let made = fs::read(&files.cert).unwrap();
@@ -195,15 +195,15 @@ async fn self_signed_certificates_are_made_once() {
         self_signed::open(&path, &hosts, 0).unwrap_err().to_string(),
         "selfSignedCertValidity is invalid,it should be greater than 0"
     );
-    // The longest validity there is does not overflow.
-    self_signed::open(&folder.path().join("long"), &hosts, u64::MAX).unwrap();
+    // The longest validity does not overflow.
+    self_signed::open(&dir.path().join("long"), &hosts, u64::MAX).unwrap();
 
     let pair = Pair { cert: files.cert.clone(), key: files.key };
     let listening = listen(Acceptor::tls(server(&pair)).unwrap()).await;
     let port = listening.address.port();
-    let careless = ClientOptions { insecure_skip_verify: true, ..ClientOptions::default() };
-    open(careless, port).await.unwrap();
-    // It is its own authority, as in etcd.
+    let insecure = ClientOptions { insecure_skip_verify: true, ..ClientOptions::default() };
+    open(insecure, port).await.unwrap();
+    // As in etcd, the certificate can serve as its own CA.
     let trusting = ClientOptions { trusted_ca_file: Some(files.cert), ..ClientOptions::default() };
     open(trusting, port).await.unwrap();
 }

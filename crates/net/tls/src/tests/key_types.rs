@@ -4,7 +4,7 @@
 use std::fs;
 
 use super::{
-    authority::{Authority, Pair, testdata, testdata_pair},
+    ca::{Ca, Pair, testdata, testdata_pair},
     pair::{connect, server},
 };
 use crate::{ClientOptions, ServerOptions, check_key_pair};
@@ -65,7 +65,7 @@ async fn a_signature_with_sha1_is_refused_by_name() {
 #[tokio::test]
 async fn a_ca_file_may_use_the_other_labels_of_openssl() {
     let pair = testdata_pair("keys/rsa-3000");
-    let directory = Authority::new("unused");
+    let directory = Ca::new("unused");
     for label in ["TRUSTED CERTIFICATE", "X509 CERTIFICATE"] {
         let pem = fs::read_to_string(&pair.cert).unwrap().replace("CERTIFICATE", label);
         let (server, client) = mutual(&pair, directory.write("ca.crt", pem.as_bytes()));

@@ -1,4 +1,4 @@
-//! Connections that say nothing, say something else, or come through other sockets.
+//! Tests of silent clients, wrong protocols, Unix sockets and dial errors.
 
 use std::time::Duration;
 
@@ -8,22 +8,22 @@ use tokio::{
 };
 
 use super::{
-    authority::{Authority, Leaf},
+    ca::{Ca, Leaf},
     pair::{client, exchange, listen, server},
 };
 use crate::{Acceptor, ClientOptions, Connector, Error, Scheme, ServerOptions};
 
 #[tokio::test]
-async fn connections_that_say_nothing_hold_nobody_up() {
-    let authority = Authority::new("ca");
-    let pair = authority.issue(&Leaf::default());
+async fn silent_connections_do_not_block_other_handshakes() {
+    let ca = Ca::new("ca");
+    let pair = ca.issue(&Leaf::default());
     let options = ServerOptions { handshakes_max: 8, ..server(&pair) };
     let listening = listen(Acceptor::tls(options).unwrap()).await;
     let mut silent = Vec::new();
     for _ in 0..20 {
         silent.push(TcpStream::connect(listening.address).await.unwrap());
     }
-    let connector = Connector::new(client(&authority, None)).unwrap();
+    let connector = Connector::new(client(&ca, None)).unwrap();
     for _ in 0..3 {
         let opened = connector.connect(Scheme::Tls, "localhost", listening.address.port());
         exchange(&mut opened.await.unwrap()).await.unwrap();
@@ -32,8 +32,8 @@ async fn connections_that_say_nothing_hold_nobody_up() {
 
 #[tokio::test]
 async fn a_handshake_has_a_deadline() {
-    let authority = Authority::new("ca");
-    let pair = authority.issue(&Leaf::default());
+    let ca = Ca::new("ca");
+    let pair = ca.issue(&Leaf::default());
     let handshake_timeout = Duration::from_millis(20);
     let acceptor = Acceptor::tls(ServerOptions { handshake_timeout, ..server(&pair) }).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -44,11 +44,11 @@ async fn a_handshake_has_a_deadline() {
 }
 
 #[tokio::test]
-async fn the_wrong_protocol_is_told_apart() {
-    let authority = Authority::new("ca");
-    let pair = authority.issue(&Leaf::default());
+async fn the_wrong_protocol_is_detected() {
+    let ca = Ca::new("ca");
+    let pair = ca.issue(&Leaf::default());
     let tls = Acceptor::tls(server(&pair)).unwrap();
-    let connector = Connector::new(client(&authority, None)).unwrap();
+    let connector = Connector::new(client(&ca, None)).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
 
@@ -61,7 +61,7 @@ async fn the_wrong_protocol_is_told_apart() {
     assert_eq!(error, "tls: first record does not look like a TLS handshake");
     assert_eq!(plain.read(&mut [0; 1]).await.unwrap(), 0);
 
-    // TLS to a listener without.
+    // TLS to a plain listener.
     let opening = tokio::spawn({
         let connector = connector.clone();
         async move { connector.connect(Scheme::Tls, "localhost", port).await.err().unwrap() }
@@ -71,7 +71,7 @@ async fn the_wrong_protocol_is_told_apart() {
     assert!(matches!(refused.unwrap_err().error, Error::TlsWithoutConfig));
     opening.await.unwrap();
 
-    // A client that goes away is not worth a warning.
+    // A client that disconnects is reported as closed, so that no warning is logged.
     drop(TcpStream::connect(("127.0.0.1", port)).await.unwrap());
     let (socket, _) = listener.accept().await.unwrap();
     assert!(tls.accept(socket).await.err().unwrap().error.is_closed());
@@ -88,8 +88,8 @@ async fn the_wrong_protocol_is_told_apart() {
 
 #[tokio::test]
 async fn protocols_are_negotiated() {
-    let authority = Authority::new("ca");
-    let pair = authority.issue(&Leaf::default());
+    let ca = Ca::new("ca");
+    let pair = ca.issue(&Leaf::default());
     let listening = listen(Acceptor::tls(server(&pair)).unwrap()).await;
     let port = listening.address.port();
     for (asked, agreed) in [
@@ -97,7 +97,7 @@ async fn protocols_are_negotiated() {
         (vec![crate::HTTP1], Some(b"http/1.1")),
         (vec![], None),
     ] {
-        let options = ClientOptions { protocols: asked, ..client(&authority, None) };
+        let options = ClientOptions { protocols: asked, ..client(&ca, None) };
         let connector = Connector::new(options).unwrap();
         let stream = connector.connect(Scheme::Tls, "localhost", port).await.unwrap();
         assert_eq!(stream.protocol(), agreed);
@@ -106,13 +106,13 @@ async fn protocols_are_negotiated() {
 
 #[tokio::test]
 async fn unix_sockets_work_with_and_without_tls() {
-    let authority = Authority::new("ca");
-    let pair = authority.issue(&Leaf::default());
+    let ca = Ca::new("ca");
+    let pair = ca.issue(&Leaf::default());
     let acceptor = Acceptor::tls(server(&pair)).unwrap().or_plain();
-    let folder = tempfile::TempDir::new().unwrap();
-    let path = folder.path().join("socket");
+    let dir = tempfile::TempDir::new().unwrap();
+    let path = dir.path().join("socket");
     let listener = UnixListener::bind(&path).unwrap();
-    let connector = Connector::new(client(&authority, None)).unwrap();
+    let connector = Connector::new(client(&ca, None)).unwrap();
     for scheme in [Scheme::Plain, Scheme::Tls] {
         let accept = async {
             let (socket, _) = listener.accept().await.unwrap();
@@ -143,10 +143,10 @@ async fn a_host_that_is_left_out_is_this_machine_over_ipv6() {
 }
 
 async fn connect_without_a_host(address: &str) {
-    let authority = Authority::new("ca");
-    let pair = authority.issue(&Leaf::default());
+    let ca = Ca::new("ca");
+    let pair = ca.issue(&Leaf::default());
     let acceptor = Acceptor::tls(server(&pair)).unwrap().or_plain();
-    let connector = Connector::new(client(&authority, None)).unwrap();
+    let connector = Connector::new(client(&ca, None)).unwrap();
     let listener = TcpListener::bind(address).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     for scheme in [Scheme::Plain, Scheme::Tls] {
@@ -166,7 +166,7 @@ async fn connect_without_a_host(address: &str) {
 }
 
 #[tokio::test]
-async fn a_connection_that_nobody_accepts_says_so() {
+async fn dial_errors_match_go() {
     let port = test_ports::reserve().unwrap().port();
     let connector = Connector::plain(&ClientOptions::default());
     let error = connector.connect(Scheme::Plain, "127.0.0.1", port).await.unwrap_err();

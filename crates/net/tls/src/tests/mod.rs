@@ -1,12 +1,12 @@
-//! Connections between an [`crate::Acceptor`] and a [`crate::Connector`], with certificates made
-//! for the purpose or by other programs.
+//! Tests that connect a [`crate::Connector`] to an [`crate::Acceptor`], with generated certificates
+//! and with fixtures from other programs.
 
 mod alerts;
-pub(crate) mod authority;
+pub(crate) mod ca;
 mod files;
+mod fixtures;
 mod handshake;
 mod key_types;
 mod limits;
-mod other_makers;
 mod pair;
 mod post_quantum;

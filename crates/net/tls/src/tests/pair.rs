@@ -1,4 +1,4 @@
-//! A listener and a client in one process.
+//! Helpers that run a listener and a client in one process.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -8,34 +8,34 @@ use tokio::{
     task::JoinHandle,
 };
 
-use super::authority::{Authority, Leaf, Pair};
+use super::ca::{Ca, Leaf, Pair};
 use crate::{
     Acceptor, ClientOptions, Connector, PeerIdentity, Rejected, Scheme, ServerOptions, Stream,
 };
 
-/// Options for a server with this certificate that looks at its files at every connection.
+/// Returns options for a server that checks its files on every connection.
 pub(crate) fn server(pair: &Pair) -> ServerOptions {
     ServerOptions { reload_interval: Duration::ZERO, ..ServerOptions::new(&pair.cert, &pair.key) }
 }
 
-/// Options for a server that asks for certificates of `authority`.
-pub(crate) fn strict_server(authority: &Authority) -> ServerOptions {
-    let trusted_ca_file = Some(authority.file());
-    let pair = authority.issue(&Leaf::default());
+/// Returns options for a server that requires client certificates from `ca`.
+pub(crate) fn strict_server(ca: &Ca) -> ServerOptions {
+    let trusted_ca_file = Some(ca.file());
+    let pair = ca.issue(&Leaf::default());
     ServerOptions { trusted_ca_file, client_cert_auth: true, ..server(&pair) }
 }
 
-/// Options for a client that trusts `authority` and shows a certificate.
-pub(crate) fn client(authority: &Authority, pair: Option<&Pair>) -> ClientOptions {
+/// Returns options for a client that trusts `ca` and presents `pair`.
+pub(crate) fn client(ca: &Ca, pair: Option<&Pair>) -> ClientOptions {
     ClientOptions {
-        trusted_ca_file: Some(authority.file()),
+        trusted_ca_file: Some(ca.file()),
         key_pair: pair.map(|pair| (pair.cert.clone(), pair.key.clone())),
         reload_interval: Duration::ZERO,
         ..ClientOptions::default()
     }
 }
 
-/// A listener that accepts connections one after another and sends back what it is sent.
+/// A running echo server.
 pub(crate) struct Listening {
     pub(crate) address: SocketAddr,
     task: JoinHandle<()>,
@@ -47,7 +47,6 @@ impl Drop for Listening {
     }
 }
 
-/// Listens with `acceptor`; a connection that it refuses is closed.
 pub(crate) async fn listen(acceptor: Acceptor) -> Listening {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -74,27 +73,27 @@ async fn echo(stream: Stream) {
 pub(crate) async fn exchange(stream: &mut Stream) -> std::io::Result<()> {
     stream.write_all(b"hello").await?;
     stream.flush().await?;
-    let mut answer = [0; 5];
-    stream.read_exact(&mut answer).await?;
-    assert_eq!(&answer, b"hello");
+    let mut echoed = [0; 5];
+    stream.read_exact(&mut echoed).await?;
+    assert_eq!(&echoed, b"hello");
     Ok(())
 }
 
-/// What one connection came to on each side.
+/// The result of one connection on each side.
 pub(crate) struct Outcome {
     pub(crate) accepted: Result<PeerIdentity, Rejected>,
     pub(crate) opened: Result<(), String>,
 }
 
 impl Outcome {
-    /// Why the server refused.
+    /// Asserts that the connection failed, and returns the server's error.
     #[track_caller]
     pub(crate) fn refusal(&self) -> String {
         assert!(self.opened.is_err(), "the client was served");
         self.accepted.as_ref().expect_err("the server accepts").to_string()
     }
 
-    /// Who the server saw.
+    /// Asserts that the connection succeeded, and returns the identity that the server saw.
     #[track_caller]
     pub(crate) fn identity(self) -> PeerIdentity {
         self.opened.expect("the client is served");

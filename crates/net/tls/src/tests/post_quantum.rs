@@ -4,14 +4,14 @@ use rcgen::{Issuer, KeyPair};
 use rustls::NamedGroup;
 
 use super::{
-    authority::{Authority, Leaf, Pair, authority_params},
+    ca::{Ca, Leaf, Pair, ca_params},
     pair::{client, connect, listen, server},
 };
 use crate::{Acceptor, ClientOptions, Connector, Policy, Scheme, ServerOptions, Stream};
 
 #[tokio::test]
 async fn the_default_key_exchange_is_post_quantum_and_tls_1_2_still_works() {
-    let ca = Authority::new("ca");
+    let ca = Ca::new("ca");
     let listening = listen(Acceptor::tls(server(&ca.issue(&Leaf::default()))).unwrap()).await;
     for (version, group) in [("", NamedGroup::X25519MLKEM768), ("TLS1.2", NamedGroup::X25519)] {
         let policy = Policy::new(&[], "", version).unwrap();
@@ -24,13 +24,13 @@ async fn the_default_key_exchange_is_post_quantum_and_tls_1_2_still_works() {
 
 #[tokio::test]
 async fn a_ca_and_certificates_with_ml_dsa_keys_authenticate_both_sides() {
-    let directory = Authority::new("unused");
+    let directory = Ca::new("unused");
     for algorithm in [&rcgen::PKCS_ML_DSA_44, &rcgen::PKCS_ML_DSA_65, &rcgen::PKCS_ML_DSA_87] {
-        let (params, key) = (authority_params("ca"), KeyPair::generate_for(algorithm).unwrap());
+        let (params, key) = (ca_params("ca"), KeyPair::generate_for(algorithm).unwrap());
         let ca = directory.write("ca.crt", params.self_signed(&key).unwrap().pem().as_bytes());
         let issuer = Issuer::new(params, key);
         let key = KeyPair::generate_for(algorithm).unwrap();
-        let cert = Authority::params(&Leaf::default()).signed_by(&key, &issuer).unwrap();
+        let cert = Ca::params(&Leaf::default()).signed_by(&key, &issuer).unwrap();
         let pair = Pair {
             cert: directory.write("leaf.crt", cert.pem().as_bytes()),
             key: directory.write("leaf.key", key.serialize_pem().as_bytes()),

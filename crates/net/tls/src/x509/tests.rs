@@ -1,4 +1,4 @@
-//! Reading certificates, and bytes that are none.
+//! Tests of parsing valid, unusual and malformed certificates.
 
 use proptest::prelude::*;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
@@ -8,7 +8,7 @@ use x509_cert::{
 };
 
 use super::*;
-use crate::tests::authority::testdata;
+use crate::tests::ca::testdata;
 
 fn der(name: &str) -> CertificateDer<'static> {
     CertificateDer::from_pem_file(testdata(name)).unwrap()
@@ -190,7 +190,7 @@ fn the_fields_of_a_certificate_are_read() {
 }
 
 #[test]
-fn an_authority_may_issue_and_an_old_certificate_too() {
+fn cas_and_version_1_certificates_may_issue() {
     let (ca, old) = (der("ca-rsa.crt"), der("v1-client.crt"));
     let (ca, old) = (Certificate::parse(&ca).unwrap(), Certificate::parse(&old).unwrap());
     assert!(ca.may_issue());
@@ -198,7 +198,7 @@ fn an_authority_may_issue_and_an_old_certificate_too() {
     let algorithms = crate::policy::ALGORITHMS.all;
     assert!(ca.is_signed_by(&ca, algorithms) && old.is_signed_by(&ca, algorithms));
     assert!(!ca.is_signed_by(&old, algorithms));
-    // etcd's own authority says that it may not sign certificates: its key usage lacks that.
+    // The key usage of etcd's self-signed certificate does not allow signing certificates.
     let auto = der("etcd-auto.crt");
     let auto = Certificate::parse(&auto).unwrap();
     assert!(!auto.may_issue() && auto.is_signed_by(&auto, algorithms));
@@ -229,7 +229,7 @@ fn a_changed_byte_breaks_the_signature() {
 }
 
 #[test]
-fn dates_are_those_of_the_calendar() {
+fn times_are_parsed_and_validated() {
     let time = |tag: Tag, text: &str| {
         let bytes = element(tag, &[text.as_bytes()]);
         read_time(&mut Reader::new(&bytes).unwrap())
@@ -260,7 +260,7 @@ fn dates_are_those_of_the_calendar() {
 }
 
 #[test]
-fn texts_of_names_are_read_in_their_own_way() {
+fn each_string_type_is_decoded() {
     assert_eq!(read_text(Tag::Utf8String, "zoë".as_bytes()), Ok("zoë".to_owned()));
     assert_eq!(read_text(Tag::TeletexString, &[0x7a, 0x6f, 0xeb]), Ok("zoë".to_owned()));
     assert_eq!(read_text(Tag::BmpString, &[0, 0x7a, 0, 0x6f, 0, 0xeb]), Ok("zoë".to_owned()));
@@ -270,8 +270,9 @@ fn texts_of_names_are_read_in_their_own_way() {
 }
 
 #[test]
-fn what_is_no_common_name_is_passed_over() {
-    // An organisation as a UniversalString, which the reader has no name for; then the common name.
+fn attributes_other_than_the_common_name_are_skipped() {
+    // An organization as a UniversalString, which the DER reader has no tag for, and then the
+    // common name.
     let subject = b"\x31\x0d\x30\x0b\x06\x03\x55\x04\x0a\x1c\x04\0\0\0o\x31\x0a\x30\x08\x06\x03\x55\x04\x03\x0c\x01n";
     let der = der("kubeadm-server.crt");
     let read = Certificate { subject, ..Certificate::parse(&der).unwrap() };
@@ -280,12 +281,12 @@ fn what_is_no_common_name_is_passed_over() {
 
 proptest! {
     #[test]
-    fn bytes_that_are_no_certificate_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn random_bytes_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         prop_assert!(Certificate::parse(&bytes).is_err());
     }
 
     #[test]
-    fn damage_never_panics(at in 0usize..600, byte in any::<u8>(), cut in 0usize..600) {
+    fn corrupt_certificates_never_cause_a_panic(at in 0usize..600, byte in any::<u8>(), cut in 0usize..600) {
         for name in ["p521-server.crt", "etcd-auto.crt", "v1-client.crt"] {
             let mut bytes = der(name).to_vec();
             let at = at % bytes.len();
