@@ -1,4 +1,4 @@
-//! Opening connections to peers.
+//! Opens connections to peers.
 
 use std::{
     future::{Future, poll_fn},
@@ -21,25 +21,26 @@ pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// A connection of any kind.
 pub type BoxIo = Box<dyn Io>;
 
-/// A connection being opened.
 pub type Dialing<'a> = Pin<Box<dyn Future<Output = io::Result<BoxIo>> + Send + 'a>>;
 
-/// Opens connections to peers. A [`tls::Connector`] does; tests put faults in between.
+/// Opens connections to peers. [`tls::Connector`] implements it, and tests wrap that to inject
+/// faults.
 ///
-/// TCP connections have no delay (`TCP_NODELAY`) and keepalive. An attempt ends by itself: etcd
-/// gives one second and an election timeout to connect and ten seconds to the TLS handshake.
+/// TCP connections must have `TCP_NODELAY` and keepalive enabled, and an attempt must time out.
+/// etcd allows one second plus an election timeout for connecting, and ten seconds for the TLS
+/// handshake.
 pub trait Dial: Send + Sync + 'static {
     /// Connects to `url`, handshake included.
     fn dial<'a>(&'a self, url: &'a PeerUrl) -> Dialing<'a>;
 }
 
-/// Connects to `url`, and while that stands still again beside it every `fresh`: something on the way may
-/// have taken the first bytes and lost them. Nobody sends them again, not even once the way is
-/// good, and a handshake waits for its answer for many seconds. The first attempt keeps its full
-/// time, for members that are merely slow.
+/// Connects to `url`. While the first attempt is pending, it is raced with a new one every `fresh`.
+///
+/// A middlebox may acknowledge the first bytes and then lose them. They are never retransmitted,
+/// even after the network recovers, so the handshake would wait for its full timeout. The first
+/// attempt is not cancelled, because the peer may merely be slow.
 pub(crate) async fn dial(dial: &dyn Dial, url: &PeerUrl, fresh: Duration) -> io::Result<BoxIo> {
     let mut first = dial.dial(url);
     let mut other: Option<Dialing<'_>> = None;
@@ -54,7 +55,7 @@ pub(crate) async fn dial(dial: &dyn Dial, url: &PeerUrl, fresh: Duration) -> io:
         }
         match other.as_mut().map(|other| other.as_mut().poll(cx)) {
             Some(Poll::Ready(Ok(opened))) => return Poll::Ready(Ok(opened)),
-            // Why is told by the first attempt.
+            // Only the first attempt's error is reported.
             Some(Poll::Ready(Err(_))) => other = None,
             Some(Poll::Pending) | None => {}
         }
@@ -84,7 +85,7 @@ mod tests {
     use super::*;
     use crate::url::parse_urls;
 
-    /// Attempts: each ends as the list says, after so many seconds.
+    /// A dialer with a scripted duration in seconds and outcome for each attempt.
     struct Attempts {
         ends: Vec<(u64, bool)>,
         made: AtomicUsize,
@@ -97,13 +98,13 @@ mod tests {
                 sleep(Duration::from_secs(seconds)).await;
                 match good {
                     true => Ok(Box::new(tokio::io::empty()) as BoxIo),
-                    false => Err(io::Error::other("no answer")),
+                    false => Err(io::Error::other("no response")),
                 }
             })
         }
     }
 
-    /// How long it takes, whether it succeeds, and how many attempts it makes.
+    /// Returns the elapsed seconds, whether dialing succeeded, and the number of attempts.
     async fn dialed(ends: &[(u64, bool)]) -> (u64, bool, usize) {
         let url = parse_urls(&["https://127.0.0.1:1".to_owned()]).unwrap().remove(0);
         let attempts = Attempts { ends: ends.to_vec(), made: AtomicUsize::new(0) };
@@ -113,15 +114,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn fresh_attempts_overtake_one_that_stands_still() {
+    async fn new_attempts_overtake_a_stalled_one() {
         assert_eq!(dialed(&[(0, true)]).await, (0, true, 1));
-        // The way is good again after three seconds.
+        // The network recovers after three seconds.
         let lost = (10, false);
         assert_eq!(dialed(&[lost, lost, lost, (0, true)]).await, (3, true, 4));
-        // A slow member is waited for.
+        // The first attempt to a slow peer is not cancelled.
         let slow = (4, true);
         assert_eq!(dialed(&[slow; 5]).await, (4, true, 4));
-        // Attempts that fail at once are not counted against the first.
+        // Later attempts that fail do not decide the result.
         assert!(!dialed(&[(2, false), (0, false), (0, false)]).await.1);
     }
 }

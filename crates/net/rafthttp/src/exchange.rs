@@ -1,4 +1,5 @@
-//! Requests to a peer over one HTTP/1.1 connection, with the peer protocol's limits and errors.
+//! Sends requests to a peer over one HTTP/1.1 connection, with the peer protocol's limits and
+//! errors.
 
 use std::{io, time::Duration};
 
@@ -9,8 +10,8 @@ use hyper::body::Incoming;
 
 use crate::{config::Config, dial::dial, io::WriteDeadline, url::PeerUrl};
 
-/// The largest body that is read of an answer which is not a stream.
-pub(crate) const ANSWER_BYTES_MAX: usize = 64 * 1024;
+/// The size limit of a response body that is not a stream.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 /// An open connection to a peer.
 pub(crate) struct Exchange(Connection);
@@ -26,7 +27,7 @@ pub(crate) enum ExchangeError {
     TimedOut(&'static str),
 }
 
-/// An HTTP error with what caused it: hyper's own text names only the kind.
+/// Formats a hyper error with its cause, because its own text names only the kind.
 fn describe(error: &hyper::Error) -> String {
     match std::error::Error::source(error) {
         Some(source) => format!("{error}: {source}"),
@@ -34,7 +35,7 @@ fn describe(error: &hyper::Error) -> String {
     }
 }
 
-/// Waits no longer than `limit`; `what` says for what in the error.
+/// Runs `work` with a timeout. `what` names the operation in the error.
 pub(crate) async fn within<T, E: Into<ExchangeError>>(
     limit: Duration,
     what: &'static str,
@@ -47,13 +48,12 @@ pub(crate) async fn within<T, E: Into<ExchangeError>>(
 }
 
 impl Exchange {
-    /// Connects to `url`.
     pub(crate) async fn open(config: &Config, url: &PeerUrl) -> Result<Exchange, ExchangeError> {
-        Exchange::open_patient(config, url, config.timing.stalled).await
+        Exchange::open_with_timeout(config, url, config.timing.stalled).await
     }
 
-    /// Connects to `url`; a write may wait for `stalled`.
-    pub(crate) async fn open_patient(
+    /// Connects to `url`, with `stalled` as the write timeout.
+    pub(crate) async fn open_with_timeout(
         config: &Config,
         url: &PeerUrl,
         stalled: Duration,
@@ -62,7 +62,7 @@ impl Exchange {
         Ok(Exchange(Connection::over(Box::new(WriteDeadline::new(io, stalled))).await?))
     }
 
-    /// Sends `request` and waits for the head of the answer.
+    /// Sends `request` and waits for the response headers.
     pub(crate) async fn send(
         &mut self,
         request: Request<Body>,
@@ -79,7 +79,7 @@ impl Exchange {
         Ok(self.0.try_send(request).await?)
     }
 
-    /// The next bytes of a body; `None` at its end.
+    /// Returns the next chunk of a body, or `None` at its end.
     pub(crate) async fn chunk(
         &mut self,
         body: &mut Incoming,
@@ -87,9 +87,9 @@ impl Exchange {
         Some(self.0.chunk(body).await?.map_err(Into::into))
     }
 
-    /// The whole body of an answer, cut off where it is too long to be one of a member.
+    /// Reads a whole response body, and fails if it exceeds the size limit.
     pub(crate) async fn collect(&mut self, body: Incoming) -> Result<Bytes, ExchangeError> {
-        self.0.collect(body, ANSWER_BYTES_MAX).await.map_err(|error| match error {
+        self.0.collect(body, RESPONSE_BYTES_MAX).await.map_err(|error| match error {
             BodyError::Http(error) => error.into(),
             BodyError::TooLong(_) => io::Error::new(
                 io::ErrorKind::InvalidData,
@@ -99,20 +99,19 @@ impl Exchange {
         })
     }
 
-    /// True when the connection can take another request, as far as one can tell without asking.
+    /// Returns whether the connection still appears to be open for another request.
     pub(crate) fn is_reusable(&self) -> bool {
         self.0.is_reusable()
     }
 }
 
-/// A request to `url` with the path and body given.
 pub(crate) fn request(
     method: http::Method,
     url: &PeerUrl,
     path: &str,
     body: Body,
 ) -> Result<Request<Body>, ExchangeError> {
-    // A Unix socket has no host; Go sends its path, which is no valid header.
+    // Go sends the socket's path as the host, but that is not a valid header value.
     let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
     Request::builder()
         .method(method)

@@ -1,4 +1,5 @@
-//! The headers by which members know each other (`docs/internals/spec/http.md`, section 4.1).
+//! The HTTP headers that identify members to each other (`docs/internals/spec/http.md`, section
+//! 4.1).
 
 use api::ids::{ClusterId, MemberId};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -8,30 +9,26 @@ use crate::{
     version::{self, Version, Versions},
 };
 
-/// The cluster, in requests and answers.
 pub const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
 /// The member that sends a request.
 pub const SERVER_FROM: HeaderName = HeaderName::from_static("x-server-from");
-/// The version of who sends.
+/// The sender's version.
 pub const SERVER_VERSION: HeaderName = HeaderName::from_static("x-server-version");
-/// The oldest cluster version of who sends.
+/// The oldest cluster version that the sender supports.
 pub const MIN_CLUSTER_VERSION: HeaderName = HeaderName::from_static("x-min-cluster-version");
-/// The member that a stream is asked of.
+/// The member from which a stream is requested.
 pub const RAFT_TO: HeaderName = HeaderName::from_static("x-raft-to");
-/// The peer URLs of who sends.
 pub const PEER_URLS: HeaderName = HeaderName::from_static("x-peerurls");
 
-/// A value made of hex digits, versions or checked URLs.
 fn value(text: &str) -> Option<HeaderValue> {
     HeaderValue::from_str(text).ok()
 }
 
-/// An id in hex.
 pub(crate) fn id_value(id: u64) -> HeaderValue {
     value(&format!("{id:x}")).expect("hex digits are a header value")
 }
 
-/// What every raft request carries.
+/// Adds the headers that every Raft request carries.
 pub(crate) fn of_request(config: &Config, headers: &mut HeaderMap) {
     headers.insert(SERVER_FROM, id_value(config.member.0));
     headers.insert(CLUSTER_ID, id_value(config.cluster.0));
@@ -49,36 +46,36 @@ pub(crate) fn of_request(config: &Config, headers: &mut HeaderMap) {
     }
 }
 
-/// A header as text, empty when it is absent or not text.
+/// Returns a header's value, or an empty string if it is absent or not ASCII.
 pub(crate) fn text(headers: &HeaderMap, name: &HeaderName) -> String {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned()
 }
 
-/// A member id in hex, as Go reads it.
+/// Parses a hexadecimal member ID as Go does.
 pub(crate) fn parse_id(text: &str) -> Option<MemberId> {
     let digits = text.bytes().all(|byte| byte.is_ascii_hexdigit());
     digits.then(|| u64::from_str_radix(text, 16).ok()).flatten().map(MemberId)
 }
 
-/// The version in a header; [`version::UNSAID`] without one, `None` when it is no version.
+/// Parses a version header, which defaults to [`version::WITHOUT_HEADER`]. Returns `None` if it is
+/// invalid.
 pub(crate) fn version(headers: &HeaderMap, name: &HeaderName) -> Option<Version> {
     let text = text(headers, name);
-    Version::parse(if text.is_empty() { version::UNSAID } else { &text })
+    Version::parse(if text.is_empty() { version::WITHOUT_HEADER } else { &text })
 }
 
-/// The peer URLs that a request names, with who sent it.
+/// Returns the ID and the peer URLs of a request's sender.
 pub(crate) fn sender(headers: &HeaderMap) -> Option<(MemberId, Vec<String>)> {
     let from = parse_id(&text(headers, &SERVER_FROM))?;
     Some((from, peer_urls(headers)?))
 }
 
-/// The peer URLs of who sends a request.
 pub(crate) fn peer_urls(headers: &HeaderMap) -> Option<Vec<String>> {
     let urls = text(headers, &PEER_URLS);
     (!urls.is_empty()).then(|| urls.split(',').map(str::to_owned).collect())
 }
 
-/// True when a request names this cluster. The texts are compared, as etcd does.
+/// Returns whether a request is for this cluster. Like etcd, it compares the IDs as strings.
 pub(crate) fn names_cluster(headers: &HeaderMap, cluster: ClusterId) -> bool {
     text(headers, &CLUSTER_ID) == format!("{cluster}")
 }

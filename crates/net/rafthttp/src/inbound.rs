@@ -1,4 +1,4 @@
-//! What every message from a peer goes through before the member sees it.
+//! Validates the messages that arrive from peers, and passes them to the member.
 
 use std::sync::Arc;
 
@@ -7,30 +7,26 @@ use api::{
     raftpb::{Message, MessageType},
 };
 
-use crate::{codec::is_link_heartbeat, quiet::Quiet, sink::Sink, stats::Stats};
+use crate::{codec::is_link_heartbeat, log_limiter::LogLimiter, sink::Sink, stats::Stats};
 
-/// Why a message is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Rejected {
-    /// The sender was removed from the cluster.
     #[error("cannot process message from removed member")]
     FromRemoved,
-    /// The message is for another member.
     #[error("cannot process message to mismatch member")]
     ToOther,
 }
 
-/// The way of received messages to the member.
 #[derive(Clone)]
 pub(crate) struct Inbound {
     pub(crate) member: MemberId,
     pub(crate) sink: Arc<dyn Sink>,
     pub(crate) stats: Arc<Stats>,
-    pub(crate) quiet: Arc<Quiet>,
+    pub(crate) log_limiter: Arc<LogLimiter>,
 }
 
 impl Inbound {
-    /// Checks and passes on one message that was posted.
+    /// Checks and delivers a message that was posted.
     pub(crate) fn post(&self, mut message: Message) -> Result<(), Rejected> {
         self.check(&message)?;
         if is_local(message.r#type()) {
@@ -44,14 +40,15 @@ impl Inbound {
         Ok(())
     }
 
-    /// Checks and passes on what came over a stream.
+    /// Checks and delivers a batch of messages from a stream.
     pub(crate) fn stream(&self, mut batch: Vec<Message>) {
         let mut good_from = 0;
         batch.retain_mut(|message| {
             if is_link_heartbeat(message) || is_local(message.r#type()) {
                 return false;
             }
-            // All messages of a batch come from one member, as a rule.
+            // A batch normally has a single sender, so the check is repeated only if the sender
+            // changes.
             if good_from != message.from || message.to != self.member.0 {
                 if let Err(error) = self.check(message) {
                     tracing::debug!(%error, "failed to process Raft message");
@@ -70,11 +67,11 @@ impl Inbound {
         }
     }
 
-    /// Whether the message comes from a member and is for this one.
+    /// Rejects a message that is from a removed member or is addressed to another member.
     pub(crate) fn check(&self, message: &Message) -> Result<(), Rejected> {
         let from = MemberId(message.from);
         if self.sink.is_removed(from) {
-            if self.quiet.may_log() {
+            if self.log_limiter.may_log() {
                 tracing::warn!(
                     "local-member-id" = %self.member,
                     "removed-member-id" = %from,
@@ -84,7 +81,7 @@ impl Inbound {
             return Err(Rejected::FromRemoved);
         }
         if message.to != self.member.0 {
-            if self.quiet.may_log() {
+            if self.log_limiter.may_log() {
                 tracing::warn!(
                     "local-member-id" = %self.member,
                     "mismatch-member-id" = %MemberId(message.to),
@@ -99,7 +96,7 @@ impl Inbound {
     fn dropped(&self, from: MemberId, kind: MessageType, count: usize) {
         let failures = &self.stats.peer(from).received_failures;
         failures.add(count as u64);
-        if self.quiet.may_log() {
+        if self.log_limiter.may_log() {
             tracing::warn!(
                 "message-type" = kind.as_str_name(),
                 "local-member-id" = %self.member,
@@ -118,7 +115,8 @@ fn normalize(message: &mut Message) {
     }
 }
 
-/// Messages that raft makes for itself: from another member they are taken and ignored.
+/// Returns whether Raft uses this message type only internally. Such messages from peers are
+/// ignored.
 fn is_local(kind: MessageType) -> bool {
     use MessageType::*;
     matches!(

@@ -1,7 +1,7 @@
-//! A connection whose writes must make progress.
+//! Adds a write timeout to a connection.
 //!
-//! A peer that stops reading is found by the kernel after many minutes only. etcd sets a deadline
-//! on each write; here the timer is armed only while a write waits.
+//! The kernel takes many minutes to notice a peer that has stopped reading. etcd sets a deadline on
+//! every write, whereas this starts a timer only when a write has to wait.
 
 use std::{
     future::Future,
@@ -16,7 +16,7 @@ use tokio::{
     time::Sleep,
 };
 
-/// A connection that fails with `TimedOut` when a write makes no progress for a while.
+/// A connection whose writes fail with `TimedOut` if they make no progress for `limit`.
 #[derive(Debug)]
 pub struct WriteDeadline<S> {
     inner: S,
@@ -25,7 +25,6 @@ pub struct WriteDeadline<S> {
 }
 
 impl<S> WriteDeadline<S> {
-    /// Wraps `inner`; each write may wait for `limit`.
     pub fn new(inner: S, limit: Duration) -> WriteDeadline<S> {
         WriteDeadline { inner, limit, waiting: None }
     }
@@ -108,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn progress_starts_the_time_again() {
+    async fn progress_resets_the_timeout() {
         let (near, mut far) = tokio::io::duplex(8);
         let mut near = WriteDeadline::new(near, Duration::from_secs(5));
         let reader = tokio::spawn(async move {

@@ -1,14 +1,17 @@
-//! The peer protocol of etcd ("rafthttp"): how the messages of raft and whole stores get from one
-//! member to another.
+//! etcd's peer protocol ("rafthttp"), which carries Raft messages and snapshots between members.
 //!
-//! [`codec`] is pure: frames in and out of byte buffers. [`Transport`] holds the peers: each member
-//! dials two long-lived GET requests to each other one, over which the *dialled* side writes its
-//! messages; without them messages are posted one by one; a store goes as one POST of its own.
-//! [`Transport::serve`] is the server side of all three. [`Sink`] is the member behind it.
+//! [`Transport`] manages the peers, and has three ways to reach one:
+//! - **Streams.** Each member sends two long-lived GET requests to every peer, and the *peer*
+//!   writes its messages into the response bodies.
+//! - **The pipeline.** While there is no stream, each message is sent in its own POST request.
+//! - **Snapshots** are each sent in one POST request.
 //!
-//! **Invariants:** sending never blocks; every queue has a limit named in [`config`]; whatever a
-//! peer sends, memory grows only with bytes that really came, up to the limit of a message.
-//! Messages may be lost or, between two ways, overtake each other: raft expects no better.
+//! [`Transport::serve`] is the server side of all three, and passes what it receives to the
+//! member's [`Sink`]. [`codec`] implements the framing, without I/O.
+//!
+//! **Invariants:** sending never blocks, and every queue has a limit in [`config`]. Memory use
+//! grows only with the bytes actually received, up to the size limit of a message. Messages may be
+//! lost, or reordered between connections, which Raft tolerates.
 
 #![forbid(unsafe_code)]
 
@@ -22,12 +25,12 @@ pub mod headers;
 mod inbound;
 pub mod io;
 mod listener;
+mod log_limiter;
 mod outbox;
 mod peer;
 mod pipeline;
 mod post;
 mod probe;
-mod quiet;
 mod reader;
 pub mod sink;
 mod snapshot;

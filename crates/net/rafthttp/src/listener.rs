@@ -1,4 +1,4 @@
-//! Serving one accepted connection of a peer listener: HTTP/1.1 with the deadlines of etcd's.
+//! Serves one connection of a peer listener, with HTTP/1.1 and etcd's timeouts.
 
 use std::{convert::Infallible, future::Future, time::Duration};
 
@@ -14,13 +14,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::io::WriteDeadline;
 
-/// Serves requests on `stream` until the peer closes it, is idle or takes no bytes for `stalled`,
-/// or `shutdown` completes; then requests under way are finished (streams end when the transport
-/// is stopped).
+/// Serves requests on `stream` until the peer closes it, is idle or stops reading for `stalled`, or
+/// `shutdown` completes. On shutdown, requests in progress are finished. Streams finish only when
+/// the transport is stopped.
 pub async fn serve_connection<S, F, A, B>(
     stream: S,
     stalled: Duration,
-    answer: F,
+    handler: F,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), hyper::Error>
 where
@@ -32,8 +32,8 @@ where
 {
     let io = TokioIo::new(WriteDeadline::new(stream, stalled));
     let service = service_fn(|request| {
-        let answering = answer(request);
-        async move { Ok::<_, Infallible>(answering.await) }
+        let response = handler(request);
+        async move { Ok::<_, Infallible>(response.await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -1,21 +1,19 @@
-//! Log lines that a misconfigured or overloaded peer would repeat many times a second.
+//! Rate-limits log lines that a misconfigured or overloaded peer would cause many times a second.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The least time between two lines.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Lets one line through, then none for a while.
 #[derive(Debug, Default)]
-pub(crate) struct Quiet {
+pub(crate) struct LogLimiter {
     last: Mutex<Option<Instant>>,
 }
 
-impl Quiet {
-    /// True when a line is due; it counts as written.
+impl LogLimiter {
+    /// Returns `true` at most once per [`INTERVAL`].
     pub(crate) fn may_log(&self) -> bool {
         let mut last = self.last.lock();
         let due = last.is_none_or(|last| last.elapsed() >= INTERVAL);
@@ -31,11 +29,11 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn one_line_of_many() {
-        let quiet = Quiet::default();
-        assert!(quiet.may_log());
-        assert!((0..1000).all(|_| !quiet.may_log()));
+    async fn one_line_is_allowed_per_interval() {
+        let log_limiter = LogLimiter::default();
+        assert!(log_limiter.may_log());
+        assert!((0..1000).all(|_| !log_limiter.may_log()));
         tokio::time::advance(INTERVAL).await;
-        assert!(quiet.may_log() && !quiet.may_log());
+        assert!(log_limiter.may_log() && !log_limiter.may_log());
     }
 }

@@ -1,10 +1,11 @@
-//! Messages that wait for one stream of one peer, and the response body that writes them.
+//! The queue of messages for one stream to a peer, and the response body that writes them.
 //!
-//! The peer dials, so that the stream is the body of a response: the connection's own task asks it
-//! for bytes. Sending pushes into the queue and wakes that task, or polls it directly (`direct.rs`).
-//! All messages that wait by then leave in one write.
+//! The peer opens the connection, so the stream is a response body that the connection's task
+//! polls. Sending pushes a message into the queue and wakes that task, or polls it directly
+//! (`direct.rs`). All messages queued by then go out in one write.
 //!
-//! **Invariant:** at most one body writes for an outbox; a newer one makes the older end.
+//! **Invariant:** an outbox has at most one active body. Attaching a new one closes the previous
+//! one.
 
 use std::{
     collections::VecDeque,
@@ -13,10 +14,9 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, Waker},
-    time::Duration,
 };
 
-use api::{ids::MemberId, raftpb::Message};
+use api::raftpb::Message;
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use parking_lot::{Mutex, MutexGuard};
@@ -25,24 +25,18 @@ use tokio::time::{Instant, Sleep};
 use crate::{
     codec::{MsgAppV2Encoder, Output, encode_message, link_heartbeat},
     config::STREAM_MESSAGES_MAX,
-    sink::Sink,
-    stats::PeerStats,
-    status::{Failure, Status},
+    pipeline::Pipe,
+    status::Failure,
     stream::StreamKind,
 };
 
-/// Bytes encoded at once: what has been encoded is a copy, what waits is shared with the log.
+/// The most bytes to encode at once. Encoding copies entries, whereas queued ones are shared with
+/// the Raft log.
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// The queue of one stream.
 pub(crate) struct Outbox {
     kind: StreamKind,
-    peer: MemberId,
-    status: Arc<Status>,
-    stats: Arc<PeerStats>,
-    sink: Arc<dyn Sink>,
-    link_heartbeat: Duration,
-    bytes_max: usize,
+    pipe: Pipe,
     state: Mutex<State>,
 }
 
@@ -51,38 +45,28 @@ struct State {
     queue: VecDeque<Message>,
     /// Bytes of the entries in the queue.
     bytes: usize,
-    /// The body that writes, counted from 1.
+    /// The number of the active body, starting at 1.
     generation: u64,
     attached: bool,
     stopped: bool,
     waker: Option<Waker>,
 }
 
-/// What became of a message.
 pub(crate) enum Pushed {
-    /// It waits; the waker is to be woken when all messages are pushed.
+    /// The message is queued. The caller must wake the waker after pushing its whole batch.
     Queued(Option<Waker>),
-    /// No stream: it has to go another way.
+    /// No stream is attached, so the message must be sent another way.
     Detached,
     /// The stream does not keep up.
     Full,
 }
 
 impl Outbox {
-    pub(crate) fn new(
-        kind: StreamKind,
-        peer: MemberId,
-        status: Arc<Status>,
-        stats: Arc<PeerStats>,
-        sink: Arc<dyn Sink>,
-        link_heartbeat: Duration,
-        bytes_max: usize,
-    ) -> Outbox {
-        let state = Mutex::default();
-        Outbox { kind, peer, status, stats, sink, link_heartbeat, bytes_max, state }
+    pub(crate) fn new(kind: StreamKind, pipe: Pipe) -> Outbox {
+        Outbox { kind, pipe, state: Mutex::default() }
     }
 
-    /// Its name in etcd's log of dropped messages.
+    /// Returns the name that etcd uses when it logs a dropped message.
     pub(crate) fn name(&self) -> &'static str {
         match self.kind {
             StreamKind::MsgAppV2 => "streamMsgAppV2",
@@ -94,14 +78,15 @@ impl Outbox {
         self.state.lock().attached
     }
 
-    /// Takes the message if a stream is there and keeps up.
+    /// Takes the message if a stream is attached and its queue has capacity.
     pub(crate) fn push(&self, message: &mut Option<Message>) -> Pushed {
         let bytes = message.as_ref().map_or(0, payload_bytes);
         let mut state = self.state.lock();
         if !state.attached {
             return Pushed::Detached;
         }
-        let full = state.bytes + bytes > self.bytes_max && !state.queue.is_empty();
+        let full =
+            state.bytes + bytes > self.pipe.config.stream_bytes_max && !state.queue.is_empty();
         if full || state.queue.len() >= STREAM_MESSAGES_MAX {
             return Pushed::Full;
         }
@@ -110,7 +95,8 @@ impl Outbox {
         Pushed::Queued(state.waker.take())
     }
 
-    /// Makes a body that writes what is pushed from now on. `None` once the peer is stopped.
+    /// Returns a new body that writes the messages pushed from now on, or `None` if the outbox is
+    /// stopped.
     pub(crate) fn attach(self: &Arc<Self>) -> Option<StreamBody> {
         let mut state = self.state.lock();
         if state.stopped {
@@ -120,17 +106,17 @@ impl Outbox {
         let generation = state.generation;
         let replaced = std::mem::replace(&mut state.attached, true);
         self.close(state, replaced);
-        self.status.activate();
+        self.pipe.status.activate();
         let kind = self.kind.as_str();
         tracing::info!(
             "stream-writer-type" = kind,
-            "remote-peer-id" = %self.peer,
+            "remote-peer-id" = %self.pipe.peer,
             "established TCP streaming connection with remote peer"
         );
         Some(StreamBody::new(self.clone(), generation))
     }
 
-    /// Ends the stream for good.
+    /// Closes the stream permanently.
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.stopped = true;
@@ -138,7 +124,7 @@ impl Outbox {
         self.close(state, attached);
     }
 
-    /// Drops what waits for the stream before; `is_open`: there was one.
+    /// Drops the messages queued for the previous stream. `is_open` is whether there was one.
     fn close(&self, mut state: MutexGuard<'_, State>, is_open: bool) {
         let lost = state.drop_queue();
         let waker = state.waker.take();
@@ -149,7 +135,7 @@ impl Outbox {
         self.finish(lost, waker);
     }
 
-    /// The connection of body `generation` is gone.
+    /// Handles the loss of the connection of body `generation`.
     fn detach(&self, generation: u64) {
         let mut state = self.state.lock();
         if state.generation != generation || !state.attached {
@@ -159,15 +145,15 @@ impl Outbox {
         let lost = state.drop_queue();
         drop(state);
         let failure = Failure { action: "write", source: self.kind.as_str() };
-        self.status.deactivate(failure, &"connection closed");
-        self.stats.sent_failures.add(1);
+        self.pipe.status.deactivate(failure, &"connection closed");
+        self.pipe.stats.sent_failures.add(1);
         self.warn("lost TCP streaming connection with remote peer");
         self.finish(lost, None);
     }
 
     fn finish(&self, lost: bool, waker: Option<Waker>) {
         if lost {
-            self.sink.unreachable(self.peer);
+            self.pipe.sink.unreachable(self.pipe.peer);
         }
         if let Some(waker) = waker {
             waker.wake();
@@ -176,10 +162,11 @@ impl Outbox {
 
     fn warn(&self, text: &'static str) {
         let kind = self.kind.as_str();
-        tracing::warn!("stream-writer-type" = kind, "remote-peer-id" = %self.peer, "{text}");
+        tracing::warn!("stream-writer-type" = kind, "remote-peer-id" = %self.pipe.peer, "{text}");
     }
 
-    /// Moves messages out for body `generation`; `false` when it has to end.
+    /// Moves a batch of messages into `into`. Returns `false` if body `generation` is no longer the
+    /// active one.
     fn drain(&self, generation: u64, into: &mut Vec<Message>, cx: &Context<'_>) -> bool {
         let mut state = self.state.lock();
         if state.generation != generation || !state.attached {
@@ -201,7 +188,7 @@ impl Outbox {
 }
 
 impl State {
-    /// Drops what waits; true if anything did.
+    /// Clears the queue, and returns whether it had any messages.
     fn drop_queue(&mut self) -> bool {
         self.bytes = 0;
         let lost = !self.queue.is_empty();
@@ -210,14 +197,13 @@ impl State {
     }
 }
 
-/// What a message keeps in memory beyond itself.
+/// Returns the heap memory of a message.
 pub(crate) fn payload_bytes(message: &Message) -> usize {
     let entries: usize =
         message.entries.iter().map(|entry| entry.data.len() + size_of_val(entry)).sum();
     entries + message.context.len()
 }
 
-/// Frames of one connection.
 enum Encoder {
     MsgAppV2(MsgAppV2Encoder),
     Message,
@@ -232,8 +218,8 @@ impl Encoder {
     }
 }
 
-/// The body of a stream's response: writes what its outbox holds until the connection or the peer
-/// ends.
+/// The response body of a stream. It writes the outbox's messages until the connection closes or
+/// the peer is removed.
 pub(crate) struct StreamBody {
     outbox: Arc<Outbox>,
     generation: u64,
@@ -251,7 +237,7 @@ impl StreamBody {
             StreamKind::MsgAppV2 => Encoder::MsgAppV2(MsgAppV2Encoder::new()),
             StreamKind::Message => Encoder::Message,
         };
-        let timer = Box::pin(tokio::time::sleep(outbox.link_heartbeat));
+        let timer = Box::pin(tokio::time::sleep(outbox.pipe.config.timing.link_heartbeat));
         let (out, batch, written) = (Output::new(), Vec::new(), Instant::now());
         StreamBody { outbox, generation, encoder, out, batch, timer, written }
     }
@@ -261,13 +247,13 @@ impl StreamBody {
             self.encoder.encode(&message, &mut self.out);
         }
         self.written = Instant::now();
-        self.outbox.stats.sent_bytes.add(self.out.len() as u64);
+        self.outbox.pipe.stats.sent_bytes.add(self.out.len() as u64);
     }
 
-    /// Adds a link heartbeat if nothing was written for long; leaves the timer set.
+    /// Encodes a link heartbeat if the stream has been idle, and rearms the timer.
     fn keep_alive(&mut self, cx: &mut Context<'_>) {
         while self.timer.as_mut().poll(cx).is_ready() {
-            let interval = self.outbox.link_heartbeat;
+            let interval = self.outbox.pipe.config.timing.link_heartbeat;
             let now = Instant::now();
             if self.written + interval <= now {
                 self.batch.push(link_heartbeat());

@@ -1,4 +1,5 @@
-//! One other member: its streams, its pipeline, its probes; and a remote, which is a pipeline only.
+//! The connections to one other member. A [`Peer`] has streams, a pipeline and probers, and a
+//! [`Remote`] has only a pipeline.
 
 use std::{
     sync::{
@@ -20,10 +21,10 @@ use crate::{
     config::Config,
     direct::direct,
     inbound::Inbound,
+    log_limiter::LogLimiter,
     outbox::{Outbox, Pushed, StreamBody},
     pipeline::{Pipe, Pipeline},
     probe::{Kind, Prober},
-    quiet::Quiet,
     reader::Reader,
     snapshot::{SnapshotBody, Transfer},
     status::Status,
@@ -31,7 +32,7 @@ use crate::{
     url::{PeerUrl, Picker},
 };
 
-/// A member of the cluster. Dropping it ends what it runs.
+/// A member of the cluster. Dropping it stops its tasks.
 pub(crate) struct Peer {
     pipe: Pipe,
     msgapp: Arc<Outbox>,
@@ -43,7 +44,6 @@ pub(crate) struct Peer {
     transfers: Mutex<JoinSet<()>>,
 }
 
-/// What a connection to a member needs, whether it is a peer or a remote.
 fn pipe(id: MemberId, urls: Vec<PeerUrl>, config: &Arc<Config>, inbound: &Inbound) -> Pipe {
     let stats = inbound.stats.peer(id);
     Pipe {
@@ -53,7 +53,7 @@ fn pipe(id: MemberId, urls: Vec<PeerUrl>, config: &Arc<Config>, inbound: &Inboun
         status: Arc::new(Status::new(id, stats.clone())),
         stats,
         sink: inbound.sink.clone(),
-        quiet: Arc::default(),
+        log_limiter: Arc::default(),
     }
 }
 
@@ -77,14 +77,14 @@ impl Peer {
                 status: pipe.status.clone(),
                 stats: pipe.stats.clone(),
                 inbound: inbound.clone(),
-                quiet: Quiet::default(),
+                log_limiter: LogLimiter::default(),
                 paused: paused.clone(),
             };
             readers.spawn_on(direct(reader.run()), &config.runtime);
         }
         let peer = Peer {
-            msgapp: outbox(StreamKind::MsgAppV2, &pipe),
-            message: outbox(StreamKind::Message, &pipe),
+            msgapp: Arc::new(Outbox::new(StreamKind::MsgAppV2, pipe.clone())),
+            message: Arc::new(Outbox::new(StreamKind::Message, pipe.clone())),
             pipeline: Pipeline::start(&pipe),
             paused,
             _readers: readers,
@@ -132,8 +132,8 @@ impl Peer {
         self.paused.store(paused, Relaxed);
     }
 
-    /// Sends a message by the best way there is. What waits for a stream is written once the waker
-    /// in `wakers` is woken.
+    /// Sends a message over a stream if one is attached, and otherwise through the pipeline. The
+    /// caller must wake `wakers` for queued messages to be written.
     pub(crate) fn send(&self, message: Message, wakers: &mut Vec<Waker>) {
         if self.paused.load(Relaxed) {
             return;
@@ -145,12 +145,12 @@ impl Peer {
             MessageType::MsgApp => &[&self.msgapp, &self.message],
             _ => &[&self.message],
         };
-        let mut way = "pipeline";
+        let mut route = "pipeline";
         for stream in streams {
             match stream.push(&mut message) {
                 Pushed::Queued(waker) => return wakers.extend(waker),
                 Pushed::Full => {
-                    way = stream.name();
+                    route = stream.name();
                     message = None;
                     break;
                 }
@@ -166,12 +166,12 @@ impl Peer {
             sink.snapshot_status(*peer, false);
         }
         stats.sent_failures.add(1);
-        if self.pipe.quiet.may_log() {
+        if self.pipe.log_limiter.may_log() {
             tracing::warn!(
                 "message-type" = kind.as_str_name(),
                 "local-member-id" = %self.pipe.config.member,
                 "remote-peer-id" = %peer,
-                "remote-peer-name" = way,
+                "remote-peer-name" = route,
                 "remote-peer-active" = status.is_active(),
                 dropped = stats.sent_failures.get(),
                 "dropped internal Raft message since sending buffer is full"
@@ -196,20 +196,8 @@ impl Drop for Peer {
     }
 }
 
-fn outbox(kind: StreamKind, pipe: &Pipe) -> Arc<Outbox> {
-    Arc::new(Outbox::new(
-        kind,
-        pipe.peer,
-        pipe.status.clone(),
-        pipe.stats.clone(),
-        pipe.sink.clone(),
-        pipe.config.timing.link_heartbeat,
-        pipe.config.stream_bytes_max,
-    ))
-}
-
-/// A member that is not known to be one: it can be answered, and no more. A member which joins
-/// learns of the others this way, and they of it.
+/// A sender that is not a known member. It only has a pipeline, so that Raft can reply to it. This
+/// lets a joining member communicate before it has applied the membership changes.
 pub(crate) struct Remote {
     pipe: Pipe,
     pipeline: Pipeline,

@@ -22,8 +22,8 @@ use tokio::{
 use crate::{
     config::{Config, PIPELINE_CONNECTIONS, PIPELINE_MESSAGES_MAX},
     exchange::{Exchange, within},
-    post::{PostError, check_answer, post_request},
-    quiet::Quiet,
+    log_limiter::LogLimiter,
+    post::{PostError, check_response, post_request},
     sink::Sink,
     stats::PeerStats,
     status::{Failure, Status},
@@ -32,7 +32,7 @@ use crate::{
 
 const PATH: &str = "/raft";
 
-/// What posts to one peer need.
+/// The state that all connections to one peer share.
 #[derive(Clone)]
 pub(crate) struct Pipe {
     pub(crate) peer: MemberId,
@@ -41,10 +41,10 @@ pub(crate) struct Pipe {
     pub(crate) status: Arc<Status>,
     pub(crate) stats: Arc<PeerStats>,
     pub(crate) sink: Arc<dyn Sink>,
-    pub(crate) quiet: Arc<Quiet>,
+    pub(crate) log_limiter: Arc<LogLimiter>,
 }
 
-/// The queue of messages to post to one peer. Dropping it ends its connections.
+/// The queue of messages to post to one peer. Dropping it closes its connections.
 pub(crate) struct Pipeline {
     queue: mpsc::Sender<Message>,
     _workers: JoinSet<()>,
@@ -62,7 +62,7 @@ impl Pipeline {
         Pipeline { queue, _workers: workers }
     }
 
-    /// Queues a message; `false` when there is no room.
+    /// Queues a message. Returns `false` if the queue is full.
     pub(crate) fn push(&self, message: Message) -> bool {
         self.queue.try_send(message).is_ok()
     }
@@ -71,7 +71,7 @@ impl Pipeline {
 /// One connection of a pipeline.
 struct Worker {
     pipe: Pipe,
-    /// The connection of the last post, to which URL, and when it was last used.
+    /// The connection of the last post, with its URL and the time of its last use.
     kept: Option<(Exchange, Arc<PeerUrl>, Instant)>,
 }
 
@@ -102,7 +102,7 @@ impl Worker {
         }
     }
 
-    /// Posts to the URL in use and moves on to the next one when that fails.
+    /// Posts to the current URL, and switches to the next URL for later posts if that fails.
     async fn post(&mut self, message: Bytes) -> Result<(), PostError> {
         let url = self.pipe.picker.pick();
         let posted = self.post_to(&url, message).await;
@@ -131,7 +131,8 @@ impl Worker {
         self.finish(exchange, url, response).await
     }
 
-    /// The kept connection, unless it leads elsewhere or the peer has closed it for being idle.
+    /// Returns the kept connection, unless it is for another URL, closed, or has been idle for too
+    /// long.
     fn take_kept(&mut self, url: &PeerUrl) -> Option<Exchange> {
         let (exchange, kept_url, used) = self.kept.take()?;
         let fresh = used.elapsed() < self.pipe.config.timing.probe;
@@ -145,9 +146,9 @@ impl Worker {
         url: &Arc<PeerUrl>,
         response: Response<Incoming>,
     ) -> Result<(), PostError> {
-        let (answer, body) = response.into_parts();
+        let (head, body) = response.into_parts();
         let body = within(self.pipe.config.timing.post, "read", exchange.collect(body)).await?;
-        let checked = check_answer(&self.pipe, (url, PATH), &answer, &body);
+        let checked = check_response(&self.pipe, (url, PATH), &head, &body);
         if exchange.is_reusable() {
             self.kept = Some((exchange, url.clone(), Instant::now()));
         }

@@ -1,4 +1,4 @@
-//! Posting to a peer: what every such request carries and what its answer means.
+//! Builds POST requests to a peer, and interprets their responses.
 
 use http::{Method, Request, StatusCode, header, response};
 
@@ -11,12 +11,11 @@ use crate::{
     url::PeerUrl,
 };
 
-/// Why a posted message was not taken.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PostError {
     #[error("{0}")]
     Exchange(#[from] ExchangeError),
-    /// The peer says that this member is none any more.
+    /// The peer reports that this member has been removed from the cluster.
     #[error("the member has been permanently removed from the cluster")]
     Removed,
     #[error("incompatible version")]
@@ -31,7 +30,6 @@ pub(crate) enum PostError {
     Stopped,
 }
 
-/// A request that posts `body`.
 pub(crate) fn post_request(
     config: &Config,
     url: &PeerUrl,
@@ -46,21 +44,21 @@ pub(crate) fn post_request(
     Ok(request)
 }
 
-/// What the answer to a post says.
-pub(crate) fn check_answer(
+/// Converts the response to a POST request into a result.
+pub(crate) fn check_response(
     pipe: &Pipe,
     (url, path): (&PeerUrl, &'static str),
-    answer: &response::Parts,
+    head: &response::Parts,
     body: &[u8],
 ) -> Result<(), PostError> {
-    match answer.status {
+    match head.status {
         StatusCode::NO_CONTENT => Ok(()),
         StatusCode::FORBIDDEN => Err(PostError::Removed),
         StatusCode::PRECONDITION_FAILED => {
             let text = String::from_utf8_lossy(body);
             Err(match text.trim_end_matches('\n') {
                 "incompatible version" => {
-                    if pipe.quiet.may_log() {
+                    if pipe.log_limiter.may_log() {
                         let peer = pipe.peer;
                         tracing::error!(
                             "remote-peer-id" = %peer,
@@ -70,8 +68,8 @@ pub(crate) fn check_answer(
                     PostError::Incompatible
                 }
                 "cluster ID mismatch" => {
-                    if pipe.quiet.may_log() {
-                        let cluster = headers::text(&answer.headers, &headers::CLUSTER_ID);
+                    if pipe.log_limiter.may_log() {
+                        let cluster = headers::text(&head.headers, &headers::CLUSTER_ID);
                         tracing::error!(
                             "remote-peer-id" = %pipe.peer,
                             "remote-peer-cluster-id" = cluster,

@@ -1,4 +1,5 @@
-//! Probing a peer: round trip time, clock difference, and a warning while it does not answer.
+//! Probes a peer to measure the round-trip time and clock drift, and warns while it does not
+//! respond.
 
 use std::{
     sync::Arc,
@@ -17,17 +18,16 @@ use crate::{
     url::PeerUrl,
 };
 
-/// The path that answers probes.
 pub(crate) const PATH: &str = "/raft/probing";
-/// Weight of a new round trip time in the smoothed one.
+/// The weight of a new sample in the smoothed round-trip time.
 const WEIGHT: f64 = 0.125;
-/// A clock difference from which on a warning is due.
+/// The clock drift above which a warning is logged.
 const DRIFT_NANOS_MAX: i128 = 1_000_000_000;
 
-/// How a prober connects, by etcd's names.
+/// The two probers of each peer, named as in etcd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Keeps its connection.
+    /// Reuses its connection.
     Snapshot,
     /// Opens a connection for each probe, as streams do.
     RaftMessage,
@@ -42,7 +42,7 @@ impl Kind {
     }
 }
 
-/// An answer to a probe, and what is written as one.
+/// The body of the response to a probe.
 #[derive(serde::Deserialize, serde::Serialize)]
 pub(crate) struct Health {
     #[serde(rename = "OK")]
@@ -52,19 +52,17 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// The answer of a member that runs.
-    pub(crate) fn of_now() -> Health {
+    pub(crate) fn current() -> Health {
         Health { ok: true, now: moment::format(now()) }
     }
 }
 
-/// Nanoseconds since 1970 by this machine's clock.
+/// Returns the current time in Unix nanoseconds.
 fn now() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// Probes one peer in one way.
 pub(crate) struct Prober {
     kind: Kind,
     peer: MemberId,
@@ -73,13 +71,12 @@ pub(crate) struct Prober {
     stats: Arc<PeerStats>,
     at: usize,
     kept: Option<Exchange>,
-    found: Found,
+    results: Results,
 }
 
-/// What the probes found so far.
 #[derive(Debug, Default)]
-struct Found {
-    /// The smoothed round trip time, once a probe was answered.
+struct Results {
+    /// The smoothed round-trip time, once a probe has succeeded.
     round_trip: Option<Duration>,
     clock_difference_nanos: i128,
     healthy: bool,
@@ -94,10 +91,10 @@ impl Prober {
         urls: Vec<PeerUrl>,
         stats: Arc<PeerStats>,
     ) -> Prober {
-        Prober { kind, peer, config, urls, stats, at: 0, kept: None, found: Found::default() }
+        Prober { kind, peer, config, urls, stats, at: 0, kept: None, results: Results::default() }
     }
 
-    /// Probes until the task is ended.
+    /// Probes until the task is aborted.
     pub(crate) async fn run(mut self) {
         let timing = self.config.timing.clone();
         let mut ticks = interval_at(Instant::now() + timing.probe, timing.probe);
@@ -109,7 +106,7 @@ impl Prober {
                 biased;
                 () = &mut report => {
                     self.report();
-                    let healthy = self.found.healthy;
+                    let healthy = self.results.healthy;
                     let next = if healthy {
                         timing.probe_report_healthy
                     } else {
@@ -124,23 +121,23 @@ impl Prober {
 
     async fn probe(&mut self) {
         let started = Instant::now();
-        let asked = self.ask().await;
-        match asked {
-            Ok(Some(there)) => self.found.success(started.elapsed(), there),
+        let result = self.request_time().await;
+        match result {
+            Ok(Some(peer_time)) => self.results.success(started.elapsed(), peer_time),
             Ok(None) => self.failure("the peer did not report itself as healthy".to_owned()),
             Err(error) => self.failure(error.to_string()),
         }
     }
 
     fn failure(&mut self, error: String) {
-        self.found.healthy = false;
-        self.found.error = Some(error);
+        self.results.healthy = false;
+        self.results.error = Some(error);
         self.at = (self.at + 1) % self.urls.len();
         self.kept = None;
     }
 
-    /// The time that the peer's clock shows; `None` when its answer is no such thing.
-    async fn ask(&mut self) -> Result<Option<i128>, ExchangeError> {
+    /// Sends a probe and returns the peer's time, or `None` if the response is not a healthy one.
+    async fn request_time(&mut self) -> Result<Option<i128>, ExchangeError> {
         let (config, url) = (&self.config, &self.urls[self.at]);
         let request = request(Method::GET, url, PATH, http_stack::base::empty())?;
         let mut exchange = match self.kept.take().filter(Exchange::is_reusable) {
@@ -148,9 +145,9 @@ impl Prober {
             None => Exchange::open(config, url).await?,
         };
         let limit = config.timing.stalled;
-        let (answer, body) = within(limit, "read", exchange.send(request)).await?.into_parts();
+        let (head, body) = within(limit, "read", exchange.send(request)).await?.into_parts();
         let body = within(limit, "read", exchange.collect(body)).await?;
-        if answer.status != StatusCode::OK {
+        if head.status != StatusCode::OK {
             return Ok(None);
         }
         if self.kind == Kind::Snapshot {
@@ -161,7 +158,7 @@ impl Prober {
     }
 
     fn report(&self) {
-        let Found { round_trip, clock_difference_nanos, healthy, error } = &self.found;
+        let Results { round_trip, clock_difference_nanos, healthy, error } = &self.results;
         let name = self.kind.as_str();
         let error = error.as_deref().unwrap_or_default();
         let rtt = round_trip.unwrap_or_default();
@@ -191,13 +188,13 @@ impl Prober {
     }
 }
 
-impl Found {
-    fn success(&mut self, took: Duration, there: i128) {
+impl Results {
+    fn success(&mut self, took: Duration, peer_time: i128) {
         let before = self.round_trip.unwrap_or_default();
         let smoothed = before.mul_f64(1.0 - WEIGHT) + took.mul_f64(WEIGHT);
         let half = i128::try_from(smoothed.as_nanos() / 2).unwrap_or_default();
         self.round_trip = Some(smoothed);
-        self.clock_difference_nanos = i128::from(now()) - there - half;
+        self.clock_difference_nanos = i128::from(now()) - peer_time - half;
         self.healthy = true;
         self.error = None;
     }

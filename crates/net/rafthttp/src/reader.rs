@@ -1,4 +1,4 @@
-//! Asking a peer for a stream and reading it, again and again.
+//! Requests a stream from a peer, reads messages from it, and reconnects when it is lost.
 
 use std::{
     sync::{
@@ -19,7 +19,7 @@ use crate::{
     exchange::{Exchange, ExchangeError, request, within},
     headers,
     inbound::Inbound,
-    quiet::Quiet,
+    log_limiter::LogLimiter,
     sink::advice_on_mismatch,
     stats::PeerStats,
     status::{Failure, Status},
@@ -27,7 +27,6 @@ use crate::{
     url::Picker,
 };
 
-/// One stream that this member asks of a peer.
 pub(crate) struct Reader {
     pub(crate) kind: StreamKind,
     pub(crate) peer: MemberId,
@@ -36,12 +35,11 @@ pub(crate) struct Reader {
     pub(crate) status: Arc<Status>,
     pub(crate) stats: Arc<PeerStats>,
     pub(crate) inbound: Inbound,
-    pub(crate) quiet: Quiet,
-    /// Received messages are dropped while this is set (tests of partitions).
+    pub(crate) log_limiter: LogLimiter,
+    /// While this is set, received messages are dropped. Tests use it to simulate partitions.
     pub(crate) paused: Arc<AtomicBool>,
 }
 
-/// Why there is no stream.
 #[derive(Debug, thiserror::Error)]
 enum DialError {
     #[error("{0}")]
@@ -62,10 +60,9 @@ enum DialError {
     Status(u16),
 }
 
-/// Why a stream ended.
 #[derive(Debug, thiserror::Error)]
 enum ReadError {
-    /// The peer ended it properly.
+    /// The peer closed the stream cleanly.
     #[error("EOF")]
     End,
     #[error("{0}")]
@@ -89,7 +86,7 @@ impl Decoder {
 }
 
 impl Reader {
-    /// Keeps the stream up until the task is ended.
+    /// Keeps the stream connected until the task is aborted.
     pub(crate) async fn run(self) {
         let kind = self.kind.as_str();
         loop {
@@ -127,7 +124,7 @@ impl Reader {
 
     async fn dial(&self) -> Result<(Exchange, Incoming), DialError> {
         let url = self.picker.pick();
-        let dialed = self.ask(&url).await;
+        let dialed = self.request_stream(&url).await;
         if let Err(error) = &dialed {
             self.picker.unreachable(&url);
             if matches!(error, DialError::Removed) {
@@ -137,7 +134,10 @@ impl Reader {
         dialed
     }
 
-    async fn ask(&self, url: &crate::url::PeerUrl) -> Result<(Exchange, Incoming), DialError> {
+    async fn request_stream(
+        &self,
+        url: &crate::url::PeerUrl,
+    ) -> Result<(Exchange, Incoming), DialError> {
         let config = &self.config;
         let path = format!("{}/{}", self.kind.path(), config.member);
         let mut request = request(Method::GET, url, &path, http_stack::base::empty())?;
@@ -145,36 +145,38 @@ impl Reader {
         request.headers_mut().insert(headers::RAFT_TO, headers::id_value(self.peer.0));
         let mut exchange = Exchange::open(config, url).await?;
         let stalled = config.timing.stalled;
-        let answer = within(stalled, "read", exchange.send(request)).await?;
-        let version = headers::version(answer.headers(), &headers::SERVER_VERSION);
+        let response = within(stalled, "read", exchange.send(request)).await?;
+        let version = headers::version(response.headers(), &headers::SERVER_VERSION);
         if !version.is_some_and(|version| version.has_streams()) {
             return Err(DialError::Unsupported);
         }
-        match answer.status() {
-            StatusCode::OK => Ok((exchange, answer.into_body())),
+        match response.status() {
+            StatusCode::OK => Ok((exchange, response.into_body())),
             StatusCode::GONE => Err(DialError::Removed),
             StatusCode::NOT_FOUND => Err(DialError::NotFound(self.peer, config.member)),
-            StatusCode::PRECONDITION_FAILED => Err(self.refused(exchange, answer, stalled).await),
+            StatusCode::PRECONDITION_FAILED => {
+                Err(self.precondition_error(exchange, response, stalled).await)
+            }
             status => Err(DialError::Status(status.as_u16())),
         }
     }
 
-    /// Tells a precondition from the other by its text.
-    async fn refused(
+    /// Determines from the body of a 412 response which precondition failed.
+    async fn precondition_error(
         &self,
         mut exchange: Exchange,
-        answer: Response<Incoming>,
+        response: Response<Incoming>,
         limit: Duration,
     ) -> DialError {
-        let cluster = headers::text(answer.headers(), &headers::CLUSTER_ID);
-        let body = match within(limit, "read", exchange.collect(answer.into_body())).await {
+        let cluster = headers::text(response.headers(), &headers::CLUSTER_ID);
+        let body = match within(limit, "read", exchange.collect(response.into_body())).await {
             Ok(body) => body,
             Err(error) => return error.into(),
         };
         let text = String::from_utf8_lossy(&body);
         match text.trim_end_matches('\n') {
             "incompatible version" => {
-                if self.quiet.may_log() {
+                if self.log_limiter.may_log() {
                     tracing::warn!(
                         "local-member-id" = %self.config.member,
                         "remote-peer-id" = %self.peer,
@@ -185,7 +187,7 @@ impl Reader {
                 DialError::Incompatible
             }
             "cluster ID mismatch" => {
-                if self.quiet.may_log() {
+                if self.log_limiter.may_log() {
                     tracing::warn!(
                         "remote-peer-id" = %self.peer,
                         "remote-peer-cluster-id" = cluster,
@@ -201,7 +203,6 @@ impl Reader {
         }
     }
 
-    /// Reads until the stream ends.
     async fn read(&self, mut exchange: Exchange, mut body: Incoming) -> ReadError {
         let mut decoder = match self.kind {
             StreamKind::MsgAppV2 => {
@@ -211,18 +212,18 @@ impl Reader {
         };
         let mut input = Input::new();
         let stalled = self.config.timing.stalled;
-        let mut heard = Instant::now();
-        // The timer is moved only when it fires, not with each read.
-        let mut timer = std::pin::pin!(sleep_until(heard + stalled));
+        let mut last_read = Instant::now();
+        // The timer is reset only when it fires, which is cheaper than resetting it on each read.
+        let mut timer = std::pin::pin!(sleep_until(last_read + stalled));
         loop {
             let chunk = tokio::select! {
                 biased;
                 chunk = exchange.chunk(&mut body) => chunk,
                 () = &mut timer => {
-                    if heard + stalled <= Instant::now() {
+                    if last_read + stalled <= Instant::now() {
                         return ExchangeError::TimedOut("read").into();
                     }
-                    timer.as_mut().reset(heard + stalled);
+                    timer.as_mut().reset(last_read + stalled);
                     continue;
                 }
             };
@@ -234,7 +235,7 @@ impl Reader {
                     input.push(bytes);
                 }
             }
-            heard = Instant::now();
+            last_read = Instant::now();
             let mut batch = Vec::new();
             let decoded = loop {
                 match decoder.decode(&mut input) {

@@ -1,4 +1,4 @@
-//! What a member does with what its transport learns.
+//! The interface through which a transport delivers messages, snapshots and failures to its member.
 
 use std::{io, pin::Pin};
 
@@ -13,23 +13,23 @@ use tokio::{runtime::Handle, task::JoinHandle};
 /// on the disk.
 pub type SnapshotWriter = Pin<Box<dyn Future<Output = io::Result<u64>> + Send>>;
 
-/// The member behind a transport. Calls come from many threads and must never block. Only
-/// [`Sink::message`] and [`Sink::messages`] may call the transport, which may hold a lock during the
-/// others.
+/// The member that owns a transport. Methods are called from many threads and must never block.
+/// Only [`Sink::message`] and [`Sink::messages`] may call the transport, which may hold a lock
+/// during the others.
 pub trait Sink: Send + Sync + 'static {
-    /// A raft message for this member, checked for that. `false` when there was no room for it, so
-    /// that it is dropped and counted; raft sends again what matters.
+    /// Delivers a validated Raft message. Returns `false` if the member's queue is full. The
+    /// message is then dropped and counted, and Raft retransmits if necessary.
     fn message(&self, message: Message) -> bool;
 
-    /// Messages that arrived together, in their order; how many found no room.
+    /// Delivers a batch in order, and returns the number of messages that were dropped.
     fn messages(&self, messages: Vec<Message>) -> usize {
         messages.into_iter().filter_map(|message| (!self.message(message)).then_some(())).count()
     }
 
-    /// A message to `id` was not delivered.
+    /// Reports that a message to `id` was not delivered.
     fn unreachable(&self, id: MemberId);
 
-    /// Sending the store to `id` came to its end.
+    /// Reports that sending a snapshot to `id` has succeeded or failed.
     fn snapshot_status(&self, id: MemberId, ok: bool);
 
     /// Reports that `peer` has rejected this member as removed from the cluster. It may be repeated.
@@ -40,11 +40,11 @@ pub trait Sink: Send + Sync + 'static {
         false
     }
 
-    /// True when `id` was a member and was removed.
+    /// Returns whether `id` has been removed from the cluster.
     fn is_removed(&self, id: MemberId) -> bool;
 
-    /// Opens the destination of a database that `from` sends, at raft index `index`. Called on a
-    /// thread that may block, as are the methods of what it returns.
+    /// Opens the destination for a snapshot at Raft index `index`. This and the receiver's methods
+    /// are called on a thread that may block.
     fn receive_snapshot(
         &self,
         from: MemberId,
@@ -65,17 +65,16 @@ pub const JOIN_ADVICE: &str = "to join a running cluster, add this member to it 
     --initial-cluster-token; after `etcdutl restore`, restore this member again with the \
     command that the first member's restore printed";
 
-/// The advice for a member that belongs to another cluster than its peer.
+/// Returns the advice to log with a cluster ID mismatch, if any applies.
 pub(crate) fn advice_on_mismatch(sink: &dyn Sink) -> Option<&'static str> {
     sink.is_founding().then_some(JOIN_ADVICE)
 }
 
-/// The destination of one database. Dropped without [`SnapshotReceiver::finish`], nothing of it
-/// stays.
+/// The destination of one snapshot. Dropping it without [`SnapshotReceiver::finish`] discards the
+/// data.
 pub trait SnapshotReceiver: Send {
-    /// Appends bytes.
     fn write(&mut self, chunk: Bytes) -> io::Result<()>;
 
-    /// All bytes have come: makes the file durable under its name.
+    /// Makes the complete file durable under its final name.
     fn finish(self: Box<Self>) -> io::Result<()>;
 }

@@ -1,4 +1,5 @@
-//! Sending the store to a peer: one POST whose body is a MsgSnap and then a whole bbolt file.
+//! Sends a snapshot to a peer, as one POST request whose body is a MsgSnap followed by a bbolt
+//! file.
 
 use std::{
     io,
@@ -18,38 +19,37 @@ use crate::{
     codec::{Output, encode_message},
     exchange::{Exchange, ExchangeError, within},
     pipeline::Pipe,
-    post::{PostError, check_answer, post_request},
+    post::{PostError, check_response, post_request},
     status::Failure,
 };
 
 const PATH: &str = "/raft/snapshot";
 
-/// A database as a stream of chunks, read no faster than the peer takes them.
+/// A database file as a stream of chunks, which is polled only as fast as the peer reads.
 pub struct SnapshotBody {
     chunks: Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>,
 }
 
 impl SnapshotBody {
-    /// A body from any stream of chunks.
     pub fn new(chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> SnapshotBody {
         SnapshotBody { chunks: Box::pin(chunks) }
     }
 }
 
-/// The frame of the message, then the database.
+/// The request body: the framed message, followed by the database.
 struct PostBody {
     head: Output,
     database: SnapshotBody,
     /// The bytes of the database that are still to come.
     remaining: u64,
-    /// Told when the last chunk has been handed on.
+    /// Signalled once the last chunk has been passed to the connection.
     sent: Option<oneshot::Sender<()>>,
 }
 
-/// Ends when an answer is overdue: some time after all was sent.
-async fn late(all_sent: oneshot::Receiver<()>, limit: Duration) -> ExchangeError {
+/// Resolves to a timeout error `limit` after the whole body has been sent.
+async fn response_timeout(all_sent: oneshot::Receiver<()>, limit: Duration) -> ExchangeError {
     if all_sent.await.is_err() {
-        // The body was dropped before its end: the request fails by itself.
+        // The body was dropped early, so the request fails with its own error.
         std::future::pending::<()>().await;
     }
     tokio::time::sleep(limit).await;
@@ -71,7 +71,7 @@ impl Body for PostBody {
         match &next {
             Some(Ok(chunk)) => self.remaining = self.remaining.saturating_sub(chunk.len() as u64),
             Some(Err(_)) => {}
-            // The protocol does not carry the size, so the peer would take a part for the whole.
+            // The protocol does not carry the size, so the peer would accept a truncated file.
             None if self.remaining > 0 => {
                 let reason =
                     format!("the last {} bytes of the snapshot are missing", self.remaining);
@@ -82,7 +82,7 @@ impl Body for PostBody {
             }
             None => {
                 if let Some(sent) = self.sent.take() {
-                    let _nobody_waits = sent.send(());
+                    let _receiver_gone = sent.send(());
                 }
             }
         }
@@ -90,7 +90,7 @@ impl Body for PostBody {
     }
 }
 
-/// One transfer. Its end is always reported, however it comes about.
+/// An outgoing snapshot. Its outcome is always reported to the sink, even if it is dropped.
 pub(crate) struct Transfer {
     pipe: Pipe,
     index: u64,
@@ -129,15 +129,15 @@ impl Transfer {
         let posted = async {
             let request = post_request(config, &url, PATH, "application/octet-stream", body)?;
             let stalled = config.timing.snapshot_stalled;
-            let mut exchange = Exchange::open_patient(config, &url, stalled).await?;
-            let (answer, body) = tokio::select! {
+            let mut exchange = Exchange::open_with_timeout(config, &url, stalled).await?;
+            let (response, body) = tokio::select! {
                 biased;
-                answer = exchange.send(request) => answer?,
-                error = late(all_sent, config.timing.snapshot_answer) => return Err(error.into()),
+                response = exchange.send(request) => response?,
+                error = response_timeout(all_sent, config.timing.snapshot_response) => return Err(error.into()),
             }
             .into_parts();
             let body = within(config.timing.stalled, "read", exchange.collect(body)).await?;
-            check_answer(&self.pipe, (&url, PATH), &answer, &body)
+            check_response(&self.pipe, (&url, PATH), &response, &body)
         };
         let posted = posted.await;
         if posted.is_err() {

@@ -1,5 +1,5 @@
-//! Counters of the peer network as plain atomics; the server gives them their names
-//! (`etcd_network_*`, `docs/reference/metrics.md`).
+//! Statistics of the peer network, as atomics. The server exports them as the `etcd_network_*`
+//! metrics (`docs/reference/metrics.md`).
 
 use std::{
     collections::BTreeMap,
@@ -13,8 +13,8 @@ use std::{
 use api::ids::MemberId;
 use parking_lot::RwLock;
 
-/// Members with counters of their own. Ids come from messages, so that a stranger can invent them;
-/// what comes above is counted for member 0.
+/// The maximum number of members with their own counters. IDs come from messages and can be forged,
+/// so further IDs share the counters of member 0.
 const COUNTED_MEMBERS_MAX: usize = 1024;
 
 /// Upper bounds in seconds of `peer_round_trip_time_seconds`.
@@ -32,39 +32,33 @@ const fn powers_of_two<const N: usize>(first: f64) -> [f64; N] {
     bounds
 }
 
-/// A counter or a gauge that never is below zero.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// Adds `n`.
     pub fn add(&self, n: u64) {
         self.0.fetch_add(n, Relaxed);
     }
 
-    /// Its value.
     pub fn get(&self) -> u64 {
         self.0.load(Relaxed)
     }
 }
 
-/// A number that goes up and down.
 #[derive(Debug, Default)]
 pub struct Gauge(AtomicI64);
 
 impl Gauge {
-    /// Adds `n`.
     pub fn add(&self, n: i64) {
         self.0.fetch_add(n, Relaxed);
     }
 
-    /// Its value.
     pub fn get(&self) -> i64 {
         self.0.load(Relaxed)
     }
 }
 
-/// How often a duration fell below each bound.
+/// A histogram of durations, with bucket bounds in seconds.
 #[derive(Debug)]
 pub struct Histogram<const N: usize> {
     bounds: &'static [f64; N],
@@ -79,7 +73,6 @@ impl<const N: usize> Histogram<N> {
         Histogram { bounds, counts, above: AtomicU64::new(0), nanos: AtomicU64::new(0) }
     }
 
-    /// Counts one duration.
     pub fn observe(&self, took: Duration) {
         let seconds = took.as_secs_f64();
         let bucket = self.bounds.iter().position(|bound| seconds <= *bound);
@@ -87,7 +80,6 @@ impl<const N: usize> Histogram<N> {
         self.nanos.fetch_add(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX), Relaxed);
     }
 
-    /// What was counted so far.
     pub fn read(&self) -> HistogramReading {
         let mut total = 0;
         let mut buckets = Vec::with_capacity(N);
@@ -101,18 +93,16 @@ impl<const N: usize> Histogram<N> {
     }
 }
 
-/// A histogram as Prometheus shows it.
+/// A histogram in Prometheus' form.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HistogramReading {
-    /// Upper bound in seconds and how many were not above it.
+    /// The upper bound in seconds and the cumulative count of each bucket.
     pub buckets: Vec<(f64, u64)>,
-    /// How many there were.
     pub count: u64,
-    /// Their sum in seconds.
     pub sum_seconds: f64,
 }
 
-/// The counters of one peer. The labels that etcd gives them stand in brackets.
+/// The counters of one peer. Each comment gives etcd's metric, with its labels in brackets.
 #[derive(Debug)]
 pub struct PeerStats {
     /// `active_peers` [Local, Remote]: 1 while the peer is active.
@@ -173,16 +163,16 @@ impl PeerStats {
 #[derive(Debug, Default)]
 pub struct Stats {
     peers: RwLock<BTreeMap<MemberId, Arc<PeerStats>>>,
-    /// Requests that failed before it was known who sent them: etcd labels them with the address
-    /// of the sender (`peer_received_failures_total`).
+    /// Requests that failed before their sender was known. etcd counts them in
+    /// `peer_received_failures_total`, labelled with the sender's address.
     pub unknown_received_failures: Counter,
-    /// Databases refused before it was known who sent them: `snapshot_receive_failures` with
+    /// Snapshots that were rejected before their sender was known: `snapshot_receive_failures` with
     /// From=`UNKNOWN_SNAPSHOT_SENDER`.
     pub unknown_snapshot_failures: Counter,
 }
 
 impl Stats {
-    /// The counters of a member; made when they are first asked for.
+    /// Returns the counters of a member, creating them on first use.
     pub fn peer(&self, id: MemberId) -> Arc<PeerStats> {
         if let Some(stats) = self.peers.read().get(&id) {
             return stats.clone();
@@ -192,7 +182,8 @@ impl Stats {
         peers.entry(id).or_insert_with(|| Arc::new(PeerStats::new())).clone()
     }
 
-    /// All members with counters, by id. Member 0 stands for link heartbeats, as in etcd.
+    /// Returns the counters of all members, sorted by ID. As in etcd, member 0 stands for link
+    /// heartbeats.
     pub fn peers(&self) -> Vec<(MemberId, Arc<PeerStats>)> {
         self.peers.read().iter().map(|(id, stats)| (*id, stats.clone())).collect()
     }

@@ -1,4 +1,4 @@
-//! Whether a peer is active, since when, and the log lines of its changes.
+//! Tracks whether a peer is active, and logs each change.
 
 use std::{fmt, sync::Arc, time::Instant};
 
@@ -7,16 +7,16 @@ use parking_lot::Mutex;
 
 use crate::stats::PeerStats;
 
-/// Where a failure happened, in the words of etcd's log.
+/// Describes a failure in the terms of etcd's log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Failure {
-    /// What failed: dial, read, write, heartbeat, post.
+    /// The operation: dial, read, write, heartbeat or post.
     pub(crate) action: &'static str,
-    /// Over which connection.
+    /// The stream or pipeline on which it failed.
     pub(crate) source: &'static str,
 }
 
-/// Whether one peer is active: a connection to it works in one direction at least.
+/// A peer is active if a connection to it works in at least one direction.
 #[derive(Debug)]
 pub(crate) struct Status {
     id: MemberId,
@@ -29,7 +29,6 @@ impl Status {
         Status { id, stats, active_since: Mutex::new(None) }
     }
 
-    /// A connection works.
     pub(crate) fn activate(&self) {
         let mut since = self.active_since.lock();
         if since.is_none() {
@@ -39,7 +38,6 @@ impl Status {
         }
     }
 
-    /// A connection failed.
     pub(crate) fn deactivate(&self, failure: Failure, reason: &dyn fmt::Display) {
         let Failure { action, source } = failure;
         let error = format_args!("failed to {action} {} on {source} ({reason})", self.id);
@@ -56,7 +54,7 @@ impl Status {
         }
     }
 
-    /// Forgets the peer: it was removed.
+    /// Marks a removed peer as inactive, without counting a disconnection.
     pub(crate) fn stop(&self) {
         if self.active_since.lock().take().is_some() {
             self.stats.active.add(-1);

@@ -1,16 +1,15 @@
 //! The two kinds of streams between members.
 
-/// What a stream carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StreamKind {
-    /// MsgApp only, in msgappv2.
+    /// Only MsgApp, in the msgappv2 encoding.
     MsgAppV2,
-    /// Every message but MsgSnap.
+    /// Any message except MsgSnap.
     Message,
 }
 
 impl StreamKind {
-    /// Its name in etcd's log.
+    /// Returns the name that etcd uses in its log.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             StreamKind::MsgAppV2 => "stream MsgApp v2",
@@ -18,7 +17,7 @@ impl StreamKind {
         }
     }
 
-    /// The path below which a member asks for it, its own id following.
+    /// Returns the request path, to which the requesting member appends its ID.
     pub(crate) fn path(self) -> &'static str {
         match self {
             StreamKind::MsgAppV2 => "/raft/stream/msgapp",

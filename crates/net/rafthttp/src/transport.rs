@@ -1,4 +1,4 @@
-//! The peers of a member and what is sent to them.
+//! [`Transport`], which keeps the set of peers and routes outgoing messages to them.
 
 use std::{collections::BTreeMap, sync::Arc, task::Waker, time::Instant};
 
@@ -10,21 +10,21 @@ use parking_lot::RwLock;
 use crate::{
     config::{Config, DIRECT_BYTES_MAX, REMOTES_MAX},
     direct::poll_here,
-    handler::Places,
+    handler::SnapshotSlots,
     inbound::Inbound,
+    log_limiter::LogLimiter,
     outbox::payload_bytes,
     peer::{Peer, Remote},
-    quiet::Quiet,
     sink::Sink,
     snapshot::SnapshotBody,
     stats::Stats,
     url::{UrlError, parse_urls},
 };
 
-/// The connections of a member to all others. Cheap to clone; all clones are one.
+/// A member's connections to all other members. Clones are cheap and share their state.
 ///
-/// Nothing here blocks: messages go into bounded queues, and what does not fit is dropped and told
-/// to the [`Sink`].
+/// No method blocks. Messages go into bounded queues, and if one is full, the message is dropped
+/// and the [`Sink`] is notified.
 #[derive(Clone)]
 pub struct Transport {
     pub(crate) shared: Arc<Shared>,
@@ -33,10 +33,9 @@ pub struct Transport {
 pub(crate) struct Shared {
     pub(crate) config: Arc<Config>,
     pub(crate) inbound: Inbound,
-    /// Places for databases that are being received.
-    pub(crate) receiving: Arc<Places>,
-    /// For the lines about requests that are refused.
-    pub(crate) quiet: Quiet,
+    pub(crate) receiving: Arc<SnapshotSlots>,
+    /// Rate-limits the log lines about rejected requests.
+    pub(crate) log_limiter: LogLimiter,
     members: RwLock<Members>,
 }
 
@@ -49,22 +48,20 @@ struct Members {
 }
 
 impl Transport {
-    /// A transport without peers.
     pub fn new(config: Config, sink: Arc<dyn Sink>) -> Transport {
-        let (stats, quiet) = (Arc::default(), Arc::default());
-        let inbound = Inbound { member: config.member, sink, stats, quiet };
+        let (stats, log_limiter) = (Arc::default(), Arc::default());
+        let inbound = Inbound { member: config.member, sink, stats, log_limiter };
         let config = Arc::new(config);
-        let receiving = Arc::<Places>::default();
-        let (quiet, members) = (Quiet::default(), RwLock::default());
-        Transport { shared: Arc::new(Shared { config, inbound, receiving, quiet, members }) }
+        let receiving = Arc::<SnapshotSlots>::default();
+        let (log_limiter, members) = (LogLimiter::default(), RwLock::default());
+        Transport { shared: Arc::new(Shared { config, inbound, receiving, log_limiter, members }) }
     }
 
-    /// The counters of all peers.
     pub fn stats(&self) -> Arc<Stats> {
         self.shared.inbound.stats.clone()
     }
 
-    /// Adds a member and starts to talk to it. Nothing happens when it is there already.
+    /// Adds a peer and starts connecting to it. Does nothing if it is already a peer.
     pub fn add_peer(&self, id: MemberId, urls: &[String]) -> Result<(), UrlError> {
         let parsed = parse_urls(urls)?;
         let Shared { config, inbound, members, .. } = &*self.shared;
@@ -85,7 +82,7 @@ impl Transport {
         Ok(())
     }
 
-    /// Replaces the URLs of a peer. Nothing happens when it is not there.
+    /// Replaces the URLs of a peer. Does nothing if it is unknown.
     pub fn update_peer(&self, id: MemberId, urls: &[String]) -> Result<(), UrlError> {
         let parsed = parse_urls(urls)?;
         let Some(peer) = self.peer(id) else { return Ok(()) };
@@ -99,7 +96,7 @@ impl Transport {
         Ok(())
     }
 
-    /// Removes a peer: its streams end, what waits for it is dropped.
+    /// Removes a peer, closes its streams and drops its queued messages.
     pub fn remove_peer(&self, id: MemberId) {
         let removed = self.shared.members.write().peers.remove(&id);
         if removed.is_some() {
@@ -117,14 +114,14 @@ impl Transport {
         }
     }
 
-    /// Removes all peers, as before the members of a snapshot are added.
+    /// Removes all peers, for example before adding the members from a snapshot.
     pub fn remove_all(&self) {
         let removed = std::mem::take(&mut self.shared.members.write().peers);
         drop(removed);
     }
 
-    /// Adds a member that may only be answered, until it becomes a peer. Nothing happens when it is
-    /// there already, or when there are too many of them.
+    /// Adds a remote, which can be sent messages until it becomes a peer. Does nothing if the
+    /// member is already known, or if there are [`REMOTES_MAX`] remotes.
     pub fn add_remote(&self, id: MemberId, urls: &[String]) -> Result<(), UrlError> {
         let Shared { config, inbound, members, .. } = &*self.shared;
         let is_known = |members: &Members| {
@@ -175,8 +172,8 @@ impl Transport {
         wakers.into_iter().for_each(if is_direct { poll_here } else { Waker::wake });
     }
 
-    /// Sends the store to a peer: `message` is the MsgSnap, `database` the file of `size` bytes.
-    /// The sink always hears how it ended.
+    /// Sends a snapshot to a peer. `message` is the MsgSnap, and `database` is the file of `size`
+    /// bytes. The outcome is always reported to [`Sink::snapshot_status`].
     pub fn send_snapshot(&self, message: Message, size: u64, database: SnapshotBody) {
         let to = MemberId(message.to);
         match self.peer(to) {
@@ -185,23 +182,21 @@ impl Transport {
         }
     }
 
-    /// Since when the peer is active; `None` while it is not or is unknown.
+    /// Returns when the peer became active, or `None` if it is inactive or unknown.
     pub fn active_since(&self, id: MemberId) -> Option<Instant> {
         self.peer(id)?.active_since()
     }
 
-    /// How many peers are active.
     pub fn active_peers(&self) -> usize {
         let members = self.shared.members.read();
         members.peers.values().filter(|peer| peer.active_since().is_some()).count()
     }
 
-    /// True while a peer reads both its streams, so that nothing to it is posted.
+    /// Returns whether both streams to a peer are attached, so that the pipeline is not used.
     pub fn has_streams(&self, id: MemberId) -> bool {
         self.peer(id).is_some_and(|peer| peer.has_streams())
     }
 
-    /// The peers there are, in order.
     pub fn peer_ids(&self) -> Vec<MemberId> {
         self.shared.members.read().peers.keys().copied().collect()
     }
@@ -227,7 +222,7 @@ impl Transport {
         }
     }
 
-    /// Ends all connections; from then on nothing is sent and no stream is served.
+    /// Closes all connections. Afterwards, nothing is sent and no stream is served.
     pub fn stop(&self) {
         let stopped = Members { stopped: true, ..Members::default() };
         let before = std::mem::replace(&mut *self.shared.members.write(), stopped);
@@ -238,10 +233,10 @@ impl Transport {
         self.shared.members.read().peers.get(&id).cloned()
     }
 
-    /// A peer that asks for a stream may be one that this member has not heard of.
+    /// Adds the sender of a request as a remote, in case this member does not know it yet.
     pub(crate) fn note_sender(&self, id: MemberId, urls: &[String]) {
         if let Err(error) = self.add_remote(id, urls)
-            && self.shared.quiet.may_log()
+            && self.shared.log_limiter.may_log()
         {
             tracing::warn!("remote-peer-id" = %id, %error, "failed to add remote peer");
         }

@@ -1,29 +1,22 @@
-//! Peer URLs and which of a peer's URLs is tried (etcd rejects the same ones, in the same words).
+//! Parses peer URLs with etcd's rules and error texts, and picks which of a peer's URLs to use.
 
 use std::{fmt, str::FromStr, sync::Arc};
 
 use parking_lot::Mutex;
 
-/// How a peer is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scheme {
-    /// TCP.
     Http,
-    /// TLS over TCP.
     Https,
-    /// A Unix socket.
     Unix,
-    /// TLS over a Unix socket.
     Unixs,
 }
 
 impl Scheme {
-    /// True when the connection is encrypted.
     pub fn is_tls(self) -> bool {
         matches!(self, Scheme::Https | Scheme::Unixs)
     }
 
-    /// True for a Unix socket.
     pub fn is_unix(self) -> bool {
         matches!(self, Scheme::Unix | Scheme::Unixs)
     }
@@ -39,17 +32,16 @@ pub struct PeerUrl {
 }
 
 impl PeerUrl {
-    /// How the peer is reached.
     pub fn scheme(&self) -> Scheme {
         self.scheme
     }
 
-    /// `host:port` as written, also what goes into `Host`; the path of a Unix socket.
+    /// Returns `host:port` as written, or the path of a Unix socket.
     pub fn authority(&self) -> &str {
         &self.authority
     }
 
-    /// The host without brackets; the path of a Unix socket.
+    /// Returns the host without brackets, or the path of a Unix socket.
     pub fn host(&self) -> &str {
         if self.scheme.is_unix() {
             return &self.authority;
@@ -58,7 +50,7 @@ impl PeerUrl {
         host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
     }
 
-    /// The port; 0 for a Unix socket.
+    /// Returns the port, or 0 for a Unix socket.
     pub fn port(&self) -> u16 {
         if self.scheme.is_unix() {
             return 0;
@@ -66,7 +58,6 @@ impl PeerUrl {
         self.authority.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(0)
     }
 
-    /// The URL as written.
     pub fn as_str(&self) -> &str {
         &self.text
     }
@@ -78,19 +69,14 @@ impl fmt::Display for PeerUrl {
     }
 }
 
-/// Why a text is not a peer URL.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
-    /// The list is empty.
     #[error("no valid URLs given")]
     None,
-    /// The scheme is none of the four.
     #[error("URL scheme must be http, https, unix, or unixs: {0}")]
     Scheme(String),
-    /// There is no port.
     #[error("URL address does not have the form \"host:port\": {0}")]
     Port(String),
-    /// There is something after the port.
     #[error("URL must not contain a path: {0}")]
     Path(String),
 }
@@ -119,8 +105,8 @@ impl FromStr for PeerUrl {
     }
 }
 
-/// `host:port` with a port that is a number, IPv6 in brackets, and nothing that could not stand in
-/// a `Host` header.
+/// Checks for `host:port` with a numeric port, brackets around an IPv6 address, and only characters
+/// that are valid in a `Host` header.
 fn check_authority(authority: &str) -> Option<()> {
     let (host, port) = authority.rsplit_once(':')?;
     let bracketed = host.starts_with('[') && host.ends_with(']');
@@ -130,7 +116,7 @@ fn check_authority(authority: &str) -> Option<()> {
     ((bracketed || plain) && clean && numeric).then_some(())
 }
 
-/// Reads a list of URLs, in the order of their text as etcd keeps them.
+/// Parses a list of URLs, and sorts them by their text as etcd does.
 pub fn parse_urls<S: AsRef<str>>(texts: &[S]) -> Result<Vec<PeerUrl>, UrlError> {
     if texts.is_empty() {
         return Err(UrlError::None);
@@ -141,7 +127,7 @@ pub fn parse_urls<S: AsRef<str>>(texts: &[S]) -> Result<Vec<PeerUrl>, UrlError> 
     Ok(urls)
 }
 
-/// Picks the URL of a peer to use: the same one until it fails.
+/// Picks the URL of a peer. It returns the same one until that fails.
 #[derive(Debug)]
 pub(crate) struct Picker {
     state: Mutex<Picked>,
@@ -154,21 +140,19 @@ struct Picked {
 }
 
 impl Picker {
-    /// A picker over at least one URL.
+    /// Panics if `urls` is empty.
     pub(crate) fn new(urls: Vec<PeerUrl>) -> Picker {
         let picker = Picker { state: Mutex::new(Picked { urls: Vec::new(), at: 0 }) };
         picker.update(urls);
         picker
     }
 
-    /// Replaces the URLs.
     pub(crate) fn update(&self, urls: Vec<PeerUrl>) {
         assert!(!urls.is_empty(), "a peer has at least one URL");
         let urls = urls.into_iter().map(Arc::new).collect();
         *self.state.lock() = Picked { urls, at: 0 };
     }
 
-    /// The URL to use now.
     pub(crate) fn pick(&self) -> Arc<PeerUrl> {
         let state = self.state.lock();
         state.urls[state.at].clone()

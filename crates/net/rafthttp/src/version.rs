@@ -1,8 +1,9 @@
-//! Versions in headers and the rule of who may talk to whom (`docs/internals/spec/http.md`, section 4.1).
+//! The version headers, and the rule for which versions may communicate
+//! (`docs/internals/spec/http.md`, section 4.1).
 
 use std::fmt;
 
-/// A version as two numbers that decide compatibility, and the text that is sent.
+/// A version string, with the major and minor numbers that determine compatibility.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
     major: u64,
@@ -10,13 +11,13 @@ pub struct Version {
     text: String,
 }
 
-/// What a member says of itself when it does not say it: etcd 2.0 sent no header.
-pub const UNSAID: &str = "2.0.0";
+/// The version that is assumed if the header is missing. etcd 2.0 did not send one.
+pub const WITHOUT_HEADER: &str = "2.0.0";
 /// The first version with streams.
 const STREAMS_SINCE: (u64, u64) = (2, 1);
 
 impl Version {
-    /// Reads `major.minor.patch`, with a pre-release or build part or without.
+    /// Parses `major.minor.patch`, with an optional pre-release or build suffix.
     pub fn parse(text: &str) -> Option<Version> {
         let numbers = text.split(['-', '+']).next()?;
         let mut parts = numbers.split('.');
@@ -32,12 +33,10 @@ impl Version {
         (self.major, self.minor)
     }
 
-    /// True when a member of this version opens streams.
     pub(crate) fn has_streams(&self) -> bool {
         self.major_minor() >= STREAMS_SINCE
     }
 
-    /// The version as text.
     pub fn as_str(&self) -> &str {
         &self.text
     }
@@ -49,12 +48,12 @@ impl fmt::Display for Version {
     }
 }
 
-/// The versions that a member claims.
+/// The versions that a member advertises.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// Its own (`X-Server-Version`).
+    /// The member's own version (`X-Server-Version`).
     pub server: Version,
-    /// The oldest cluster version that it can talk to (`X-Min-Cluster-Version`).
+    /// The oldest cluster version that it supports (`X-Min-Cluster-Version`).
     pub min_cluster: Version,
 }
 
@@ -68,7 +67,6 @@ impl Default for Versions {
     }
 }
 
-/// Why two members must not talk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Incompatible {
     #[error("remote version is too low")]
@@ -78,7 +76,7 @@ pub(crate) enum Incompatible {
 }
 
 impl Versions {
-    /// Whether a member that claims `remote` may talk to this one: only major and minor count.
+    /// Checks that a member with the versions `remote` is compatible. Patch numbers are ignored.
     pub(crate) fn check(&self, remote: &Versions) -> Result<(), Incompatible> {
         if remote.server.major_minor() < self.min_cluster.major_minor() {
             return Err(Incompatible::RemoteTooLow);

@@ -18,7 +18,7 @@ use api::{
     ids::MemberId,
     raftpb::{Message, MessageType},
 };
-use harness::{CLUSTER, Member, PATIENCE, message, plain, timing, until};
+use harness::{CLUSTER, Member, TIMEOUT, message, plain, timing, until};
 use prost::Message as _;
 use rafthttp::{
     Dial, Timing,
@@ -27,7 +27,7 @@ use rafthttp::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Numbers that look random and are the same in each run.
+/// A deterministic source of pseudo-random numbers.
 #[derive(Default)]
 struct Dice(AtomicU64);
 
@@ -53,7 +53,7 @@ struct Flaky {
 }
 
 impl Flaky {
-    /// How many bytes may pass now.
+    /// Returns how many bytes may pass in this call.
     fn allow(&self, wanted: usize) -> io::Result<usize> {
         if self.left == 0 {
             return Err(io::ErrorKind::ConnectionReset.into());
@@ -113,13 +113,13 @@ impl Dial for FlakyDial {
     }
 }
 
-/// A member whose own connections break.
+/// Starts a member whose outgoing connections break.
 async fn flaky(id: u64, bytes_max: u64) -> Member {
     let dice = Arc::new(Dice(AtomicU64::new(id)));
     let dial = Arc::new(FlakyDial { inner: plain(), dice, bytes_max });
     let bind = SocketAddr::from(([127, 0, 0, 1], 0));
     // A connection is reused only within the probe interval.
-    let timing = Timing { probe: PATIENCE, ..timing() };
+    let timing = Timing { probe: TIMEOUT, ..timing() };
     Member::start_with(MemberId(id), CLUSTER, bind, timing, (dial, None)).await
 }
 

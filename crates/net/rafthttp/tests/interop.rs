@@ -1,4 +1,4 @@
-//! A real etcd at the other end: the member here answers as a follower would.
+//! Tests the transport against etcd, by replying to its messages like a follower.
 
 mod harness;
 #[path = "harness/reference.rs"]
@@ -10,16 +10,16 @@ use api::{
     ids::{ClusterId, MemberId},
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
-use harness::{Member, PATIENCE, body_of, plain, until};
+use harness::{Member, TIMEOUT, body_of, plain, until};
 use rafthttp::Timing;
 use reference::{Etcd, binary};
 use tokio::task::JoinHandle;
 
 const TOKEN: &str = "etcd-cluster";
-/// What the file format of a database starts with, behind the header of its first page.
+/// The magic number that follows the header of a bbolt file's first page.
 const BBOLT_MAGIC: [u8; 4] = 0xED0C_DAED_u32.to_le_bytes();
 
-fn answer_to(message: &Message) -> Option<Message> {
+fn reply_to(message: &Message) -> Option<Message> {
     use MessageType::*;
     let last = message.entries.last().map_or(message.index, |entry| entry.index);
     let (kind, index) = match message.r#type() {
@@ -36,27 +36,28 @@ fn answer_to(message: &Message) -> Option<Message> {
     Some(Message { r#type, to, from, term, index, context, ..Message::default() })
 }
 
-/// A follower that has nothing below `first`: it asks for what comes before.
+/// Replies like a follower that lacks the entries before `first`, and so rejects appends that
+/// precede it.
 fn reject_before(message: &Message, first: u64) -> Option<Message> {
     let is_append = message.r#type() == MessageType::MsgApp;
-    let mut answer = answer_to(message)?;
+    let mut response = reply_to(message)?;
     if is_append && message.index < first {
-        (answer.reject, answer.reject_hint, answer.index) = (true, 0, message.index);
+        (response.reject, response.reject_hint, response.index) = (true, 0, message.index);
     }
-    Some(answer)
+    Some(response)
 }
 
-/// Answers everything that arrives, by `reply`.
+/// Spawns a task that replies to each received message with `reply`.
 fn follow(
     member: &Arc<Member>,
     reply: impl Fn(&Message) -> Option<Message> + Send + 'static,
 ) -> JoinHandle<()> {
     let member = member.clone();
     tokio::spawn(async move {
-        let mut answered = 0;
+        let mut handled = 0;
         loop {
-            let arrived: Vec<Message> = member.sink.messages.lock()[answered..].to_vec();
-            answered += arrived.len();
+            let arrived: Vec<Message> = member.sink.messages.lock()[handled..].to_vec();
+            handled += arrived.len();
             member.transport.send(arrived.iter().filter_map(&reply).collect());
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -65,7 +66,7 @@ fn follow(
 
 async fn fake(id: MemberId, cluster: ClusterId, bind: SocketAddr) -> Arc<Member> {
     let dial = (plain(), None);
-    let timing = Timing { stalled: PATIENCE, post: PATIENCE, ..Timing::default() };
+    let timing = Timing { stalled: TIMEOUT, post: TIMEOUT, ..Timing::default() };
     Arc::new(Member::start_with(id, cluster, bind, timing, dial).await)
 }
 
@@ -88,7 +89,7 @@ async fn a_real_etcd_leads_a_cluster_of_itself_and_us() {
 
     let member = fake(ours, cluster, address).await;
     member.transport.add_peer(real, &real_urls).unwrap();
-    let follower = follow(&member, answer_to);
+    let follower = follow(&member, reply_to);
     until("streams", || member.transport.has_streams(real)).await;
     etcd.call("/v3/kv/put", r#"{"key":"a2V5","value":"dmFsdWUtb2YtYS1wdXQ="}"#).await;
     assert!(has_entry(&member.received(), b"value-of-a-put"));
@@ -96,7 +97,7 @@ async fn a_real_etcd_leads_a_cluster_of_itself_and_us() {
     assert!(came(MessageType::MsgVote));
     until("heartbeats", || came(MessageType::MsgHeartbeat)).await;
 
-    // Large values go both through msgappv2 frames and around its buffers.
+    // Large values are shared rather than copied into the msgappv2 buffers.
     let large = "A".repeat(1_200_000);
     etcd.call("/v3/kv/put", &format!(r#"{{"key":"a2V5","value":"{large}"}}"#)).await;
     for count in 0..50 {
@@ -104,7 +105,7 @@ async fn a_real_etcd_leads_a_cluster_of_itself_and_us() {
         etcd.call("/v3/kv/put", &json).await;
     }
 
-    // A database from a member that does not lead is taken, and ignored by raft.
+    // etcd saves a snapshot from a member that is not the leader, and Raft then ignores it.
     let term = member.received().last().unwrap().term;
     let metadata = SnapshotMetadata { index: 1, term: 1, conf_state: None };
     let snapshot = Some(Snapshot { metadata: Some(metadata), ..Snapshot::default() });

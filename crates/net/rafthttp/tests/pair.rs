@@ -1,4 +1,4 @@
-//! Two members over loopback: everything that goes between them, and what happens when it cannot.
+//! Tests messages, snapshots and failures between two members over loopback.
 
 mod harness;
 
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use harness::{CLUSTER, Member, append, body_of, chunks, message, nowhere, pair, serve, until};
 use rafthttp::{
     SnapshotBody, Timing,
-    config::{SNAPSHOTS_OF_STRANGERS_MAX, STREAM_MESSAGES_MAX},
+    config::{STREAM_MESSAGES_MAX, UNKNOWN_SENDER_SNAPSHOTS_MAX},
     dial::Io,
 };
 use tokio::{
@@ -60,21 +60,21 @@ async fn large_entries_arrive_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_does_not_know_us_is_reached_by_posts_and_can_answer() {
+async fn a_member_that_does_not_know_the_sender_gets_posts_and_can_reply() {
     let (a, b) = (Member::start(1).await, Member::start(2).await);
     a.knows(&b);
     a.transport.send(vec![message(MessageType::MsgHeartbeat, &a, &b, 5)]);
     until("the post", || b.received().len() == 1).await;
     assert_eq!(b.transport.peer_ids(), []);
     b.transport.send(vec![message(MessageType::MsgHeartbeatResp, &b, &a, 6)]);
-    until("the answer", || a.received().len() == 1).await;
+    until("the reply", || a.received().len() == 1).await;
     assert_eq!(a.received()[0].index, 6);
     assert!(!a.transport.has_streams(b.id));
     assert_eq!(b.transport.active_since(a.id), None, "a remote is no peer");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_comes_back_is_found_again() {
+async fn a_restarted_peer_is_reconnected() {
     let (a, mut b) = pair().await;
     b.transport.remove_all();
     b.stop_listening().await;
@@ -94,7 +94,7 @@ async fn a_member_that_comes_back_is_found_again() {
     assert!(a.transport.stats().peer(b.id).disconnected.get() >= 1);
 }
 
-/// Asks for the stream to member 2, as that member would.
+/// Requests the message stream as member 2.
 async fn stream_to_two<S: Io>(mut stream: S) -> S {
     let request = "GET /raft/stream/message/2 HTTP/1.1\r\nHost: a\r\nX-Server-Version: 3.5.0\r\n\
          X-Etcd-Cluster-ID: c1\r\nX-Raft-To: 1\r\nConnection: close\r\n\r\n";
@@ -123,7 +123,7 @@ async fn a_peer_that_does_not_read_costs_a_bounded_queue_and_is_cut_off() {
     let dropped = stats.sent_failures.get() as usize;
     assert!(dropped > STREAM_MESSAGES_MAX, "{dropped}");
     assert_eq!(a.sink.unreachable.lock().len(), dropped);
-    // Within the deadline of a write the connection is given up, and its queue with it.
+    // After the write timeout, the connection is closed and its queue is dropped.
     until("the cut", || stats.sent_failures.get() as usize > dropped).await;
     assert!(stats.sent_bytes.get() < 2 << 20, "encoded ahead: {}", stats.sent_bytes.get());
     stuck.read_to_end(&mut Vec::new()).await.unwrap();
@@ -133,7 +133,7 @@ async fn a_peer_that_does_not_read_costs_a_bounded_queue_and_is_cut_off() {
 async fn a_newer_stream_replaces_the_older() {
     let (a, b) = pair().await;
     let mut taken = stream_to_two(TcpStream::connect(a.address).await.unwrap()).await;
-    // B finds its stream ended, asks again, and so takes it back.
+    // `b` sees its stream close, reconnects, and so replaces this one.
     let mut rest = Vec::new();
     taken.read_to_end(&mut rest).await.unwrap();
     until("streams", || a.transport.has_streams(b.id)).await;
@@ -142,7 +142,7 @@ async fn a_newer_stream_replaces_the_older() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_member_learns_of_it_by_each_way() {
+async fn a_removed_member_is_rejected_on_streams_and_posts() {
     let (a, b) = (Member::start(1).await, Member::start(2).await);
     b.sink.removed.lock().insert(a.id);
     a.knows(&b);
@@ -154,7 +154,7 @@ async fn a_removed_member_learns_of_it_by_each_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn other_clusters_are_not_talked_to() {
+async fn members_of_other_clusters_are_rejected() {
     let (a, b) = (Member::start(1).await, Member::start_in(2, ClusterId(0xc2)).await);
     a.knows(&b);
     b.knows(&a);
@@ -181,7 +181,7 @@ async fn a_paused_peer_is_silent_until_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn peers_come_and_go() {
+async fn peers_can_be_removed_added_and_updated() {
     let (a, b) = pair().await;
     a.transport.remove_peer(b.id);
     a.transport.remove_peer(b.id);
@@ -204,7 +204,7 @@ fn snapshot_message(from: &Member, to: &Member, index: u64) -> Message {
     Message { snapshot, ..message(MessageType::MsgSnap, from, to, 0) }
 }
 
-/// A database of `size` bytes that no two chunks of are equal.
+/// Returns `size` bytes in which no two chunks are equal.
 fn database(size: usize) -> Vec<u8> {
     (0..size).map(|at| (at / 7 + at / 4096) as u8).collect()
 }
@@ -227,7 +227,7 @@ async fn a_database_arrives_whole_before_its_message() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_database_that_breaks_off_leaves_nothing() {
+async fn an_interrupted_snapshot_is_discarded() {
     let (a, b) = pair().await;
     let mut chunks = chunks(&database(1_000_000));
     chunks.push(Err(io::Error::other("the store went away")));
@@ -251,7 +251,7 @@ async fn a_database_that_is_shorter_than_announced_is_not_saved() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_is_told_to_the_sender() {
+async fn a_full_disk_is_reported_to_the_sender() {
     let (a, b) = pair().await;
     *b.sink.disk_fails_after.lock() = Some(100_000);
     let body = body_of(&database(400_000));
@@ -274,9 +274,9 @@ async fn every_transfer_reports_its_end() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn everything_works_over_tls() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let hosts = ["127.0.0.1".to_owned()];
-    let files = tls::self_signed::open(folder.path(), &hosts, 1).unwrap();
+    let files = tls::self_signed::open(dir.path(), &hosts, 1).unwrap();
     let start = |id| {
         let server = tls::ServerOptions::new(&files.cert, &files.key);
         let client = tls::ClientOptions { insecure_skip_verify: true, ..harness::client_options() };
@@ -310,8 +310,8 @@ async fn everything_works_over_tls() {
     assert_eq!(b.received().len(), 5);
 }
 
-/// Connections that nothing is known of, each with the head of a database that never comes.
-async fn hold_places(address: SocketAddr, count: usize) -> Vec<TcpStream> {
+/// Opens connections from unknown senders that start a snapshot request and never send its body.
+async fn hold_slots(address: SocketAddr, count: usize) -> Vec<TcpStream> {
     let mut held = Vec::new();
     for _ in 0..count {
         let mut stream = TcpStream::connect(address).await.unwrap();
@@ -327,10 +327,10 @@ async fn hold_places(address: SocketAddr, count: usize) -> Vec<TcpStream> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_cannot_keep_a_database_of_a_member_away() {
+async fn unknown_senders_cannot_block_a_snapshot_from_a_member() {
     let (a, b) = pair().await;
     let failures = &b.transport.stats().unknown_snapshot_failures;
-    let held = hold_places(b.address, SNAPSHOTS_OF_STRANGERS_MAX + 1).await;
+    let held = hold_slots(b.address, UNKNOWN_SENDER_SNAPSHOTS_MAX + 1).await;
     until("the last of them is refused", || failures.get() == 1).await;
     let body = body_of(&database(1000));
     a.transport.send_snapshot(snapshot_message(&a, &b, 9), 1000, body);

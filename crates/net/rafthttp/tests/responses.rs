@@ -1,4 +1,5 @@
-//! The answers of the peer surface, request by request. The same table is asked of a real etcd.
+//! Checks the response of the peer routes to each request in a table, and runs the same table
+//! against etcd.
 
 mod harness;
 #[path = "harness/reference.rs"]
@@ -10,34 +11,34 @@ use api::{
     ids::MemberId,
     raftpb::{Message, MessageType, Snapshot, SnapshotMetadata},
 };
-use harness::{Member, PATIENCE, nowhere, until};
+use harness::{Member, TIMEOUT, nowhere, until};
 use prost::Message as _;
-use reference::{Answer, Etcd, ask};
+use reference::{Etcd, Response, ask};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// A request and the answer to it.
+/// A request and its expected response.
 struct Case {
     what: &'static str,
     line: &'static str,
-    /// Headers by name; `{cluster}` and `{member}` stand for the ids of who is asked.
+    /// In a value, `{cluster}` and `{member}` are replaced by the IDs of the server.
     headers: Vec<(&'static str, &'static str)>,
     body: Vec<u8>,
     status: u16,
     content_type: Option<&'static str>,
-    answer: String,
-    /// Whether the answer names the cluster.
+    response: String,
+    /// Whether the response has the cluster ID header.
     names_cluster: bool,
 }
 
-/// What a member of the same cluster and version sends.
+/// The headers of a compatible member of the same cluster.
 const GOOD: [(&str, &str); 3] = [
     ("X-Etcd-Cluster-ID", "{cluster}"),
     ("X-Server-Version", "3.5.0"),
     ("X-Min-Cluster-Version", "3.0.0"),
 ];
 
-fn case(what: &'static str, line: &'static str, status: u16, answer: &str) -> Case {
+fn case(what: &'static str, line: &'static str, status: u16, response: &str) -> Case {
     Case {
         what,
         line,
@@ -45,7 +46,7 @@ fn case(what: &'static str, line: &'static str, status: u16, answer: &str) -> Ca
         body: Vec::new(),
         status,
         content_type: Some(TEXT),
-        answer: answer.to_owned(),
+        response: response.to_owned(),
         names_cluster: true,
     }
 }
@@ -77,7 +78,7 @@ impl Case {
         self
     }
 
-    async fn ask(&self, address: SocketAddr, cluster: &str, member: &str) -> Option<Answer> {
+    async fn ask(&self, address: SocketAddr, cluster: &str, member: &str) -> Option<Response> {
         let mut request = format!("{} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n", self.line);
         for (name, value) in &self.headers {
             let value = value.replace("{cluster}", cluster).replace("{member}", member);
@@ -89,19 +90,19 @@ impl Case {
         ask(address, &[request.as_bytes(), b"\r\n", &self.body].concat()).await
     }
 
-    fn check(&self, answer: &Answer, cluster: &str) {
+    fn check(&self, response: &Response, cluster: &str) {
         let what = self.what;
-        assert_eq!((answer.status, &answer.body), (self.status, &self.answer), "{what}");
-        assert_eq!(answer.header("content-type"), self.content_type, "{what}");
+        assert_eq!((response.status, &response.body), (self.status, &self.response), "{what}");
+        assert_eq!(response.header("content-type"), self.content_type, "{what}");
         let cluster = self.names_cluster.then_some(cluster);
-        assert_eq!(answer.header("x-etcd-cluster-id"), cluster, "{what}");
+        assert_eq!(response.header("x-etcd-cluster-id"), cluster, "{what}");
         let nosniff = self.content_type == Some(TEXT);
-        assert_eq!(answer.header("x-content-type-options").is_some(), nosniff, "{what}");
+        assert_eq!(response.header("x-content-type-options").is_some(), nosniff, "{what}");
         let is_stream = self.line.contains("/stream/") && self.names_cluster;
-        assert_eq!(answer.header("x-server-version").is_some(), is_stream, "{what}");
+        assert_eq!(response.header("x-server-version").is_some(), is_stream, "{what}");
         if self.status == 405 {
             let allowed = if self.line.contains("/stream/") { "GET" } else { "POST" };
-            assert_eq!(answer.header("allow"), Some(allowed), "{what}");
+            assert_eq!(response.header("allow"), Some(allowed), "{what}");
         }
     }
 }
@@ -111,7 +112,7 @@ fn message(kind: MessageType, to: MemberId) -> Vec<u8> {
     Message { r#type, from: 0x51, to: to.0, term: 1, ..Message::default() }.encode_to_vec()
 }
 
-/// A MsgSnap that has the metadata without which etcd ends itself.
+/// Encodes a MsgSnap with metadata, without which etcd would exit.
 fn snapshot(from: u64, to: MemberId) -> Vec<u8> {
     let metadata = SnapshotMetadata { index: 1, term: 1, conf_state: None };
     let snapshot = Some(Snapshot { metadata: Some(metadata), ..Snapshot::default() });
@@ -181,11 +182,11 @@ fn cases(member: MemberId) -> Vec<Case> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_request_has_its_answer() {
+async fn each_request_gets_its_expected_response() {
     let member = Member::start(1).await;
     for case in cases(member.id) {
-        let answer = case.ask(member.address, "c1", "1").await.expect(case.what);
-        case.check(&answer, "c1");
+        let response = case.ask(member.address, "c1", "1").await.expect(case.what);
+        case.check(&response, "c1");
     }
     assert_eq!(member.received().len(), 1, "one message was taken");
     let stats = member.transport.stats();
@@ -195,13 +196,13 @@ async fn each_request_has_its_answer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs etcd"]
-async fn a_real_etcd_gives_the_same_answers() {
+async fn etcd_gives_the_same_responses() {
     let etcd = Etcd::start(&reference::binary(), &[], &[]);
     let members = b"GET /members HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
     let mut found = None;
-    for _ in 0..PATIENCE.as_millis() / 50 {
-        found = ask(etcd.peer, members).await.filter(|answer| answer.status == 200);
-        if found.as_ref().is_some_and(|answer| answer.body.contains("\"id\"")) {
+    for _ in 0..TIMEOUT.as_millis() / 50 {
+        found = ask(etcd.peer, members).await.filter(|response| response.status == 200);
+        if found.as_ref().is_some_and(|response| response.body.contains("\"id\"")) {
             break;
         }
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
@@ -211,13 +212,13 @@ async fn a_real_etcd_gives_the_same_answers() {
     let json: serde_json::Value = serde_json::from_str(&found.body).unwrap();
     let member = MemberId(json[0]["id"].as_u64().unwrap());
     for case in cases(member) {
-        let answer = case.ask(etcd.peer, &cluster, &member.to_string()).await.expect(case.what);
-        case.check(&answer, &cluster);
+        let response = case.ask(etcd.peer, &cluster, &member.to_string()).await.expect(case.what);
+        case.check(&response, &cluster);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_to_members_that_are_known() {
+async fn requests_from_known_and_removed_members_are_checked() {
     let member = Member::start(1).await;
     member.transport.add_peer(MemberId(0x51), &nowhere()).unwrap();
     member.sink.removed.lock().insert(MemberId(0x52));
@@ -241,29 +242,29 @@ async fn answers_to_members_that_are_known() {
         case("snapshot without one", "POST /raft/snapshot", 500, empty)
             .posting(framed(of_kind(MessageType::MsgSnap, 0x51))),
     ] {
-        let answer = case.ask(member.address, "c1", "1").await.expect(case.what);
-        case.check(&answer, "c1");
+        let response = case.ask(member.address, "c1", "1").await.expect(case.what);
+        case.check(&response, "c1");
     }
     assert!(member.received().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn other_routes_are_not_ours_and_probes_are_answered() {
+async fn other_routes_are_passed_on_and_probes_get_a_response() {
     let member = Member::start(1).await;
     for line in ["GET /members", "GET /", "POST /leases", "GET /raftx", "GET /version"] {
-        let answer = case("route", line, 200, "not mine").ask(member.address, "c1", "1").await;
-        assert_eq!(answer.unwrap().body, "not mine", "{line}");
+        let response = case("route", line, 200, "not mine").ask(member.address, "c1", "1").await;
+        assert_eq!(response.unwrap().body, "not mine", "{line}");
     }
     for line in ["GET /raft/probing", "POST /raft/probing"] {
-        let answer = case("probe", line, 200, "").ask(member.address, "c1", "1").await.unwrap();
-        let health: serde_json::Value = serde_json::from_str(&answer.body).unwrap();
+        let response = case("probe", line, 200, "").ask(member.address, "c1", "1").await.unwrap();
+        let health: serde_json::Value = serde_json::from_str(&response.body).unwrap();
         assert_eq!(health["OK"], true);
-        assert!(health["Now"].as_str().unwrap().ends_with('Z') && answer.body.ends_with("}\n"));
+        assert!(health["Now"].as_str().unwrap().ends_with('Z') && response.body.ends_with("}\n"));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_cannot_fill_the_list_of_remotes() {
+async fn the_number_of_remotes_is_limited() {
     let member = Member::start(1).await;
     let stranger = Member::start(9).await;
     let urls: &'static str = stranger.urls().remove(0).leak();
@@ -281,7 +282,7 @@ async fn strangers_cannot_fill_the_list_of_remotes() {
     until("refusals", || refused() == limit).await;
     for bad in ["nonsense", "http://a", ","] {
         let bad = case("bad URLs", "POST /raft", 412, "").with("X-PeerURLs", bad);
-        let answer = bad.with("X-Server-From", "777").ask(member.address, "c1", "1").await;
-        assert!(answer.is_some(), "a bad URL must not end the member");
+        let response = bad.with("X-Server-From", "777").ask(member.address, "c1", "1").await;
+        assert!(response.is_some(), "a bad URL must not end the member");
     }
 }

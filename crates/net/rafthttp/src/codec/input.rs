@@ -1,4 +1,4 @@
-//! Received chunks seen as one run of bytes, without joining what need not be joined.
+//! Presents received chunks as one byte sequence, and copies only reads that span chunks.
 
 use std::collections::VecDeque;
 
@@ -14,12 +14,10 @@ pub struct Input {
 }
 
 impl Input {
-    /// No bytes.
     pub fn new() -> Input {
         Input::default()
     }
 
-    /// Adds received bytes at the end.
     pub fn push(&mut self, chunk: Bytes) {
         self.len += chunk.len();
         if !chunk.is_empty() {
@@ -27,27 +25,23 @@ impl Input {
         }
     }
 
-    /// How many bytes are there.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// True without bytes.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Takes the first byte.
     pub fn take_u8(&mut self) -> Option<u8> {
         Some(self.take(1)?[0])
     }
 
-    /// Takes a big-endian integer of eight bytes.
     pub fn take_u64(&mut self) -> Option<u64> {
         Some(self.take(8)?.get_u64())
     }
 
-    /// Takes the first `size` bytes, or nothing when fewer have come.
+    /// Removes and returns the first `size` bytes, or `None` if fewer are available.
     pub fn take(&mut self, size: usize) -> Option<Bytes> {
         if self.len < size {
             return None;
@@ -76,7 +70,6 @@ impl Input {
         Some(joined.freeze())
     }
 
-    /// Everything that is left, chunk by chunk.
     pub fn into_chunks(self) -> impl Iterator<Item = Bytes> {
         self.chunks.into_iter()
     }

@@ -1,23 +1,21 @@
-//! Frames of the message stream, also in front of a database on `/raft/snapshot`: eight bytes of
-//! big-endian length, then a protobuf message.
+//! The framing of the message stream: an 8-byte big-endian length followed by a protobuf message.
+//! The same frame precedes the database on `/raft/snapshot`.
 
 use api::raftpb::Message;
 use prost::Message as _;
 
 use super::{Error, Input, MESSAGE_BYTES_MAX, Output};
 
-/// Appends the frame of `message`.
 pub fn encode_message(message: &Message, out: &mut Output) {
     let size = message.encoded_len();
     out.put_u64(size as u64);
     message.encode_raw(out.reserve(size));
 }
 
-/// Takes frames apart.
 #[derive(Debug)]
 pub struct MessageDecoder {
     limit: u64,
-    /// The size of the frame whose length has been read.
+    /// The size of the current frame, once its length prefix has been read.
     size: Option<usize>,
 }
 
@@ -28,12 +26,12 @@ impl Default for MessageDecoder {
 }
 
 impl MessageDecoder {
-    /// A decoder that refuses frames above `limit` bytes.
     pub fn with_limit(limit: u64) -> MessageDecoder {
         MessageDecoder { limit, size: None }
     }
 
-    /// The next message, or `None` until more bytes come. After an error the stream is lost.
+    /// Returns the next message, or `None` if more bytes are needed. After an error, the stream is
+    /// unusable.
     pub fn decode(&mut self, input: &mut Input) -> Result<Option<Message>, Error> {
         let size = match self.size {
             Some(size) => size,
@@ -49,7 +47,7 @@ impl MessageDecoder {
     }
 }
 
-/// A claimed length as a size, refused above the limit.
+/// Checks a length prefix against the limit.
 pub(super) fn frame_size(claimed: u64, limit: u64) -> Result<usize, Error> {
     if claimed > limit {
         return Err(Error::LimitExceeded);

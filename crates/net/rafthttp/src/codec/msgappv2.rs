@@ -26,23 +26,23 @@ const APP_ENTRIES: u8 = 1;
 const APP: u8 = 2;
 /// Number of the field `data` of an entry, the last one that an entry encodes.
 const ENTRY_DATA: u32 = 4;
-/// Entries that are made room for before they come.
+/// The most entries to allocate for before they have arrived.
 const ENTRIES_RESERVED_MAX: u64 = 1024;
 
 /// The term and index that both ends of a connection have reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Reached {
+struct Position {
     term: u64,
     index: u64,
 }
 
-impl Reached {
-    fn after(message: &Message) -> Reached {
+impl Position {
+    fn after(message: &Message) -> Position {
         let index = message.entries.last().map_or(message.index, |entry| entry.index);
-        Reached { term: message.term, index }
+        Position { term: message.term, index }
     }
 
-    /// True when the receiver can work out all but the entries and the commit index.
+    /// Returns whether the receiver can infer every field but the entries and the commit index.
     fn predicts(self, message: &Message) -> bool {
         self.index == message.index
             && self.term == message.log_term
@@ -53,11 +53,10 @@ impl Reached {
 /// The sending end of one connection.
 #[derive(Debug, Default)]
 pub struct MsgAppV2Encoder {
-    reached: Reached,
+    position: Position,
 }
 
 impl MsgAppV2Encoder {
-    /// The encoder of a new connection.
     pub fn new() -> MsgAppV2Encoder {
         MsgAppV2Encoder::default()
     }
@@ -66,25 +65,25 @@ impl MsgAppV2Encoder {
     pub fn encode(&mut self, message: &Message, out: &mut Output) {
         if is_link_heartbeat(message) {
             out.reserve(1).put_u8(LINK_HEARTBEAT);
-        } else if self.reached.predicts(message) {
+        } else if self.position.predicts(message) {
             out.reserve(1).put_u8(APP_ENTRIES);
             out.put_u64(message.entries.len() as u64);
             for entry in &message.entries {
                 encode_entry(entry, out);
             }
             out.put_u64(message.commit);
-            self.reached.index = self.reached.index.wrapping_add(message.entries.len() as u64);
+            self.position.index = self.position.index.wrapping_add(message.entries.len() as u64);
         } else {
             let size = message.encoded_len();
             out.reserve(1).put_u8(APP);
             out.put_u64(size as u64);
             message.encode_raw(out.reserve(size));
-            self.reached = Reached::after(message);
+            self.position = Position::after(message);
         }
     }
 }
 
-/// The bytes of `Entry::encode`, with a large payload shared instead of copied.
+/// Writes the same bytes as `Entry::encode`, but shares a large payload instead of copying it.
 fn encode_entry(entry: &Entry, out: &mut Output) {
     let size = entry.encoded_len();
     out.put_u64(size as u64);
@@ -101,7 +100,7 @@ fn encode_entry(entry: &Entry, out: &mut Output) {
     out.put_bytes(&entry.data);
 }
 
-/// What of a frame has been read.
+/// The part of a frame that the decoder expects next.
 #[derive(Debug)]
 enum State {
     Kind,
@@ -113,7 +112,7 @@ enum State {
     MessageBytes(usize),
 }
 
-/// An AppEntries frame under way.
+/// A partly decoded AppEntries frame.
 #[derive(Debug)]
 struct Append {
     entries: Vec<Entry>,
@@ -126,24 +125,24 @@ struct Append {
 pub struct MsgAppV2Decoder {
     local: MemberId,
     remote: MemberId,
-    reached: Reached,
+    position: Position,
     state: State,
 }
 
 impl MsgAppV2Decoder {
-    /// The decoder of a new connection to `local` from `remote`.
     pub fn new(local: MemberId, remote: MemberId) -> MsgAppV2Decoder {
-        MsgAppV2Decoder { local, remote, reached: Reached::default(), state: State::Kind }
+        MsgAppV2Decoder { local, remote, position: Position::default(), state: State::Kind }
     }
 
-    /// The next message, or `None` until more bytes come. After an error the stream is lost.
+    /// Returns the next message, or `None` if more bytes are needed. After an error, the stream is
+    /// unusable.
     pub fn decode(&mut self, input: &mut Input) -> Result<Option<Message>, Error> {
         loop {
             let state = std::mem::replace(&mut self.state, State::Kind);
             match self.step(state, input)? {
                 Step::Done(message) => return Ok(Some(message)),
                 Step::Next(state) => self.state = state,
-                Step::Starved(state) => {
+                Step::Incomplete(state) => {
                     self.state = state;
                     return Ok(None);
                 }
@@ -154,18 +153,18 @@ impl MsgAppV2Decoder {
     fn step(&mut self, state: State, input: &mut Input) -> Result<Step, Error> {
         Ok(match state {
             State::Kind => match input.take_u8() {
-                None => Step::Starved(State::Kind),
+                None => Step::Incomplete(State::Kind),
                 Some(LINK_HEARTBEAT) => Step::Done(link_heartbeat()),
                 Some(APP_ENTRIES) => Step::Next(State::EntryCount),
                 Some(APP) => Step::Next(State::MessageSize),
                 Some(kind) => return Err(Error::UnknownType(kind)),
             },
             State::EntryCount => match input.take_u64() {
-                None => Step::Starved(State::EntryCount),
+                None => Step::Incomplete(State::EntryCount),
                 Some(count) => Step::Next(Append::of(count)?.next()),
             },
             State::EntrySize(mut append) => match input.take_u64() {
-                None => Step::Starved(State::EntrySize(append)),
+                None => Step::Incomplete(State::EntrySize(append)),
                 Some(size) => {
                     let size = frame_size(size, MESSAGE_BYTES_MAX)?;
                     append.charge(size as u64)?;
@@ -173,7 +172,7 @@ impl MsgAppV2Decoder {
                 }
             },
             State::EntryBytes(mut append, size) => match input.take(size) {
-                None => Step::Starved(State::EntryBytes(append, size)),
+                None => Step::Incomplete(State::EntryBytes(append, size)),
                 Some(bytes) => {
                     append.entries.push(Entry::decode(bytes)?);
                     append.left -= 1;
@@ -181,18 +180,18 @@ impl MsgAppV2Decoder {
                 }
             },
             State::Commit(append) => match input.take_u64() {
-                None => Step::Starved(State::Commit(append)),
+                None => Step::Incomplete(State::Commit(append)),
                 Some(commit) => Step::Done(self.predicted(append.entries, commit)),
             },
             State::MessageSize => match input.take_u64() {
-                None => Step::Starved(State::MessageSize),
+                None => Step::Incomplete(State::MessageSize),
                 Some(size) => Step::Next(State::MessageBytes(frame_size(size, MESSAGE_BYTES_MAX)?)),
             },
             State::MessageBytes(size) => match input.take(size) {
-                None => Step::Starved(State::MessageBytes(size)),
+                None => Step::Incomplete(State::MessageBytes(size)),
                 Some(bytes) => {
                     let message = Message::decode(bytes)?;
-                    self.reached = Reached::after(&message);
+                    self.position = Position::after(&message);
                     Step::Done(message)
                 }
             },
@@ -200,8 +199,8 @@ impl MsgAppV2Decoder {
     }
 
     fn predicted(&mut self, entries: Vec<Entry>, commit: u64) -> Message {
-        let Reached { term, index } = self.reached;
-        self.reached.index = index.wrapping_add(entries.len() as u64);
+        let Position { term, index } = self.position;
+        self.position.index = index.wrapping_add(entries.len() as u64);
         Message {
             r#type: MessageType::MsgApp as i32,
             from: self.remote.0,
@@ -220,7 +219,7 @@ impl MsgAppV2Decoder {
 enum Step {
     Done(Message),
     Next(State),
-    Starved(State),
+    Incomplete(State),
 }
 
 impl Append {
@@ -231,7 +230,7 @@ impl Append {
         Ok(append)
     }
 
-    /// Counts bytes that the frame takes in memory against the limit of a message.
+    /// Adds to the frame's memory use, and fails if that exceeds the size limit of a message.
     fn charge(&mut self, bytes: u64) -> Result<(), Error> {
         self.bytes = self.bytes.saturating_add(bytes);
         if self.bytes > MESSAGE_BYTES_MAX { Err(Error::LimitExceeded) } else { Ok(()) }

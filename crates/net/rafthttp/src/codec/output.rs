@@ -1,13 +1,13 @@
-//! Encoded frames on their way to a connection: small pieces joined, large payloads shared.
+//! Buffers encoded frames for a connection. Small pieces are concatenated, and large payloads are
+//! shared.
 
 use std::collections::VecDeque;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// From this size on a payload is handed on as it is; below, copying costs less than another
-/// segment.
+/// Payloads of at least this size become their own segment. Smaller ones are cheaper to copy.
 pub(super) const SHARED_BYTES_MIN: usize = 16 * 1024;
-/// What the buffer grows by: several small frames fit without another allocation.
+/// The minimum growth of the buffer, so that several small frames share an allocation.
 const BUFFER_BYTES: usize = 4 * 1024;
 
 /// Encoded bytes as a queue of segments.
@@ -19,22 +19,19 @@ pub struct Output {
 }
 
 impl Output {
-    /// No bytes.
     pub fn new() -> Output {
         Output::default()
     }
 
-    /// How many bytes wait in all segments.
     pub fn len(&self) -> usize {
         self.len + self.open.len()
     }
 
-    /// True without bytes.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The buffer to encode `size` more bytes into.
+    /// Returns the buffer, with capacity for `size` more bytes.
     pub(super) fn reserve(&mut self, size: usize) -> &mut BytesMut {
         if self.open.capacity() - self.open.len() < size {
             self.open.reserve(size.max(BUFFER_BYTES));
@@ -42,7 +39,6 @@ impl Output {
         &mut self.open
     }
 
-    /// Adds a big-endian integer.
     pub(super) fn put_u64(&mut self, value: u64) {
         self.reserve(8).put_u64(value);
     }
@@ -58,7 +54,6 @@ impl Output {
         self.segments.push_back(payload.clone());
     }
 
-    /// The next segment to write.
     pub fn pop(&mut self) -> Option<Bytes> {
         if self.segments.is_empty() {
             self.close();

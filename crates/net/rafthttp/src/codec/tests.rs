@@ -1,5 +1,5 @@
-//! Frames against the bytes that etcd 3.5 and 3.7 write for the same messages (`testdata/`), and
-//! properties: round trips over any cut into chunks, and any bytes at all.
+//! Compares frames with the bytes that etcd 3.5 and 3.7 write (`testdata/`), and tests round trips
+//! with any chunk size and the decoding of arbitrary bytes.
 
 use api::{
     ids::MemberId,
@@ -35,7 +35,7 @@ fn app(term: u64, log_term: u64, index: u64, commit: u64, entries: Vec<Entry>) -
     Message { r#type, from, to, term, log_term, index, commit, entries, ..Message::default() }
 }
 
-/// What the files of msgappv2 hold.
+/// Returns the messages in the msgappv2 fixtures.
 fn appends() -> Vec<Message> {
     let mut conf = entries(5, 24, &["conf0"]);
     conf[0].r#type = EntryType::EntryConfChange as i32;
@@ -53,7 +53,7 @@ fn appends() -> Vec<Message> {
     ]
 }
 
-/// What the files of the message stream hold.
+/// Returns the messages in the fixtures of the message stream.
 fn messages() -> Vec<Message> {
     let of = |kind: MessageType, term| Message {
         r#type: kind as i32,
@@ -210,7 +210,7 @@ fn large_payloads_are_shared_and_small_ones_joined() {
 }
 
 #[test]
-fn claims_above_the_limit_are_refused_before_memory_is_taken() {
+fn oversized_lengths_are_rejected_before_allocating() {
     let huge = u64::MAX.to_be_bytes();
     let frame = |kind: u8, numbers: &[[u8; 8]]| [&[kind][..], &numbers.concat()].concat();
     let over = (MESSAGE_BYTES_MAX + 1).to_be_bytes();
@@ -221,7 +221,10 @@ fn claims_above_the_limit_are_refused_before_memory_is_taken() {
     let mut decoder = MsgAppV2Decoder::new(LOCAL, REMOTE);
     let mut input = Input::new();
     input.push(Bytes::from(frame(1, &[8u64.to_be_bytes(), half])));
-    assert!(decoder.decode(&mut input).unwrap().is_none(), "waits for bytes it made no room for");
+    assert!(
+        decoder.decode(&mut input).unwrap().is_none(),
+        "waits for the bytes without allocating"
+    );
     assert!(matches!(decode_messages(&over, 8), Err(Error::LimitExceeded)));
     let mut small = MessageDecoder::with_limit(3);
     assert!(decode_all(|input| small.decode(input), &[0, 0, 0, 0, 0, 0, 0, 4], 8).is_err());
@@ -239,7 +242,7 @@ prop_compose! {
 }
 
 prop_compose! {
-    /// Appends of which many follow from the one before.
+    /// Generates appends with small terms and indexes, so that many continue the previous one.
     fn any_append()(
         entries in prop::collection::vec(any_entry(), 0..4), term in 0u64..3, log_term in 0u64..3,
         index in 0u64..4, commit in any::<u64>(), link in 0..8,
@@ -255,13 +258,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn appends_survive_any_cut(list in prop::collection::vec(any_append(), 0..12), size in 1usize..90) {
+    fn appends_round_trip_with_any_chunk_size(list in prop::collection::vec(any_append(), 0..12), size in 1usize..90) {
         let bytes = encode_appends(&list);
         prop_assert_eq!(decode_appends(&bytes, size).unwrap(), list);
     }
 
     #[test]
-    fn messages_survive_any_cut(list in prop::collection::vec(any_append(), 0..12), size in 1usize..90) {
+    fn messages_round_trip_with_any_chunk_size(list in prop::collection::vec(any_append(), 0..12), size in 1usize..90) {
         let bytes = encode_messages(&list);
         prop_assert_eq!(decode_messages(&bytes, size).unwrap(), list);
     }
@@ -273,14 +276,14 @@ proptest! {
     }
 
     #[test]
-    fn damaged_frames_are_read_without_a_panic(
+    fn corrupt_frames_do_not_cause_a_panic(
         list in prop::collection::vec(any_append(), 1..6),
-        damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
+        corruption in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         size in 1usize..90,
     ) {
         let mut bytes = encode_appends(&list);
         let mut framed = encode_messages(&list);
-        for (at, value) in damage {
+        for (at, value) in corruption {
             *at.get_mut(&mut bytes) = value;
             *at.get_mut(&mut framed) = value;
         }

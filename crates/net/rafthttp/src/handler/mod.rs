@@ -1,11 +1,14 @@
-//! The peer routes below `/raft`: which handler a path has, in etcd's order of checks and with
-//! etcd's answers (`docs/internals/spec/http.md`, section 4).
+//! Routes requests under `/raft` to their handlers. The order of checks and the responses are
+//! etcd's (`docs/internals/spec/http.md`, section 4).
 
-#![expect(clippy::result_large_err, reason = "a refusal is an answer as large as any other")]
+#![expect(
+    clippy::result_large_err,
+    reason = "the error is a response too, so it is no larger than the value"
+)]
 
-mod answer;
-mod places;
 mod post;
+mod response;
+mod slots;
 mod snapshot;
 mod stream;
 
@@ -18,24 +21,27 @@ use crate::{
     version::Versions,
 };
 
-pub use answer::Body;
-pub(crate) use answer::Response;
-use answer::text;
-pub(crate) use places::Places;
+pub use response::Body;
+pub(crate) use response::Response;
+use response::text;
+pub(crate) use slots::SnapshotSlots;
 
 const RAFT: &str = "/raft";
 const STREAM: &str = "/raft/stream/";
 const SNAPSHOT: &str = "/raft/snapshot";
 
-/// What became of a request.
+/// The body of a request from a peer.
+trait RequestBody: hyper::body::Body<Error: std::fmt::Display> + Unpin {}
+
+impl<B: hyper::body::Body<Error: std::fmt::Display> + Unpin> RequestBody for B {}
+
 pub enum Served<B> {
-    /// The answer.
     Answer(http::Response<Body>),
-    /// Not below `/raft`: a request of another part of the peer surface.
+    /// The path is not under `/raft`, so the request is returned for other peer handlers.
     NotMine(Request<B>),
 }
 
-/// Why a request is refused before it is looked at.
+/// Why a request is rejected on the basis of its headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Refused {
     Incompatible,
@@ -43,7 +49,7 @@ enum Refused {
 }
 
 impl Refused {
-    fn answer(self) -> Response {
+    fn response(self) -> Response {
         match self {
             Refused::Incompatible => text(StatusCode::PRECONDITION_FAILED, "incompatible version"),
             Refused::ClusterMismatch => {
@@ -54,7 +60,7 @@ impl Refused {
 }
 
 impl Transport {
-    /// Serves a request that came to a peer listener.
+    /// Handles a request from a peer listener.
     pub async fn serve<B>(&self, request: Request<B>) -> Served<B>
     where
         B: hyper::body::Body + Send + Unpin + 'static,
@@ -75,13 +81,13 @@ impl Transport {
     }
 }
 
-/// Answers a probe of any method.
+/// Responds to a probe, whatever its method.
 fn probing() -> Response {
-    let mut body = serde_json::to_vec(&probe::Health::of_now())
+    let mut body = serde_json::to_vec(&probe::Health::current())
         .expect("two fields are always written as JSON");
     body.push(b'\n');
     let mut response = Response::new(Body::full(body));
-    answer::content_type(&mut response, "text/plain; charset=utf-8");
+    response::content_type(&mut response, "text/plain; charset=utf-8");
     response
 }
 
@@ -96,7 +102,7 @@ fn check_method(method: &Method, allowed: Method) -> Result<(), Response> {
     Err(response)
 }
 
-/// Refuses members of other clusters and of versions that do not fit.
+/// Rejects requests from another cluster or from an incompatible version.
 fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Refused> {
     let config = &shared.config;
     let server = headers::version(headers, &headers::SERVER_VERSION);
@@ -112,7 +118,7 @@ fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Refused>
     if checked.is_ok() && names_cluster {
         return Ok(());
     }
-    let may_log = shared.quiet.may_log();
+    let may_log = shared.log_limiter.may_log();
     if let Err(error) = checked {
         if may_log {
             tracing::warn!(
@@ -144,20 +150,19 @@ fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Refused>
     Err(Refused::ClusterMismatch)
 }
 
-/// Remembers who sent a request, so that it can be answered.
+/// Adds the sender of a request as a remote, so that messages can be sent back to it.
 fn note_sender(transport: &Transport, headers: &HeaderMap) {
     if let Some((from, urls)) = headers::sender(headers) {
         transport.note_sender(from, &urls);
     }
 }
 
-/// The next bytes of a request's body: `None` at its end, an error when it is cut off or stalls.
-async fn chunk<B>(body: &mut B, limit: std::time::Duration) -> Option<Result<Bytes, String>>
-where
-    B: hyper::body::Body + Unpin,
-    B::Data: Buf,
-    B::Error: std::fmt::Display,
-{
+/// Returns the next chunk of a request body, or `None` at its end. Fails if the body is truncated
+/// or stalls for `limit`.
+async fn chunk(
+    body: &mut impl RequestBody,
+    limit: std::time::Duration,
+) -> Option<Result<Bytes, String>> {
     loop {
         let next = std::future::poll_fn(|cx| std::pin::Pin::new(&mut *body).poll_frame(cx));
         let frame = match tokio::time::timeout(limit, next).await {

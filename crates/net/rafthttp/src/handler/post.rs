@@ -1,38 +1,27 @@
-//! `POST /raft`: one message.
+//! `POST /raft`: receives a single Raft message.
 
 use api::{ids::MemberId, raftpb::Message};
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
 use http::{Method, Request, StatusCode};
 use prost::Message as _;
 
 use super::{
-    Response,
-    answer::{no_content, of_cluster, processing_failed, text},
-    check_compatible, check_method, chunk, note_sender,
+    RequestBody, Response, check_compatible, check_method, chunk, note_sender,
+    response::{no_content, of_cluster, processing_failed, text},
 };
 use crate::{codec::MESSAGE_BYTES_MAX, transport::Transport};
 
 impl Transport {
-    pub(super) async fn serve_post<B>(&self, request: Request<B>) -> Response
-    where
-        B: hyper::body::Body + Unpin,
-        B::Data: Buf,
-        B::Error: std::fmt::Display,
-    {
+    pub(super) async fn serve_post(&self, request: Request<impl RequestBody>) -> Response {
         if let Err(refused) = check_method(request.method(), Method::POST) {
             return refused;
         }
-        let answered = self.take_message(request).await;
-        of_cluster(answered.unwrap_or_else(|refused| refused), self.shared.config.cluster)
+        let result = self.take_message(request).await;
+        of_cluster(result.unwrap_or_else(|refused| refused), self.shared.config.cluster)
     }
 
-    async fn take_message<B>(&self, request: Request<B>) -> Result<Response, Response>
-    where
-        B: hyper::body::Body + Unpin,
-        B::Data: Buf,
-        B::Error: std::fmt::Display,
-    {
-        check_compatible(&self.shared, request.headers()).map_err(super::Refused::answer)?;
+    async fn take_message(&self, request: Request<impl RequestBody>) -> Result<Response, Response> {
+        check_compatible(&self.shared, request.headers()).map_err(super::Refused::response)?;
         note_sender(self, request.headers());
         let inbound = &self.shared.inbound;
         let failed = |reason: &'static str, log: &'static str, error: String| {
@@ -62,12 +51,7 @@ impl Transport {
         }
     }
 
-    async fn read_body<B>(&self, mut body: B) -> Result<BytesMut, String>
-    where
-        B: hyper::body::Body + Unpin,
-        B::Data: Buf,
-        B::Error: std::fmt::Display,
-    {
+    async fn read_body(&self, mut body: impl RequestBody) -> Result<BytesMut, String> {
         let mut all = BytesMut::new();
         while let Some(chunk) = chunk(&mut body, self.shared.config.timing.stalled).await {
             let chunk = chunk?;

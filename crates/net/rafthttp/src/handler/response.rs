@@ -1,4 +1,4 @@
-//! Answers as Go's `net/http` writes them.
+//! Builds the responses of the peer routes, with the headers that Go's `net/http` sets.
 
 use std::{
     io,
@@ -13,10 +13,9 @@ use hyper::body::{Frame, SizeHint};
 
 use crate::{headers, outbox::StreamBody};
 
-/// An answer of the peer surface.
 pub(crate) type Response = http::Response<Body>;
 
-/// The body of an answer: a text, or a stream that ends with its connection.
+/// A response body: either fixed bytes, or a stream that lasts as long as its connection.
 pub struct Body(Kind);
 
 enum Kind {
@@ -25,7 +24,6 @@ enum Kind {
 }
 
 impl Body {
-    /// A body of known bytes.
     pub fn full(bytes: impl Into<Bytes>) -> Body {
         Body(Kind::Full(bytes.into()))
     }
@@ -62,7 +60,7 @@ impl hyper::body::Body for Body {
     }
 }
 
-/// An error as Go's `http.Error` writes it.
+/// Returns an error response like Go's `http.Error`.
 pub(super) fn text(status: StatusCode, reason: &str) -> Response {
     let mut response = Response::new(Body::full(format!("{reason}\n")));
     *response.status_mut() = status;
@@ -72,18 +70,18 @@ pub(super) fn text(status: StatusCode, reason: &str) -> Response {
     response
 }
 
-/// The answer to a message that the member does not take; the connection is closed after it.
+/// Returns the response to a message that the member rejects, which also closes the connection.
 ///
-/// etcd means to answer 403 to removed members here, on which a sender stops itself. It never does
-/// (its error type misses the interface that it is asked for by one result), and the same answer
-/// would go to a member that has an old id for this one; so it stays at what members really see.
+/// etcd intends to send 403 to a removed member here, which makes the sender stop. It never does,
+/// because its error type does not quite implement the interface that the handler checks for. A 403
+/// would also stop a member that merely has an outdated ID for this one, so this keeps etcd's
+/// actual behaviour.
 pub(super) fn processing_failed(reason: &str) -> Response {
     let mut response = text(StatusCode::INTERNAL_SERVER_ERROR, reason);
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     response
 }
 
-/// An answer without a body.
 pub(super) fn no_content() -> Response {
     let mut response = Response::new(Body::full(Bytes::new()));
     *response.status_mut() = StatusCode::NO_CONTENT;
@@ -94,7 +92,7 @@ pub(super) fn content_type(response: &mut Response, value: &'static str) {
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(value));
 }
 
-/// Adds the cluster, which every answer behind the check of the method names.
+/// Adds the cluster ID header, which every response has once the method has been accepted.
 pub(super) fn of_cluster(mut response: Response, cluster: ClusterId) -> Response {
     response.headers_mut().insert(headers::CLUSTER_ID, headers::id_value(cluster.0));
     response

@@ -1,10 +1,10 @@
-//! Places for databases that are being received: each takes disk and bandwidth, so they are counted.
+//! Limits incoming snapshots, each of which uses disk space and bandwidth.
 //!
-//! A member of the cluster has a place of its own, which nobody else can hold. Who is not known to be
-//! one (a member that is just being added hears from others that it has not heard of) shares a
-//! few. Who sends is what the request says: where that must be certain, TLS sees to it.
+//! Each known member has its own slot. Unknown senders share a few, because a member that is
+//! joining can get a snapshot from a leader that it does not know yet. The sender's ID comes from
+//! the request, so only TLS can prevent spoofing.
 //!
-//! A place is left to nobody who does not use it: see [`Patience`].
+//! A sender that is too slow loses its slot: see [`RateCheck`].
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -12,67 +12,68 @@ use api::ids::MemberId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::config::{SNAPSHOT_RATE_MIN, SNAPSHOTS_OF_STRANGERS_MAX};
+use crate::config::{SNAPSHOT_RATE_MIN, UNKNOWN_SENDER_SNAPSHOTS_MAX};
 
-/// Who is sending a database.
 #[derive(Debug, Default)]
-pub(crate) struct Places(Mutex<Taken>);
+pub(crate) struct SnapshotSlots(Mutex<Taken>);
 
 #[derive(Debug, Default)]
 struct Taken {
     members: BTreeSet<MemberId>,
-    strangers: usize,
+    unknown: usize,
 }
 
-/// A place, held until it is dropped.
+/// A slot, which is released when dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
-    places: Arc<Places>,
-    /// `None` for a stranger.
+pub(crate) struct Slot {
+    slots: Arc<SnapshotSlots>,
+    /// `None` for an unknown sender.
     member: Option<MemberId>,
 }
 
-impl Places {
-    /// A place for a member, or for a stranger; `None` when there is none left.
-    pub(crate) fn take(self: &Arc<Self>, member: Option<MemberId>) -> Option<Place> {
+impl SnapshotSlots {
+    /// Acquires the slot of a member, or a shared one for an unknown sender. Returns `None` if none
+    /// is free.
+    pub(crate) fn take(self: &Arc<Self>, member: Option<MemberId>) -> Option<Slot> {
         let mut taken = self.0.lock();
         let is_free = match member {
             Some(id) => taken.members.insert(id),
             None => {
-                let is_free = taken.strangers < SNAPSHOTS_OF_STRANGERS_MAX;
-                taken.strangers += usize::from(is_free);
+                let is_free = taken.unknown < UNKNOWN_SENDER_SNAPSHOTS_MAX;
+                taken.unknown += usize::from(is_free);
                 is_free
             }
         };
         drop(taken);
-        is_free.then(|| Place { places: self.clone(), member })
+        is_free.then(|| Slot { slots: self.clone(), member })
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        let mut taken = self.places.0.lock();
+        let mut taken = self.slots.0.lock();
         match self.member {
             Some(id) => drop(taken.members.remove(&id)),
-            None => taken.strangers -= 1,
+            None => taken.unknown -= 1,
         }
     }
 }
 
-/// Waits for a sender as long as it sends at a reasonable rate. Only the time that is spent waiting
-/// for it counts, not that of the own disk.
+/// Enforces [`SNAPSHOT_RATE_MIN`]. It counts only the time spent waiting for the sender, not for
+/// the local disk.
 #[derive(Debug, Default)]
-pub(crate) struct Patience {
+pub(crate) struct RateCheck {
     waited: Duration,
     bytes: u64,
 }
 
-/// How long a sender may take to get going.
+/// The waiting time that is allowed before the minimum rate applies.
 const GRACE: Duration = Duration::from_secs(10);
 
-impl Patience {
-    /// So many bytes came after a wait since `began`; `false` when that is too slow altogether.
-    pub(crate) fn is_left(&mut self, began: Instant, bytes: usize) -> bool {
+impl RateCheck {
+    /// Records a chunk that has been awaited since `began`, and returns whether the average rate is
+    /// still sufficient.
+    pub(crate) fn record(&mut self, began: Instant, bytes: usize) -> bool {
         self.add(began.elapsed(), bytes)
     }
 
@@ -89,26 +90,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strangers_leave_members_their_places() {
-        let places = Arc::<Places>::default();
-        let held: Vec<_> = std::iter::from_fn(|| places.take(None)).collect();
-        assert_eq!(held.len(), SNAPSHOTS_OF_STRANGERS_MAX);
-        let first = places.take(Some(MemberId(1)));
-        assert!(first.is_some() && places.take(Some(MemberId(2))).is_some());
-        assert!(places.take(Some(MemberId(1))).is_none(), "one each");
+    fn unknown_senders_cannot_take_the_slots_of_members() {
+        let slots = Arc::<SnapshotSlots>::default();
+        let held: Vec<_> = std::iter::from_fn(|| slots.take(None)).collect();
+        assert_eq!(held.len(), UNKNOWN_SENDER_SNAPSHOTS_MAX);
+        let first = slots.take(Some(MemberId(1)));
+        assert!(first.is_some() && slots.take(Some(MemberId(2))).is_some());
+        assert!(slots.take(Some(MemberId(1))).is_none(), "one each");
         drop(first);
-        assert!(places.take(Some(MemberId(1))).is_some());
+        assert!(slots.take(Some(MemberId(1))).is_some());
         drop(held);
-        assert!(places.take(None).is_some());
+        assert!(slots.take(None).is_some());
     }
 
     #[test]
-    fn who_drips_is_waited_for_no_longer() {
+    fn a_sender_below_the_minimum_rate_is_cut_off() {
         let second = Duration::from_secs(1);
-        let mut patience = Patience::default();
-        assert!((0..10).all(|_| patience.add(second, 1)));
-        assert!(!patience.add(second, 1));
-        let mut patience = Patience::default();
-        assert!((0..1000).all(|_| patience.add(second, SNAPSHOT_RATE_MIN as usize)));
+        let mut rate = RateCheck::default();
+        assert!((0..10).all(|_| rate.add(second, 1)));
+        assert!(!rate.add(second, 1));
+        let mut rate = RateCheck::default();
+        assert!((0..1000).all(|_| rate.add(second, SNAPSHOT_RATE_MIN as usize)));
     }
 }

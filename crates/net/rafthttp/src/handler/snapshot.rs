@@ -1,4 +1,4 @@
-//! `POST /raft/snapshot`: a MsgSnap and the database that belongs to it.
+//! `POST /raft/snapshot`: receives a MsgSnap followed by its database file.
 
 use std::{io, sync::Arc};
 
@@ -6,16 +6,15 @@ use api::{
     ids::{MemberId, RaftIndex},
     raftpb::{Message, MessageType},
 };
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use prost::Message as _;
 use tokio::{sync::mpsc, time::Instant};
 
 use super::{
-    Response,
-    answer::{no_content, of_cluster, text},
-    check_compatible, check_method, chunk, note_sender,
-    places::Patience,
+    RequestBody, Response, check_compatible, check_method, chunk, note_sender,
+    response::{no_content, of_cluster, text},
+    slots::RateCheck,
 };
 use crate::{
     codec::{Input, MessageDecoder, SNAPSHOT_MESSAGE_BYTES_MAX},
@@ -25,22 +24,17 @@ use crate::{
     transport::Transport,
 };
 
-/// Chunks between the connection and the thread that writes the file.
+/// The capacity of the channel between the connection and the thread that writes the file.
 const CHUNKS_WAITING_MAX: usize = 4;
 
 impl Transport {
-    pub(super) async fn serve_snapshot<B>(&self, request: Request<B>) -> Response
-    where
-        B: hyper::body::Body + Unpin,
-        B::Data: Buf,
-        B::Error: std::fmt::Display,
-    {
+    pub(super) async fn serve_snapshot(&self, request: Request<impl RequestBody>) -> Response {
         let failures = &self.shared.inbound.stats.unknown_snapshot_failures;
         if let Err(refused) = check_method(request.method(), Method::POST) {
             failures.add(1);
             return refused;
         }
-        let answered = match check_compatible(&self.shared, request.headers()) {
+        let result = match check_compatible(&self.shared, request.headers()) {
             Ok(()) => {
                 let from = headers::parse_id(&headers::text(request.headers(), &SERVER_FROM));
                 let member = from.filter(|id| self.peer(*id).is_some());
@@ -49,33 +43,28 @@ impl Transport {
             }
             Err(refused) => {
                 failures.add(1);
-                Err(refused.answer())
+                Err(refused.response())
             }
         };
-        of_cluster(answered.unwrap_or_else(|refused| refused), self.shared.config.cluster)
+        of_cluster(result.unwrap_or_else(|refused| refused), self.shared.config.cluster)
     }
 
-    /// `member` is who sends, if it is known as a member.
-    async fn take_snapshot<B>(
+    /// `member` is the sender, if it is a known member.
+    async fn take_snapshot(
         &self,
         member: Option<MemberId>,
-        mut body: B,
-    ) -> Result<Response, Response>
-    where
-        B: hyper::body::Body + Unpin,
-        B::Data: Buf,
-        B::Error: std::fmt::Display,
-    {
+        mut body: impl RequestBody,
+    ) -> Result<Response, Response> {
         let started = Instant::now();
         let inbound = &self.shared.inbound;
-        let Some(_place) = self.shared.receiving.take(member) else {
+        let Some(_slot) = self.shared.receiving.take(member) else {
             inbound.stats.unknown_snapshot_failures.add(1);
             let reason = "failed to save KV snapshot (too many are being received)";
             return Err(text(StatusCode::SERVICE_UNAVAILABLE, reason));
         };
         let mut input = Input::new();
-        let mut patience = Patience::default();
-        let read = self.read_message(&mut body, &mut input, &mut patience).await;
+        let mut rate = RateCheck::default();
+        let read = self.read_message(&mut body, &mut input, &mut rate).await;
         let message = read.map_err(|error| {
             tracing::warn!(
                 "local-member-id" = %inbound.member,
@@ -113,10 +102,11 @@ impl Transport {
         let Some(index) = index_of(&message) else {
             return Err(refused("the message contains no snapshot"));
         };
-        // Not only behind the database, as in etcd: a stranger's would be saved before.
+        // etcd checks this only after saving the database. Checking first avoids writing a file
+        // that would be rejected.
         inbound.check(&message).map_err(|error| refused(&error.to_string()))?;
         let _inflight = Inflight::begin(&stats);
-        let received = self.receive(&message, index, body, input, patience).await;
+        let received = self.receive(&message, index, body, input, rate).await;
         let bytes = received.inspect_err(|_| stats.snapshot_receive_failures.add(1))?;
         stats.received_bytes.add(bytes);
         inbound.post(message).map_err(|error| refused(&error.to_string()))?;
@@ -125,24 +115,19 @@ impl Transport {
         Ok(no_content())
     }
 
-    /// The message in front of the database; what was read beyond it stays in `input`.
-    async fn read_message<B>(
+    /// Reads the message that precedes the database. Any bytes after it remain in `input`.
+    async fn read_message(
         &self,
-        body: &mut B,
+        body: &mut impl RequestBody,
         input: &mut Input,
-        patience: &mut Patience,
-    ) -> Result<Message, String>
-    where
-        B: hyper::body::Body + Unpin,
-        B::Data: Buf,
-        B::Error: std::fmt::Display,
-    {
+        rate: &mut RateCheck,
+    ) -> Result<Message, String> {
         let mut decoder = MessageDecoder::with_limit(SNAPSHOT_MESSAGE_BYTES_MAX);
         loop {
             if let Some(message) = decoder.decode(input).map_err(|error| error.to_string())? {
                 return Ok(message);
             }
-            match self.patient_chunk(body, patience).await {
+            match self.rate_checked_chunk(body, rate).await {
                 Some(chunk) => input.push(chunk?),
                 None if input.is_empty() => return Err("EOF".to_owned()),
                 None => return Err("unexpected EOF".to_owned()),
@@ -150,20 +135,15 @@ impl Transport {
         }
     }
 
-    /// Saves the database; its size.
-    async fn receive<B>(
+    /// Saves the database, logs the outcome, and returns its size.
+    async fn receive(
         &self,
         message: &Message,
         index: RaftIndex,
-        body: B,
+        body: impl RequestBody,
         input: Input,
-        patience: Patience,
-    ) -> Result<u64, Response>
-    where
-        B: hyper::body::Body + Unpin,
-        B::Data: Buf,
-        B::Error: std::fmt::Display,
-    {
+        rate: RateCheck,
+    ) -> Result<u64, Response> {
         let inbound = &self.shared.inbound;
         let from = MemberId(message.from);
         let started = Instant::now();
@@ -174,7 +154,7 @@ impl Transport {
             "incoming-snapshot-message-size-bytes" = message.encoded_len(),
             "receiving database snapshot"
         );
-        let saved = self.save(from, index, body, input, patience).await;
+        let saved = self.save(from, index, body, input, rate).await;
         match saved {
             Ok(bytes) => {
                 tracing::info!(
@@ -201,40 +181,30 @@ impl Transport {
         }
     }
 
-    /// The next bytes of a body, which must not come too slowly.
-    async fn patient_chunk<B>(
+    /// Returns the next chunk of the body, and fails if the sender is too slow.
+    async fn rate_checked_chunk(
         &self,
-        body: &mut B,
-        patience: &mut Patience,
-    ) -> Option<Result<Bytes, String>>
-    where
-        B: hyper::body::Body + Unpin,
-        B::Data: Buf,
-        B::Error: std::fmt::Display,
-    {
+        body: &mut impl RequestBody,
+        rate: &mut RateCheck,
+    ) -> Option<Result<Bytes, String>> {
         let began = Instant::now();
         match chunk(body, self.shared.config.timing.stalled).await {
-            Some(Ok(bytes)) if !patience.is_left(began, bytes.len()) => {
+            Some(Ok(bytes)) if !rate.record(began, bytes.len()) => {
                 Some(Err("read: too slow".to_owned()))
             }
             next => next,
         }
     }
 
-    /// Hands chunks to a thread that may block, no faster than it writes them.
-    async fn save<B>(
+    /// Passes the body to a writer on a blocking thread, with backpressure.
+    async fn save(
         &self,
         from: MemberId,
         index: RaftIndex,
-        mut body: B,
+        mut body: impl RequestBody,
         input: Input,
-        mut patience: Patience,
-    ) -> io::Result<u64>
-    where
-        B: hyper::body::Body + Unpin,
-        B::Data: Buf,
-        B::Error: std::fmt::Display,
-    {
+        mut rate: RateCheck,
+    ) -> io::Result<u64> {
         let (sender, receiver) = mpsc::channel(CHUNKS_WAITING_MAX);
         let sink = &self.shared.inbound.sink;
         let writer =
@@ -243,14 +213,14 @@ impl Transport {
         loop {
             let next = match early.next() {
                 Some(bytes) => Part::Bytes(bytes),
-                None => match self.patient_chunk(&mut body, &mut patience).await {
+                None => match self.rate_checked_chunk(&mut body, &mut rate).await {
                     Some(Ok(bytes)) => Part::Bytes(bytes),
                     Some(Err(error)) => Part::Broken(io::Error::other(error)),
                     None => Part::End,
                 },
             };
             let is_last = !matches!(next, Part::Bytes(_));
-            // A writer that has failed takes no more parts and tells why below.
+            // Sending fails if the writer has failed. Its error is returned below.
             if sender.send(next).await.is_err() || is_last {
                 break;
             }
@@ -260,13 +230,12 @@ impl Transport {
     }
 }
 
-/// The index up to which the database holds everything.
+/// Returns the Raft index of the snapshot in a message.
 fn index_of(message: &Message) -> Option<RaftIndex> {
     let metadata = message.snapshot.as_ref()?.metadata.as_ref()?;
     (metadata.index > 0).then_some(RaftIndex(metadata.index))
 }
 
-/// A piece of a database on its way to the file.
 enum Part {
     Bytes(Bytes),
     Broken(io::Error),

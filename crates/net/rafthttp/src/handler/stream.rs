@@ -1,12 +1,12 @@
-//! `GET /raft/stream/{msgapp,message}/{from}`: a peer asks for the messages to it.
+//! `GET /raft/stream/{msgapp,message}/{from}`: opens the stream over which this member sends
+//! messages to a peer.
 
 use api::ids::MemberId;
 use http::{HeaderMap, Method, Request, StatusCode};
 
 use super::{
-    Body, Response,
-    answer::{of_cluster, text},
-    check_compatible, check_method,
+    Body, Response, check_compatible, check_method,
+    response::{of_cluster, text},
 };
 use crate::{headers, stream::StreamKind, transport::Transport};
 
@@ -16,8 +16,8 @@ impl Transport {
             return refused;
         }
         let config = &self.shared.config;
-        let answered = self.open_stream(request.uri().path(), request.headers());
-        let response = answered.unwrap_or_else(|refused| refused);
+        let result = self.open_stream(request.uri().path(), request.headers());
+        let response = result.unwrap_or_else(|refused| refused);
         let mut response = of_cluster(response, config.cluster);
         let version = config.versions.server.as_str();
         let version = version.parse().expect("a version is a header value");
@@ -26,11 +26,11 @@ impl Transport {
     }
 
     fn open_stream(&self, path: &str, request: &HeaderMap) -> Result<Response, Response> {
-        check_compatible(&self.shared, request).map_err(super::Refused::answer)?;
+        check_compatible(&self.shared, request).map_err(super::Refused::response)?;
         let (kind, from) = parse_path(path)?;
         let member = self.shared.config.member;
         if self.shared.inbound.sink.is_removed(from) {
-            if self.shared.quiet.may_log() {
+            if self.shared.log_limiter.may_log() {
                 tracing::warn!(
                     "local-member-id" = %member,
                     "remote-peer-id-from" = %from,
@@ -43,7 +43,7 @@ impl Transport {
             if let Some(urls) = headers::peer_urls(request) {
                 self.note_sender(from, &urls);
             }
-            if self.shared.quiet.may_log() {
+            if self.shared.log_limiter.may_log() {
                 tracing::warn!(
                     "local-member-id" = %member,
                     "remote-peer-id-from" = %from,
@@ -55,7 +55,7 @@ impl Transport {
         };
         let to = headers::text(request, &headers::RAFT_TO);
         if to != member.to_string() {
-            if self.shared.quiet.may_log() {
+            if self.shared.log_limiter.may_log() {
                 tracing::warn!(
                     "local-member-id" = %member,
                     "remote-peer-id-header" = to,
@@ -66,14 +66,14 @@ impl Transport {
             }
             return Err(text(StatusCode::PRECONDITION_FAILED, "to field mismatch"));
         }
-        // Removed in between: the same answer as had it come a moment later.
+        // If the peer has just been removed, respond as for an unknown peer.
         let stream = peer.attach(kind);
         let not_found = || text(StatusCode::NOT_FOUND, "error sender not found");
         Ok(Response::new(Body::stream(stream.ok_or_else(not_found)?)))
     }
 }
 
-/// Which stream is asked for, and by whom.
+/// Returns the kind of stream and the ID of the requesting member.
 fn parse_path(path: &str) -> Result<(StreamKind, MemberId), Response> {
     let invalid_path = || text(StatusCode::NOT_FOUND, "invalid path");
     let (directory, from) = path.rsplit_once('/').ok_or_else(invalid_path)?;

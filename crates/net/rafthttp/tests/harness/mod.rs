@@ -1,4 +1,4 @@
-//! Members for tests: a transport, a listener on loopback, and a sink that remembers.
+//! Test members, each with a transport, a listener on loopback and a recording sink.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
 
 use std::{
@@ -23,10 +23,10 @@ use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle};
 
 pub const CLUSTER: ClusterId = ClusterId(0xc1);
 
-/// Databases that arrived whole, with their index.
+/// The snapshots that were received completely, with their indexes.
 pub type Saved = Arc<Mutex<Vec<(RaftIndex, Vec<u8>)>>>;
 
-/// A sink that remembers what it is told.
+/// A sink that records every call.
 #[derive(Default)]
 pub struct Recorder {
     pub messages: Mutex<Vec<Message>>,
@@ -36,7 +36,7 @@ pub struct Recorder {
     pub removed: Mutex<BTreeSet<MemberId>>,
     pub saved: Saved,
     pub discarded: Arc<AtomicUsize>,
-    /// The next database fails after so many bytes.
+    /// Makes the next snapshot fail after this many bytes.
     pub disk_fails_after: Mutex<Option<usize>>,
 }
 
@@ -106,7 +106,7 @@ impl Drop for File {
     }
 }
 
-/// A member without raft.
+/// A member without Raft.
 pub struct Member {
     pub id: MemberId,
     pub transport: Transport,
@@ -117,17 +117,17 @@ pub struct Member {
 }
 
 /// How long a test waits for anything. It only serves to stop a test that has failed.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Frequent retries and probes, and timeouts that a slow machine does not reach. The simulation
 /// tests the timeouts.
 pub fn timing() -> Timing {
     Timing {
         redial: Duration::from_millis(20),
-        stalled: PATIENCE,
-        link_heartbeat: PATIENCE / 2,
-        post: PATIENCE,
-        fresh_dial: PATIENCE,
+        stalled: TIMEOUT,
+        link_heartbeat: TIMEOUT / 2,
+        post: TIMEOUT,
+        fresh_dial: TIMEOUT,
         probe: Duration::from_millis(50),
         probe_report_unhealthy: Duration::from_millis(80),
         probe_report_healthy: Duration::from_millis(80),
@@ -136,7 +136,7 @@ pub fn timing() -> Timing {
 }
 
 pub fn client_options() -> tls::ClientOptions {
-    tls::ClientOptions { dial_timeout: PATIENCE, handshake_timeout: PATIENCE, ..Default::default() }
+    tls::ClientOptions { dial_timeout: TIMEOUT, handshake_timeout: TIMEOUT, ..Default::default() }
 }
 
 pub fn plain() -> Arc<dyn Dial> {
@@ -150,17 +150,17 @@ pub fn nowhere() -> Vec<String> {
 
 /// Serves the peer routes of `transport` on one connection.
 pub async fn serve(transport: Transport, stream: impl Io + 'static, stalled: Duration) {
-    let answer = move |request| {
+    let response = move |request| {
         let transport = transport.clone();
         async move {
             match transport.serve(request).await {
-                Served::Answer(answer) => answer,
+                Served::Answer(response) => response,
                 Served::NotMine(_) => http::Response::new(Body::full("not mine")),
             }
         }
     };
     rafthttp::direct(async move {
-        let _ended = serve_connection(stream, stalled, answer, std::future::pending()).await;
+        let _ended = serve_connection(stream, stalled, response, std::future::pending()).await;
     })
     .await;
 }
@@ -220,7 +220,7 @@ impl Member {
                 connections.spawn(async move {
                     let acceptor = acceptor.unwrap_or_else(tls::Acceptor::plain);
                     let Ok((stream, _)) = acceptor.accept(stream).await else { return };
-                    serve(transport, stream, PATIENCE).await;
+                    serve(transport, stream, TIMEOUT).await;
                 });
             }
         }));
@@ -248,7 +248,7 @@ impl Member {
     }
 }
 
-/// Two members that know each other and whose streams are up.
+/// Starts two members that are peers of each other, and waits for their streams.
 pub async fn pair() -> (Member, Member) {
     let (a, b) = (Member::start(1).await, Member::start(2).await);
     a.knows(&b);
@@ -259,13 +259,13 @@ pub async fn pair() -> (Member, Member) {
 
 /// Waits for a condition.
 pub async fn until(what: &str, condition: impl Fn() -> bool) {
-    for _ in 0..PATIENCE.as_millis() / 10 {
+    for _ in 0..TIMEOUT.as_millis() / 10 {
         if condition() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("waited in vain for: {what}");
+    panic!("timed out waiting for: {what}");
 }
 
 pub fn message(kind: MessageType, from: &Member, to: &Member, index: u64) -> Message {
@@ -273,19 +273,17 @@ pub fn message(kind: MessageType, from: &Member, to: &Member, index: u64) -> Mes
     Message { r#type, from: from.id.0, to: to.id.0, term: 1, index, ..Message::default() }
 }
 
-/// An append of one entry that follows the one at `index`.
+/// Returns an append of the entry after `index`.
 pub fn append(from: &Member, to: &Member, index: u64, data: Bytes) -> Message {
     let entry = Entry { term: 1, index: index + 1, data, ..Entry::default() };
     let message = message(MessageType::MsgApp, from, to, index);
     Message { log_term: 1, entries: vec![entry], commit: index, ..message }
 }
 
-/// Cuts a database into the chunks of a transfer.
 pub fn chunks(database: &[u8]) -> Vec<io::Result<Bytes>> {
     database.chunks(128 << 10).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect()
 }
 
-/// Makes the body of a transfer that sends a whole database.
 pub fn body_of(database: &[u8]) -> SnapshotBody {
     SnapshotBody::new(tokio_stream::iter(chunks(database)))
 }

@@ -1,4 +1,4 @@
-//! A real etcd as the other member.
+//! Runs etcd as the other member.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part")]
 
 use std::{
@@ -13,7 +13,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::harness::PATIENCE;
+use crate::harness::TIMEOUT;
 
 /// The executable that `OXETCD_REFERENCE_ETCD` names.
 pub fn binary() -> PathBuf {
@@ -26,25 +26,26 @@ pub fn binary() -> PathBuf {
 /// A running etcd; killed when dropped.
 pub struct Etcd {
     process: Child,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     pub client: SocketAddr,
     pub peer: SocketAddr,
 }
 
 impl Etcd {
-    /// Starts `binary` as member `real` of the cluster that `others` (name, peer URL) complete.
+    /// Starts `binary` as the member `real` of a cluster with `others`, given as names and peer
+    /// URLs.
     pub fn start(binary: &Path, others: &[(&str, String)], flags: &[&str]) -> Etcd {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let (client, peer) = (test_ports::reserve().unwrap(), test_ports::reserve().unwrap());
         let mut cluster = format!("real=http://{peer}");
         for (name, url) in others {
             cluster.push_str(&format!(",{name}={url}"));
         }
-        let log = std::fs::File::create(folder.path().join("log")).unwrap();
+        let log = std::fs::File::create(dir.path().join("log")).unwrap();
         let process = Command::new(binary)
             .args(["--name", "real", "--log-level", "debug", "--initial-cluster", &cluster])
             .arg("--data-dir")
-            .arg(folder.path().join("data"))
+            .arg(dir.path().join("data"))
             .args(["--listen-client-urls", &format!("http://{client}")])
             .args(["--advertise-client-urls", &format!("http://{client}")])
             .args(["--listen-peer-urls", &format!("http://{peer}")])
@@ -55,10 +56,10 @@ impl Etcd {
             .stderr(log)
             .spawn()
             .unwrap();
-        Etcd { process, folder, client, peer }
+        Etcd { process, dir, client, peer }
     }
 
-    /// Calls the JSON gateway of the client API until it answers with success.
+    /// Calls the JSON gateway, retrying until it succeeds.
     pub async fn call(&self, path: &str, json: &str) -> serde_json::Value {
         let length = json.len();
         let request = format!(
@@ -66,19 +67,18 @@ impl Etcd {
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{json}"
         );
         let mut last = None;
-        for _ in 0..PATIENCE.as_millis() / 50 {
+        for _ in 0..TIMEOUT.as_millis() / 50 {
             last = ask(self.client, request.as_bytes()).await;
-            if let Some(answer) = last.as_ref().filter(|answer| answer.status == 200) {
-                return serde_json::from_str(&answer.body).unwrap();
+            if let Some(response) = last.as_ref().filter(|response| response.status == 200) {
+                return serde_json::from_str(&response.body).unwrap();
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         panic!("{path} failed: {last:?}");
     }
 
-    /// What it logged.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.folder.path().join("log")).unwrap()
+        std::fs::read_to_string(self.dir.path().join("log")).unwrap()
     }
 }
 
@@ -94,31 +94,31 @@ impl Drop for Etcd {
     }
 }
 
-/// An answer, its header names in lower case.
+/// An HTTP response, with lowercase header names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     pub body: String,
 }
 
-impl Answer {
+impl Response {
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 }
 
-/// Sends a request as it is on a connection of its own, and reads the answer: a body of a length,
-/// or in chunks until it ends or breaks off. `None` when there is no answer.
-pub async fn ask(address: SocketAddr, request: &[u8]) -> Option<Answer> {
+/// Sends raw request bytes on a new connection, and reads the response. A chunked body is read
+/// until it ends or the connection closes. Returns `None` if there is no response.
+pub async fn ask(address: SocketAddr, request: &[u8]) -> Option<Response> {
     let mut stream = TcpStream::connect(address).await.ok()?;
     stream.write_all(request).await.ok()?;
     let mut bytes = Vec::new();
     loop {
-        let read = tokio::time::timeout(PATIENCE, stream.read_buf(&mut bytes)).await;
+        let read = tokio::time::timeout(TIMEOUT, stream.read_buf(&mut bytes)).await;
         let ended = !matches!(read, Ok(Ok(1..)));
-        if let Some(answer) = parse(&bytes, ended) {
-            return Some(answer);
+        if let Some(response) = parse(&bytes, ended) {
+            return Some(response);
         }
         if ended {
             return None;
@@ -126,7 +126,7 @@ pub async fn ask(address: SocketAddr, request: &[u8]) -> Option<Answer> {
     }
 }
 
-fn parse(bytes: &[u8], ended: bool) -> Option<Answer> {
+fn parse(bytes: &[u8], ended: bool) -> Option<Response> {
     let text = String::from_utf8_lossy(bytes);
     let (head, body) = text.split_once("\r\n\r\n")?;
     let mut lines = head.lines();
@@ -136,21 +136,21 @@ fn parse(bytes: &[u8], ended: bool) -> Option<Answer> {
         (name.to_ascii_lowercase(), value.to_owned())
     };
     let headers = lines.map(split).collect();
-    let mut answer = Answer { status, headers, body: String::new() };
-    if answer.header("transfer-encoding") == Some("chunked") {
+    let mut response = Response { status, headers, body: String::new() };
+    if response.header("transfer-encoding") == Some("chunked") {
         let mut rest = body;
         while let Some((size, data)) = rest.split_once("\r\n") {
             let size = usize::from_str_radix(size, 16).ok()?;
             let Some(data) = data.split_at_checked(size) else { break };
             if size == 0 {
-                return Some(answer);
+                return Some(response);
             }
-            answer.body.push_str(data.0);
+            response.body.push_str(data.0);
             rest = data.1.strip_prefix("\r\n").unwrap_or_default();
         }
-        return ended.then_some(answer);
+        return ended.then_some(response);
     }
-    let length = answer.header("content-length").map_or(0, |length| length.parse().unwrap());
-    answer.body = body.to_owned();
-    (body.len() >= length).then_some(answer)
+    let length = response.header("content-length").map_or(0, |length| length.parse().unwrap());
+    response.body = body.to_owned();
+    (body.len() >= length).then_some(response)
 }

@@ -116,7 +116,7 @@ fn check_snapshots(cluster: &mut Cluster) -> Result<(), String> {
         }
         Ok(())
     };
-    cluster.within(Timing::default().snapshot_answer, all_reported)?;
+    cluster.within(Timing::default().snapshot_response, all_reported)?;
     let unreachable = cluster.world.lock().unreachable.clone();
     check_delivery(cluster, |cluster| links().for_each(|link| send_snapshot(cluster, link)))?;
     cluster.within(DELIVERY, all_reported)?;

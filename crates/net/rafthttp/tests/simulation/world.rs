@@ -42,7 +42,7 @@ impl fmt::Display for Event {
     }
 }
 
-/// The character of a run, which is drawn once for each seed.
+/// The parameters of a run, which are drawn once for each seed.
 pub(crate) struct Profile {
     /// The time from which there are no faults.
     pub(crate) faults_end: Duration,
