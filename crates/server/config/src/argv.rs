@@ -1,12 +1,12 @@
-//! The command line with the rules of Go's `flag` package.
+//! Parses the command line with the rules of Go's `flag` package.
 //!
-//! `-x` and `--x` are the same; a value follows `=` or is the next word; a boolean takes `=`; the
-//! first word that is no flag, or `--`, ends the flags. The last of repeated flags wins, and nothing
-//! after a mistake is looked at.
+//! `-x` and `--x` are equivalent. A value follows `=` or is the next word, except that a boolean
+//! needs `=`. The first positional word or `--` ends the flags. The last of repeated flags wins,
+//! and parsing stops at the first error.
 //!
-//! Words behind the flags are an error in the end. Those that can only be part of the flags are
-//! taken as such: `--pre-vote false`, `--name m` in one word as manifests have it, the dashes that
-//! a web page makes of `--`, and blank words.
+//! The server takes no positional arguments, so some forms that etcd rejects are unambiguous and
+//! are accepted: `--pre-vote false`, `--name m` as a single word (common in manifests), the
+//! typographic dashes that web pages substitute for `--`, and blank words.
 
 use std::collections::BTreeSet;
 
@@ -19,27 +19,25 @@ use crate::similar;
 use logging::Notice;
 use logging::redact;
 
-/// What the command line said, beside the values that went into the configuration.
+/// The result of parsing, apart from the values that were stored in the configuration.
 #[derive(Debug, Default)]
 pub(crate) struct Argv {
-    /// The flags that were given, under their own names and, for an older name, the modern one too.
+    /// The names of the flags that were given. An older name also adds the current one.
     pub(crate) given: BTreeSet<&'static str>,
-    /// The words behind the flags.
+    /// The positional words after the flags.
     pub(crate) words: Vec<String>,
-    /// Values that were taken in another form.
+    /// Warnings about values that were normalized.
     pub(crate) notices: Vec<Notice>,
 }
 
-/// Why the command line was not understood.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ArgvError {
-    /// Help was asked for.
     Help,
-    /// A mistake, in Go's words.
+    /// A usage error, with Go's text.
     Mistake(String),
 }
 
-/// Reads the words behind the program's name.
+/// Parses the arguments that follow the program's name.
 pub(crate) fn parse(words: &[String], config: &mut Config) -> Result<Argv, ArgvError> {
     let mut words: Words = words.iter().map(|word| word.as_bytes().to_vec()).collect();
     let mut reading = Reading { config, argv: Argv::default() };
@@ -87,7 +85,7 @@ fn text(word: impl AsRef<[u8]>) -> String {
     String::from_utf8_lossy(word.as_ref()).into_owned()
 }
 
-/// A configuration that takes the values of flags.
+/// Stores parsed flags in a configuration.
 struct Reading<'a> {
     config: &'a mut Config,
     argv: Argv,
@@ -119,7 +117,7 @@ impl FlagSet for Reading<'_> {
             word = format!("--{}", name.trim_start_matches(['-', '\u{2013}', '\u{2014}']));
         }
         if word.starts_with('-') {
-            // No flag has a blank in its name.
+            // No flag name contains whitespace, so it must separate the value.
             word = word.replacen(|c: char| c == '=' || c.is_whitespace(), "=", 1);
             let name = word.trim_start_matches('-');
             if flags::find(name).is_some_and(Flag::is_bool)
@@ -148,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn values_stand_behind_an_equals_sign_or_a_space() {
+    fn values_follow_an_equals_sign_or_a_space() {
         let words =
             ["-name", "a", "--wal-dir=w=1", "-pre-vote=false", "--version", "--data-dir", "-x"];
         let (config, argv) = read(&words);
@@ -186,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_have_gos_words() {
+    fn errors_match_go() {
         let cases = [
             ("--nope=1", "flag provided but not defined: -nope"),
             ("--discovery=x", "flag provided but not defined: -discovery"),
@@ -252,14 +250,14 @@ mod tests {
         for (word, text) in cases {
             let error = read(&[word]).1.expect_err(word);
             let ArgvError::Mistake(error) = error else { panic!("{word}") };
-            // What is wanted instead stands behind Go's words.
+            // oxetcd appends hints to Go's text.
             let words = error.split(" (expected ").next().unwrap_or_default();
             assert_eq!(words.split("; did you mean").next(), Some(text), "{error}");
         }
     }
 
     #[test]
-    fn words_that_can_only_be_part_of_the_flags_are() {
+    fn unambiguous_misspellings_are_accepted() {
         let cases: &[&[&str]] = &[
             &["--pre-vote", "false", "--name", "m"],
             &["--pre-vote", "off", "--name=m"],
@@ -276,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_flag_is_told_the_right_one() {
+    fn a_misspelled_flag_gets_a_suggestion() {
         let error = read(&["--data_dir=x"]).1.expect_err("no such flag");
         let text = "flag provided but not defined: -data_dir; did you mean --data-dir?";
         assert_eq!(error, ArgvError::Mistake(text.to_string()));
@@ -301,14 +299,14 @@ mod tests {
     }
 
     #[test]
-    fn help_is_no_flag() {
+    fn help_stops_parsing() {
         for word in ["-h", "--help", "-help=x"] {
             assert_eq!(read(&["--name=a", word, "--nope"]).1.expect_err("help"), ArgvError::Help);
         }
     }
 
     #[test]
-    fn older_names_stand_for_modern_ones() {
+    fn older_names_set_the_current_flags() {
         let (config, argv) = read(&[
             "--experimental-initial-corrupt-check",
             "--experimental-watch-progress-notify-interval=5s",

@@ -1,7 +1,7 @@
-//! What a first start makes of the configuration: the initial members, and automatic compaction.
+//! Derives the initial members and the compaction retention from the configuration.
 //!
-//! Source: etcd's checks of `--initial-cluster` against `--initial-advertise-peer-urls`, in their
-//! order and with their texts.
+//! The checks of `--initial-cluster` against `--initial-advertise-peer-urls` have etcd's order and
+//! error texts.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use crate::Url;
 use crate::settings::{Config, DEFAULT_NAME};
 use crate::urls::{UrlList, UrlsMap};
 
-/// How long a host name may be unknown.
+/// How long to retry a host name that does not resolve.
 const RESOLVE_FOR: Duration = Duration::from_secs(30);
 
 /// How much history automatic compaction keeps.
@@ -27,21 +27,20 @@ pub enum Retention {
 }
 
 impl Retention {
-    /// Whether automatic compaction is off.
     pub fn is_off(self) -> bool {
         matches!(self, Retention::Periodic(GoDuration::ZERO) | Retention::Revisions(0))
     }
 }
 
 impl Config {
-    /// The members of `--initial-cluster`. The error is the one with which etcd fails to start.
+    /// Parses `--initial-cluster`, with etcd's error text.
     pub fn initial_members(&self) -> Result<UrlsMap, String> {
         UrlsMap::parse(&self.initial_cluster)
             .map_err(|error| format!("error setting up initial cluster: {error}"))
     }
 
-    /// Checks that `--initial-cluster` names this member, with the URLs that it advertises, and no
-    /// URL twice. Host names are resolved where the texts differ.
+    /// Checks that `--initial-cluster` lists this member with its advertised URLs, and has no
+    /// duplicate URL. Host names are resolved if the URLs differ as text.
     pub fn verify_bootstrap(&self) -> Result<UrlsMap, String> {
         let members = self.initial_members()?;
         self.verify_advertised(self.require_local(&members)?)?;
@@ -49,8 +48,8 @@ impl Config {
         Ok(members)
     }
 
-    /// Checks that `--initial-cluster` names this member and no URL twice, which is all that joining
-    /// an existing cluster asks of it: the cluster knows the URLs.
+    /// Checks that `--initial-cluster` lists this member and has no duplicate URL. That is enough
+    /// for joining, because the existing cluster knows the URLs.
     pub fn verify_join(&self) -> Result<UrlsMap, String> {
         let members = self.initial_members()?;
         self.require_local(&members)?;
@@ -100,8 +99,8 @@ impl Config {
         Err(format!("failed to resolve {advertised} to match --initial-cluster={cluster} ({why})"))
     }
 
-    /// The history that automatic compaction keeps: a plain number counts hours or, in mode
-    /// `revision`, revisions. The error is etcd's.
+    /// Parses `--auto-compaction-retention`, with etcd's error text. A plain number means hours, or
+    /// revisions in `revision` mode.
     pub fn auto_compaction_retention(&self) -> Result<Retention, String> {
         let text = match self.auto_compaction_retention_text.as_str() {
             "" => "0",
@@ -129,16 +128,16 @@ impl Config {
         })
     }
 
-    /// The value of `--initial-cluster` for a member of this name with the advertised peer URLs.
+    /// Builds a value of `--initial-cluster` from a name and the advertised peer URLs.
     pub fn initial_cluster_from_name(&self, name: &str) -> String {
         let name = if name.is_empty() { DEFAULT_NAME } else { name };
         let urls = self.initial_advertise_peer_urls.texts();
         urls.iter().map(|url| format!("{name}={url}")).collect::<Vec<_>>().join(",")
     }
 
-    /// Puts this machine's address in the place of default advertised URLs where the listener is on
-    /// every address, and lets the default cluster follow the name. Returns whether the address was
-    /// used.
+    /// Replaces `localhost` in default advertised URLs by this machine's address if the listener
+    /// binds all addresses, and updates a default `--initial-cluster` to the member's name. Returns
+    /// whether the address was used.
     pub(crate) fn adopt_default_host(&mut self, host: Option<&str>) -> bool {
         let default_cluster = Config::default().initial_cluster;
         let mut used = false;
@@ -176,8 +175,8 @@ fn adopt_host(advertised: &mut UrlList, default: &UrlList, listen: &UrlList, hos
     true
 }
 
-/// Whether two sorted lists of URLs name the same addresses; the error says what differs. May look
-/// names up.
+/// Checks that two sorted lists of URLs refer to the same addresses, resolving host names if
+/// necessary. The error describes the difference.
 pub fn same_addresses(ours: &[String], theirs: &[String]) -> Result<(), String> {
     if ours.len() != theirs.len() {
         return Err(format!("len({}) != len({})", quote_list(ours), quote_list(theirs)));
@@ -209,15 +208,15 @@ fn resolve(text: &str) -> Result<String, String> {
     Ok(Url::from_parts(url.scheme(), &address.to_string()).to_string())
 }
 
-/// Looks a name up; one that is not known yet may become so (a member starts before its own record
-/// is out), so that failures are tried again each second for as long as `limit`, and told.
+/// Resolves a host, retrying every second for up to `limit` and logging each failure. A member may
+/// start before its own DNS record is published.
 fn look_up(url: &Url, limit: Duration) -> std::io::Result<std::vec::IntoIter<SocketAddr>> {
     const PAUSE: GoDuration = GoDuration::from_secs(1);
     let began = Instant::now();
     loop {
         let error = match url.host().to_socket_addrs() {
             Err(error) if began.elapsed() < limit => error,
-            answer => return answer,
+            result => return result,
         };
         let text = error::system(&error);
         let reason = text.rsplit(": ").next().unwrap_or_default();
@@ -290,11 +289,11 @@ mod tests {
             ),
         ];
         for (name, cluster, advertised, error) in cases {
-            let answer = config(name, cluster, advertised).verify_bootstrap();
-            assert_eq!(answer, Err(error.to_string()));
+            let result = config(name, cluster, advertised).verify_bootstrap();
+            assert_eq!(result, Err(error.to_string()));
         }
-        let answer = config("a", "a=http://localhost:1", "http://localhost:1").verify_bootstrap();
-        assert_eq!(answer.expect("consistent").joined(), "a=http://localhost:1");
+        let result = config("a", "a=http://localhost:1", "http://localhost:1").verify_bootstrap();
+        assert_eq!(result.expect("consistent").joined(), "a=http://localhost:1");
     }
 
     #[test]
@@ -320,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_host_replaces_default_urls_alone() {
+    fn the_default_host_replaces_only_default_urls() {
         let mut config = Config { name: "n".into(), ..Config::default() };
         config.listen_peer_urls.set("http://0.0.0.0:12380", "").expect("valid");
         config.listen_client_urls.set("http://127.0.0.1:12379", "").expect("valid");

@@ -21,33 +21,31 @@ const VERSION: &str = "ETCD_VERSION";
 const SHADOWED: &str = "conflicting environment variable is shadowed by corresponding \
                         command-line flag (either unset environment variable or disable flag))";
 
-/// Why the environment was not accepted.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum EnvError {
-    /// A value that its flag refuses.
+    /// A variable has an invalid value.
     Invalid(String),
-    /// A flag shadows a variable; the notices end with the line that says so.
+    /// A flag and its variable are both set. The last notice reports it.
     Shadowed,
 }
 
-/// The environment as names and values, in its order.
 pub(crate) struct Env(pub(crate) Vec<(String, String)>);
 
 impl Env {
-    /// The value of a variable, empty when there is none.
+    /// Returns the value of a variable, or an empty string if it is not set.
     pub(crate) fn get(&self, name: &str) -> &str {
         let found = self.0.iter().find(|(key, _)| key == name);
         found.map_or("", |(_, value)| value.as_str())
     }
 }
 
-/// The variable of a flag.
+/// Returns the name of a flag's variable.
 pub(crate) fn variable(flag: &str) -> String {
     format!("{PREFIX}{}", flag.replace('-', "_").to_uppercase())
 }
 
-/// Gives the flags that the command line left out the values of their variables. Returns the flags
-/// that got one.
+/// Applies the variables of the flags that are not on the command line, and returns the names of
+/// the flags that were set.
 pub(crate) fn apply(
     env: &Env,
     argv: &Argv,
@@ -93,14 +91,14 @@ pub(crate) fn apply(
     invalid.map_or(Ok(given), |error| Err(EnvError::Invalid(error)))
 }
 
-/// Says what is wrong with the variables that no flag used.
+/// Reports unknown variables, and fails for a variable that conflicts with a flag.
 fn report_rest(
     env: &Env,
     argv: &Argv,
     used: &BTreeSet<String>,
     notices: &mut Vec<Notice>,
 ) -> Result<(), EnvError> {
-    // An older variable beside its modern flag says the same thing twice, too.
+    // The variable of an older name also conflicts with the current flag.
     let on_command_line: BTreeMap<String, &str> = flags::all()
         .filter_map(|flag| {
             let given = flag.names_set().into_iter().find(|name| argv.given.contains(name));
@@ -114,11 +112,11 @@ fn report_rest(
         if let Some(flag) = on_command_line.get(key) {
             let notice = Notice::new(Severity::Fatal, SHADOWED).early();
             let notice = notice.text("environment-variable", key.as_str());
-            let way_out = match value.as_str() {
+            let solution = match value.as_str() {
                 "" => format!("unset {key}: even an empty variable conflicts with --{flag}"),
                 _ => format!("unset {key} to use --{flag}, or remove --{flag} to use {key}"),
             };
-            notices.push(notice.text("solution", way_out));
+            notices.push(notice.text("solution", solution));
             return Err(EnvError::Shadowed);
         }
         if let Some(name) = key.strip_prefix(PREFIX) {
@@ -211,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_files_without_a_shell_are_taken_as_meant() {
+    fn quotes_and_line_endings_from_environment_files_are_removed() {
         let env = [("ETCD_DATA_DIR", "\"/none/etcd\"\r"), ("ETCD_DATADIR", "/x")];
         let (config, notices, result) = run(&[], &env);
         assert_eq!((config.data_dir.as_str(), result.is_ok()), ("/none/etcd", true));
@@ -220,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_with_nothing_in_its_quotes_does_not_count() {
+    fn a_variable_with_empty_quotes_is_ignored() {
         for nothing in ["\"\"", "''", " ", "\"\"\r"] {
             let env = [
                 ("ETCD_NAME", nothing),

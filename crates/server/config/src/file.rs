@@ -1,14 +1,13 @@
-//! The configuration file (`--config-file`): YAML, of which JSON is a part.
+//! Loads the YAML or JSON configuration file (`--config-file`), which replaces all other flags and
+//! the environment.
 //!
-//! Most keys are flags' names with values of the flag's Go type; numbers of durations are
-//! nanoseconds, and lists of URLs one text. Values of another type are read as people mean them
-//! ([`crate::meant`]). When a file is given, neither other flags nor the environment count.
+//! Most keys are flag names, with values of the flag's Go type: a duration is a number of
+//! nanoseconds, and a list of URLs is one string. Values of other types are normalized by
+//! [`crate::meant`]. Unknown keys, duplicate keys and anything after the first document cause a
+//! warning.
 //!
-//! Nothing of a file is dropped in silence: unknown keys, keys that come twice and what stands behind
-//! the first document are told in the log.
-//!
-//! Source: etcd's file keys, and the errors of Go's JSON decoder, which reads the file after it was
-//! turned from YAML into JSON: keys in the order of their bytes, the first error wins.
+//! etcd converts the YAML to JSON and decodes that. Errors therefore have the texts of Go's JSON
+//! decoder, keys are processed in byte order, and the first error is reported.
 
 mod decode;
 mod fields;
@@ -28,16 +27,15 @@ pub(crate) use fields::FIELDS;
 use logging::Notice;
 use node::{Entry, Node, Value};
 
-/// Why a file was not accepted.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum FileError {
-    /// An error that is logged as a failure to verify flags.
+    /// An error that is logged as "failed to verify flags".
     Invalid(String),
-    /// A text for stderr and an exit status: what etcd says outside its log.
+    /// An exit status, and a message that etcd prints to stderr instead of logging it.
     Exit(i32, String),
 }
 
-/// Reads a file into the configuration. Returns the keys that it has.
+/// Loads a file into the configuration, and returns its top-level keys.
 pub(crate) fn read(
     file: &[u8],
     config: &mut Config,
@@ -63,13 +61,13 @@ pub(crate) fn read(
         let text = format!("error unmarshaling JSON: while decoding JSON: json: {error}");
         return Err(FileError::Invalid(text));
     }
-    // etcd refuses this section when it is empty. With nothing but comments in it that is fine, but
-    // not where its keys stand beside it: the member would run without its certificates.
+    // etcd rejects this section if it is empty. oxetcd allows that, unless the section's keys
+    // appear at the top level, because the member would then run without its certificates.
     let empty =
         |entry: &Entry| entry.key == "peer-transport-security" && entry.node.value == Value::Null;
-    let beside = |entry: &&Entry| unknown::is_of_section(&entry.key);
+    let misplaced = |entry: &&Entry| unknown::is_of_section(&entry.key);
     if root.entries().iter().any(empty)
-        && let Some(entry) = root.entries().iter().find(beside)
+        && let Some(entry) = root.entries().iter().find(misplaced)
     {
         let (key, line) = (&entry.key, entry.line);
         return Err(FileError::Invalid(format!(
@@ -85,7 +83,7 @@ pub(crate) fn read(
     Ok(root.entries().iter().map(|entry| entry.key.clone()).collect())
 }
 
-/// The lists of URLs, read in etcd's order, with the names that its messages give them.
+/// The keys that hold URLs, in etcd's order, each with the name that etcd's error uses for it.
 const URL_KEYS: [(&str, &str); 7] = [
     ("listen-peer-urls", "listen-peer-urls"),
     ("listen-client-urls", "listen-client-urls"),
@@ -103,16 +101,17 @@ fn set_urls(
 ) -> Result<(), FileError> {
     let given =
         |key: &'static str| urls.iter().filter(move |url| url.key == key && !url.text.is_empty());
-    for (key, said) in URL_KEYS {
+    for (key, name_in_error) in URL_KEYS {
         for url in given(key) {
-            // The strict form first: a URL that comes twice stays twice there, as in etcd.
+            // Try etcd's format first, because it keeps duplicate URLs.
             if let Ok(list) = parse_urls(url.text.split(',')) {
                 *(url.field)(config) = UrlList::of(list);
                 continue;
             }
             take_urls(url, "", config, notices).map_err(|error| {
                 let place = format!("line {}, {key}", url.line);
-                let text = format!("unexpected error setting up {said}: {error} ({place})\n");
+                let text =
+                    format!("unexpected error setting up {name_in_error}: {error} ({place})\n");
                 FileError::Exit(1, text)
             })?;
         }

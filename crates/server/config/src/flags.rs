@@ -1,10 +1,9 @@
-//! The table of flags: name, type, group, help and what this server does about each one.
+//! Looks up flags and sets their values. The flags are declared in `table.rs`, and older names in
+//! `older.rs`.
 //!
-//! A row's [`Kind`] points at the field of [`Config`] that the flag fills, so the type of a value,
-//! its default and its errors follow from the row. The command line, the environment, the
-//! configuration file, `--help` and the reference page all read this table.
-//!
-//! Source: the flags that etcd 3.7.1 registers, and the older names that 3.4 to 3.6 manifests pass.
+//! The command line, the environment, the configuration file, `--help` and the reference page all
+//! use this table. It has the flags of etcd 3.7.1, oxetcd's own, and the older names that manifests
+//! for etcd 3.4 to 3.6 pass.
 
 mod kind;
 mod older;
@@ -19,12 +18,11 @@ use go_text::number::truth;
 
 use crate::meant;
 
-/// Every flag, in the order of `--help`.
+/// Returns every flag, in the order of `--help`.
 pub(crate) fn all() -> impl Iterator<Item = &'static Flag> {
     table::FLAGS.iter().chain(older::OLDER)
 }
 
-/// The flag of this name.
 pub(crate) fn find(name: &str) -> Option<&'static Flag> {
     all().find(|flag| flag.name == name)
 }
@@ -34,7 +32,7 @@ pub(crate) fn is_alias(name: &str) -> bool {
     find(name).is_some_and(|flag| flag.status == Status::Alias)
 }
 
-/// Whether the flag is about the certificates of one side, which the file has in sections.
+/// Returns whether this is a client or peer TLS flag, whose key in the file is in a section.
 pub(crate) fn is_certificate(flag: &Flag) -> bool {
     matches!(flag.field, "client_tls" | "peer_tls")
 }
@@ -62,14 +60,14 @@ impl Config {
         all().filter(applies).filter_map(setting).collect()
     }
 
-    /// Sets one flag, named without dashes. The whole is not checked again.
+    /// Sets one flag, named without dashes. The configuration is not validated again.
     pub fn set(&mut self, flag: &str, value: impl ToString) -> Result<(), String> {
         find(flag).ok_or_else(|| format!("unknown flag --{flag}"))?.set(self, &value.to_string())
     }
 }
 
 impl Flag {
-    /// Whether the flag may stand alone, meaning `true`.
+    /// Returns whether the flag can be given without a value, which means `true`.
     pub(crate) fn is_bool(&self) -> bool {
         match self.kind {
             Kind::Bool(_) | Kind::Ignored | Kind::OlderGate(_) => true,
@@ -78,7 +76,7 @@ impl Flag {
         }
     }
 
-    /// The names of the flags that this one gives a value to: its own, and the modern one.
+    /// Returns the flag's name and, for an older name, also the current one.
     pub(crate) fn names_set(&self) -> Vec<&'static str> {
         match self.kind {
             Kind::OlderName(modern) => vec![self.name, modern],
@@ -86,7 +84,7 @@ impl Flag {
         }
     }
 
-    /// Gives the flag a value. The error is the one that Go's flag type has for it.
+    /// Sets the flag, with the syntax and error texts of Go's flag types.
     pub(crate) fn set(&self, config: &mut Config, text: &str) -> Result<(), String> {
         match self.kind {
             Kind::OlderName(name) => modern(name).set(config, text),
@@ -98,8 +96,8 @@ impl Flag {
         }
     }
 
-    /// Gives the flag a value as people write it. Returns the form in which it was taken if that is
-    /// another one ([`crate::meant`]).
+    /// Like [`Flag::set`], but also accepts the forms of [`crate::meant`]. Returns the normalized
+    /// value if it differs.
     pub(crate) fn take(&self, config: &mut Config, text: &str) -> Result<Option<String>, String> {
         match self.kind {
             Kind::OlderName(name) => modern(name).take(config, text),
@@ -112,7 +110,7 @@ impl Flag {
         }
     }
 
-    /// The value as Go's flag type shows it.
+    /// Formats the value like Go's flag types.
     pub(crate) fn shown(&self, config: &mut Config) -> String {
         match self.kind {
             Kind::Bool(field) => field(config).to_string(),

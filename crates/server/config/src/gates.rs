@@ -1,31 +1,26 @@
 //! Feature gates: `--feature-gates Name=true,Other=false`.
 //!
-//! Source: etcd 3.7's gates and their defaults. A bulk gate (`AllAlpha`, `AllBeta`) sets the gates
-//! of its stage that were not set before; a gate's own value always wins over a bulk one.
+//! The gates and their defaults are those of etcd 3.7. A bulk gate (`AllAlpha`, `AllBeta`) sets all
+//! gates of its stage that have no value of their own.
 
 use std::collections::BTreeMap;
 
 use go_text::number::parse_bool;
 
-/// How settled a feature is.
+/// The maturity of a feature, which determines the bulk gate that sets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// Off unless asked for.
+    /// Disabled by default.
     Alpha,
-    /// Usually on.
+    /// Usually enabled by default.
     Beta,
 }
 
-/// One gate: its name, its value when nobody sets it, and its stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gate {
-    /// The name, as written in the flag.
     pub name: &'static str,
-    /// The value when it is not set.
     pub default: bool,
-    /// The stage, which decides what bulk gate it follows.
     pub stage: Stage,
-    /// The effect of enabling the gate.
     pub help: &'static str,
 }
 
@@ -101,7 +96,7 @@ pub struct FeatureGates {
 }
 
 impl FeatureGates {
-    /// Sets gates from `Name=bool,...`. On an error nothing is set.
+    /// Sets gates from `Name=bool,...`. After an error, nothing has changed.
     pub fn set(&mut self, text: &str) -> Result<(), String> {
         let mut asked: BTreeMap<&str, bool> = BTreeMap::new();
         for item in text.split(',').filter(|item| !item.is_empty()) {
@@ -137,10 +132,10 @@ impl FeatureGates {
         Ok(())
     }
 
-    /// Whether a gate is on.
+    /// Returns whether a gate is enabled.
     ///
     /// # Panics
-    /// When there is no gate of this name.
+    /// Panics if there is no gate with this name.
     pub fn enabled(&self, name: &str) -> bool {
         let gate = GATES.iter().find(|gate| gate.name == name);
         let gate = gate.unwrap_or_else(|| panic!("there is no feature gate {name}"));
@@ -177,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_etcds_and_change_nothing() {
+    fn errors_match_etcd_and_change_nothing() {
         let cases = [
             ("X=true", "unrecognized feature gate: X"),
             ("AllAlpha", "missing bool value for AllAlpha"),

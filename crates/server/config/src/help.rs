@@ -77,7 +77,7 @@ fn write_gates(out: &mut String) {
     }
 }
 
-/// The four lines of `--version`. The line of Go's version says that there is no Go here.
+/// Returns the output of `--version`, which has the same four lines as etcd's.
 pub(crate) fn version() -> String {
     format!(
         "etcd Version: {}\nGit SHA: {}\nGo Version: none (oxetcd {}, rustc)\nGo OS/Arch: {}/{}\n",
@@ -89,13 +89,13 @@ pub(crate) fn version() -> String {
     )
 }
 
-/// The commit that was built, when the build says so in `OXETCD_GIT_SHA`.
+/// The commit that was built, if `OXETCD_GIT_SHA` was set at compile time.
 pub const GIT_SHA: &str = match option_env!("OXETCD_GIT_SHA") {
     Some(sha) => sha,
     None => "unknown",
 };
 
-/// Go's name of the operating system.
+/// Returns the operating system's name in Go (`GOOS`).
 pub fn go_os() -> &'static str {
     match std::env::consts::OS {
         "macos" => "darwin",
@@ -103,7 +103,7 @@ pub fn go_os() -> &'static str {
     }
 }
 
-/// Go's name of the processor.
+/// Returns the CPU architecture's name in Go (`GOARCH`).
 pub fn go_arch() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

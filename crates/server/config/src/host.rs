@@ -1,10 +1,10 @@
-//! The address by which other machines reach this one.
+//! Detects the address at which other machines can reach this one.
 
 use std::net::UdpSocket;
 
-/// The source address of packets that take the default route, IPv4 before IPv6. Nothing is sent.
+/// Returns the source address of the default route, preferring IPv4. No packet is sent.
 pub fn default_host() -> Result<String, String> {
-    // Addresses reserved for documentation: only the default route leads there.
+    // These addresses are reserved for documentation, so only the default route matches them.
     let routes = [("0.0.0.0:0", "203.0.113.1:9"), ("[::]:0", "[2001:db8::1]:9")];
     for (local, far) in routes {
         if let Ok(host) = source_address(local, far) {
@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_or_etcds_error() {
+    fn detection_returns_an_address_or_the_error_of_etcd() {
         match default_host() {
             Ok(host) => {
                 let address: std::net::IpAddr = host.parse().expect("an address");

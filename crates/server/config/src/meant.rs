@@ -1,9 +1,9 @@
-//! Values as people write them, in the form that their flag takes.
+//! Normalizes common spellings of flag values that etcd does not accept.
 //!
-//! Rule: a value that etcd takes keeps its meaning. One that it refuses, or that cannot serve as it
-//! stands, is read as what it can only mean: `10 s`, `8G`, `yes`, `"250"`, a slash behind a URL. The
-//! log tells both forms, so that the same line can be written for etcd. Everything else is refused
-//! with the form that is wanted.
+//! A value that works in etcd keeps its meaning. A value that etcd rejects or cannot use is
+//! accepted if it is unambiguous, such as `10 s`, `8G`, `yes`, `"250"` or a URL with a trailing
+//! slash. A warning then shows both forms, so that the user can fix it for etcd. Any other value is
+//! rejected with a description of the expected format.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -18,7 +18,8 @@ use crate::settings::Config;
 use logging::redact;
 use logging::{Notice, Severity};
 
-/// Flags whose text counts to the letter: ids are made of the token, and a password may have quotes.
+/// Settings that are never normalized: IDs are derived from the token, and a password may contain
+/// quotes.
 const VERBATIM: [&str; 6] = [
     "initial-cluster-token",
     "discovery-user",
@@ -31,7 +32,8 @@ const VERBATIM: [&str; 6] = [
 /// Lists whose entries cannot contain a space, so that a space can only be a separator.
 const WITHOUT_SPACES: [&str; 2] = ["audit-log-methods", "console-allowed-hosts"];
 
-/// Texts that are one of a few words. Those of `--metrics` are not here: etcd takes any.
+/// String flags with a fixed set of values. `--metrics` is not among them, because etcd accepts any
+/// value.
 const WORDS: [(&str, &[&str]); 5] = [
     ("auto-compaction-mode", &["periodic", "revision"]),
     ("log-format", &["json", "console"]),
@@ -41,16 +43,16 @@ const WORDS: [(&str, &[&str]); 5] = [
 ];
 const TLS_VERSIONS: &[&str] = &["TLS1.2", "TLS1.3"];
 
-/// Gives a flag, or a key of the file, a value. Returns the form in which it was taken if that is
-/// another one; the error is etcd's, with the form that is wanted.
+/// Sets a flag or a key of the file. Returns the normalized value if it differs. An error has
+/// etcd's text, followed by the expected format.
 pub(crate) fn set(
     name: &str,
     kind: Kind,
     config: &mut Config,
     written: &str,
 ) -> Result<Option<String>, String> {
-    let takes_any = matches!(kind, Kind::Text(_) | Kind::Words(_) | Kind::UniqueWords(_));
-    let refused = match takes_any {
+    let accepts_any = matches!(kind, Kind::Text(_) | Kind::Words(_) | Kind::UniqueWords(_));
+    let refused = match accepts_any {
         true => None,
         false => match kind.set(config, written) {
             Ok(()) => return Ok(None),
@@ -100,7 +102,7 @@ pub(crate) fn wanted(name: &str, kind: Kind) -> Cow<'static, str> {
     })
 }
 
-/// The form that a text can only stand for, if there is one.
+/// Returns the normalized form of a value, if it is unambiguous.
 fn meant(name: &str, kind: Kind, written: &str) -> Option<String> {
     let text = bare(written);
     match kind {
@@ -117,35 +119,35 @@ fn meant(name: &str, kind: Kind, written: &str) -> Option<String> {
         Kind::Choice(_, words) => one_of(words, text),
         Kind::Choices(..) | Kind::Gates(_) => Some(text.to_string()),
         Kind::Text(_) if VERBATIM.contains(&name) => None,
-        // The data dir may be named after the member.
+        // An existing data directory may be named after the unnormalized name.
         Kind::Text(_) if name == "name" && Path::new(&format!("{written}.etcd")).exists() => None,
         Kind::Text(_) => Some(word(name, path(written))),
         Kind::OlderName(_) => None,
     }
 }
 
-/// A text without the white space and the quotes around it. Files of variables, manifests and
-/// editors leave them there, where no shell takes them off.
+/// Strips surrounding whitespace and quotes. They remain in environment files and manifests, where
+/// no shell removes them.
 pub fn bare(text: &str) -> &str {
     const QUOTES: [(char, char); 5] =
         [('"', '"'), ('\'', '\''), ('`', '`'), ('\u{201c}', '\u{201d}'), ('\u{2018}', '\u{2019}')];
     let text = text.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
     let inside = QUOTES.iter().find_map(|(open, close)| {
         let inside = text.strip_prefix(*open)?.strip_suffix(*close)?;
-        // Quotes around each item of a list are not around the list.
+        // In `"a","b"`, the quotes belong to the items.
         (!inside.contains([*open, *close])).then_some(inside)
     });
     inside.map_or(text, bare)
 }
 
-/// A text without what stands around it, unless a folder has just that name: it holds the data of a
-/// member, which must find it again.
+/// Like [`bare`], but keeps the text if a file with exactly that name exists. It may be the
+/// member's data directory, which must still be found.
 pub fn path(text: &str) -> &str {
     let name = bare(text);
     if name != text && Path::new(text).exists() { text } else { name }
 }
 
-/// Reads a truth in any common spelling.
+/// Parses a boolean in any common spelling.
 pub fn boolean(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "1" | "t" | "true" | "y" | "yes" | "on" | "enable" | "enabled" => Some(true),
@@ -162,7 +164,7 @@ pub fn duration(text: &str) -> Option<String> {
     }
 }
 
-/// What the plain number of a flag counts.
+/// The unit of a numeric flag.
 #[derive(Clone, Copy)]
 enum Unit {
     Milliseconds,
@@ -184,12 +186,12 @@ impl Unit {
     }
 }
 
-/// Reads a number in quotes, with its unit, or with its digits in groups.
+/// Normalizes a number that was quoted, or has a unit or thousands separators.
 fn number(name: &str, text: &str) -> Option<String> {
     if int(text, 0).is_ok() || uint(text, 0, u64::MAX).is_ok() {
         return Some(text.to_string());
     }
-    if let Some(digits) = without_groups(text) {
+    if let Some(digits) = without_separators(text) {
         return Some(digits);
     }
     let whole = |amount: i64, unit: i64| (amount % unit == 0).then(|| (amount / unit).to_string());
@@ -204,8 +206,9 @@ fn number(name: &str, text: &str) -> Option<String> {
     }
 }
 
-/// The digits of `8,589,934,592`, also with blanks or apostrophes. A point may be a decimal one.
-fn without_groups(text: &str) -> Option<String> {
+/// Removes commas, spaces or apostrophes that separate thousands. A period is not removed, because
+/// it may be a decimal point.
+fn without_separators(text: &str) -> Option<String> {
     let separator = text.chars().find(|c| !c.is_ascii_digit())?;
     let separates = matches!(separator, ',' | ' ' | '\'' | '\u{a0}' | '\u{202f}');
     let groups: Vec<&str> = text.split(separator).collect();
@@ -224,8 +227,8 @@ fn entries(list: &str, is_entry: fn(&str) -> bool) -> Vec<&str> {
     list.split(',').flat_map(|part| split(part, is_entry)).collect()
 }
 
-/// Splits a text at the spaces, line ends and semicolons that stand between two entries of a list. Any
-/// other space belongs to its entry. Quotes around an entry and empty entries are dropped.
+/// Splits a text at whitespace and semicolons, but only between two valid entries. Any other space
+/// is part of its entry. Quotes around entries are removed, and empty entries are dropped.
 pub(crate) fn split(text: &str, is_entry: fn(&str) -> bool) -> Vec<&str> {
     fn clean(text: &str) -> &str {
         let inner = bare(text).trim_end_matches(';');
@@ -246,7 +249,7 @@ pub(crate) fn split(text: &str, is_entry: fn(&str) -> bool) -> Vec<&str> {
     entries
 }
 
-/// Returns whether people use a character instead of a comma.
+/// Returns whether a character is commonly used instead of a comma.
 pub fn is_separator(character: char) -> bool {
     character.is_whitespace() || character == ';'
 }
@@ -278,7 +281,7 @@ fn urls(text: &str, allowed: &str) -> Option<String> {
     (!items.is_empty()).then(|| joined(items.iter().map(url)))
 }
 
-/// A URL without the lone slash behind its port, which says nothing.
+/// Removes a trailing slash from a URL that has no other path.
 fn without_slash(url: &str) -> &str {
     let host = url.strip_suffix('/').and_then(|url| Some((url, url.split_once("://")?.1)));
     match host {
@@ -287,7 +290,8 @@ fn without_slash(url: &str) -> &str {
     }
 }
 
-/// An origin with the port that its scheme has anyway. A pattern stays as it is, and is refused.
+/// Adds the scheme's default port to an origin. A wildcard pattern is left unchanged, and is
+/// rejected later.
 fn with_port(origin: &str) -> String {
     let url = Url::parse(origin).ok().filter(|url| url.port().is_empty());
     let url = url.filter(|url| !url.hostname().is_empty() && !url.hostname().contains('*'));
@@ -298,10 +302,10 @@ fn with_port(origin: &str) -> String {
     }
 }
 
-/// The text of a flag that takes any, without what keeps it from being understood later.
+/// Normalizes the value of a string flag whose syntax is checked only later.
 fn word(name: &str, text: &str) -> String {
     if let Some((_, words)) = WORDS.iter().find(|(flag, _)| *flag == name) {
-        // `1.2`, `TLSv1.2` and Go's `VersionTLS12` are one version; a full stop says nothing.
+        // `1.2`, `TLSv1.2` and Go's `VersionTLS12` all mean the same version.
         let version = |text: &str| {
             let text = text.to_ascii_lowercase().replace("version", "").replace("tls", "");
             text.trim_start_matches('v').replace(['.', '_', ' '], "")
@@ -318,7 +322,7 @@ fn word(name: &str, text: &str) -> String {
         }
         "auth-token" => joined(text.split(',').map(bare)),
         "auto-compaction-retention" if text.parse::<i64>().is_err() => {
-            duration(text).or_else(|| without_groups(text)).unwrap_or_else(|| text.to_string())
+            duration(text).or_else(|| without_separators(text)).unwrap_or_else(|| text.to_string())
         }
         _ => text.to_string(),
     }

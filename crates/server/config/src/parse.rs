@@ -1,8 +1,8 @@
-//! From the command line, the environment and the file to a [`Config`], or to the end of the
-//! program.
+//! Builds a [`Config`] from the command line, the environment and the configuration file, or
+//! decides that the program must exit.
 //!
-//! [`parse`] is a function of its inputs and writes nothing: what there is to log comes back as
-//! notices. [`start`] is the shell around it for a real process.
+//! [`parse`] writes nothing, and returns its log lines as notices. [`start`] wraps it for a real
+//! process.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -27,24 +27,19 @@ mod secrets;
 /// A configuration that passed every check.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Parsed {
-    /// The configuration.
     pub config: Config,
-    /// Lines to log, in order.
     pub notices: Vec<Notice>,
 }
 
-/// The program ends here: after help, or because something is wrong.
+/// The program must exit, after printing help or because of an error.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Exit {
-    /// The exit status.
     pub code: i32,
-    /// What stdout gets.
     pub stdout: String,
-    /// What stderr gets, after the lines of the log.
+    /// Written after the notices.
     pub stderr: String,
-    /// Lines to log first.
     pub notices: Vec<Notice>,
-    /// Where those go that are not early; `None` while the log's settings are not known to be good.
+    /// The logger for notices that are not early, or `None` if its settings were not validated.
     pub log: Option<Box<LogConfig>>,
 }
 
@@ -53,7 +48,7 @@ impl Exit {
         Exit { code, stdout, stderr, notices: Vec::new(), log: None }
     }
 
-    /// Writes everything and returns the exit status.
+    /// Writes the notices and the output, and returns the exit status.
     pub fn report(self) -> i32 {
         use std::io::Write as _;
         let early = Logger::stderr();
@@ -64,22 +59,22 @@ impl Exit {
         }
         late.wait_written(Instant::now() + PATIENCE);
         logging::last_words(&self.stderr);
-        // There is nobody left to tell when this fails.
+        // The process is about to exit, so a failure cannot be reported.
         let _lost = std::io::stdout().write_all(self.stdout.as_bytes());
         self.code
     }
 }
 
-/// How a run of [`parse`] fails once the command line is understood.
+/// A failure after the command line has been parsed.
 enum Failure {
-    /// An error that is logged as etcd does.
+    /// An error that is logged as "failed to verify flags".
     Verify(String),
-    /// Nothing more to say than the notices, or this text on stderr.
+    /// An exit status, with an optional message for stderr.
     Exit(i32, String),
 }
 
-/// Reads `args` (the program's name first), `env` and the file that they name. `default_host` finds
-/// the address of this machine; it is called once, when everything is in order.
+/// Parses `args` (starting with the program's name), `env` and the file that they name.
+/// `default_host` detects this machine's address, and is called only if the configuration is valid.
 pub fn parse(
     args: impl IntoIterator<Item = OsString>,
     env: impl IntoIterator<Item = (OsString, OsString)>,
@@ -112,22 +107,22 @@ pub fn parse(
     run.announce(&args);
     match result {
         Ok(()) => {
-            run.settle(default_host());
+            run.apply_defaults(default_host());
             Ok(Parsed { config: run.config, notices: run.notices })
         }
         Err(failure) => Err(run.exit(failure)),
     }
 }
 
-/// Reads a command line (the program's name first) and this process's environment, and opens the log.
-/// On `Err` everything is said and the process should end with that status.
+/// Parses `args` (starting with the program's name) and the process's environment, and installs the
+/// logger. On `Err`, the problem has been reported and the process should exit with that status.
 pub fn start(args: Vec<OsString>) -> Result<(Config, Logger), i32> {
     let parsed = parse(args.clone(), std::env::vars_os(), crate::host::default_host)
         .map_err(Exit::report)?;
     let (config, notices) = (parsed.config, parsed.notices);
     let logger = match Logger::open(&config.log) {
         Ok(logger) => logger,
-        Err(error) => return Err(log_unopened(&args, error).report()),
+        Err(error) => return Err(log_open_failure(&args, error).report()),
     };
     let early = Logger::stderr();
     for notice in &notices {
@@ -137,8 +132,8 @@ pub fn start(args: Vec<OsString>) -> Result<(Config, Logger), i32> {
     Ok((config, logger))
 }
 
-/// What etcd says when an output of the log cannot be opened.
-fn log_unopened(args: &[OsString], error: String) -> Exit {
+/// Returns the exit that etcd makes if a log output cannot be opened.
+fn log_open_failure(args: &[OsString], error: String) -> Exit {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let mut run =
         Run { config: Config::default(), notices: Vec::new(), log: None, log_ready: false };
@@ -157,13 +152,13 @@ fn utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Exit> {
     args.collect()
 }
 
-/// The configuration while it comes together.
+/// The state while the configuration is being built.
 struct Run {
     config: Config,
     notices: Vec<Notice>,
-    /// The log's settings once they passed their checks.
+    /// The log settings, once they have been validated.
     log: Option<LogConfig>,
-    /// Whether that log is the one to write to.
+    /// Whether etcd would be using those settings at this point.
     log_ready: bool,
 }
 
@@ -179,7 +174,7 @@ impl Run {
         if path.is_empty() { self.fill_from_flags(argv, env) } else { self.fill_from_file(path) }
     }
 
-    /// The path in `ETCD_CONFIG_FILE`, as people write it.
+    /// Returns the normalized value of `ETCD_CONFIG_FILE`.
     fn file_of_env(&mut self, env: &Env) -> String {
         let variable = env::variable("config-file");
         let written = env.get(&variable);
@@ -234,7 +229,7 @@ impl Run {
             )?;
         let checked = self.check();
         if checked.is_err() {
-            // etcd drops what it read, and with it the log that it had set up.
+            // After an error, etcd discards the file's settings, including its logger.
             self.log_ready = false;
             return checked;
         }
@@ -275,7 +270,7 @@ impl Run {
         }
     }
 
-    /// Warns of deprecated flags and of older names.
+    /// Warns about deprecated flags and older names.
     fn warn_of(&mut self, given: &BTreeSet<&str>) {
         let deprecated = [
             (
@@ -311,9 +306,9 @@ impl Run {
         self.notices.push(notice);
     }
 
-    /// What etcd settles after all checks: the machine's address, the data dir, and the usual value
-    /// of a count that is zero.
-    fn settle(&mut self, host: Result<String, String>) {
+    /// Applies the defaults that etcd sets after validation: the advertised host, the data
+    /// directory, and snapshot counts that are zero.
+    fn apply_defaults(&mut self, host: Result<String, String>) {
         let used = self.config.adopt_default_host(host.as_deref().ok());
         match host {
             Ok(host) if used => {
@@ -331,14 +326,14 @@ impl Run {
             let notice = Notice::new(Severity::Warn, "'data-dir' was empty; using default");
             self.notices.push(notice.text("data-dir", self.config.data_dir.as_str()));
         }
-        let usual = Config::default();
+        let defaults = Config::default();
         if self.config.snapshot_count == 0 {
-            self.config.snapshot_count = usual.snapshot_count;
+            self.config.snapshot_count = defaults.snapshot_count;
             let notice = Notice::new(Severity::Info, "updating snapshot-count to default");
-            self.notices.push(notice.number("updated-snapshot-count", usual.snapshot_count));
+            self.notices.push(notice.number("updated-snapshot-count", defaults.snapshot_count));
         }
         if self.config.snapshot_catchup_entries == 0 {
-            let entries = usual.snapshot_catchup_entries;
+            let entries = defaults.snapshot_catchup_entries;
             self.config.snapshot_catchup_entries = entries;
             let text = "updating snapshot catch-up entries to default";
             let notice = Notice::new(Severity::Info, text);
@@ -349,7 +344,7 @@ impl Run {
     fn exit(mut self, failure: Failure) -> Exit {
         let (code, stderr) = match failure {
             Failure::Exit(code, stderr) => {
-                // These end etcd before it says how it was called.
+                // In these cases, etcd exits before it logs "Running: ".
                 self.notices.pop();
                 (code, stderr)
             }

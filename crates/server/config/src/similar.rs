@@ -1,8 +1,8 @@
-//! The flag that a misspelt name was meant to be.
+//! Suggests a flag for a misspelled name.
 
 use crate::flags;
 
-/// Names that older versions had, and the flags that took their place.
+/// Flags of older versions, and their replacements.
 const RENAMED: [(&str, &str); 6] = [
     ("ca-file", "trusted-ca-file"),
     ("peer-ca-file", "peer-trusted-ca-file"),
@@ -12,12 +12,11 @@ const RENAMED: [(&str, &str); 6] = [
     ("experimental-enable-v2v3", "enable-v2"),
 ];
 
-/// The name that took the place of an older one.
 pub(crate) fn renamed(name: &str) -> Option<&'static str> {
     RENAMED.iter().find(|(older, _)| *older == name).map(|(_, modern)| *modern)
 }
 
-/// The flag whose name is closest, if one is close.
+/// Returns the flag to suggest for `name`, if any is similar enough.
 pub(crate) fn flag(name: &str) -> Option<&'static str> {
     renamed(name).or_else(|| {
         let flags = flags::all().filter(|flag| flag.group != flags::Group::Older);
@@ -25,8 +24,8 @@ pub(crate) fn flag(name: &str) -> Option<&'static str> {
     })
 }
 
-/// The name that differs least: by its case and its separators not at all, otherwise by a letter in
-/// four at most.
+/// Returns the most similar name, ignoring case and separators. At most one edit per four letters
+/// is allowed, and three in total.
 pub(crate) fn closest<'a>(word: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let letters = |name: &str| name.replace(['-', '_', '.', ' '], "").to_lowercase();
     let word = letters(word);

@@ -1,5 +1,5 @@
-//! What a supervisor is told over `$NOTIFY_SOCKET`, and the signs of life that it asks for (sd_notify(3),
-//! sd_watchdog_enabled(3)).
+//! Sends notifications to a service manager over `$NOTIFY_SOCKET`, and reads its watchdog settings
+//! (sd_notify(3), sd_watchdog_enabled(3)).
 
 use std::ffi::OsStr;
 use std::io;
@@ -8,10 +8,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// How long a supervisor may take to take a message.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Sends a message such as `READY=1`. Does nothing where nobody listens.
+/// Sends a message such as `READY=1`. Does nothing if `$NOTIFY_SOCKET` is not set.
 pub fn notify_supervisor(message: &str) -> io::Result<()> {
     match std::env::var_os("NOTIFY_SOCKET") {
         Some(name) => send(&name, message),
@@ -19,11 +18,11 @@ pub fn notify_supervisor(message: &str) -> io::Result<()> {
     }
 }
 
-/// How long the supervisor waits for a sign of life of this process; `None` when it does not.
+/// Returns the watchdog timeout, if the service manager has set one for this process.
 pub fn watchdog_limit() -> Option<Duration> {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    let meant = number("WATCHDOG_PID").is_none_or(|id| id == u64::from(std::process::id()));
-    number("WATCHDOG_USEC").filter(|micros| meant && *micros > 0).map(Duration::from_micros)
+    let is_own = number("WATCHDOG_PID").is_none_or(|id| id == u64::from(std::process::id()));
+    number("WATCHDOG_USEC").filter(|micros| is_own && *micros > 0).map(Duration::from_micros)
 }
 
 fn send(name: &OsStr, message: &str) -> io::Result<()> {
@@ -32,7 +31,7 @@ fn send(name: &OsStr, message: &str) -> io::Result<()> {
         None => SocketAddr::from_pathname(name)?,
     };
     let socket = UnixDatagram::unbound()?;
-    socket.set_write_timeout(Some(PATIENCE))?;
+    socket.set_write_timeout(Some(SEND_TIMEOUT))?;
     socket.send_to_addr(message.as_bytes(), &address).map(|_| ())
 }
 
@@ -41,10 +40,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sockets_with_a_path_and_without_one_are_told() {
+    fn path_and_abstract_sockets_are_notified() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("notify").into_os_string();
-        // Abstract names are the machine's: the path makes this one unique.
+        // Abstract names are shared by the whole machine, so the path is used to make it unique.
         let without_path = format!("@{}", path.display());
         let bound = [
             (path.clone(), SocketAddr::from_pathname(&path)),
@@ -53,7 +52,7 @@ mod tests {
         for (name, address) in bound {
             let address = address.expect("a short name");
             let supervisor = UnixDatagram::bind_addr(&address).expect("a free name");
-            send(&name, "READY=1").expect("somebody listens");
+            send(&name, "READY=1").expect("the socket is bound");
             let mut buffer = [0; 16];
             let length = supervisor.recv(&mut buffer).expect("a message");
             assert_eq!(&buffer[..length], b"READY=1");

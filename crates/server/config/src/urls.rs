@@ -1,14 +1,14 @@
-//! Lists of URLs: what `--listen-client-urls`, `--cors` and `--initial-cluster` hold.
+//! Lists of URLs, as in `--listen-client-urls`, `--cors` and `--initial-cluster`.
 //!
-//! Source: etcd's rules for a list of URLs (scheme http, https, unix or unixs; `host:port`; no
-//! path; sorted) and the texts of its errors.
+//! The rules and error texts are etcd's: the scheme is http, https, unix or unixs, an HTTP URL has
+//! `host:port` and no path, and lists are sorted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
 use crate::Url;
 
-/// Reads URLs with etcd's rules and sorts them by their text. Nothing is removed.
+/// Parses URLs and sorts them by their text. Duplicates are kept.
 pub fn parse_urls<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Vec<Url>, String> {
     let mut urls = texts.map(|text| parse_one(text.trim())).collect::<Result<Vec<_>, _>>()?;
     urls.sort_by_cached_key(Url::to_string);
@@ -32,7 +32,7 @@ fn parse_one(text: &str) -> Result<Url, String> {
     }
 }
 
-/// Whether Go's `net.SplitHostPort` can split this: one colon outside brackets.
+/// Returns whether Go's `net.SplitHostPort` accepts this, which needs one colon outside brackets.
 fn has_host_and_port(host: &str) -> bool {
     match host.strip_prefix('[') {
         Some(rest) => rest.split_once(']').is_some_and(|(_, port)| port.starts_with(':')),
@@ -40,8 +40,8 @@ fn has_host_and_port(host: &str) -> bool {
     }
 }
 
-/// A flag's list of URLs: sorted, without duplicates, and with texts beside URLs that are allowed
-/// (`*` for origins).
+/// The value of a URL flag. It is sorted and deduplicated, and may include an allowed value that is
+/// not a URL, such as `*` for origins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UrlList {
     urls: Vec<Url>,
@@ -49,19 +49,19 @@ pub struct UrlList {
 }
 
 impl UrlList {
-    /// A list of exactly these URLs, as a configuration file gives them.
+    /// Creates a list of exactly these URLs, without removing duplicates.
     pub fn of(urls: Vec<Url>) -> UrlList {
         let values = urls.iter().map(Url::to_string).collect();
         UrlList { urls, values }
     }
 
-    /// A list of one text that is not checked to be a URL.
+    /// Creates a list with one value that is not a URL.
     pub fn of_value(value: &str) -> UrlList {
         UrlList { urls: Vec::new(), values: BTreeSet::from([value.to_string()]) }
     }
 
-    /// Replaces the list by a comma separated text. As in etcd, a text that the list already has
-    /// changes nothing, and an allowed text is added to what is there.
+    /// Replaces the list with comma-separated URLs. As in etcd, a value that is already in the list
+    /// changes nothing, and the `allowed` value is added to the existing entries.
     pub fn set(&mut self, text: &str, allowed: &str) -> Result<(), String> {
         if self.values.contains(text) {
             return Ok(());
@@ -76,23 +76,21 @@ impl UrlList {
         Ok(())
     }
 
-    /// Removes every URL.
     pub fn clear(&mut self) {
         *self = UrlList::default();
     }
 
-    /// The texts of the list, sorted: URLs, and allowed texts such as `*`.
+    /// Returns the sorted entries, including values such as `*`.
     pub fn values(&self) -> &BTreeSet<String> {
         &self.values
     }
 
-    /// The texts of the URLs, in the list's order.
     pub fn texts(&self) -> Vec<String> {
         self.urls.iter().map(Url::to_string).collect()
     }
 
-    /// The origins that the list allows. A browser leaves out the port that a scheme has anyway, so
-    /// that such an origin is in the list with and without it.
+    /// Returns the allowed origins. Browsers omit a default port, so such an origin is listed both
+    /// with and without it.
     pub fn origins(&self) -> Vec<String> {
         let short = |url: &Url| {
             let port = match url.scheme() {
@@ -106,12 +104,11 @@ impl UrlList {
         given.chain(self.urls.iter().filter_map(short)).collect()
     }
 
-    /// The list as the flag shows it.
+    /// Joins the entries with commas.
     pub fn joined(&self) -> String {
         self.values.iter().map(String::as_str).collect::<Vec<_>>().join(",")
     }
 
-    /// Puts another URL in the place of the first one.
     pub(crate) fn replace_first(&mut self, url: Url) {
         let mut urls = std::mem::take(&mut self.urls);
         urls[0] = url;
@@ -127,12 +124,12 @@ impl Deref for UrlList {
     }
 }
 
-/// The members of an initial cluster: for each name its URLs, sorted.
+/// The members of an initial cluster, each with its sorted URLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UrlsMap(pub BTreeMap<String, Vec<Url>>);
 
 impl UrlsMap {
-    /// Reads `name=url,name=url`; a name may come again with another URL.
+    /// Parses `name=url,name=url`. A name may be repeated to give it several URLs.
     pub fn parse(text: &str) -> Result<UrlsMap, String> {
         let mut texts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for item in text.split(',').filter(|item| !item.is_empty()) {
@@ -146,14 +143,14 @@ impl UrlsMap {
         Ok(UrlsMap(members))
     }
 
-    /// Every URL of every member, sorted.
+    /// Returns the sorted URLs of all members.
     pub fn urls(&self) -> Vec<String> {
         let mut all: Vec<String> = self.0.values().flatten().map(Url::to_string).collect();
         all.sort();
         all
     }
 
-    /// `name=url` pairs, sorted.
+    /// Formats the map as sorted `name=url` pairs.
     pub fn joined(&self) -> String {
         let pairs = |(name, urls): (&String, &Vec<Url>)| {
             urls.iter().map(|url| format!("{name}={url}")).collect::<Vec<_>>()

@@ -1,4 +1,4 @@
-//! The checks of a whole configuration, in etcd's order and with etcd's texts.
+//! Validates a whole configuration, in etcd's order and with etcd's error texts.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::Url;
 use crate::settings::{Config, DEFAULT_NAME, LogConfig};
 use logging::{JOURNAL, Notice, Severity};
 
-/// The error after which etcd repeats its reason.
+/// etcd logs this error twice.
 pub(crate) const ADVERTISE_MISSING: &str =
     "--advertise-client-urls is required when --listen-client-urls is set explicitly";
 
@@ -19,7 +19,7 @@ const SAMPLING_PER: i64 = 1_000_000;
 /// The autopilot waits at least this long for a member: an election and a restart take seconds.
 const AUTOPILOT_TIME_MIN: Duration = Duration::from_secs(5);
 
-/// Checks everything but the log's settings, which come first: [`check_log`].
+/// Checks everything except the log settings, which [`check_log`] checks first.
 pub(crate) fn check(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> {
     check_urls(config, notices)?;
     check_cluster(config)?;
@@ -89,7 +89,7 @@ fn check_backup(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String
     Ok(())
 }
 
-/// Refuses a time that is too short for the autopilot to give up a member after it.
+/// Rejects an autopilot timeout that is too short to be safe.
 pub fn check_autopilot_time(name: &str, time: Duration) -> Result<(), String> {
     if time < AUTOPILOT_TIME_MIN {
         let (least, time) = (GoDuration::from(AUTOPILOT_TIME_MIN), GoDuration::from(time));
@@ -98,16 +98,14 @@ pub fn check_autopilot_time(name: &str, time: Duration) -> Result<(), String> {
     Ok(())
 }
 
-/// What is wrong with the log's settings.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum LogError {
-    /// An error like any other.
     Invalid(String),
-    /// The level, which makes etcd panic.
+    /// An invalid level, which makes etcd panic.
     Level(String),
 }
 
-/// Checks the log's settings as far as that goes without opening it.
+/// Checks the log settings without opening the outputs.
 pub(crate) fn check_log(log: &LogConfig) -> Result<(), LogError> {
     let invalid = |text: String| Err(LogError::Invalid(text));
     match log.logger.as_str() {
@@ -172,7 +170,7 @@ fn check_urls(config: &Config, notices: &mut Vec<Notice>) -> Result<(), String> 
     })
 }
 
-/// A listener needs an address, not a name; `localhost` is let through.
+/// A listener needs an IP address or `localhost`.
 fn check_bind(urls: &[Url]) -> Result<(), String> {
     for url in urls.iter().filter(|url| !url.is_unix()) {
         let host = url.hostname();
@@ -223,8 +221,8 @@ fn check_cluster(config: &Config) -> Result<(), String> {
     }
     let discovery = &config.discovery;
     let endpoints = !discovery.endpoints.is_empty();
-    let ways = [!config.initial_cluster.is_empty(), !discovery.srv.is_empty(), endpoints];
-    if ways.into_iter().filter(|given| *given).count() > 1 {
+    let sources = [!config.initial_cluster.is_empty(), !discovery.srv.is_empty(), endpoints];
+    if sources.into_iter().filter(|given| *given).count() > 1 {
         return Err("multiple discovery or bootstrap flags are set. Choose one of \
                     \"initial-cluster\", \"discovery-endpoints\" or \"discovery-srv\""
             .to_string());
@@ -261,8 +259,8 @@ fn check_times(config: &Config) -> Result<(), String> {
     Ok(())
 }
 
-/// Warns of a time where revisions are counted. etcd takes its nanoseconds for revisions, so that
-/// nothing is ever compacted; members that run so go on running.
+/// Warns about a duration in revision mode. etcd uses its nanoseconds as the number of revisions,
+/// so nothing is ever compacted. It is not an error, because existing members may run this way.
 fn check_retention(config: &Config, notices: &mut Vec<Notice>) {
     let text = config.auto_compaction_retention_text.as_str();
     let is_time =

@@ -1,4 +1,4 @@
-//! From the file's tree to the configuration, by the table of fields.
+//! Decodes the YAML tree into the configuration, using the table in `fields.rs`.
 
 use go_text::duration::GoDuration;
 
@@ -11,13 +11,13 @@ use crate::settings::Config;
 use crate::urls::UrlList;
 use logging::{Notice, Severity};
 
-/// Durations below this were meant as seconds or milliseconds: no flag has a use for them.
+/// A shorter duration was probably meant as seconds or milliseconds, and causes a warning.
 const SHORTEST_NANOS: i64 = 1_000_000;
 /// For oxetcd's own keys, a number without a unit must be a multiple of this many nanoseconds. A number that
 /// was meant as days, seconds or milliseconds is not, even 30 days in milliseconds.
 const ROUND_NANOS: i64 = 50_000_000;
 
-/// A text that is read once the whole file is, with its place.
+/// A value that is parsed after the whole file has been decoded.
 pub(super) struct Text<T> {
     pub(super) key: &'static str,
     pub(super) line: u64,
@@ -25,7 +25,7 @@ pub(super) struct Text<T> {
     pub(super) text: String,
 }
 
-/// Walks the file's tree and fills the configuration; keeps the first error.
+/// Walks the tree and fills the configuration. It keeps only the first error.
 pub(super) struct Decoder<'a> {
     config: &'a mut Config,
     notices: &'a mut Vec<Notice>,
@@ -34,7 +34,7 @@ pub(super) struct Decoder<'a> {
     pub(super) gates: Option<String>,
 }
 
-/// A value of a type that Go's decoder does not take: what it is there, and the Go type.
+/// A type error, with the JSON type that was found and the Go type that was expected.
 struct Mismatch(String, &'static str);
 
 impl<'a> Decoder<'a> {
@@ -46,7 +46,7 @@ impl<'a> Decoder<'a> {
         self.error.get_or_insert(error);
     }
 
-    /// Decodes the entries of a map that stands at `prefix`.
+    /// Decodes the entries of the map at the path `prefix`.
     pub(super) fn map(&mut self, prefix: &str, node: &Node) {
         let mut entries: Vec<_> = node.entries().iter().collect();
         entries.sort_by_cached_key(|entry| (!flags::is_alias(&entry.key), entry.key.clone()));
@@ -63,9 +63,9 @@ impl<'a> Decoder<'a> {
         let named = named.or_else(|| {
             FIELDS.iter().find(|field| field.path.eq_ignore_ascii_case(&path)).copied()
         });
-        // Go's decoder takes a key in any case where none fits exactly.
+        // Go's decoder falls back to a case-insensitive match.
         let Some(field) = named.or_else(|| flat(&path.to_ascii_lowercase())) else {
-            // A key that only holds what others merge or repeat has done its work.
+            // A key that only defines an anchor for use elsewhere is not reported.
             if !entry.node.is_shared() {
                 self.notices.push(unknown::notice(&path, entry.line));
             }
@@ -92,20 +92,20 @@ impl<'a> Decoder<'a> {
     fn value(&mut self, field: &Field, kind: Kind, node: &Node) {
         let Err(mismatch) = self.strict(field, kind, node) else { return };
         let is_map = matches!(node.value, Value::Map(_));
-        // Pairs mean something to these alone.
+        // Only these keys accept a map, as `name=value` pairs.
         let pairs = matches!(kind, Kind::Gates(_)) || field.path == "initial-cluster";
         let text = match field.path {
             "log-rotation-config-json" if is_map => Some(node.json().to_string()),
             _ => node.flag_text().filter(|_| pairs || !is_map),
         };
-        // What a flag refuses is refused here in the words of Go's decoder.
+        // If the value is not valid for the flag either, report Go's type error.
         if !text.is_some_and(|text| self.text(field, kind, node, &text)) {
             let wanted = meant::wanted(field.path, kind);
             self.mismatch(field, node, mismatch, &wanted);
         }
     }
 
-    /// Takes a value of the type that etcd wants.
+    /// Sets a value if it has the type that etcd expects.
     fn strict(&mut self, field: &Field, kind: Kind, node: &Node) -> Result<(), Mismatch> {
         let mismatch = |go_type| Mismatch(node.json_kind().to_string(), go_type);
         let number = |go_type, min: i64, max: u64| {
@@ -155,7 +155,7 @@ impl<'a> Decoder<'a> {
                 }
                 *target(self.config) = meant.into_iter().map(str::to_string).collect();
             }
-            // Only its type matters: the value is forced.
+            // Only the type is checked, because etcd ignores the value.
             Kind::Choices(..) => match node.value {
                 Value::Text => {}
                 _ => return Err(mismatch("config.V2DeprecationEnum")),
@@ -193,7 +193,7 @@ impl<'a> Decoder<'a> {
         true
     }
 
-    /// Takes a value as the flag would. Returns whether it did.
+    /// Parses a value like the corresponding flag, and returns whether it was valid.
     fn text(&mut self, field: &Field, kind: Kind, node: &Node, text: &str) -> bool {
         let (key, line) = (field.path, node.line);
         match kind {
@@ -205,9 +205,9 @@ impl<'a> Decoder<'a> {
                 self.gates = Some(meant::bare(text).to_string());
                 return true;
             }
-            // An empty list is none, not a list of one empty word.
+            // An empty string is an empty list, not a list of one empty word.
             Kind::UniqueWords(_) if text.is_empty() => return true,
-            // A number in quotes is the same number.
+            // A quoted number is treated like an unquoted one.
             Kind::Duration(target) if text.parse::<i64>().is_ok() => {
                 return self.nanoseconds(field, target, node, text.parse().expect("a number"));
             }
@@ -220,7 +220,7 @@ impl<'a> Decoder<'a> {
             }
             Ok(None) => true,
             Err(_) => match kind {
-                // Checked with all others once the file is read.
+                // Validation rejects the value later, with etcd's text.
                 Kind::Choice(target, _) => {
                     *target(self.config) = text.to_string();
                     true

@@ -1,23 +1,23 @@
-//! The keys of the file: which flags are keys by their own name, and the keys that are no flags.
+//! The keys of the configuration file: top-level keys that are named after flags, and keys in
+//! sections.
 
 use crate::flags::{self, Kind, Status};
 
-/// One key.
 #[derive(Clone, Copy)]
 pub(crate) struct Field {
-    /// The path of keys, with dots.
+    /// The dotted path of the key.
     pub(crate) path: &'static str,
-    /// The Go struct that Go's decoder names in an error, before the path.
+    /// The Go struct that the decoder's errors name before the path.
     pub(crate) structure: &'static str,
-    /// What fills it; `None` for a section.
+    /// The type and destination of the value, or `None` for a section.
     pub(crate) kind: Option<Kind>,
     /// The Go type of a section.
     pub(crate) go_type: &'static str,
-    /// Whether a list is given as one text.
+    /// Whether etcd expects a list as one comma-separated string.
     pub(crate) one_text: bool,
 }
 
-/// Flags that the file has no key for, or has below a section under another name.
+/// Flags that have no key, or whose key is in a section and has another name.
 const NO_KEY: [&str; 7] = [
     "config-file",
     "version",
@@ -28,7 +28,7 @@ const NO_KEY: [&str; 7] = [
     "discovery-fallback",
 ];
 
-/// Keys that stand for texts in Go and are turned into lists and gates afterwards.
+/// Keys that Go decodes as strings and parses afterwards.
 const TEXT_KEYS: [&str; 8] = [
     "listen-peer-urls",
     "listen-client-urls",
@@ -57,7 +57,8 @@ pub(crate) fn flat(name: &str) -> Option<Field> {
     Some(Field { path, structure, kind, go_type: "", one_text: as_text })
 }
 
-/// Makes the rows: path, struct, kind or section's type.
+/// Builds fields from rows of a path, a Go struct, and either a value's kind or a section's Go
+/// type.
 macro_rules! fields {
     ($($path:literal, $structure:literal, $what:expr;)*) => {
         &[$(field($path, $structure, $what)),*]
@@ -79,7 +80,7 @@ const fn field(path: &'static str, structure: &'static str, what: What) -> Field
 
 use What::{Section, Value};
 
-/// The keys below sections, and the sections.
+/// The sections and their keys.
 pub(crate) const FIELDS: &[Field] = fields! {
     "client-transport-security", "configYAML.configJSON", Section("embed.securityConfig");
     "client-transport-security.cert-file", "securityConfig.configJSON",

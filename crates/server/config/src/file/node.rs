@@ -1,7 +1,7 @@
-//! A YAML file as a tree, with the line of each value and each word as it was written.
+//! Parses YAML into a tree that keeps each value's line number and original text.
 //!
-//! Source: etcd's reader. Of a key that comes twice the last value counts, and so it is with a merge
-//! (`<<: *defaults`): the later of the two wins. Only the first document counts.
+//! As in etcd, only the first document is used, and the last of duplicate keys wins, including keys
+//! from a merge (`<<: *defaults`).
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -12,21 +12,18 @@ use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, Span, Tag};
 use super::scalar::resolve;
 use logging::{Notice, Severity};
 
-/// The most collections within each other. The file's keys need four; each takes a frame of the
-/// stack.
+/// The maximum nesting, which bounds stack use. Valid keys need four levels.
 const DEPTH_MAX: usize = 100;
 
-/// A value and its place.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Node {
-    /// Counted from 1.
+    /// Starts at 1.
     pub(crate) line: u64,
-    /// The word as it was written, without quotes; empty for a list and a map.
+    /// The text of a scalar, without quotes. Empty for a list or map.
     pub(crate) text: String,
     pub(crate) value: Value,
 }
 
-/// What a value is.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Value {
     Null,
@@ -38,18 +35,17 @@ pub(crate) enum Value {
     Map(Vec<Entry>),
 }
 
-/// A key of a map and its value.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Entry {
     pub(crate) key: String,
     pub(crate) line: u64,
     pub(crate) node: Rc<Node>,
-    /// Whether a merge brought it.
+    /// Whether the entry came from a merge.
     merged: bool,
 }
 
 impl Node {
-    /// Reads the first document of a file. What does not count of the file is told.
+    /// Parses the first document of a file, and adds a notice for anything that is ignored.
     pub(crate) fn parse(text: &str, notices: &mut Vec<Notice>) -> Result<Rc<Node>, String> {
         let mut reader =
             Reader { events: Parser::new_from_str(text), anchors: HashMap::new(), notices };
@@ -64,7 +60,7 @@ impl Node {
         Ok(root)
     }
 
-    /// The entries of a map; none for anything else.
+    /// Returns the entries of a map, or an empty slice for other values.
     pub(crate) fn entries(&self) -> &[Entry] {
         match &self.value {
             Value::Map(entries) => entries,
@@ -72,13 +68,13 @@ impl Node {
         }
     }
 
-    /// Whether an alias or a merge uses this value, or one in it, elsewhere too.
+    /// Returns whether an alias or merge refers to this value or to one of its entries.
     pub(crate) fn is_shared(self: &Rc<Node>) -> bool {
         let shared = |node: &Rc<Node>| Rc::strong_count(node) > 1;
         shared(self) || self.entries().iter().any(|entry| shared(&entry.node))
     }
 
-    /// What Go's JSON decoder calls such a value.
+    /// Returns the name of the value's type in Go's JSON errors.
     pub(crate) fn json_kind(&self) -> &'static str {
         match self.value {
             Value::Null => "null",
@@ -90,7 +86,7 @@ impl Node {
         }
     }
 
-    /// The value as a whole number, if it is one.
+    /// Returns the value if it is a whole number.
     pub(crate) fn as_integer(&self) -> Option<i128> {
         match self.value {
             Value::Integer(number) => Some(number),
@@ -102,7 +98,7 @@ impl Node {
         }
     }
 
-    /// A number as Go's JSON encoder writes it.
+    /// Formats a number like Go's JSON encoder.
     pub(crate) fn number_text(&self) -> String {
         match self.value {
             Value::Integer(number) => number.to_string(),
@@ -114,13 +110,13 @@ impl Node {
         }
     }
 
-    /// A word as it was written; nothing is the empty word.
+    /// Returns the original text of a scalar, or an empty string for null.
     pub(crate) fn word(&self) -> String {
         if self.value == Value::Null { String::new() } else { self.text.clone() }
     }
 
-    /// The value as a flag has it: words as they were written, a list with commas, a map of words as
-    /// `key=word` pairs. `None` where that says less than the file.
+    /// Formats the value like a flag's: a list as `a,b`, and a map as `key=a,other=b`. Returns
+    /// `None` for nested collections.
     pub(crate) fn flag_text(&self) -> Option<String> {
         let word = |node: &Node| match node.value {
             Value::List(_) | Value::Map(_) => None,
@@ -140,7 +136,6 @@ impl Node {
         }
     }
 
-    /// The value as JSON.
     pub(crate) fn json(&self) -> serde_json::Value {
         match &self.value {
             Value::Null => serde_json::Value::Null,
@@ -170,14 +165,14 @@ fn line(span: Span) -> u64 {
     span.start.line() as u64
 }
 
-fn told(error: &ScanError) -> String {
+fn error_text(error: &ScanError) -> String {
     format!("line {}: {}", error.marker().line(), error.info())
 }
 
 impl<'t> Reader<'t, '_> {
     fn next(&mut self) -> Result<(Event<'t>, Span), String> {
         let next = self.events.next().ok_or("unexpected end of the file")?;
-        next.map_err(|error| told(&error))
+        next.map_err(|error| error_text(&error))
     }
 
     fn node(&mut self, event: Event<'t>, span: Span, depth: usize) -> Result<Rc<Node>, String> {
@@ -279,7 +274,7 @@ impl<'t> Reader<'t, '_> {
     fn merge(&mut self, entries: &mut Vec<Entry>, node: &Node) -> Result<(), String> {
         let maps: Vec<&Node> = match &node.value {
             Value::Map(_) => vec![node],
-            // Of several the first one counts, so that it comes last.
+            // In a list of merges the first takes precedence, so it is applied last.
             Value::List(items) => items.iter().rev().map(|item| &**item).collect(),
             _ => Vec::new(),
         };
@@ -294,7 +289,8 @@ impl<'t> Reader<'t, '_> {
         Ok(())
     }
 
-    /// Adds an entry; one of the same name goes, and if it was written there itself, that is told.
+    /// Adds an entry, replacing any with the same key. Warns if that discards a different value
+    /// that did not come from a merge.
     fn put(&mut self, entries: &mut Vec<Entry>, entry: Entry) {
         let Some(earlier) = entries.iter_mut().find(|earlier| earlier.key == entry.key) else {
             entries.push(entry);
@@ -309,7 +305,7 @@ impl<'t> Reader<'t, '_> {
         *earlier = entry;
     }
 
-    /// Tells from where on a file does not count: behind the first document.
+    /// Warns if there is content after the first document.
     fn rest(&mut self, text: &str, root: &Node) -> Result<(), String> {
         let end = match self.events.next() {
             Some(Ok((Event::DocumentEnd, _))) => self.events.next(),
@@ -317,8 +313,9 @@ impl<'t> Reader<'t, '_> {
         };
         let from = match end {
             None | Some(Ok((Event::StreamEnd, _))) => return Ok(()),
-            // `name:m` without a blank is a text, and the next line says what is wrong with it.
-            Some(Err(error)) if root.value == Value::Text => return Err(told(&error)),
+            // `name:m` without a space is parsed as a string, and the error appears on the next
+            // line.
+            Some(Err(error)) if root.value == Value::Text => return Err(error_text(&error)),
             Some(Ok((_, span))) => span.start.line(),
             Some(Err(error)) => error.marker().line(),
         };

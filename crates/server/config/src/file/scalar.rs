@@ -1,13 +1,12 @@
-//! What an unquoted word of a YAML file is: a number, a boolean, nothing, or a text.
+//! Resolves an unquoted YAML scalar to a number, a boolean, null or a string.
 //!
-//! Source: etcd's reader, which follows YAML 1.1: `yes` and `off` are booleans, `0144` is octal,
-//! underscores may stand anywhere in a number. Dates and times of day are texts.
+//! The rules are those of etcd's YAML 1.1 parser: `yes` and `off` are booleans, `0144` is octal,
+//! and a number may have underscores anywhere. Dates and times are strings.
 
 use go_text::number;
 
 use super::node::Value;
 
-/// The value of an unquoted word.
 pub(super) fn resolve(word: &str) -> Value {
     match word {
         "" | "~" | "null" | "Null" | "NULL" => return Value::Null,
@@ -32,7 +31,7 @@ pub(super) fn resolve(word: &str) -> Value {
     number.unwrap_or(Value::Text)
 }
 
-/// A number with a point or an exponent; `inf` and `nan` are no numbers of JSON.
+/// Parses a finite float. `inf` and `nan` are not numbers in JSON.
 fn float(word: &str) -> Option<Value> {
     let digits = |b: u8| b.is_ascii_digit() || matches!(b, b'.' | b'e' | b'E' | b'+' | b'-');
     let number = word.bytes().all(digits).then(|| word.parse::<f64>().ok())??;
@@ -43,9 +42,9 @@ fn float(word: &str) -> Option<Value> {
 mod tests {
     use super::*;
 
-    /// The values are those of a server of etcd 3.7.1 with such a file.
+    /// The expected values were observed with etcd 3.7.1.
     #[test]
-    fn words_are_what_etcd_takes_them_for() {
+    fn scalars_resolve_as_in_etcd() {
         let integers = [
             ("0144", 100),
             ("1_44", 144),

@@ -1,13 +1,13 @@
-//! Files and their errors, the latter as etcd 3.7.1 gave them.
+//! Tests of configuration files. The error texts were taken from etcd 3.7.1.
 
 use super::*;
 
 fn load(text: &str) -> Result<Config, FileError> {
-    tell(text.as_bytes()).map(|(config, _)| config)
+    load_with_warnings(text.as_bytes()).map(|(config, _)| config)
 }
 
-/// A configuration, and the lines of the log that it gives.
-fn tell(file: &[u8]) -> Result<(Config, Vec<String>), FileError> {
+/// Loads a file, and returns the configuration and the log lines.
+fn load_with_warnings(file: &[u8]) -> Result<(Config, Vec<String>), FileError> {
     let (mut config, mut notices) = (Config::default(), Vec::new());
     read(file, &mut config, &mut notices)?;
     let line = |notice: &Notice| {
@@ -34,12 +34,13 @@ fn a_duration_of_an_own_key_needs_a_unit_unless_it_is_clearly_in_nanoseconds() {
             assert_eq!(flag.shown(&mut read(value).expect(flag.name)), meant);
         }
     }
-    let (config, lines) = tell(b"grpc-keepalive-timeout: '20'\n").expect("etcd's key");
+    let (config, lines) =
+        load_with_warnings(b"grpc-keepalive-timeout: '20'\n").expect("etcd's key");
     assert_eq!((config.grpc_keepalive_timeout.nanos(), lines.len()), (20, 1));
 }
 
 #[test]
-fn the_usual_keys() {
+fn common_keys_are_loaded() {
     let config = load(
         "# a comment\n\
          name: 'm1'\n\
@@ -108,13 +109,13 @@ fn json_and_other_cases_are_fine() {
     assert_eq!((config.name.as_str(), config.max_wals), ("a", 7));
     assert_eq!(load("").expect("an empty file"), Config::default());
     assert_eq!(load("name: a\n---\nname: b\n").expect("the first document").name, "a");
-    // Flags without a key in the file.
+    // These flags have no top-level key.
     let config = load("version: true\nraft-read-timeout: 1\ncert-file: x\ndiscovery-token: y\n");
     assert_eq!(config.expect("passed over"), Config::default());
 }
 
 #[test]
-fn values_of_another_type_are_taken_as_meant() {
+fn values_of_other_types_are_normalized() {
     let cases: &[(&str, &str, &str)] = &[
         ("name: 12", "name", "12"),
         ("name: 1.10", "name", "1.10"),
@@ -188,7 +189,7 @@ fn sections_of_comments_and_quoted_values_are_fine() {
     for section in ["peer-transport-security", "client-transport-security", "socket-options"] {
         assert_eq!(load(&format!("{section}:\n  # cert-file: x\n")), Ok(Config::default()));
     }
-    // Keys that are not indented leave the section empty: no member starts without its TLS.
+    // Unindented keys leave the section empty, and the member must not start without TLS.
     let file = "client-transport-security:\ncert-file: c\npeer-transport-security:\ncert-file: p\n";
     let error = "invalid peer-transport-security (the section is empty; indent cert-file on line 4 and the \
          section's other keys)";
@@ -210,11 +211,12 @@ fn merges_are_followed_as_by_etcd() {
     for (text, interval) in cases {
         assert_eq!(load(text).expect(text).heartbeat_interval_ms, interval, "{text}");
     }
-    // The key that holds the defaults is not told as unknown.
-    let (_, told) = tell(b"base: &b {max-wals: 7}\n<<: *b\n").expect("a good file");
-    assert_eq!(told, [""; 0]);
-    let (_, told) = tell(b"base: &b {max-wals: 7}\n").expect("a good file");
-    assert_eq!(told.len(), 1);
+    // A key that only defines an anchor is not reported as unknown.
+    let (_, warnings) =
+        load_with_warnings(b"base: &b {max-wals: 7}\n<<: *b\n").expect("a good file");
+    assert_eq!(warnings, [""; 0]);
+    let (_, warnings) = load_with_warnings(b"base: &b {max-wals: 7}\n").expect("a good file");
+    assert_eq!(warnings.len(), 1);
 }
 
 #[test]
@@ -236,15 +238,15 @@ fn a_file_means_the_same_however_an_editor_saved_it() {
         "{\"name\": \"m\", \"data-dir\": \"/x\", \"max-wals\": 7,}".into(),
         "  name: m\n  data-dir: /x\n  max-wals: 7\n".into(),
     ] {
-        let (config, told) = tell(&file).expect("a good file");
+        let (config, warnings) = load_with_warnings(&file).expect("a good file");
         let shown = String::from_utf8_lossy(&file);
         assert_eq!((config.name.as_str(), config.data_dir.as_str()), ("m", "/x"), "{shown:?}");
-        assert_eq!((config.max_wals, told), (7, Vec::new()), "{shown:?}");
+        assert_eq!((config.max_wals, warnings), (7, Vec::new()), "{shown:?}");
     }
 }
 
 #[test]
-fn nothing_is_dropped_in_silence() {
+fn everything_that_is_ignored_causes_a_warning() {
     let rest = "ignoring the rest of the configuration file; indent all top-level keys equally and \
                 remove any '---' between them";
     let unknown = "ignoring unrecognized configuration key";
@@ -335,16 +337,16 @@ fn nothing_is_dropped_in_silence() {
         ),
     ];
     for (text, line) in cases {
-        assert_eq!(tell(text.as_bytes()).expect(text).1, [line], "{text}");
+        assert_eq!(load_with_warnings(text.as_bytes()).expect(text).1, [line], "{text}");
     }
-    // A key without a value, and an empty document, say nothing that could be lost.
+    // A key without a value and an empty document lose nothing, so there is no warning.
     for text in ["discovery-proxy:\n", "name: m\n---\n", "name: m\n...\n# the end\n"] {
-        assert_eq!(tell(text.as_bytes()).expect(text).1, [""; 0], "{text}");
+        assert_eq!(load_with_warnings(text.as_bytes()).expect(text).1, [""; 0], "{text}");
     }
 }
 
 #[test]
-fn type_errors_are_those_of_gos_decoder_with_the_line_and_the_form_wanted() {
+fn type_errors_match_go_and_add_the_line_and_the_expected_format() {
     let field = "into Go struct field configYAML";
     let cases = [
         (
@@ -414,7 +416,7 @@ fn type_errors_are_those_of_gos_decoder_with_the_line_and_the_form_wanted() {
             other => panic!("{other:?}"),
         }
     }
-    // Keys are taken in the order of their bytes, whatever their order in the file.
+    // Keys are processed in byte order, not in the order of the file.
     match load("max-wals: x\nheartbeat-interval: x\n") {
         Err(FileError::Invalid(error)) => assert!(error.contains("heartbeat"), "{error}"),
         other => panic!("{other:?}"),
@@ -425,8 +427,9 @@ fn type_errors_are_those_of_gos_decoder_with_the_line_and_the_form_wanted() {
 fn other_errors_name_the_line() {
     let scheme = "URL scheme must be http, https, unix, or unixs: foo (expected comma-separated \
                   URLs, such as http://127.0.0.1:2379)";
-    for (key, said) in URL_KEYS {
-        let text = format!("unexpected error setting up {said}: {scheme} (line 2, {key})\n");
+    for (key, name_in_error) in URL_KEYS {
+        let text =
+            format!("unexpected error setting up {name_in_error}: {scheme} (line 2, {key})\n");
         assert_eq!(load(&format!("\n{key}: foo")), Err(FileError::Exit(1, text)));
     }
     let invalid = |text: &str| Err(FileError::Invalid(text.to_string()));

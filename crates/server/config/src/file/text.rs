@@ -1,16 +1,15 @@
-//! The text of a configuration file, in whatever encoding an editor saved it.
+//! Decodes the bytes of a configuration file into text for the YAML parser.
 
-/// Decodes a file: UTF-8 with or without a byte-order mark, and UTF-16 with one or without.
-///
-/// The mark does not become part of the text, where it would shift the first line against the others.
+/// Decodes UTF-8 or UTF-16. A byte order mark is removed, because it would count as indentation of
+/// the first line.
 pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
     let text = go_text::encoding::decode(bytes)?;
-    Ok(if text.trim_start().starts_with('{') { with_whole_characters(&text) } else { text })
+    Ok(if text.trim_start().starts_with('{') { join_surrogates(&text) } else { text })
 }
 
-/// JSON writes characters above U+FFFF as two halves, `\ud83d\ude00`, which YAML does not know: they become
-/// the character.
-fn with_whole_characters(text: &str) -> String {
+/// Replaces JSON's escaped surrogate pairs, such as `\ud83d\ude00`, by their characters, because
+/// YAML does not support them.
+fn join_surrogates(text: &str) -> String {
     let half = |text: &str| {
         let digits = text.strip_prefix("\\u")?.get(..4)?;
         u16::from_str_radix(digits, 16).ok().filter(|half| (0xd800..0xe000).contains(half))
@@ -21,7 +20,7 @@ fn with_whole_characters(text: &str) -> String {
         rest = &rest[at..];
         let halves = half(rest).zip(rest.get(6..).and_then(half));
         let character = halves.and_then(|(high, low)| String::from_utf16(&[high, low]).ok());
-        // A backslash and what it escapes stay together.
+        // Copy any other escape as a unit, so that `\\u` is not misread.
         let taken = match &character {
             Some(_) => 12,
             None => 1 + rest[1..].chars().next().map_or(0, char::len_utf8),
@@ -56,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn characters_in_two_halves_are_whole_in_json_alone() {
+    fn surrogate_pairs_are_joined_only_in_json() {
         let decoded = |text: &str| decode(text.as_bytes()).expect("a text");
         assert_eq!(decoded(r#"{"name": "a\ud83d\uDE00b\"\\"}"#), r#"{"name": "a😀b\"\\"}"#);
         for same in [
@@ -68,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn another_encoding_is_named_with_its_line() {
+    fn an_invalid_encoding_is_reported_with_its_line() {
         let error = decode(b"name: m\n# Gr\xf6\xdfe\n").expect_err("Latin-1");
         assert_eq!(error, "line 2: invalid UTF-8: save the file as UTF-8");
         assert!(decode(b"\xff\xfea").is_err() && decode(b"\xff\xfe\x00\xd8").is_err());

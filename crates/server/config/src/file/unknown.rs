@@ -1,4 +1,5 @@
-//! Keys that the file does not have: most are misspelt, or stand outside their section.
+//! Warns about unknown keys, and suggests the intended one. Most are misspelled or in the wrong
+//! section.
 
 use super::fields::{FIELDS, flat};
 use crate::flags::{self, Kind};
@@ -9,17 +10,17 @@ use logging::{Notice, Severity};
 pub(super) fn notice(path: &str, line: u64) -> Notice {
     let text = "ignoring unrecognized configuration key";
     let notice = Notice::new(Severity::Warn, text).text("key", path).number("line", line);
-    match meant(path) {
-        Some(meant) => notice.text("did-you-mean", meant),
+    match suggestion(path) {
+        Some(suggestion) => notice.text("did-you-mean", suggestion),
         None => notice,
     }
 }
 
-fn meant(path: &str) -> Option<String> {
+fn suggestion(path: &str) -> Option<String> {
     if let Some((section, _)) = path.rsplit_once('.') {
         let below = FIELDS.iter().map(|field| field.path);
         let below = below.filter(|path| path.starts_with(section));
-        // A key of the whole server may have slipped into a section, or a flag's name with its prefix.
+        // The key may belong at the top level, or may be a flag's name that still has its prefix.
         let name = &path[section.len() + 1..];
         let renamed = similar::renamed(name).map(|name| format!("{section}.{name}"));
         return renamed
@@ -46,13 +47,12 @@ fn meant(path: &str) -> Option<String> {
     flat(flag).map(|field| field.path.to_string()).or_else(|| in_section(flag).map(str::to_string))
 }
 
-/// Whether a key outside of all sections belongs into one: a section whose keys are not indented is
-/// empty.
+/// Returns whether a top-level key belongs in a section, as happens if it is not indented.
 pub(super) fn is_of_section(key: &str) -> bool {
     flat(key).is_none() && in_section(key).is_some()
 }
 
-/// The key of a flag that the file has in a section: `peer-cert-file` is
+/// Returns the key for a flag that belongs in a section. For example, `peer-cert-file` becomes
 /// `peer-transport-security.cert-file`.
 fn in_section(flag: &str) -> Option<&'static str> {
     let sections: &[&str] = match flag.split('-').next() {

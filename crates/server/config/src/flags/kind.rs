@@ -1,4 +1,4 @@
-//! What the value of a flag is, and how Go reads it.
+//! The types of flag values, and how each is parsed in Go.
 
 use go_text::duration::GoDuration;
 use go_text::number::{self, NumberError};
@@ -10,39 +10,39 @@ use crate::urls::UrlList;
 
 type Field<T> = fn(&mut Config) -> &mut T;
 
-/// What a flag's value is, and the field it fills.
+/// The type of a flag's value, with an accessor for the field that holds it.
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
     Bool(Field<bool>),
-    /// Go's `int` and `int64`; the text is the Go type.
+    /// Go's `int` or `int64`. The string is the Go type, for error messages.
     Int(Field<i64>, &'static str),
-    /// Go's `uint` and `uint64`; the text is the Go type.
+    /// Go's `uint` or `uint64`. The string is the Go type, for error messages.
     Uint(Field<u64>, &'static str),
     /// Go's `uint32`, whose errors are those of `strconv`.
     Uint32(Field<u32>),
     Text(Field<String>),
     Duration(Field<GoDuration>),
-    /// Comma separated URLs, and one text that is allowed beside them.
+    /// Comma-separated URLs. The string is the one value that is allowed without being a URL.
     Urls(Field<UrlList>, &'static str),
-    /// Comma separated words in the order given.
+    /// Comma-separated words, in the given order.
     Words(Field<Vec<String>>),
-    /// Comma separated words, sorted and without duplicates.
+    /// Comma-separated words, sorted and without duplicates.
     UniqueWords(Field<Vec<String>>),
     /// One of these words.
     Choice(Field<String>, &'static [&'static str]),
-    /// Some of these words.
+    /// A comma-separated list of these words.
     Choices(Field<Vec<String>>, &'static [&'static str]),
     Gates(Field<FeatureGates>),
-    /// Accepted as a boolean without a meaning.
+    /// A boolean that has no effect.
     Ignored,
     /// An older name of another flag.
     OlderName(&'static str),
-    /// An older boolean flag that is a feature gate today.
+    /// An older boolean flag that has become a feature gate.
     OlderGate(&'static str),
 }
 
 impl Kind {
-    /// Gives the field the value of a text, with the rules and errors of Go's flag types.
+    /// Parses `text` into the field, with the rules and errors of Go's flag types.
     pub(crate) fn set(self, config: &mut Config, text: &str) -> Result<(), String> {
         let worded = |error: NumberError| error.flag_text().to_string();
         match self {

@@ -1,4 +1,4 @@
-//! A row of the table of flags.
+//! The types that describe a flag, and the macro that builds the table from them.
 
 use super::kind::Kind;
 use crate::settings::Config;
@@ -6,36 +6,22 @@ use crate::settings::Config;
 /// The headings of `--help`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Group {
-    /// The member and its store.
     Member,
-    /// Starting and forming a cluster.
     Clustering,
-    /// TLS and who may connect.
     Security,
-    /// Tokens of authentication.
     Auth,
-    /// Metrics and profiles.
     Monitoring,
-    /// The web console.
     Console,
-    /// The log.
     Logging,
-    /// Traces.
     Tracing,
-    /// The continuous backup.
     Backup,
-    /// Tuning.
     Features,
-    /// What may lose data.
     Unsafe,
-    /// About the invocation itself.
     Invocation,
-    /// Names of older versions.
     Older,
 }
 
 impl Group {
-    /// The heading.
     pub(crate) fn title(self) -> &'static str {
         match self {
             Group::Member => "Member",
@@ -80,7 +66,6 @@ pub(crate) enum Agreement {
     SameBy(fn(&Config) -> String),
 }
 
-/// One flag.
 pub(crate) struct Flag {
     pub(crate) name: &'static str,
     /// The field or section of [`Config`] that holds the value. Empty for an older name.

@@ -1,4 +1,4 @@
-//! The forms in which members compare the flags that have several spellings of one value.
+//! Canonical forms of the flags that must match on all members but can be spelled in several ways.
 
 use crate::bootstrap::Retention;
 use crate::settings::Config;

@@ -1,4 +1,4 @@
-//! Properties of the table as a whole.
+//! Tests of properties of the whole flag table.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ fn a_default_is_accepted_again_and_changes_nothing() {
 }
 
 #[test]
-fn defaults_are_etcds() {
+fn defaults_match_etcd() {
     let cases = [
         ("name", "default"),
         ("snapshot-count", "10000"),
@@ -112,7 +112,7 @@ fn defaults_are_etcds() {
 }
 
 #[test]
-fn zero_means_the_usual_value() {
+fn zero_means_the_default() {
     let mut config = Config::default();
     assert_eq!(config.quota_bytes(), Some(2 << 30));
     assert_eq!(config.backend_commit_interval().to_string(), "100ms");

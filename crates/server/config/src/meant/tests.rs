@@ -1,11 +1,12 @@
-//! Tables of what people write and what it means; and values that etcd takes, which stay as they are.
+//! Tests that unambiguous spellings are normalized, and that values which etcd accepts are
+//! unchanged.
 
 use proptest::prelude::*;
 
 use super::*;
 use crate::flags;
 
-/// Gives a flag a value. Returns what it holds then, and whether it was taken in another form.
+/// Sets a flag, and returns its resulting value and whether it was normalized.
 fn take(name: &str, written: &str) -> Result<(String, bool), String> {
     let mut config = Config::default();
     let flag = flags::find(name).expect("a flag");
@@ -14,7 +15,7 @@ fn take(name: &str, written: &str) -> Result<(String, bool), String> {
 }
 
 #[test]
-fn a_value_is_read_as_what_it_can_only_mean() {
+fn unambiguous_values_are_normalized() {
     let cases = [
         ("quota-backend-bytes", "8G", "8589934592"),
         ("quota-backend-bytes", "8 GiB", "8589934592"),
@@ -78,7 +79,7 @@ fn a_value_is_read_as_what_it_can_only_mean() {
 }
 
 #[test]
-fn what_etcd_takes_keeps_its_meaning() {
+fn values_that_etcd_accepts_keep_their_meaning() {
     let cases = [
         ("quota-backend-bytes", "0x10", "16"),
         ("snapshot-count", "010", "8"),
@@ -102,7 +103,7 @@ fn what_etcd_takes_keeps_its_meaning() {
 }
 
 #[test]
-fn what_may_mean_two_things_is_refused_with_the_form_wanted() {
+fn ambiguous_values_are_rejected_with_the_expected_format() {
     let cases = [
         ("grpc-keepalive-timeout", "5", "a duration with a unit"),
         ("corrupt-check-time", "5M", "a duration with a unit"),
@@ -128,25 +129,25 @@ fn what_may_mean_two_things_is_refused_with_the_form_wanted() {
 }
 
 #[test]
-fn a_folder_that_has_quotes_in_its_name_stays_the_members() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let quoted = folder.path().join("data\" ").display().to_string();
+fn an_existing_directory_with_quotes_in_its_name_is_still_used() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let quoted = dir.path().join("data\" ").display().to_string();
     assert_eq!(take("data-dir", &quoted).expect("a text").0, quoted.trim_end());
-    std::fs::create_dir(&quoted).expect("the folder is made");
+    std::fs::create_dir(&quoted).expect("the directory is created");
     assert_eq!(take("data-dir", &quoted), Ok((quoted, false)));
-    // The default data dir has the member's name.
-    let name = folder.path().join("'m'").display().to_string() + " ";
+    // The default data directory is named after the member.
+    let name = dir.path().join("'m'").display().to_string() + " ";
     assert_eq!(take("name", &name).expect("a text").0, name.trim_end());
-    std::fs::create_dir(format!("{name}.etcd")).expect("the folder is made");
+    std::fs::create_dir(format!("{name}.etcd")).expect("the directory is created");
     assert_eq!(take("name", &name), Ok((name, false)));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
-    /// Whatever stands around a value of any flag: it is the same value.
+    /// Surrounding quotes and whitespace do not change a value.
     #[test]
-    fn quotes_and_white_space_say_nothing(
+    fn quotes_and_whitespace_are_ignored(
         at in any::<prop::sample::Index>(),
         around in prop::sample::select(vec![("\"", "\""), ("'", "'"), (" ", "\r"), ("", "\r\n"), ("\t\"", "\" ")]),
     ) {
@@ -164,9 +165,9 @@ proptest! {
         prop_assert_eq!(plain, wrapped);
     }
 
-    /// A form in which a value was taken is one that etcd takes: read again, nothing changes.
+    /// Normalization is idempotent.
     #[test]
-    fn a_form_that_was_taken_is_final(
+    fn a_normalized_value_is_not_normalized_again(
         flag in prop::sample::select(flags::all().map(|flag| flag.name).collect::<Vec<_>>()),
         written in prop_oneof![any::<String>(), "[\"' ]?[0-9a-zGM=:/.,; *]{0,16}[\"' \r]?"],
     ) {

@@ -1,8 +1,8 @@
-//! The way from command line, environment and file to a configuration, with etcd's texts.
+//! Tests of parsing from the command line, the environment and the file, with etcd's messages.
 
 use super::*;
 
-/// What a run says: `level message {field: value}` lines, and how it ends.
+/// The result of parsing, and its log lines as `level message field=value`.
 struct Ran {
     result: Result<Config, (i32, String, String)>,
     lines: Vec<String>,
@@ -113,14 +113,14 @@ fn the_version_has_four_lines() {
 }
 
 #[test]
-fn a_word_that_is_no_flag() {
+fn a_positional_argument_is_rejected() {
     let ran = run(&["--version", "foo"], &[]);
     assert_eq!(ran.lines[0], "info Running:  args=[\"etcd\", \"--version\", \"foo\"]");
     ran.fails("\"foo\" is not a valid flag");
 }
 
 #[test]
-fn flags_win_over_nothing_and_variables_fill_the_rest() {
+fn flags_and_variables_are_combined() {
     let env = [("ETCD_NAME", "n"), ("ETCD_LISTEN_CLIENT_URLS", "http://127.0.0.1:1")];
     let ran = run(&["--advertise-client-urls=http://a:1", "--data-dir=d"], &env);
     assert_eq!(
@@ -161,7 +161,7 @@ fn a_bad_variable() {
 }
 
 #[test]
-fn listening_without_advertising_is_said_twice() {
+fn a_missing_advertise_url_is_logged_twice() {
     for args in [["--listen-client-urls=http://127.0.0.1:1"], ["--listen-client-urls="]] {
         let ran = run(&args, &[]);
         assert_eq!(ran.result, Err((1, String::new(), String::new())));
@@ -314,7 +314,7 @@ fn warnings_of_deprecated_and_older_flags() {
 }
 
 #[test]
-fn a_file_alone_counts() {
+fn a_file_replaces_flags_and_variables() {
     let env = [("ETCD_NAME", "env"), ("ETCD_BOGUS", "1")];
     let (ran, path) = with_file("name: file\nmax-snapshots: 3\n", &["--name=flag"], &env);
     let flag = format!("--config-file={path}");
@@ -337,18 +337,18 @@ fn a_file_alone_counts() {
 }
 
 #[test]
-fn a_time_where_revisions_are_counted_is_told_and_lets_the_member_run() {
-    let says = |retention: &str| {
+fn a_duration_in_revision_mode_causes_only_a_warning() {
+    let warns = |retention: &str| {
         let retention = format!("--auto-compaction-retention={retention}");
         let ran = run(&["--auto-compaction-mode=revision", &retention], &[]);
-        let told = ran.lines.iter().any(|line| line.contains("nothing will be compacted"));
+        let warned = ran.lines.iter().any(|line| line.contains("nothing will be compacted"));
         let _runs = ran.config();
-        told
+        warned
     };
-    assert!(says("1h") && says("5m") && !says("1000") && !says("0") && !says("0s"));
+    assert!(warns("1h") && warns("5m") && !warns("1000") && !warns("0") && !warns("0s"));
 }
 
-/// The file of variables that Kubespray writes. What is not for the server is warned of, as by etcd.
+/// Uses the environment file that Kubespray writes. As in etcd, unknown variables cause a warning.
 #[test]
 fn the_variables_of_an_installer_are_taken() {
     let env = [
@@ -426,7 +426,7 @@ fn errors_of_a_file() {
 }
 
 #[test]
-fn the_default_host_takes_the_place_of_localhost() {
+fn the_default_host_replaces_localhost() {
     let args = ["--name=n", "--listen-peer-urls=http://0.0.0.0:2380"];
     let ran = run_on(&args, &[], Ok("10.1.2.3"));
     let line = "info detected default host for advertise host=\"10.1.2.3\"".to_string();
@@ -438,7 +438,7 @@ fn the_default_host_takes_the_place_of_localhost() {
 }
 
 #[test]
-fn counts_of_zero_become_the_usual_ones() {
+fn counts_of_zero_become_the_defaults() {
     let args = ["--name=n", "--data-dir=d", "--snapshot-count=0", "--snapshot-catchup-entries=0"];
     let ran = run_on(&args, &[], Ok("10.1.2.3"));
     assert_eq!(
@@ -467,7 +467,7 @@ fn lines_before_the_log_is_set_up_are_early() {
 
 #[cfg(unix)]
 #[test]
-fn a_word_that_is_no_text_is_refused() {
+fn an_argument_with_invalid_utf_8_is_rejected() {
     use std::os::unix::ffi::OsStringExt;
     let args = [OsString::from("etcd"), OsString::from_vec(b"--name=\xff".to_vec())];
     let exit = parse(args, [], || Ok(String::new())).expect_err("an error");
@@ -485,13 +485,13 @@ mod any_input {
         let value =
             prop_oneof![any::<String>(), "[a-z0-9:/,=%\\[\\]@.?#-]{0,24}", "[-+_0-9xsmhn.]*"];
         let flag = (prop::sample::select(names), value).prop_map(|(name, value)| {
-            // A file would be read.
+            // A path would make the test read a file.
             if name == "config-file" { format!("--{name}=") } else { format!("--{name}={value}") }
         });
         prop::collection::vec(prop_oneof![4 => flag, 1 => any::<String>()], 0..4)
     }
 
-    /// Of what YAML files are made.
+    /// Fragments from which YAML input is generated.
     const YAML: &[&str] = &[
         "name",
         "cors",

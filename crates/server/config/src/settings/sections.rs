@@ -1,74 +1,47 @@
-//! Groups of flags that are handed on as a whole: discovery, TLS, the log and tracing.
+//! Groups of settings that other crates take as a whole: discovery, TLS, the audit log and tracing.
+//! Their fields are described by the help texts in `flags/table.rs`.
 
 use go_text::duration::GoDuration;
 
-/// The `--discovery-*` flags and `discovery-config` of the file.
+/// The `--discovery-*` flags, and the `discovery-config` section of the file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DiscoveryConfig {
-    /// `--discovery-token`.
     pub token: String,
-    /// `--discovery-endpoints`.
     pub endpoints: Vec<String>,
-    /// `--discovery-dial-timeout`.
     pub dial_timeout: GoDuration,
-    /// `--discovery-request-timeout`.
     pub request_timeout: GoDuration,
-    /// `--discovery-keepalive-time`.
     pub keepalive_time: GoDuration,
-    /// `--discovery-keepalive-timeout`.
     pub keepalive_timeout: GoDuration,
-    /// `--discovery-insecure-transport`.
     pub insecure_transport: bool,
-    /// `--discovery-insecure-skip-tls-verify`.
     pub insecure_skip_tls_verify: bool,
-    /// `--discovery-cert`.
     pub cert: String,
-    /// `--discovery-key`.
     pub key: String,
-    /// `--discovery-cacert`.
     pub cacert: String,
-    /// `--discovery-user`.
     pub user: String,
-    /// `--discovery-password`.
     pub password: String,
-    /// `--discovery-srv`: a DNS domain.
     pub srv: String,
-    /// `--discovery-srv-name`: a suffix of the service's name.
     pub srv_name: String,
-    /// `discovery-config.client.max-request-bytes` of the file.
+    /// This and the following fields can be set only in the file.
     pub max_request_bytes: i64,
-    /// `discovery-config.client.max-recv-bytes` of the file.
     pub max_recv_bytes: i64,
-    /// `discovery-config.client.secure.server-name` of the file.
     pub server_name: String,
-    /// `discovery-config.client.auth.token` of the file.
     pub auth_token: String,
 }
 
-/// Certificates of one side: clients or peers.
+/// The TLS settings for either clients or peers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TlsConfig {
-    /// The server's certificate.
     pub cert_file: String,
-    /// Its key.
     pub key_file: String,
-    /// The certificate for connections that this server opens.
+    /// The certificate for outgoing connections.
     pub client_cert_file: String,
-    /// Its key.
     pub client_key_file: String,
-    /// Whether a client must show a certificate.
     pub client_cert_auth: bool,
-    /// The authority that signs the other side's certificates.
     pub trusted_ca_file: String,
-    /// The list of revoked certificates.
     pub crl_file: String,
-    /// The common names allowed.
     pub allowed_cn: Vec<String>,
-    /// The host names allowed.
     pub allowed_hostname: Vec<String>,
-    /// Whether to make a certificate at start.
     pub auto_tls: bool,
-    /// Whether to accept a client certificate from another address than it names.
     pub skip_client_san_verification: bool,
 }
 
@@ -111,15 +84,11 @@ impl Default for AuditConfig {
 /// The `--distributed-tracing-*` flags.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TracingConfig {
-    /// `--enable-distributed-tracing`.
     pub enabled: bool,
-    /// `--distributed-tracing-address`.
     pub address: String,
-    /// `--distributed-tracing-service-name`.
     pub service_name: String,
-    /// `--distributed-tracing-instance-id`.
     pub instance_id: String,
-    /// `--distributed-tracing-sampling-rate` per million.
+    /// Per million requests.
     pub sampling_rate: i64,
 }
 
