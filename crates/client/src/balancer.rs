@@ -1,8 +1,8 @@
-//! The client's endpoints and their connections: every endpoint is kept connected, calls go to
-//! the connected ones in turn, and wait while there is none.
+//! Keeps a connection to every endpoint, and distributes calls over the connected ones in
+//! round-robin order. A call waits while none is connected.
 //!
-//! One task an endpoint connects, drives the connection and connects again after it ended, with
-//! pauses that grow while the endpoint fails. The tasks end with the balancer.
+//! Each endpoint has a task that connects, drives the connection, and reconnects with exponential
+//! backoff. The tasks stop when the balancer is dropped.
 
 use std::{
     sync::{Arc, Weak},
@@ -22,7 +22,7 @@ use crate::{
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause between attempts to connect to one endpoint.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
-/// A connection that ended earlier than this counts as a failure to connect.
+/// A connection that closes sooner than this counts as a failed attempt.
 const SHORT_LIFE: Duration = Duration::from_secs(1);
 
 /// Picks connections for calls.
@@ -33,15 +33,15 @@ pub(crate) struct Balancer {
 
 struct Shared {
     state: Mutex<State>,
-    /// Told whenever an endpoint's link changed.
+    /// Notified whenever the endpoints or their connections change.
     changed: Notify,
 }
 
 struct State {
     members: Vec<Member>,
-    /// Where the next call begins to look.
+    /// The index at which the next call starts looking for a connection.
     next: usize,
-    /// Identity of the next member, so that a task of a dropped member changes nothing.
+    /// IDs are never reused, so the task of a removed endpoint cannot change a newer entry.
     next_id: u64,
 }
 
@@ -59,7 +59,7 @@ enum Link {
 }
 
 impl Balancer {
-    /// Begins to connect to every endpoint.
+    /// Starts connecting to every endpoint.
     pub(crate) fn new(endpoints: Vec<Endpoint>, connector: Connector) -> Balancer {
         let state = State { members: Vec::new(), next: 0, next_id: 0 };
         let shared = Arc::new(Shared { state: Mutex::new(state), changed: Notify::new() });
@@ -68,12 +68,11 @@ impl Balancer {
         balancer
     }
 
-    /// The endpoints as they are now.
     pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
         self.shared.state.lock().members.iter().map(|member| member.endpoint.clone()).collect()
     }
 
-    /// Replaces the endpoints; connections to those that stay are kept.
+    /// Replaces the endpoints. Connections to those that remain are kept.
     pub(crate) fn set_endpoints(&self, endpoints: Vec<Endpoint>) {
         let mut state = self.shared.state.lock();
         let mut old = std::mem::take(&mut state.members);
@@ -97,7 +96,7 @@ impl Balancer {
         self.shared.changed.notify_waiters();
     }
 
-    /// A connection for the next call; waits until there is one.
+    /// Returns the connection for the next call, waiting until there is one.
     pub(crate) async fn pick(&self) -> Connection {
         loop {
             let changed = self.shared.changed.notified();
@@ -110,7 +109,7 @@ impl Balancer {
         }
     }
 
-    /// Why there is no connection: the failure of an endpoint, when none is connected.
+    /// Returns the connection error of an endpoint, unless any endpoint is connected.
     pub(crate) fn failure(&self) -> Option<String> {
         let state = self.shared.state.lock();
         let mut failure = None;
@@ -150,7 +149,7 @@ impl State {
 }
 
 impl Shared {
-    /// Records an endpoint's link, unless the endpoint has gone.
+    /// Records the state of an endpoint's connection, unless the endpoint has been removed.
     fn set(&self, id: u64, link: Link) {
         let mut state = self.state.lock();
         if let Some(member) = state.members.iter_mut().find(|member| member.id == id) {

@@ -1,5 +1,5 @@
-//! What tonic sends calls over: each request goes to a connection that the balancer picks; one
-//! that never left goes to another. Failures become gRPC statuses here.
+//! The transport below tonic. It sends each request on a connection from the balancer, moves a
+//! request that was not sent to another connection, and converts transport errors to gRPC statuses.
 
 use std::{
     error::Error as _,
@@ -15,19 +15,17 @@ use tower_service::Service;
 
 use crate::{balancer::Balancer, connect::cause};
 
-/// The text of failures of which it is certain that the request was not processed.
+/// The status message for a request that the server has certainly not processed.
 pub(crate) const NOT_SENT: &str = "there is no connection available";
 
 /// Serves gRPC requests without a connection, for [`Client::in_process`](crate::Client::in_process).
 pub type InProcess =
     Arc<dyn Fn(http::Request<Body>) -> BoxFuture<'static, http::Response<Body>> + Send + Sync>;
 
-/// Where calls go. It is cheap to clone.
+/// The destination of calls. It is cheap to clone.
 #[derive(Clone)]
 pub(crate) enum Channel {
-    /// To the balancer's connections.
     Balanced(Arc<Balancer>),
-    /// To a server in this process.
     InProcess(InProcess),
 }
 
@@ -68,7 +66,7 @@ async fn send(
         match connection.sender.try_send_request(request).await {
             Ok(response) => return Ok(response.map(|body| Body::new(body.map_err(status)))),
             Err(mut failure) => match failure.take_message() {
-                // It never left: the connection was closing.
+                // The connection was closing, and the request was not sent.
                 Some(unsent) => {
                     request = unsent;
                     tokio::task::yield_now().await;
@@ -79,8 +77,8 @@ async fn send(
     }
 }
 
-/// What a failed connection or a reset stream means: the codes of the gRPC specification for
-/// HTTP/2 error codes, Unavailable for everything else.
+/// Converts a transport error to a status. A stream reset has the code that the gRPC specification
+/// assigns, and any other error is `Unavailable`.
 fn status(error: hyper::Error) -> Status {
     let mut source = error.source();
     while let Some(inner) = source {
@@ -98,7 +96,7 @@ fn of_h2(error: &h2::Error) -> Status {
         return Status::unavailable(text);
     }
     if error.reason() == Some(h2::Reason::REFUSED_STREAM) && error.is_remote() {
-        // The server says that nothing was processed (RFC 9113, section 8.7).
+        // The server guarantees that it has not processed the request (RFC 9113, section 8.7).
         return Status::unavailable(NOT_SENT);
     }
     let code = match error.reason() {

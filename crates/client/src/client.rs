@@ -23,12 +23,11 @@ use crate::{
     connect::Connector,
     endpoint::Endpoint,
     error::Error,
-    retry::{self, MAX_ATTEMPTS, Next, Policy, Situation},
+    retry::{self, MAX_ATTEMPTS, Next, Policy, RetryContext},
 };
 
-/// The API version that requests name.
+/// The value of the `client-api-version` header.
 const API_VERSION: &str = "3.7";
-/// The `user-agent` header of requests.
 const USER_AGENT: &str = concat!("oxetcd-client/", env!("CARGO_PKG_VERSION"));
 
 /// A client of a cluster. It is cheap to clone, and clones share their connections and token.
@@ -48,14 +47,14 @@ struct Shared {
     token: RwLock<Option<MetadataValue<Ascii>>>,
 }
 
-/// What a clone of a client may set for its calls.
+/// The settings that can differ between clones of a client.
 #[derive(Clone, Default)]
 struct Options {
     deadline: Option<Instant>,
     require_leader: bool,
     /// See [`Client::with_v2_keys`].
     v2_keys: bool,
-    /// Instead of the token that the clones share.
+    /// Overrides the token that the clones share.
     token: Option<MetadataValue<Ascii>>,
 }
 
@@ -180,8 +179,8 @@ impl Client {
         self.options.deadline
     }
 
-    /// Fetches a token for the configured name and password; a cluster without authentication
-    /// needs none.
+    /// Fetches a token with the configured credentials. It is not an error if authentication is
+    /// disabled.
     pub(crate) async fn refresh_token(&self) -> Result<(), Error> {
         let token = match &self.shared.config.credentials {
             None => return Ok(()),
@@ -194,9 +193,9 @@ impl Client {
                     name: name.clone(),
                     password: password.clone(),
                 };
-                // Boxed: a call may refresh the token, which is a call.
+                // The future is boxed because it is recursive: a call may refresh the token.
                 match Box::pin(self.authenticate(request)).await {
-                    Ok(answer) => answer.token,
+                    Ok(response) => response.token,
                     Err(error) if error.is(api::error::Error::AuthNotEnabled) => String::new(),
                     Err(error) => return Err(error),
                 }
@@ -242,13 +241,13 @@ impl Client {
                 self.check_size(size)?;
                 let mut grpc = self.grpc();
                 let request = self.request(message.clone());
-                let answer = grpc
+                let response = grpc
                     .unary(request, PathAndQuery::from_static(path), ProstCodec::<M, R>::default())
                     .await;
-                answer.map(tonic::Response::into_inner).map_err(|status| self.error(status))
+                response.map(tonic::Response::into_inner).map_err(|status| self.error(status))
             };
             let error = match self.bounded(call).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) => error,
             };
             self.log_failure(path, attempt, &error);
@@ -256,7 +255,7 @@ impl Client {
             if matches!(error, Error::DeadlineExceeded { .. }) || attempt == MAX_ATTEMPTS {
                 return Err(error);
             }
-            match retry::next(&error, self.situation(policy, endpoints)) {
+            match retry::next(&error, self.retry_context(policy, endpoints)) {
                 Next::Fail => return Err(error),
                 Next::Again => {}
                 Next::Authenticate => self.refresh_token().await?,
@@ -280,8 +279,8 @@ impl Client {
         let call = async {
             let mut grpc = self.grpc();
             let request = self.request(message);
-            let answer = grpc.server_streaming(request, PathAndQuery::from_static(path), codec);
-            answer.await.map_err(|status| self.error(status))
+            let response = grpc.server_streaming(request, PathAndQuery::from_static(path), codec);
+            response.await.map_err(|status| self.error(status))
         };
         Ok(self.bounded(call).await?.into_inner())
     }
@@ -302,13 +301,13 @@ impl Client {
         let call = async {
             let mut grpc = self.grpc();
             let request = self.request(messages);
-            let answer = grpc.streaming(request, PathAndQuery::from_static(path), codec);
-            answer.await.map_err(|status| self.error(status))
+            let response = grpc.streaming(request, PathAndQuery::from_static(path), codec);
+            response.await.map_err(|status| self.error(status))
         };
         Ok(self.bounded(call).await?.into_inner())
     }
 
-    /// The next message of a stream, within the deadline.
+    /// Waits for the next message of a stream, until the deadline.
     pub(crate) async fn receive<R>(&self, stream: &mut Streaming<R>) -> Result<Option<R>, Error> {
         self.bounded(async { stream.message().await.map_err(|status| self.error(status)) }).await
     }
@@ -344,7 +343,7 @@ impl Client {
         Err(Status::resource_exhausted(text).into())
     }
 
-    /// A request with the metadata of every call.
+    /// Wraps a message in a request with the client's metadata and deadline.
     fn request<M>(&self, message: M) -> Request<M> {
         let mut request = Request::new(message);
         if let Some(deadline) = self.options.deadline {
@@ -366,9 +365,9 @@ impl Client {
         request
     }
 
-    fn situation(&self, policy: Policy, endpoints: usize) -> Situation {
+    fn retry_context(&self, policy: Policy, endpoints: usize) -> RetryContext {
         let credentials = &self.shared.config.credentials;
-        Situation {
+        RetryContext {
             policy,
             has_password: matches!(
                 credentials,
@@ -395,7 +394,6 @@ impl Client {
         status.into()
     }
 
-    /// Logs a failed attempt.
     fn log_failure(&self, method: &'static str, attempt: usize, error: &Error) {
         let text = match error {
             Error::DeadlineExceeded { connecting: Some(why) } => format!(
@@ -411,7 +409,7 @@ impl Client {
     }
 }
 
-/// The size of the message that tonic refused to decode.
+/// Extracts the size from tonic's error for an oversized response.
 fn oversized(message: &str) -> Option<&str> {
     let rest = message.strip_prefix("Error, decoded message length too large: found ")?;
     rest.split(' ').next()

@@ -1,4 +1,4 @@
-//! One connection to one endpoint: dial, then HTTP/2.
+//! Establishes one connection to an endpoint: dialing, TLS and the HTTP/2 handshake.
 
 use std::{
     io,
@@ -19,17 +19,14 @@ use crate::{
     http2::{Driver, Keepalive, Sender, handshake},
 };
 
-/// An attempt to connect is given up after this time, as gRPC libraries do.
+/// The timeout of a connection attempt, as in gRPC libraries.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A connection that takes requests. Clones share it.
+/// An HTTP/2 connection, with the scheme and authority for its requests. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Connection {
-    /// Takes requests.
     pub(crate) sender: Sender,
-    /// The scheme of requests.
     pub(crate) scheme: http::uri::Scheme,
-    /// The authority of requests.
     pub(crate) authority: http::uri::Authority,
 }
 
@@ -39,14 +36,14 @@ pub(crate) struct Connector {
     keepalive: Option<Keepalive>,
     plain: tls::Connector,
     encrypted: Option<tls::Connector>,
-    /// TLS also where the endpoint does not ask for it.
+    /// Whether to use TLS for endpoints whose scheme leaves that open.
     prefer_encrypted: bool,
     proxy: Option<tls::Proxy>,
 }
 
 impl Connector {
-    /// The connector that `config` describes. Fails when the system's authorities are needed and
-    /// cannot be read.
+    /// Creates the connector for `config`. Fails if the default TLS settings are needed and cannot
+    /// be loaded.
     pub(crate) fn new(config: &Config, proxy: Option<tls::Proxy>) -> Result<Connector, Error> {
         let options = tls::ClientOptions {
             dial_timeout: CONNECT_TIMEOUT,
@@ -75,7 +72,7 @@ impl Connector {
         })
     }
 
-    /// Connects; an error says which step failed, in the words of Go's gRPC library.
+    /// Connects to an endpoint. Errors name the failed step, with the texts of Go's gRPC library.
     pub(crate) async fn connect(
         &self,
         endpoint: &Endpoint,
@@ -87,15 +84,15 @@ impl Connector {
         let (sender, mut driver) = handshake(stream, self.keepalive)
             .await
             .map_err(|error| format!("transport: {}", cause(&error)))?;
-        // Only a server that has spoken counts: one that refuses a certificate, or that speaks
-        // another protocol, must not be handed requests.
+        // Wait for the server's first byte. A server that rejects the client's certificate or
+        // speaks another protocol must not be given requests.
         tokio::select! {
             biased;
             end = &mut driver => {
                 let why = end.err().map_or_else(|| "EOF".to_owned(), |error| cause(&error));
                 return Err(format!("{PREFACE}: {why}"));
             }
-            spoken = first_byte => spoken.map_err(|_| format!("{PREFACE}: EOF"))?,
+            received = first_byte => received.map_err(|_| format!("{PREFACE}: EOF"))?,
             () = tokio::time::sleep(CONNECT_TIMEOUT) => {
                 return Err(format!("{PREFACE}: i/o timeout"));
             }
@@ -107,7 +104,7 @@ impl Connector {
         Ok((Connection { sender, scheme, authority }, driver))
     }
 
-    /// Opens the endpoint's socket; whether it is encrypted.
+    /// Opens the endpoint's socket, and returns it with whether it uses TLS.
     async fn dial(&self, endpoint: &Endpoint) -> Result<(tls::Stream, bool), String> {
         let encrypted = match endpoint.security {
             Security::Required => self.encrypted.as_ref(),
@@ -141,10 +138,10 @@ impl Connector {
     }
 }
 
-/// The error of a connection that ends before the server has spoken.
+/// The error prefix for a connection that fails before the server has sent anything.
 const PREFACE: &str = "error reading server preface";
 
-/// The innermost reason of an error.
+/// Returns the text of an error's root cause.
 pub(crate) fn cause(error: &dyn std::error::Error) -> String {
     let mut inner = error;
     while let Some(source) = inner.source() {
@@ -153,20 +150,20 @@ pub(crate) fn cause(error: &dyn std::error::Error) -> String {
     inner.to_string()
 }
 
-/// A stream that tells when the server sends its first byte.
-struct Preface {
-    stream: tls::Stream,
+/// A stream that signals when the server's first byte arrives.
+struct Preface<S> {
+    stream: S,
     first_byte: Option<oneshot::Sender<()>>,
 }
 
-impl Preface {
-    fn new(stream: tls::Stream) -> (Preface, oneshot::Receiver<()>) {
+impl<S> Preface<S> {
+    fn new(stream: S) -> (Preface<S>, oneshot::Receiver<()>) {
         let (sender, receiver) = oneshot::channel();
         (Preface { stream, first_byte: Some(sender) }, receiver)
     }
 }
 
-impl AsyncRead for Preface {
+impl<S: AsyncRead + Unpin> AsyncRead for Preface<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -177,44 +174,16 @@ impl AsyncRead for Preface {
         if buf.filled().len() > before
             && let Some(sender) = self.first_byte.take()
         {
-            // Nobody waits when the attempt was given up.
+            // The receiver is gone if the attempt was abandoned.
             let _ = sender.send(());
         }
         polled
     }
 }
 
-impl AsyncWrite for Preface {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
-    }
+tls::pass_writes_on!(Preface.stream);
 
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
-}
-
-/// Host and port of `host:port`.
+/// Splits `host:port`, with Go's error texts.
 fn host_port(address: &str) -> Result<(&str, u16), String> {
     let failed = |why: String| format!("transport: Error while dialing: dial tcp: {why}");
     match address.rsplit_once(':') {

@@ -7,9 +7,9 @@ use crate::dns::{Resolver, SrvRecord};
 /// An endpoint that an SRV record names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// Its URL.
+    /// The URL of the endpoint, such as `https://etcd-1.example.com:2379`.
     pub endpoint: String,
-    /// The record.
+    /// The SRV record from which the URL was built.
     pub record: SrvRecord,
 }
 

@@ -20,9 +20,9 @@ use tokio::{
     time::timeout,
 };
 
-/// Name servers that are asked.
+/// The maximum number of name servers, as in the C library.
 const SERVERS_MAX: usize = 3;
-/// The largest answer over UDP that is read.
+/// The maximum size of a UDP response.
 const DATAGRAM_MAX: usize = 4096;
 
 /// An SRV record.
@@ -32,7 +32,7 @@ pub struct SrvRecord {
     pub priority: u16,
     /// The weight. Among records of equal priority, those with higher values are chosen more often.
     pub weight: u16,
-    /// The port.
+    /// The port on which the target serves.
     pub port: u16,
     /// The host name, without a trailing dot.
     pub target: String,
@@ -42,18 +42,18 @@ pub struct SrvRecord {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Resolver {
     servers: Vec<SocketAddr>,
-    /// Domains that names without enough dots are completed by.
+    /// The search domains, which are appended to a name that is not fully qualified.
     search: Vec<String>,
     ndots: usize,
     timeout: Duration,
     attempts: usize,
 }
 
-/// Why one server gave no records.
-enum Unanswered {
-    /// There are none of this name.
+/// Why a query returned no records.
+enum QueryError {
+    /// The name has no SRV records.
     NoSuchHost,
-    /// Another server, or the same at another time, may know.
+    /// A temporary failure. Another server or a later attempt may succeed.
     Retry(String),
 }
 
@@ -67,7 +67,7 @@ impl Resolver {
         }
     }
 
-    /// Reads the text of a `resolv.conf`; without a server it is the local one.
+    /// Parses the contents of `resolv.conf`. Without a `nameserver` line, localhost is used.
     fn parse(text: &str) -> Resolver {
         let mut resolver = Resolver {
             servers: Vec::new(),
@@ -120,15 +120,15 @@ impl Resolver {
                     });
                     return Ok(records);
                 }
-                Err(Unanswered::NoSuchHost) => {}
-                Err(Unanswered::Retry(error)) => reason = error,
+                Err(QueryError::NoSuchHost) => {}
+                Err(QueryError::Retry(error)) => reason = error,
             }
         }
         let server = self.servers.first().map(|server| format!(" on {server}"));
         Err(format!("lookup {name}{}: {reason}", server.unwrap_or_default()))
     }
 
-    /// The full names that a name may stand for, in the order to try them.
+    /// Returns the fully qualified names to try for `name`, in order.
     fn candidates(&self, name: &str) -> Vec<String> {
         if let Some(rooted) = name.strip_suffix('.') {
             return vec![rooted.to_owned()];
@@ -141,30 +141,30 @@ impl Resolver {
         }
     }
 
-    async fn ask_all(&self, name: &str) -> Result<Vec<SrvRecord>, Unanswered> {
-        let mut last = Unanswered::NoSuchHost;
+    async fn ask_all(&self, name: &str) -> Result<Vec<SrvRecord>, QueryError> {
+        let mut last = QueryError::NoSuchHost;
         for _ in 0..self.attempts {
             for server in &self.servers {
                 match self.ask(*server, name).await {
-                    Err(Unanswered::Retry(error)) => last = Unanswered::Retry(error),
-                    answered => return answered,
+                    Err(QueryError::Retry(error)) => last = QueryError::Retry(error),
+                    result => return result,
                 }
             }
         }
         Err(last)
     }
 
-    async fn ask(&self, server: SocketAddr, name: &str) -> Result<Vec<SrvRecord>, Unanswered> {
+    async fn ask(&self, server: SocketAddr, name: &str) -> Result<Vec<SrvRecord>, QueryError> {
         let id = rand::rng().random();
-        let query = query(id, name).ok_or(Unanswered::NoSuchHost)?;
-        let retry = |error: io::Error| Unanswered::Retry(error.to_string());
-        let answer = timeout(self.timeout, over_udp(server, &query, id)).await;
-        let mut answer = answer.unwrap_or_else(|_| Err(timed_out())).map_err(retry)?;
-        if is_cut_off(&answer) {
+        let query = query(id, name).ok_or(QueryError::NoSuchHost)?;
+        let retry = |error: io::Error| QueryError::Retry(error.to_string());
+        let response = timeout(self.timeout, over_udp(server, &query, id)).await;
+        let mut response = response.unwrap_or_else(|_| Err(timed_out())).map_err(retry)?;
+        if is_truncated(&response) {
             let whole = timeout(self.timeout, over_tcp(server, &query)).await;
-            answer = whole.unwrap_or_else(|_| Err(timed_out())).map_err(retry)?;
+            response = whole.unwrap_or_else(|_| Err(timed_out())).map_err(retry)?;
         }
-        read(&answer, id, name)
+        read(&response, id, name)
     }
 }
 
@@ -172,7 +172,7 @@ fn timed_out() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "i/o timeout")
 }
 
-/// A question; `None` when the name cannot be one.
+/// Encodes an SRV query. Returns `None` if the name is invalid.
 fn query(id: u16, name: &str) -> Option<Vec<u8>> {
     let name = Name::new(name).ok()?;
     let mut packet = Packet::new_query(id);
@@ -182,7 +182,7 @@ fn query(id: u16, name: &str) -> Option<Vec<u8>> {
     packet.build_bytes_vec().ok()
 }
 
-/// The datagram that answers the question; others are passed over.
+/// Sends a query over UDP and waits for the response, ignoring datagrams with another ID.
 async fn over_udp(server: SocketAddr, query: &[u8], id: u16) -> io::Result<Vec<u8>> {
     let local = match server {
         SocketAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
@@ -201,25 +201,25 @@ async fn over_udp(server: SocketAddr, query: &[u8], id: u16) -> io::Result<Vec<u
     }
 }
 
-/// Asks over TCP: each message after its length.
+/// Sends a query over TCP, where each message has a length prefix.
 async fn over_tcp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server).await?;
     let length = u16::try_from(query.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes(), query].concat()).await?;
-    let mut answer = vec![0; usize::from(stream.read_u16().await?)];
-    stream.read_exact(&mut answer).await?;
-    Ok(answer)
+    let mut response = vec![0; usize::from(stream.read_u16().await?)];
+    stream.read_exact(&mut response).await?;
+    Ok(response)
 }
 
-fn is_cut_off(answer: &[u8]) -> bool {
+fn is_truncated(response: &[u8]) -> bool {
     const TRUNCATED: u8 = 2;
-    answer.get(2).is_some_and(|flags| flags & TRUNCATED != 0)
+    response.get(2).is_some_and(|flags| flags & TRUNCATED != 0)
 }
 
-/// The records in an answer.
-fn read(answer: &[u8], id: u16, name: &str) -> Result<Vec<SrvRecord>, Unanswered> {
-    let broken = || Unanswered::Retry("cannot unmarshal DNS message".to_owned());
-    let packet = Packet::parse(answer).map_err(|_| broken())?;
+/// Validates a response and returns its SRV records.
+fn read(response: &[u8], id: u16, name: &str) -> Result<Vec<SrvRecord>, QueryError> {
+    let broken = || QueryError::Retry("cannot unmarshal DNS message".to_owned());
+    let packet = Packet::parse(response).map_err(|_| broken())?;
     let asked = packet.questions.first().map(|question| question.qname.to_string());
     let is_ours = asked.is_some_and(|asked| asked.eq_ignore_ascii_case(name));
     if packet.id() != id || !packet.has_flags(PacketFlag::RESPONSE) || !is_ours {
@@ -227,21 +227,22 @@ fn read(answer: &[u8], id: u16, name: &str) -> Result<Vec<SrvRecord>, Unanswered
     }
     match packet.rcode() {
         RCODE::NoError => {}
-        RCODE::NameError => return Err(Unanswered::NoSuchHost),
-        _ => return Err(Unanswered::Retry("server misbehaving".to_owned())),
+        RCODE::NameError => return Err(QueryError::NoSuchHost),
+        _ => return Err(QueryError::Retry("server misbehaving".to_owned())),
     }
     let records: Vec<SrvRecord> = packet.answers.iter().filter_map(record).collect();
-    if records.is_empty() { Err(Unanswered::NoSuchHost) } else { Ok(records) }
+    if records.is_empty() { Err(QueryError::NoSuchHost) } else { Ok(records) }
 }
 
-/// A record of ours, if it is one: aliases may come before.
-fn record(answer: &simple_dns::ResourceRecord<'_>) -> Option<SrvRecord> {
-    let RData::SRV(srv) = &answer.rdata else { return None };
+/// Converts a resource record if it is an SRV record with a valid target. A response may also
+/// contain aliases.
+fn record(response: &simple_dns::ResourceRecord<'_>) -> Option<SrvRecord> {
+    let RData::SRV(srv) = &response.rdata else { return None };
     let target = srv.target.to_string();
     let is_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    let sound = !target.is_empty() && target.bytes().all(is_host);
+    let is_valid = !target.is_empty() && target.bytes().all(is_host);
     let (priority, weight, port) = (srv.priority, srv.weight, srv.port);
-    sound.then_some(SrvRecord { priority, weight, port, target })
+    is_valid.then_some(SrvRecord { priority, weight, port, target })
 }
 
 #[cfg(test)]

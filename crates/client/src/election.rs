@@ -20,7 +20,7 @@ pub struct Election<'a> {
     prefix: String,
     key: String,
     revision: i64,
-    standing: bool,
+    is_candidate: bool,
 }
 
 impl<'a> Election<'a> {
@@ -28,7 +28,7 @@ impl<'a> Election<'a> {
     pub fn new(session: &'a Session, name: &str) -> Election<'a> {
         let prefix = format!("{name}/");
         let key = format!("{prefix}{:x}", session.lease());
-        Election { session, prefix, key, revision: 0, standing: false }
+        Election { session, prefix, key, revision: 0, is_candidate: false }
     }
 
     /// Becomes a candidate with `value`, and waits until it is elected. Fails if its key was deleted
@@ -37,24 +37,25 @@ impl<'a> Election<'a> {
         let client = self.session.client();
         let compare = vec![kv::created_at(self.key.clone(), 0)];
         let mine = kv::range_op(kv::get(self.key.clone()));
-        let answer = client.txn(kv::txn(compare, vec![self.put(value)], vec![mine])).await?;
-        self.standing = true;
-        self.revision = answer.header.unwrap_or_default().revision;
-        if !answer.succeeded {
-            let found = kv::range_answer(&answer.responses, 0).and_then(|range| range.kvs.first());
+        let response = client.txn(kv::txn(compare, vec![self.put(value)], vec![mine])).await?;
+        self.is_candidate = true;
+        self.revision = response.header.unwrap_or_default().revision;
+        if !response.succeeded {
+            let found =
+                kv::range_answer(&response.responses, 0).and_then(|range| range.kvs.first());
             let found = found.and_then(|kv| kv.decode().ok());
             let found = found.ok_or(Error::Recipe("election: malformed candidate"))?;
             self.revision = found.create_revision;
             if found.value != value.as_bytes()
                 && let Err(error) = self.proclaim(value).await
             {
-                // The error tells more than a failure to resign would.
+                // The original error is more useful than a failure to resign.
                 drop(self.resign().await);
                 return Err(error);
             }
         }
         if queue::wait_for_front(client, &self.prefix, &self.key, self.revision).await?.is_none() {
-            self.standing = false;
+            self.is_candidate = false;
             return Err(Error::Recipe("election: not leader"));
         }
         Ok(())
@@ -62,14 +63,14 @@ impl<'a> Election<'a> {
 
     /// Changes this candidate's value without a new election. Fails if it is no longer a candidate.
     pub async fn proclaim(&mut self, value: &str) -> Result<(), Error> {
-        if !self.standing {
+        if !self.is_candidate {
             return Err(Error::Recipe("election: not leader"));
         }
         let compare = vec![kv::created_at(self.key.clone(), self.revision)];
         let put = vec![self.put(value)];
-        let answer = self.session.client().txn(kv::txn(compare, put, Vec::new())).await?;
-        if !answer.succeeded {
-            self.standing = false;
+        let response = self.session.client().txn(kv::txn(compare, put, Vec::new())).await?;
+        if !response.succeeded {
+            self.is_candidate = false;
             return Err(Error::Recipe("election: not leader"));
         }
         Ok(())
@@ -77,10 +78,10 @@ impl<'a> Election<'a> {
 
     /// Gives up leadership, or withdraws from the election.
     pub async fn resign(&mut self) -> Result<(), Error> {
-        if !self.standing {
+        if !self.is_candidate {
             return Ok(());
         }
-        self.standing = false;
+        self.is_candidate = false;
         let compare = vec![kv::created_at(self.key.clone(), self.revision)];
         let delete = kv::delete_op(DeleteRangeRequest {
             key: self.key.clone().into(),
@@ -117,7 +118,7 @@ pub async fn observe(client: &Client, name: &str, leaders: mpsc::Sender<RangeRes
     let prefix = format!("{name}/");
     while let Some((header, leader)) = next_leader(client, &prefix).await {
         let key = leader.key.clone();
-        if leaders.send(answer(header, &leader)).await.is_err() {
+        if leaders.send(leader_response(header, &leader)).await.is_err() {
             return;
         }
         if !follow(client, key, header.revision + 1, &leaders).await {
@@ -126,7 +127,7 @@ pub async fn observe(client: &Client, name: &str, leaders: mpsc::Sender<RangeRes
     }
 }
 
-/// The leader, or the first candidate that comes when there is none.
+/// Returns the current leader, or waits for the first candidate if there is none.
 async fn next_leader(client: &Client, prefix: &str) -> Option<(ResponseHeader, KeyValue)> {
     let found = client.range(kv::first_created(prefix)).await.ok()?;
     let header = found.header.unwrap_or_default();
@@ -153,7 +154,8 @@ async fn next_leader(client: &Client, prefix: &str) -> Option<(ResponseHeader, K
     None
 }
 
-/// Sends what one leader proclaims until its key goes; whether to look for the next.
+/// Sends each value that a leader proclaims until its key is deleted. Returns whether to continue
+/// with the next leader.
 async fn follow(
     client: &Client,
     key: bytes::Bytes,
@@ -168,7 +170,7 @@ async fn follow(
                 return true;
             }
             let Some(kv) = decode(event) else { return false };
-            if leaders.send(answer(response.header, &kv)).await.is_err() {
+            if leaders.send(leader_response(response.header, &kv)).await.is_err() {
                 return false;
             }
         }
@@ -180,6 +182,6 @@ fn decode(event: &Event) -> Option<KeyValue> {
     event.kv.as_ref()?.decode().ok()
 }
 
-fn answer(header: ResponseHeader, leader: &KeyValue) -> RangeResponse {
+fn leader_response(header: ResponseHeader, leader: &KeyValue) -> RangeResponse {
     RangeResponse { header: Some(header), kvs: vec![leader.to_raw()], ..RangeResponse::default() }
 }

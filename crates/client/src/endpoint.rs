@@ -83,7 +83,7 @@ impl Endpoint {
     /// Returns the host name that the endpoint's certificate must contain.
     pub fn server_name(&self) -> &str {
         let host = match self.authority.rsplit_once(':') {
-            // An IPv6 address without a port has colons, but stands in brackets.
+            // An IPv6 address without a port has colons too, but is in brackets.
             Some((host, port)) if !port.contains(']') => host,
             _ => &self.authority,
         };

@@ -74,8 +74,8 @@ impl Error {
 }
 
 impl std::fmt::Display for Error {
-    /// As etcd's clients print it: the text alone for errors of etcd's table, the end of the
-    /// call's context in Go's words, any other status framed.
+    /// Formats the error as etcd's Go client does. A known etcd error is only its message, and any
+    /// other status has the `rpc error:` prefix.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Error::Status { message, .. } if self.etcd().is_some() => f.write_str(message),
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_texts_stand_alone_and_others_are_framed() {
+    fn only_unknown_statuses_have_the_rpc_prefix() {
         let known = Error::from(Status::invalid_argument("etcdserver: key is not provided"));
         assert_eq!(known.to_string(), "etcdserver: key is not provided");
         assert!(known.is(api::error::Error::EmptyKey));

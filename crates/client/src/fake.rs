@@ -1,4 +1,5 @@
-//! A server for tests: speaks gRPC, does what a script says for each message, counts connections.
+//! A gRPC server for tests. It runs a script for each message, and records messages and
+//! connections.
 
 use std::{
     net::SocketAddr,
@@ -19,56 +20,50 @@ use tokio::{
     sync::Notify,
 };
 
-/// Time for sent messages to leave before a connection is broken.
+/// The time for sent messages to be flushed before a connection is closed.
 const FLUSH: Duration = Duration::from_millis(20);
 
-/// What the server does about a message, one step after the other.
+/// One action in the server's reaction to a message.
 pub(crate) enum Step {
-    /// Sends a message.
     Send(Vec<u8>),
     /// Ends the call with a status.
     Status(i32, &'static str),
     /// Closes the whole connection.
     Break,
-    /// Refuses the stream before doing anything.
+    /// Resets the stream with `REFUSED_STREAM`.
     Refuse,
 }
 
-/// Sends this message.
 pub(crate) fn send(message: &impl Message) -> Step {
     Step::Send(message.encode_to_vec())
 }
 
-/// Answers a unary call.
-pub(crate) fn answer(message: &impl Message) -> Vec<Step> {
+/// Returns the steps of a successful unary response.
+pub(crate) fn reply(message: &impl Message) -> Vec<Step> {
     vec![send(message), Step::Status(0, "")]
 }
 
-/// Fails a call with an error of etcd's.
+/// Returns the steps that fail a call with an etcd error.
 pub(crate) fn fail(error: api::error::Error) -> Vec<Step> {
     vec![Step::Status(error.code() as i32, error.message())]
 }
 
-/// A message that came.
+/// A message that the server has received.
 #[derive(Clone, Debug)]
 pub(crate) struct Received {
     /// The method, as in `KV/Put`.
     pub(crate) method: String,
-    /// Headers of the call.
     pub(crate) headers: HeaderMap,
-    /// The message.
     pub(crate) message: Bytes,
-    /// How many messages of this method came before, on all connections.
+    /// The number of earlier messages of this method, on all connections.
     pub(crate) before: usize,
 }
 
 impl Received {
-    /// The message, decoded.
     pub(crate) fn decode<M: Message + Default>(&self) -> M {
         M::decode(self.message.clone()).unwrap()
     }
 
-    /// The text of a header.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(|value| value.to_str().unwrap())
     }
@@ -76,9 +71,8 @@ impl Received {
 
 type Script = Arc<dyn Fn(&Received) -> Vec<Step> + Send + Sync>;
 
-/// The server; ends when dropped.
+/// A running server, which stops accepting connections when dropped.
 pub(crate) struct Fake {
-    /// Where it listens.
     pub(crate) address: SocketAddr,
     shared: Arc<Shared>,
     task: tokio::task::JoinHandle<()>,
@@ -91,7 +85,6 @@ struct Shared {
 }
 
 impl Fake {
-    /// Serves on a free port.
     pub(crate) async fn start(
         script: impl Fn(&Received) -> Vec<Step> + Send + Sync + 'static,
     ) -> Fake {
@@ -99,7 +92,6 @@ impl Fake {
         Fake::serve(listener, script)
     }
 
-    /// Serves on this listener.
     pub(crate) fn serve(
         listener: TcpListener,
         script: impl Fn(&Received) -> Vec<Step> + Send + Sync + 'static,
@@ -120,13 +112,12 @@ impl Fake {
         Fake { address, shared, task }
     }
 
-    /// Messages of this method.
+    /// Returns the messages received for this method.
     pub(crate) fn received(&self, method: &str) -> Vec<Received> {
         let received = self.shared.received.lock();
         received.iter().filter(|message| message.method == method).cloned().collect()
     }
 
-    /// Connections that were accepted.
     pub(crate) fn connections(&self) -> usize {
         self.shared.connections.load(Ordering::Relaxed)
     }
@@ -176,10 +167,10 @@ async fn call(
         for step in (shared.script)(&received) {
             match step {
                 Step::Break => {
-                    // What was sent before has to leave first.
+                    // Let earlier messages be flushed first.
                     tokio::time::sleep(FLUSH).await;
                     broken.notify_one();
-                    // Handles that are dropped earlier would reset the stream.
+                    // Dropping the handles before the connection closes would reset the stream.
                     return std::future::pending().await;
                 }
                 Step::Refuse => return respond.send_reset(h2::Reason::REFUSED_STREAM),

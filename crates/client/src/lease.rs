@@ -13,13 +13,13 @@ use tonic::{Code, Streaming};
 use crate::{client::Client, error::Error};
 
 const PATH: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
-/// Between attempts while there is no answer.
+/// The time between attempts while the cluster does not respond.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How long the first answer may take, beside the dial timeout.
-const FIRST_ANSWER: Duration = Duration::from_secs(1);
-/// How long the first answer may take when there is no dial timeout.
-const FIRST_ANSWER_UNDIALLED: Duration = Duration::from_secs(5);
-/// Renewals that wait to be sent.
+/// How long the first response may take, in addition to the dial timeout.
+const FIRST_RESPONSE: Duration = Duration::from_secs(1);
+/// How long the first response may take if there is no dial timeout.
+const FIRST_RESPONSE_DEFAULT: Duration = Duration::from_secs(5);
+/// The capacity of the queue of renewals to send.
 const REQUESTS: usize = 4;
 
 /// Keeps one lease alive for as long as [`KeepAlive::next`] is awaited.
@@ -36,15 +36,15 @@ pub struct KeepAlive {
 
 struct Open {
     requests: mpsc::Sender<LeaseKeepAliveRequest>,
-    answers: Streaming<LeaseKeepAliveResponse>,
+    responses: Streaming<LeaseKeepAliveResponse>,
 }
 
 impl Client {
     /// Returns a [`KeepAlive`] for a lease. It sends nothing until it is awaited.
     pub fn keep_alive(&self, id: i64) -> KeepAlive {
         let first = match self.config().dial_timeout {
-            Some(timeout) if !timeout.is_zero() => timeout + FIRST_ANSWER,
-            _ => FIRST_ANSWER_UNDIALLED,
+            Some(timeout) if !timeout.is_zero() => timeout + FIRST_RESPONSE,
+            _ => FIRST_RESPONSE_DEFAULT,
         };
         let now = Instant::now();
         KeepAlive {
@@ -61,7 +61,7 @@ impl Client {
     pub async fn keep_alive_once(&self, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
         loop {
             match self.renew(id).await {
-                Ok(answer) if answer.ttl <= 0 => {
+                Ok(response) if response.ttl <= 0 => {
                     return Err(Error::Status {
                         code: Code::NotFound,
                         message: api::error::Error::LeaseNotFound.message().to_owned(),
@@ -77,8 +77,8 @@ impl Client {
 
     async fn renew(&self, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
         let request = tokio_stream::once(LeaseKeepAliveRequest { id });
-        let mut answers = self.streaming(PATH, request).await?;
-        self.receive(&mut answers).await?.ok_or_else(|| Error::Status {
+        let mut responses = self.streaming(PATH, request).await?;
+        self.receive(&mut responses).await?.ok_or_else(|| Error::Status {
             code: Code::Unavailable,
             message: "the server closed the lease stream".to_owned(),
         })
@@ -92,7 +92,7 @@ impl KeepAlive {
         while !self.ended {
             let step = tokio::time::timeout_at(self.expiry, self.step()).await;
             match step {
-                Ok(Some(answer)) => return Some(answer),
+                Ok(Some(response)) => return Some(response),
                 Ok(None) => {}
                 Err(_) => self.ended = true,
             }
@@ -111,8 +111,8 @@ impl KeepAlive {
             return None;
         };
         tokio::select! {
-            answer = open.answers.message() => match answer {
-                Ok(Some(answer)) => return self.answered(answer),
+            response = open.responses.message() => match response {
+                Ok(Some(response)) => return self.on_response(response),
                 Ok(None) => self.stream = None,
                 Err(status) => {
                     self.stream = None;
@@ -121,7 +121,7 @@ impl KeepAlive {
             },
             () = tokio::time::sleep_until(self.renew) => {
                 self.renew = Instant::now() + PAUSE;
-                // A full queue means that the stream is stuck; the next renewal will do.
+                // A full queue means that the stream is stalled. A later renewal tries again.
                 let _ = open.requests.try_send(LeaseKeepAliveRequest { id: self.id });
             }
         }
@@ -130,19 +130,17 @@ impl KeepAlive {
 
     async fn open(&self) -> Result<Open, Error> {
         let (requests, queue) = mpsc::channel(REQUESTS);
-        requests
-            .try_send(LeaseKeepAliveRequest { id: self.id })
-            .expect("a new queue has room for one request");
-        let answers = self.client.streaming(PATH, ReceiverStream::new(queue)).await?;
-        Ok(Open { requests, answers })
+        requests.try_send(LeaseKeepAliveRequest { id: self.id }).expect("a new queue is not full");
+        let responses = self.client.streaming(PATH, ReceiverStream::new(queue)).await?;
+        Ok(Open { requests, responses })
     }
 
-    fn answered(&mut self, answer: LeaseKeepAliveResponse) -> Option<LeaseKeepAliveResponse> {
-        let Ok(ttl) = u64::try_from(answer.ttl) else {
+    fn on_response(&mut self, response: LeaseKeepAliveResponse) -> Option<LeaseKeepAliveResponse> {
+        let Ok(ttl) = u64::try_from(response.ttl) else {
             self.ended = true;
             return None;
         };
-        if answer.id != self.id {
+        if response.id != self.id {
             return None;
         }
         if ttl == 0 {
@@ -153,7 +151,7 @@ impl KeepAlive {
         let ttl = Duration::from_secs(ttl);
         self.renew = now + ttl / 3;
         self.expiry = now + ttl;
-        Some(answer)
+        Some(response)
     }
 
     fn failed(&self, error: &Error) {

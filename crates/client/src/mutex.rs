@@ -51,21 +51,21 @@ impl<'a> Mutex<'a> {
         let owner = kv::range_op(kv::first_created(&self.prefix));
         let mine = kv::range_op(kv::get(self.key.clone()));
         let compare = vec![kv::created_at(self.key.clone(), 0)];
-        let answer =
+        let response =
             client.txn(kv::txn(compare, vec![put, owner.clone()], vec![mine, owner])).await?;
-        let header = answer.header.unwrap_or_default();
+        let header = response.header.unwrap_or_default();
         self.revision = header.revision;
-        if !answer.succeeded {
-            self.revision = created(&answer.responses, 0).unwrap_or(header.revision);
+        if !response.succeeded {
+            self.revision = created(&response.responses, 0).unwrap_or(header.revision);
         }
-        let owner = created(&answer.responses, 1);
+        let owner = created(&response.responses, 1);
         if owner.is_none_or(|revision| revision == self.revision) {
             self.header = header;
             return Ok(());
         }
         match queue::wait_for_front(client, &self.prefix, &self.key, self.revision).await {
             Err(error) => {
-                // The error tells more than a failure to give up the place would.
+                // The original error is more useful than a failure to leave the queue.
                 drop(self.unlock().await);
                 Err(error)
             }
@@ -101,7 +101,7 @@ impl<'a> Mutex<'a> {
     }
 }
 
-/// The create revision of the first key that the read at `index` found.
+/// Returns the create revision of the first key that the read at `index` found.
 fn created(responses: &[api::etcdserverpb::ResponseOp], index: usize) -> Option<i64> {
     let found = kv::range_answer(responses, index)?.kvs.first()?;
     Some(found.decode().ok()?.create_revision)

@@ -1,5 +1,5 @@
-//! What locks and elections share: keys under a prefix form a queue by creation; the oldest is in
-//! front, and each waits for those created before it to go.
+//! The queue on which locks and elections are built. The keys under a prefix are ordered by their
+//! create revision, and each contender waits until all older keys are deleted.
 
 use api::{
     etcdserverpb::{RangeResponse, ResponseHeader, WatchCreateRequest},
@@ -10,8 +10,9 @@ use bytes::Bytes;
 
 use crate::{client::Client, error::Error, kv};
 
-/// Waits until all keys with this prefix that are older than `key` are deleted, and returns the header of
-/// the read that then found `key`. Returns `None` if it is no longer the key of the revision `created`.
+/// Waits until all keys with this prefix that are older than `key` are deleted, and returns the
+/// header of the read that then found `key`. Returns `None` if `key` no longer has the create
+/// revision `created`.
 pub(crate) async fn wait_for_front(
     client: &Client,
     prefix: &str,
@@ -19,18 +20,18 @@ pub(crate) async fn wait_for_front(
     created: i64,
 ) -> Result<Option<ResponseHeader>, Error> {
     loop {
-        let answer = client.range(kv::last_created(prefix, created - 1)).await?;
-        let Some(last) = first(&answer)? else { break };
-        let revision = answer.header.map_or(0, |header| header.revision);
+        let response = client.range(kv::last_created(prefix, created - 1)).await?;
+        let Some(last) = first(&response)? else { break };
+        let revision = response.header.map_or(0, |header| header.revision);
         wait_for_deletion(client, last.key, revision).await?;
     }
-    let answer = client.range(kv::get(key.to_owned())).await?;
-    let own = first(&answer)?.filter(|own| own.create_revision == created);
-    Ok(own.map(|_| answer.header.unwrap_or_default()))
+    let response = client.range(kv::get(key.to_owned())).await?;
+    let own = first(&response)?.filter(|own| own.create_revision == created);
+    Ok(own.map(|_| response.header.unwrap_or_default()))
 }
 
-fn first(answer: &RangeResponse) -> Result<Option<KeyValue>, Error> {
-    let found = answer.kvs.first().map(|kv| kv.decode()).transpose();
+fn first(response: &RangeResponse) -> Result<Option<KeyValue>, Error> {
+    let found = response.kvs.first().map(|kv| kv.decode()).transpose();
     found.map_err(|_| Error::Recipe("malformed key-value"))
 }
 

@@ -1,8 +1,8 @@
-//! Which failed calls may be made again. Pure decisions; the loop is in [`crate::client`].
+//! Decides which failed calls are retried. The retry loop is in [`crate::client`].
 //!
-//! etcd's rules: reads and calls that do no harm twice are repeated while the cluster is
-//! unavailable; a write is repeated only when it surely was not applied. A request that never
-//! left the client does not even come here: [`crate::channel`] sends it over another connection.
+//! As in etcd, idempotent calls are retried while the cluster is unavailable, and a write is
+//! retried only if it was certainly not applied. A request that was never sent does not get here,
+//! because [`crate::channel`] moves it to another connection.
 
 use std::time::Duration;
 
@@ -11,68 +11,64 @@ use tonic::Code;
 
 use crate::{channel::NOT_SENT, error::Error};
 
-/// Attempts for one unary call.
+/// The maximum number of attempts of one unary call.
 pub(crate) const MAX_ATTEMPTS: usize = 100;
-/// Pause after each round over a quorum of endpoints.
+/// The pause after each round of attempts on a quorum of the endpoints.
 const PAUSE: Duration = Duration::from_millis(25);
-/// Share by which a pause varies.
+/// The fraction by which a pause varies randomly.
 const JITTER: f64 = 0.1;
 
 /// Whether a call may be applied twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Policy {
-    /// Reads, and changes that are the same twice.
+    /// Reads and idempotent changes.
     Repeatable,
-    /// Writes: at most once.
+    /// Writes, which are applied at most once.
     Once,
 }
 
 /// What to do about a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Give the failure to the caller.
     Fail,
-    /// Try again.
     Again,
-    /// Fetch a new token, then try again.
+    /// Fetch a new token, then retry.
     Authenticate,
 }
 
-/// What the decision depends on besides the failure.
+/// The inputs of the decision, apart from the error.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Situation {
-    /// Whether the call may be applied twice.
+pub(crate) struct RetryContext {
     pub(crate) policy: Policy,
-    /// The client has a name and password.
     pub(crate) has_password: bool,
-    /// The client has a token that was signed elsewhere.
+    /// Whether the client uses a fixed token, which it cannot refresh.
     pub(crate) has_token: bool,
-    /// How many endpoints there are.
     pub(crate) endpoints: usize,
 }
 
-/// The rule for one failed attempt.
-pub(crate) fn next(error: &Error, situation: Situation) -> Next {
+/// Decides what to do after a failed attempt.
+pub(crate) fn next(error: &Error, context: RetryContext) -> Next {
     use api::error::Error as Etcd;
-    if !situation.has_token {
-        if error.is(Etcd::UserEmpty) && situation.has_password {
+    if !context.has_token {
+        if error.is(Etcd::UserEmpty) && context.has_password {
             return Next::Authenticate;
         }
-        // The request was refused before anything was done. Without a password (identity from a
-        // certificate) there is no token to fetch: the request alone is made again.
+        // The request was rejected before it had any effect. A client that is identified by its
+        // certificate has no token to refresh, and only repeats the request.
         if error.is(Etcd::InvalidAuthToken) || error.is(Etcd::AuthOldRevision) {
-            return if situation.has_password { Next::Authenticate } else { Next::Again };
+            return if context.has_password { Next::Authenticate } else { Next::Again };
         }
     }
-    // A learner refused; a voter may be among the others.
-    if error.is(Etcd::NotSupportedForLearner) && situation.endpoints > 1 {
+    // A learner rejected the request, and another endpoint may be a voting member.
+    if error.is(Etcd::NotSupportedForLearner) && context.endpoints > 1 {
         return Next::Again;
     }
     if error.code() == Code::Unavailable && error.message() == NOT_SENT {
         return Next::Again;
     }
-    match (situation.policy, error.code()) {
-        // The deadline of the server, or of a proxy; the caller's own never comes here.
+    match (context.policy, error.code()) {
+        // `DeadlineExceeded` comes from the server or a proxy. The caller's own deadline is handled
+        // earlier.
         (Policy::Repeatable, Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled) => {
             Next::Again
         }
@@ -80,14 +76,14 @@ pub(crate) fn next(error: &Error, situation: Situation) -> Next {
     }
 }
 
-/// The pause before attempt number `attempt` (the first is 0).
+/// Returns the pause before an attempt, if any. Attempts are numbered from 0.
 pub(crate) fn pause(attempt: usize, endpoints: usize) -> Option<Duration> {
     let quorum = endpoints / 2 + 1;
     let due = attempt > 0 && attempt.is_multiple_of(quorum);
     due.then(|| jitter(PAUSE))
 }
 
-/// `duration` give or take a tenth.
+/// Varies a duration randomly by up to [`JITTER`].
 pub(crate) fn jitter(duration: Duration) -> Duration {
     duration.mul_f64(1.0 + JITTER * rand::rng().random_range(-1.0..1.0))
 }
@@ -100,8 +96,8 @@ mod tests {
         Error::Status { code, message: message.to_owned() }
     }
 
-    fn situation(policy: Policy) -> Situation {
-        Situation { policy, has_password: false, has_token: false, endpoints: 3 }
+    fn context(policy: Policy) -> RetryContext {
+        RetryContext { policy, has_password: false, has_token: false, endpoints: 3 }
     }
 
     #[test]
@@ -116,19 +112,19 @@ mod tests {
             (Code::Internal, "?"),
         ] {
             let error = status(code, message);
-            assert_eq!(next(&error, situation(Policy::Once)), Next::Fail, "{error}");
+            assert_eq!(next(&error, context(Policy::Once)), Next::Fail, "{error}");
         }
     }
 
     #[test]
-    fn what_was_not_processed_is_sent_again() {
+    fn an_unprocessed_request_is_sent_again() {
         let refused = status(Code::Unavailable, NOT_SENT);
-        assert_eq!(next(&refused, situation(Policy::Once)), Next::Again);
+        assert_eq!(next(&refused, context(Policy::Once)), Next::Again);
     }
 
     #[test]
     fn reads_wait_out_unavailability_only() {
-        let read = situation(Policy::Repeatable);
+        let read = context(Policy::Repeatable);
         let again = status(Code::Unavailable, "etcdserver: no leader");
         assert_eq!(next(&again, read), Next::Again);
         let compacted = api::error::Error::Compacted.message();
@@ -139,9 +135,9 @@ mod tests {
     #[test]
     fn refused_tokens_are_fetched_again_unless_signed_elsewhere() {
         let refused = status(Code::Unauthenticated, "etcdserver: invalid auth token");
-        let write = situation(Policy::Once);
-        let by_password = Situation { has_password: true, ..write };
-        let by_token = Situation { has_token: true, ..write };
+        let write = context(Policy::Once);
+        let by_password = RetryContext { has_password: true, ..write };
+        let by_token = RetryContext { has_token: true, ..write };
         assert_eq!(next(&refused, by_password), Next::Authenticate);
         assert_eq!(next(&refused, write), Next::Again);
         assert_eq!(next(&refused, by_token), Next::Fail);
@@ -151,10 +147,10 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_is_passed_over_when_there_are_others() {
+    fn a_learner_is_skipped_if_there_are_other_endpoints() {
         let learner = status(Code::FailedPrecondition, "etcdserver: rpc not supported for learner");
-        assert_eq!(next(&learner, situation(Policy::Once)), Next::Again);
-        let alone = Situation { endpoints: 1, ..situation(Policy::Once) };
+        assert_eq!(next(&learner, context(Policy::Once)), Next::Again);
+        let alone = RetryContext { endpoints: 1, ..context(Policy::Once) };
         assert_eq!(next(&learner, alone), Next::Fail);
     }
 

@@ -18,11 +18,11 @@ use api::{
 use crate::{client::Client, error::Error, retry::Policy};
 
 macro_rules! calls {
-    ($($(#[$doc:meta])* $name:ident($request:ty) -> $answer:ty, $policy:ident $path:literal;)*) => {
+    ($($(#[$doc:meta])* $name:ident($request:ty) -> $response:ty, $policy:ident $path:literal;)*) => {
         impl Client {
             $(
                 $(#[$doc])*
-                pub async fn $name(&self, request: $request) -> Result<$answer, Error> {
+                pub async fn $name(&self, request: $request) -> Result<$response, Error> {
                     self.unary(concat!("/etcdserverpb.", $path), Policy::$policy, request).await
                 }
             )*

@@ -11,7 +11,7 @@ use crate::{client::Client, error::Error, retry};
 pub struct Answers<R> {
     client: Client,
     stream: Streaming<R>,
-    /// Received while the call was made.
+    /// The first response, if it was received while the call was being established.
     first: Option<R>,
 }
 
@@ -20,7 +20,7 @@ impl<R> Answers<R> {
     /// made the call applies.
     pub async fn next(&mut self) -> Result<Option<R>, Error> {
         match self.first.take() {
-            Some(answer) => Ok(Some(answer)),
+            Some(response) => Ok(Some(response)),
             None => self.client.receive(&mut self.stream).await,
         }
     }

@@ -27,13 +27,13 @@ use tonic::{Code, Streaming};
 
 use crate::{client::Client, error::Error, retry::jitter};
 
-/// Requests that wait to be sent on one stream.
+/// The capacity of the queue of requests on one stream.
 const REQUESTS: usize = 16;
-/// The pause after a first loss; it doubles up to [`MAX_PAUSE`].
+/// The pause before the first attempt to reconnect. It doubles up to [`MAX_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
-/// The longest pause before a watch is made again.
+/// The longest pause between attempts to reconnect.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
-/// The watch id of answers that concern every watch of a stream, and of refused watches.
+/// The watch ID of responses that apply to the whole stream, and of rejected watches.
 const NO_WATCH: i64 = -1;
 
 /// One response of a watch: the events of one or more revisions, a progress notification, or its end.
@@ -78,7 +78,7 @@ impl WatchResponse {
     }
 }
 
-/// Requests of one watch's stream; empty while there is none.
+/// The sender of requests on the watch's current stream, or `None` while it is disconnected.
 type Requests = Arc<Mutex<Option<mpsc::Sender<WatchRequest>>>>;
 
 /// The responses of a watch, from [`Client::watch`]. This is a [`Stream`], and dropping it cancels the
@@ -97,16 +97,16 @@ type Step = (Box<State>, Option<WatchResponse>);
 /// The connection of a watch, and its position.
 struct State {
     client: Client,
-    /// The request, whose revision follows what was delivered.
+    /// The request that creates the watch. Its start revision advances as events are delivered.
     request: WatchCreateRequest,
     requests: Requests,
     stream: Option<Streaming<Message>>,
-    /// Pieces of a revision that came in fragments.
+    /// The fragments received so far of a fragmented response.
     partial: Option<Message>,
-    /// A response that came while the watch was made.
+    /// A response that arrived while the watch was being created.
     first: Option<WatchResponse>,
     created: bool,
-    /// What came when the watch was made first.
+    /// The header with which the server first confirmed the watch.
     header: ResponseHeader,
     ended: bool,
     pause: Duration,
@@ -123,7 +123,7 @@ impl ProgressHandle {
         let sender = self.0.lock().clone();
         if let Some(sender) = sender {
             let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
-            // A closed stream is being made again: its events tell the progress.
+            // If the stream has closed, the watch is reconnecting and the request is dropped.
             drop(sender.send(WatchRequest { request_union: Some(request) }).await);
         }
     }
@@ -261,13 +261,14 @@ impl State {
         let create = RequestUnion::CreateRequest(self.request.clone());
         sender
             .try_send(WatchRequest { request_union: Some(create) })
-            .expect("a new queue has room for one request");
+            .expect("a new queue is not full");
         self.partial = None;
         *self.requests.lock() = Some(sender);
         self.client.streaming("/etcdserverpb.Watch/Watch", ReceiverStream::new(requests)).await
     }
 
-    /// The stream failed: the end of the watch, or a pause before the next attempt.
+    /// Handles a stream error. Returns the final response if the error is permanent, and otherwise
+    /// pauses before the next attempt.
     async fn lost(&mut self, error: Error) -> Option<WatchResponse> {
         self.stream = None;
         self.requests.lock().take();
@@ -286,7 +287,7 @@ impl State {
         WatchResponse { canceled: true, failure: Some(error), ..WatchResponse::default() }
     }
 
-    /// Takes one message; a response when it completes one.
+    /// Processes one message, and returns a response if that completes one.
     fn take(&mut self, message: Message) -> Option<WatchResponse> {
         let revision = message.header.as_ref().map_or(0, |header| header.revision);
         if message.created {
@@ -341,7 +342,7 @@ impl State {
     }
 }
 
-/// Why a watch was not made: an error of etcd's table, or the server's words.
+/// Converts the reason for a rejected watch to an error. A known etcd error becomes a status.
 fn refusal(reason: String) -> Error {
     match api::error::Error::ALL.iter().any(|error| error.message() == reason) {
         true => Error::Status { code: Code::FailedPrecondition, message: reason },

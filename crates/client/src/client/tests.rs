@@ -1,4 +1,4 @@
-//! Calls against scripted servers: what is repeated, what is not, and who is asked.
+//! Tests of retries, load balancing, deadlines and metadata against scripted servers.
 
 use api::{
     error::Error as Etcd,
@@ -12,7 +12,7 @@ use tonic::Code;
 
 use super::*;
 use crate::{
-    fake::{Fake, Received, Step, answer, fail, send},
+    fake::{Fake, Received, Step, fail, reply, send},
     kv,
 };
 
@@ -30,15 +30,15 @@ fn put(key: &'static str) -> PutRequest {
     PutRequest { key: key.into(), value: "v".into(), ..PutRequest::default() }
 }
 
-/// A script that answers every unary call it knows.
-fn obliging(received: &Received) -> Vec<Step> {
+/// A script that responds successfully to the unary calls of these tests.
+fn succeed(received: &Received) -> Vec<Step> {
     match received.method.as_str() {
-        "KV/Put" => answer(&PutResponse::default()),
-        "KV/Range" => answer(&RangeResponse { count: 7, ..RangeResponse::default() }),
-        "Maintenance/Status" => answer(&StatusResponse::default()),
+        "KV/Put" => reply(&PutResponse::default()),
+        "KV/Range" => reply(&RangeResponse { count: 7, ..RangeResponse::default() }),
+        "Maintenance/Status" => reply(&StatusResponse::default()),
         "Auth/Authenticate" => {
             let token = format!("token-{}", received.before);
-            answer(&AuthenticateResponse { token, ..AuthenticateResponse::default() })
+            reply(&AuthenticateResponse { token, ..AuthenticateResponse::default() })
         }
         other => panic!("no script for {other}"),
     }
@@ -59,7 +59,7 @@ async fn changes_of_leases_alarms_and_settings_are_not_sent_again_after_a_timeou
     // A repeated call would succeed.
     let server = Fake::start(|received| match received.before {
         0 | 1 => fail(Etcd::Timeout),
-        _ => answer(&AlarmResponse::default()),
+        _ => reply(&AlarmResponse::default()),
     })
     .await;
     let client = client(&[&server]).await;
@@ -80,7 +80,7 @@ async fn changes_of_leases_alarms_and_settings_are_not_sent_again_after_a_timeou
 async fn a_read_whose_connection_breaks_is_sent_again() {
     let server = Fake::start(|received| match received.before {
         0 | 1 => vec![Step::Break],
-        _ => obliging(received),
+        _ => succeed(received),
     })
     .await;
     let read = client(&[&server]).await.range(kv::get("a")).await.unwrap();
@@ -89,11 +89,11 @@ async fn a_read_whose_connection_breaks_is_sent_again() {
 }
 
 #[tokio::test]
-async fn a_write_goes_to_whoever_is_up() {
+async fn a_write_goes_to_an_endpoint_that_is_up() {
     let dead = test_ports::reserve().unwrap();
-    // Accepts connections and never says a word of HTTP/2.
+    // This listener accepts connections but never sends the HTTP/2 preface.
     let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let live = Fake::start(obliging).await;
+    let live = Fake::start(succeed).await;
     let addresses = [dead, mute.local_addr().unwrap(), live.address];
     let client = Client::new(config(&addresses)).await.unwrap();
     for _ in 0..4 {
@@ -109,10 +109,10 @@ async fn calls_take_turns_and_wait_for_a_server_that_comes_late() {
     let early = Client::new(config(&[address])).await.unwrap();
     let waiting = tokio::spawn(async move { early.put(put("a")).await });
     tokio::task::yield_now().await;
-    let late = Fake::serve(TcpListener::bind(address).await.unwrap(), obliging);
+    let late = Fake::serve(TcpListener::bind(address).await.unwrap(), succeed);
     waiting.await.unwrap().unwrap();
 
-    let other = Fake::start(obliging).await;
+    let other = Fake::start(succeed).await;
     let both = client(&[&late, &other]).await;
     while late.received("Maintenance/Status").is_empty()
         || other.received("Maintenance/Status").is_empty()
@@ -122,9 +122,9 @@ async fn calls_take_turns_and_wait_for_a_server_that_comes_late() {
 }
 
 #[tokio::test]
-async fn a_learner_is_passed_over() {
+async fn a_learner_is_skipped() {
     let learner = Fake::start(|_| fail(Etcd::NotSupportedForLearner)).await;
-    let voter = Fake::start(obliging).await;
+    let voter = Fake::start(succeed).await;
     let client = client(&[&learner, &voter]).await;
     while learner.received("KV/Put").is_empty() {
         client.put(put("a")).await.unwrap();
@@ -132,10 +132,10 @@ async fn a_learner_is_passed_over() {
 }
 
 #[tokio::test]
-async fn a_password_becomes_a_token_again_when_it_is_refused() {
+async fn a_rejected_token_is_refreshed_with_the_password() {
     let server = Fake::start(|received| match received.method.as_str() {
         "KV/Put" if received.header("token") == Some("token-0") => fail(Etcd::InvalidAuthToken),
-        _ => obliging(received),
+        _ => succeed(received),
     })
     .await;
     let mut config = config(&[server.address]);
@@ -171,7 +171,7 @@ async fn wrong_credentials_make_no_client_and_none_are_needed_without_authentica
 
 #[tokio::test]
 async fn metadata_of_calls() {
-    let server = Fake::start(obliging).await;
+    let server = Fake::start(succeed).await;
     let client = client(&[&server]).await;
     client.put(put("a")).await.unwrap();
     let full = client.require_leader().with_v2_keys().with_timeout(Duration::from_secs(60));
@@ -188,7 +188,7 @@ async fn metadata_of_calls() {
 }
 
 #[tokio::test]
-async fn a_deadline_ends_a_call_and_says_why_nothing_was_connected() {
+async fn a_deadline_error_includes_the_connection_error() {
     let silent = Fake::start(|_| Vec::new()).await;
     let timeout = Duration::from_millis(100);
     let error = client(&[&silent]).await.with_timeout(timeout).put(put("a")).await.unwrap_err();
@@ -208,10 +208,10 @@ async fn a_deadline_ends_a_call_and_says_why_nothing_was_connected() {
     assert_eq!(error, Error::DeadlineExceeded { connecting: Some(why) });
 }
 
-/// The timer alone would give it a millisecond, in which a server on the same machine answers.
+/// The timer's resolution is a millisecond, in which a local server could respond.
 #[tokio::test]
 async fn a_deadline_that_has_passed_ends_a_call_before_it_begins() {
-    let server = Fake::start(obliging).await;
+    let server = Fake::start(succeed).await;
     let client = client(&[&server]).await;
     client.put(put("a")).await.unwrap();
     let late = client.with_timeout(Duration::from_nanos(1));
@@ -223,7 +223,7 @@ async fn a_deadline_that_has_passed_ends_a_call_before_it_begins() {
 
 #[tokio::test]
 async fn messages_have_limits() {
-    let server = Fake::start(obliging).await;
+    let server = Fake::start(succeed).await;
     let mut small = config(&[server.address]);
     (small.max_request_bytes, small.max_recv_bytes) = (5, 1);
     let client = Client::new(small).await.unwrap();
@@ -239,7 +239,7 @@ async fn messages_have_limits() {
 async fn a_refused_stream_was_not_processed_and_goes_out_again() {
     let server = Fake::start(|received| match received.before {
         0 => vec![Step::Refuse],
-        _ => obliging(received),
+        _ => succeed(received),
     })
     .await;
     client(&[&server]).await.put(put("a")).await.unwrap();
@@ -247,7 +247,7 @@ async fn a_refused_stream_was_not_processed_and_goes_out_again() {
 }
 
 #[tokio::test]
-async fn a_snapshot_begins_again_until_its_first_piece() {
+async fn a_snapshot_is_retried_until_its_first_chunk() {
     let piece = |text: &'static str| {
         send(&SnapshotResponse { blob: text.into(), ..SnapshotResponse::default() })
     };
@@ -271,7 +271,7 @@ async fn a_snapshot_begins_again_until_its_first_piece() {
 
 #[tokio::test]
 async fn endpoints_can_be_replaced() {
-    let (first, second) = (Fake::start(obliging).await, Fake::start(obliging).await);
+    let (first, second) = (Fake::start(succeed).await, Fake::start(succeed).await);
     let client = client(&[&first]).await;
     client.put(put("a")).await.unwrap();
     client.set_endpoints(config(&[second.address]).endpoints).unwrap();
@@ -284,7 +284,7 @@ async fn endpoints_can_be_replaced() {
 async fn a_proxy_reaches_a_name_that_only_it_can_resolve() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-    let server = Fake::start(obliging).await;
+    let server = Fake::start(succeed).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, behind) = (listener.local_addr().unwrap(), server.address);
     tokio::spawn(async move {

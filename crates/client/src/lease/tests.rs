@@ -1,4 +1,4 @@
-//! Renewals against scripted servers.
+//! Tests of lease renewals against scripted servers.
 
 use super::*;
 use crate::{
@@ -28,7 +28,7 @@ async fn renewals_survive_a_lost_connection_and_end_with_the_lease() {
     .await;
     let mut renewals = client(&server).await.keep_alive(4);
     for _ in 0..2 {
-        assert_eq!(renewals.next().await.map(|answer| answer.ttl), Some(600));
+        assert_eq!(renewals.next().await.map(|response| response.ttl), Some(600));
         // A third of the TTL has passed.
         renewals.renew = Instant::now();
     }
@@ -39,7 +39,7 @@ async fn renewals_survive_a_lost_connection_and_end_with_the_lease() {
 }
 
 #[tokio::test]
-async fn without_an_answer_a_lease_is_lost_after_its_time() {
+async fn without_responses_a_lease_is_lost_after_its_ttl() {
     let server = Fake::start(|received| match received.before {
         0 => vec![renewed(4, 1)],
         _ => Vec::new(),
@@ -57,7 +57,7 @@ async fn without_an_answer_a_lease_is_lost_after_its_time() {
 }
 
 #[tokio::test]
-async fn one_renewal_tells_of_a_lease_that_is_gone() {
+async fn a_single_renewal_fails_for_a_lease_that_is_gone() {
     let server = Fake::start(|received| match received.before {
         0 => vec![Step::Break],
         1 => vec![renewed(4, 30)],

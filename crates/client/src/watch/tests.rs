@@ -1,4 +1,4 @@
-//! Watches against scripted servers.
+//! Tests of watches against scripted servers.
 
 use api::{etcdserverpb::WatchRequest, kv::KeyValue};
 
@@ -38,7 +38,7 @@ fn events(revisions: &[i64], fragment: bool) -> Step {
     })
 }
 
-/// The revision that a request asks to begin at.
+/// Returns the start revision of a create request.
 fn start(received: &Received) -> i64 {
     match received.decode::<WatchRequest>().request_union {
         Some(RequestUnion::CreateRequest(create)) => create.start_revision,
@@ -62,7 +62,7 @@ async fn a_lost_watch_begins_after_what_was_delivered() {
     .await;
     let mut watcher = client(&server).await.watch(WatchCreateRequest::default()).await;
     assert_eq!(revisions(&watcher.next().await.unwrap()), [6, 7]);
-    // Half a revision is never delivered, and never twice.
+    // A partial revision is neither delivered nor repeated.
     assert_eq!(revisions(&watcher.next().await.unwrap()), [8, 8, 8, 9]);
     let starts: Vec<_> = server.received(METHOD).iter().map(start).collect();
     assert_eq!(starts, [0, 6, 8, 8]);
@@ -89,7 +89,7 @@ async fn a_given_revision_is_kept_until_events_pass_it() {
 }
 
 #[tokio::test]
-async fn progress_is_told_and_moves_the_watch_on() {
+async fn a_progress_notification_advances_the_start_revision() {
     let server = Fake::start(|received| match received.before {
         0 => vec![created(5)],
         1 => vec![
@@ -151,14 +151,14 @@ async fn the_end_of_a_watch_has_its_reason() {
 }
 
 #[tokio::test]
-async fn a_watch_that_nobody_reads_costs_no_other_call_its_connection() {
-    // More of them than the HTTP/2 library lets wait by itself.
+async fn an_unread_watch_does_not_break_the_connection() {
+    // This is more than the HTTP/2 library buffers by default.
     const EVENTS: i64 = 40_000;
     let server = Fake::start(|received| match &received.method[..] {
         METHOD => {
             std::iter::once(created(1)).chain((2..EVENTS).map(|r| events(&[r], false))).collect()
         }
-        _ => crate::fake::answer(&api::etcdserverpb::RangeResponse::default()),
+        _ => crate::fake::reply(&api::etcdserverpb::RangeResponse::default()),
     })
     .await;
     let client = client(&server).await;

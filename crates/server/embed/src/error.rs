@@ -1,4 +1,4 @@
-//! Why a member did not start, or why it stopped.
+//! The error type of embedded members and clusters.
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@
 //! The manual page is `docs/reference/embed.md`.
 
 #![deny(missing_docs)]
-#![cfg_attr(not(test), forbid(unsafe_code))]
+#![forbid(unsafe_code)]
 
 mod builder;
 mod cluster;

@@ -1,4 +1,4 @@
-//! Embedded members, and the client against them.
+//! Tests of embedded members and of the client against them, with their shared helpers.
 
 mod builders;
 mod console;
@@ -14,10 +14,10 @@ use client::Kv;
 use crate::{Builder, Cluster, Error, Member};
 
 /// How long anything may take before a test fails.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn soon<T>(work: impl IntoFuture<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, work).await.expect("the test timed out")
+    tokio::time::timeout(TIMEOUT, work).await.expect("the test timed out")
 }
 
 async fn eventually(mut holds: impl AsyncFnMut() -> bool) {

@@ -32,7 +32,7 @@ impl Disk {
     fn sync(&self) -> io::Result<()> {
         loop {
             match self.0.load(Ordering::SeqCst) {
-                FAILS => return Err(io::Error::from_raw_os_error(libc::EIO)),
+                FAILS => return Err(rustix::io::Errno::IO.into()),
                 PANICS => panic!("an invariant is violated"),
                 STALLS => std::thread::sleep(Duration::from_millis(5)),
                 _ => return Ok(()),

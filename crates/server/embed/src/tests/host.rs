@@ -2,6 +2,8 @@
 
 use std::{fs, os::unix::net::UnixDatagram, process::Command};
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use super::*;
 
 /// Set in the child process that runs the checks without other tests alongside.
@@ -18,13 +20,9 @@ fn process_state() -> Vec<String> {
 }
 
 async fn use_a_member() {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: both calls take a pointer to a live structure of the right type.
-    unsafe {
-        assert_eq!(libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit), 0);
-        limit.rlim_cur = limit.rlim_max - 1;
-        assert_eq!(libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit), 0);
-    }
+    let limit = getrlimit(Resource::Nofile);
+    let current = limit.maximum.map(|maximum| maximum - 1);
+    assert_eq!(setrlimit(Resource::Nofile, Rlimit { current, ..limit }), Ok(()));
     // The C library installs a signal handler of its own when the first thread starts.
     let (_keep, parked) = std::sync::mpsc::channel::<()>();
     std::thread::spawn(move || parked.recv());
@@ -43,7 +41,7 @@ async fn use_a_member() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    let _late = tokio::time::timeout(PATIENCE, restored).await;
+    let _late = tokio::time::timeout(TIMEOUT, restored).await;
     assert_eq!(process_state(), before);
     assert!(!tracing::dispatcher::has_been_set());
 }

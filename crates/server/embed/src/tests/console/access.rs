@@ -1,4 +1,4 @@
-//! Who may use the console, and from where.
+//! Tests of the console's authentication, permissions, and host and origin checks.
 
 use client::{Client, Config, proto::*};
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Keys, their history, secrets and edits.
+//! Tests of the console's API for keys, history, secrets and edits.
 
 use client::proto::*;
 use serde_json::{Value, json};

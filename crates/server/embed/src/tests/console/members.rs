@@ -1,4 +1,4 @@
-//! How the other members' figures are gathered, and what works when they fail.
+//! Tests of how the console gathers reports from other members, and of what works when they fail.
 
 use std::path::Path;
 
@@ -149,7 +149,8 @@ async fn without_peer_certificates_only_an_administrators_token_unlocks_the_deta
     })
     .await;
 
-    // A stranger on the peer port claims to ask for an administrator. These are the fields of `Question`.
+    // An unauthenticated client of the peer port claims to act for an administrator. These are the
+    // fields of the console's peer request.
     let header = client.member_list(MemberListRequest::default()).await.unwrap().header.unwrap();
     let mut question = Vec::new();
     for (field, number) in (1..).zip([header.cluster_id, header.member_id, 1, u64::MAX, 1]) {
