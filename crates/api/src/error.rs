@@ -204,6 +204,14 @@ errors! {
     DeadlineExceeded DeadlineExceeded "etcdserver: context deadline exceeded";
 }
 
+/// Returns whether a request could not be decoded because its transactions are nested too deeply. Servers
+/// report that as [`Error::TooManyOps`], like a transaction that is nested too deeply for validation.
+pub fn is_nested_too_deeply(error: &prost::DecodeError) -> bool {
+    // prost exposes the cause and the path of the field only as text.
+    let text = error.to_string();
+    text.ends_with("recursion limit reached") && text.contains("RequestOp.request")
+}
+
 impl std::fmt::Display for Error {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.message())

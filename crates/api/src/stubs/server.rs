@@ -19,7 +19,7 @@ use tonic::{
     server::{Grpc, NamedService, ServerStreamingService, StreamingService, UnaryService},
 };
 
-use crate::error::Error;
+use crate::error::{Error, is_nested_too_deeply};
 
 pub use std::sync::Arc;
 pub use tonic::{Request, Response, Status, Streaming, codegen::async_trait};
@@ -232,15 +232,11 @@ impl<Q: Message + Default, A> Decoder for Protobuf<Q, A> {
     }
 }
 
-/// Returns the status for a request that cannot be decoded. A transaction that is nested too deeply for
-/// the decoder gets the same error as one that is nested too deeply for validation.
 fn undecodable(error: &DecodeError) -> Status {
-    // prost exposes the cause and the path of the field only as text.
-    let text = error.to_string();
-    if text.ends_with("recursion limit reached") && text.contains("RequestOp.request") {
+    if is_nested_too_deeply(error) {
         return Status::invalid_argument(Error::TooManyOps.message());
     }
-    Status::internal(text)
+    Status::internal(error.to_string())
 }
 
 impl<Q, A: Message> Encoder for Protobuf<Q, A> {

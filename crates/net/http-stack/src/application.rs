@@ -5,14 +5,14 @@ use std::pin::Pin;
 use http::{Request, Response, request::Parts};
 use tonic::body::Body;
 
-use crate::{body::Incoming, h2::call::Call};
+use crate::{body::Incoming, h2::call::UnaryCall};
 
 /// A part of an application's memory budget, which is returned when this is dropped.
 pub type Held = Box<dyn Send + Sync>;
 
 /// Responds to the requests of connections. Each connection has its own clone.
 pub trait Application: Clone + Send + Sync + Unpin + 'static {
-    /// A unary gRPC method that [`Application::answer`] serves.
+    /// A unary gRPC method that [`Application::serve_unary`] serves.
     type Method: Copy + Send + Unpin;
 
     /// Responds to a request.
@@ -30,7 +30,7 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
     fn receive_max(&self) -> usize;
 
     /// Serves a call on the fast path, once its message has arrived.
-    fn answer(&self, method: Self::Method, call: Call) -> Next;
+    fn serve_unary(&self, method: Self::Method, call: UnaryCall) -> Work;
 
     /// Reserves memory for a fast-path message that is still arriving. If that is refused, the call is
     /// passed to [`Application::route`] at once.
@@ -58,12 +58,9 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static;
 }
 
-/// The way in which a call is served.
-pub enum Next {
-    /// This future serves it and may complete on its first poll.
-    AtOnce(Pin<Box<dyn Future<Output = ()> + Send>>),
-    /// This future serves it and will have to wait.
-    Work(Pin<Box<dyn Future<Output = ()> + Send>>),
-    /// [`Application::route`] serves it, because it does not qualify for the fast path.
-    Route(Box<Call>),
+/// The serving of a call on the fast path.
+pub struct Work {
+    pub future: Pin<Box<dyn Future<Output = ()> + Send>>,
+    /// Whether the future is polled before the next call starts, rather than at the end of the turn.
+    pub starts_at_once: bool,
 }

@@ -1,5 +1,5 @@
-//! Errors that every gRPC server gives, in the words of etcd's gRPC library where tonic has
-//! others: unknown services and methods, oversized messages, compression.
+//! The parts of the gRPC protocol that members and proxies share: headers, and the error texts of etcd's
+//! gRPC library.
 
 use std::time::Duration;
 
@@ -11,47 +11,44 @@ pub const PREFIX_BYTES: usize = 5;
 /// The header that says how the messages of a call are compressed.
 pub const ENCODING: &str = "grpc-encoding";
 
-/// Answers a call whose path names no known service.
-pub fn unknown_service(path: &str) -> Response<Body> {
-    let text = match path.trim_start_matches('/').contains('/') {
+/// Returns the error text for a path that names no known service.
+pub fn unknown_service(path: &str) -> String {
+    match path.trim_start_matches('/').contains('/') {
         true => format!("unknown service {}", split_path(path).0),
         false => format!("malformed method name: {path:?}"),
-    };
-    Status::unimplemented(text).into_http()
-}
-
-/// Rewrites the statuses that tonic's own layers make to the texts of etcd's gRPC library. `encoding` is
-/// that of the request, `limit` that of its messages.
-pub fn translate(
-    path: &str,
-    encoding: Option<&HeaderValue>,
-    limit: usize,
-    response: &mut Response<Body>,
-) {
-    let headers = response.headers_mut();
-    let code = headers.get("grpc-status").and_then(|code| code.to_str().ok()).unwrap_or("");
-    let message = headers.get("grpc-message").and_then(|text| text.to_str().ok());
-    let Some(message) = message else {
-        if code == "12" {
-            let (service, method) = split_path(path);
-            set_message(headers, &format!("unknown method {method} for service {service}"));
-        }
-        return;
-    };
-    if code == "11"
-        && let Some(size) = oversized_bytes(message)
-    {
-        headers.insert("grpc-status", HeaderValue::from_static("8"));
-        let text = format!("grpc: received message larger than max ({size} vs. {limit})");
-        set_message(headers, &text);
-    } else if code == "12" && message.starts_with("Content%20is%20compressed") {
-        let kind = String::from_utf8_lossy(encoding.map_or(&b""[..], HeaderValue::as_bytes));
-        let text = format!("grpc: Decompressor is not installed for grpc-encoding \"{kind}\"");
-        set_message(headers, &text);
     }
 }
 
-/// Whether a request is gRPC's: HTTP/2, and of its kind of content. gRPC-Web is another kind.
+/// Returns the error text for a path that names a known service but none of its methods.
+pub fn unknown_method(path: &str) -> String {
+    let (service, method) = split_path(path);
+    format!("unknown method {method} for service {service}")
+}
+
+/// Returns the error text for an unsupported [`ENCODING`].
+pub fn unknown_encoding(encoding: &[u8]) -> String {
+    let encoding = String::from_utf8_lossy(encoding);
+    format!("grpc: Decompressor is not installed for grpc-encoding \"{encoding}\"")
+}
+
+/// Returns the error text for a received message that exceeds its size limit.
+pub fn too_large(size: usize, limit: usize) -> String {
+    format!("grpc: received message larger than max ({size} vs. {limit})")
+}
+
+pub fn is_gzip(headers: &HeaderMap) -> bool {
+    headers.get(ENCODING).is_some_and(|encoding| encoding == "gzip")
+}
+
+/// Returns a response with gRPC's content type.
+pub fn response<B>(body: B) -> Response<B> {
+    let mut response = Response::new(body);
+    let kind = HeaderValue::from_static("application/grpc");
+    response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    response
+}
+
+/// Returns whether a request uses HTTP/2 and gRPC's content type. gRPC-Web does not count.
 pub fn is_call<B>(request: &Request<B>) -> bool {
     let kind = request.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
     let rest = kind.and_then(|kind| kind.strip_prefix(b"application/grpc"));
@@ -84,28 +81,7 @@ pub fn split_path(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or((path, ""))
 }
 
-/// Puts a percent-encoded message: only printable ASCII without `%` stands for itself.
-pub fn set_message(headers: &mut HeaderMap, text: &str) {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if (b' '..=b'~').contains(&byte) && byte != b'%' {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    let value = HeaderValue::from_str(&encoded).expect("printable ASCII is a header value");
-    headers.insert("grpc-message", value);
-}
-
-/// The size in tonic's "message length too large" text, percent-encoded as it is on the wire.
-fn oversized_bytes(message: &str) -> Option<u64> {
-    let text = message.replace("%20", " ").replace("%3A", ":").replace("%2C", ",");
-    let tail = text.strip_prefix("Error, decoded message length too large: found ")?;
-    tail.split(' ').next()?.parse().ok()
-}
-
-/// The `grpc-timeout` of a request: up to eight digits and a unit.
+/// Parses the `grpc-timeout` of a request, which has up to eight digits and a unit.
 pub fn deadline(headers: &HeaderMap) -> Option<Duration> {
     let value = headers.get("grpc-timeout")?.to_str().ok()?;
     let (digits, unit) = value.split_at_checked(value.len().checked_sub(1)?)?;
@@ -154,13 +130,5 @@ mod tests {
         assert_eq!(ask("S"), None);
         assert_eq!(ask("123456789S"), None);
         assert_eq!(ask("5x"), None);
-    }
-
-    #[test]
-    fn the_size_is_found_in_tonics_text() {
-        let text = "Error, decoded message length too large: found 3000000 bytes, the limit is: 2";
-        assert_eq!(oversized_bytes(text), Some(3_000_000));
-        assert_eq!(oversized_bytes(&text.replace(' ', "%20")), Some(3_000_000));
-        assert_eq!(oversized_bytes("something else"), None);
     }
 }

@@ -11,7 +11,6 @@ mod authority;
 pub mod base;
 mod body;
 mod connection;
-pub mod cutoff;
 pub mod framing;
 pub mod grpc;
 mod h2;
@@ -23,8 +22,8 @@ pub mod reply;
 #[cfg(test)]
 mod testing;
 
-pub use self::h2::{call::Call, client::connect, exchange::has_room};
-pub use application::{Application, Held, Next};
+pub use self::h2::{call::UnaryCall, client::connect, exchange::wait_for_capacity};
+pub use application::{Application, Held, Work};
 pub use authority::INVALID_AUTHORITY;
 pub use body::Incoming;
 pub use connection::{Broken, Settings, Versions, serve};

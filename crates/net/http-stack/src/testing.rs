@@ -1,6 +1,6 @@
 //! A small application behind the real server stack, and a client that sends raw frames to it.
 
-use std::{future::pending, net::SocketAddr, time::Duration};
+use std::{convert::Infallible, future::pending, net::SocketAddr, time::Duration};
 
 use http::{Extensions, HeaderValue, Request, Response, request::Parts};
 use tokio::{
@@ -10,7 +10,7 @@ use tokio::{
 use tonic::body::Body;
 
 use crate::{
-    Application, Broken, Call, Incoming, Next, Settings, Versions,
+    Application, Broken, Incoming, Settings, UnaryCall, Versions, Work,
     h2::frames::{HEAD_BYTES, Head, PREFACE},
 };
 
@@ -19,7 +19,7 @@ use crate::{
 struct Echo;
 
 impl Application for Echo {
-    type Method = ();
+    type Method = Infallible;
 
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         if request.uri().path() == "/unread" {
@@ -38,7 +38,7 @@ impl Application for Echo {
         response
     }
 
-    fn method(&self, _: &Parts) -> Option<()> {
+    fn method(&self, _: &Parts) -> Option<Infallible> {
         None
     }
 
@@ -50,8 +50,8 @@ impl Application for Echo {
         1 << 20
     }
 
-    fn answer(&self, (): (), call: Call) -> Next {
-        Next::Route(Box::new(call))
+    fn serve_unary(&self, method: Infallible, _: UnaryCall) -> Work {
+        match method {}
     }
 
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {

@@ -18,6 +18,7 @@ mod listener;
 mod metrics;
 mod namespace;
 mod options;
+mod outcome;
 mod progress;
 mod proxy;
 mod receiver;

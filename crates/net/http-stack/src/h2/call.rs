@@ -9,8 +9,16 @@ use http::request::Parts;
 use super::exchange::{Received, UnreadBody};
 use crate::{Application, Held, framing, grpc::PREFIX_BYTES, payload::Payload};
 
+/// A call on the fast path whose request has arrived.
+pub struct UnaryCall {
+    pub head: Parts,
+    /// The only message of the request, without its prefix. It is not compressed.
+    pub message: Bytes,
+    pub respond: SendResponse<Payload>,
+}
+
 /// A call, and the part of its message that has arrived.
-pub struct Call {
+pub(super) struct Call {
     head: Parts,
     data: Bytes,
     stream: RecvStream,
@@ -23,16 +31,16 @@ pub struct Call {
 impl Call {
     /// Returns the message, if there is exactly one, it is not compressed, and it has at most `max`
     /// bytes.
-    pub fn message(&self, max: usize) -> Option<Bytes> {
+    pub(super) fn message(&self, max: usize) -> Option<Bytes> {
         message(&self.data, max)
     }
 
-    /// Stops receiving, and returns the request's headers and the sender for its response.
-    pub fn accept(self) -> (Parts, SendResponse<Payload>) {
+    /// Stops receiving, and converts the call for the fast path.
+    pub(super) fn into_unary(self, message: Bytes) -> UnaryCall {
         if let Some(rest) = self.rest {
             rest.keep(self.stream);
         }
-        (self.head, self.respond)
+        UnaryCall { head: self.head, message, respond: self.respond }
     }
 
     /// Converts the call into an ordinary request.

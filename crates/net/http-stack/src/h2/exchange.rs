@@ -249,10 +249,10 @@ async fn try_send(
                 Ok(data) => {
                     unasked += data.len();
                     if data.len() > SHORT_BYTES || unasked > UNASKED_MAX_BYTES {
-                        let room = has_room(&mut stream, data.len());
+                        let capacity = wait_for_capacity(&mut stream, data.len());
                         let is_open = match deadline {
-                            Some(at) => tokio::time::timeout_at(at, room).await == Ok(true),
-                            None => room.await,
+                            Some(at) => tokio::time::timeout_at(at, capacity).await == Ok(true),
+                            None => capacity.await,
                         };
                         if !is_open {
                             stream.send_reset(Reason::CANCEL);
@@ -277,7 +277,7 @@ async fn try_send(
 
 /// Waits until the flow control window accepts some of `bytes`. Returns `false` if the stream has
 /// closed.
-pub async fn has_room(stream: &mut SendStream<Payload>, bytes: usize) -> bool {
+pub async fn wait_for_capacity(stream: &mut SendStream<Payload>, bytes: usize) -> bool {
     stream.reserve_capacity(bytes);
     poll_fn(|cx| {
         loop {

@@ -43,7 +43,7 @@ use tokio::{
 };
 
 use crate::{
-    application::{Application, Held, Next},
+    application::{Application, Held, Work},
     body::Incoming,
     connection::{Broken, Settings},
     grpc,
@@ -68,7 +68,7 @@ const BUSY_TURN: usize = 64;
 const FAREWELL: Duration = Duration::from_secs(1);
 
 /// The responses in progress and the open streams, which the connection's task polls between reads.
-type Work = FuturesUnordered<Pin<Box<dyn Future<Output = ()> + Send>>>;
+type InFlight = FuturesUnordered<Pin<Box<dyn Future<Output = ()> + Send>>>;
 
 /// Serves an HTTP/2 connection. `known` is attached to each of its requests.
 pub(crate) async fn serve<S, A>(
@@ -124,7 +124,7 @@ where
         application,
         known,
         calls: Vec::new(),
-        work: Work::new(),
+        work: InFlight::new(),
         has_more: false,
         handled: 0,
         pause: None,
@@ -152,7 +152,7 @@ struct Connection<S, A: Application> {
     known: Extensions,
     /// The fast-path calls whose message is incomplete.
     calls: Vec<Receiving<A::Method>>,
-    work: Work,
+    work: InFlight,
     /// Whether requests are left over from the last turn.
     has_more: bool,
     /// The number of requests that were accepted or finished in this turn.
@@ -294,21 +294,16 @@ where
             if let Some(rest) = &call.rest {
                 self.work.push(Box::pin(rest.clone().read()));
             }
-            let next = match is_whole {
-                true => self.application.answer(method, call),
-                false => Next::Route(Box::new(call)),
+            let message = call.message(self.application.receive_max()).filter(|_| is_whole);
+            let Some(message) = message else {
+                let (head, body, respond) = call.into_request();
+                self.serve(head, body, respond);
+                continue;
             };
-            match next {
-                Next::Work(work) => self.work.push(work),
-                Next::AtOnce(mut work) => {
-                    if work.as_mut().poll(cx).is_pending() {
-                        self.work.push(work);
-                    }
-                }
-                Next::Route(call) => {
-                    let (head, body, respond) = call.into_request();
-                    self.serve(head, body, respond);
-                }
+            let Work { mut future, starts_at_once } =
+                self.application.serve_unary(method, call.into_unary(message));
+            if !starts_at_once || future.as_mut().poll(cx).is_pending() {
+                self.work.push(future);
             }
         }
     }

@@ -4,15 +4,14 @@ use std::os::unix::fs::FileExt;
 
 use api::{
     error::Error,
-    etcdserverpb::{HashRequest, StatusRequest, maintenance_server::Maintenance},
+    etcdserverpb::{HashRequest, StatusRequest},
 };
 use http::Method;
-use tonic::Request;
 
 use super::*;
 use member_runtime::threads::storage_loop;
 
-use crate::{periodic::cluster_version::storage, services::MaintenanceService};
+use crate::{periodic::cluster_version::storage, services::maintenance};
 
 impl Rig {
     /// Turns over a bit behind each place in the store's file where `text` stands.
@@ -44,11 +43,11 @@ async fn a_damaged_row_fails_its_readers_and_not_the_member() {
     storage_loop::flush(handle.store());
     rig.damage(1, b"storageVersion");
 
-    let services = MaintenanceService::from(&handle);
+    let caller = member_runtime::auth::Caller::default();
     let corrupt = Error::Corrupt.message();
-    let hash = services.hash(Request::new(HashRequest {})).await.unwrap_err();
+    let hash = maintenance::hash(&handle, &caller, HashRequest {}).await.unwrap_err();
     assert_eq!(hash.message(), corrupt);
-    let status = services.status(Request::new(StatusRequest {})).await.unwrap().into_inner();
+    let status = maintenance::status(&handle, &caller, StatusRequest {}).await.unwrap();
     assert!(status.errors.iter().any(|error| error == corrupt), "{:?}", status.errors);
     assert_eq!((status.storage_version.as_str(), status.leader), ("", handle.member().0));
     let version = rig.ask(1, Method::GET, "/version", b"").await.text();
@@ -57,6 +56,6 @@ async fn a_damaged_row_fails_its_readers_and_not_the_member() {
     eventually("the damage is told", || handle.store().damaged().reason().is_some()).await;
     rig.put(1, "k", "2").await;
     assert_eq!(rig.value(1, "k").as_deref(), Some("2"));
-    drop((services, handle));
+    drop(handle);
     rig.end().await;
 }

@@ -7,15 +7,14 @@ use api::{
     },
     ids::LeaseId,
     membershippb::ClusterVersionSetRequest,
-    v3lockpb::{LockRequest, lock_server::Lock},
+    v3lockpb::LockRequest,
 };
 use futures_util::future::FutureExt as _;
 use lease::{Lessor, RenewError};
 use member_runtime::{operations::leases, peers::versions};
-use tonic::Request;
 
 use super::*;
-use crate::{periodic::cluster_version::downgrade::downgrade, services::Sessions};
+use crate::{periodic::cluster_version::downgrade::downgrade, services::lock};
 
 fn grant(id: i64, ttl: i64) -> InternalRaftRequest {
     InternalRaftRequest { lease_grant: Some(LeaseGrantRequest { id, ttl }), ..Default::default() }
@@ -48,9 +47,10 @@ async fn with_quick_leases() -> (Rig, usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abandoned_lock_call_does_not_release_the_lock_that_its_retry_holds() {
     let rig = Rig::started(1).await;
-    let (handle, sessions) = (rig.handle(1), Sessions::from(rig.handle(1)));
+    let (handle, caller) = (rig.handle(1), member_runtime::auth::Caller::default());
     wait_for_version(handle, "3.7").await;
-    let lock = |lease| sessions.lock(Request::new(LockRequest { name: "door".into(), lease }));
+    let lock =
+        |lease| Box::pin(lock::lock(handle, &caller, LockRequest { name: "door".into(), lease }));
     for lease in [1, 2] {
         handle.proposer().propose(grant(lease, 600)).await.unwrap();
     }
@@ -73,7 +73,6 @@ async fn an_abandoned_lock_call_does_not_release_the_lock_that_its_retry_holds()
     drop(abandoned);
     eventually("the first call has withdrawn", || handle.progress().applied() > applied).await;
     assert!(rig.value(1, "door/2").is_some(), "the key of the holder was deleted");
-    drop(sessions);
     rig.end().await;
 }
 

@@ -7,7 +7,7 @@ use api::oxetcdpb::{BackupStatusResponse, InspectResponse};
 use config::Config;
 use futures_util::future::join_all;
 use http::{Request, Response};
-use member_runtime::{admission::calls::Connection, handle::Handle, status::MemberStatus};
+use member_runtime::{admission::calls::Connection, handle::Handle};
 use tls::Acceptor;
 use tokio::task::{AbortHandle, JoinSet};
 use tonic::{Status, body::Body};
@@ -15,7 +15,7 @@ use tonic::{Status, body::Body};
 use crate::{
     http::grpc::Grpc,
     listen::Listener,
-    services::{BackupService, OperationsService},
+    services::{backup, operations},
     tls_setup::log_refusal,
 };
 
@@ -30,35 +30,32 @@ const NOT_READY: &str = "This member has not been part of a quorum since it star
     only the overview.";
 
 struct Member {
-    status: Arc<MemberStatus>,
+    handle: Handle,
     grpc: Grpc,
-    operations: OperationsService,
-    backup: BackupService,
 }
 
 #[tonic::async_trait]
 impl Services for Member {
     async fn call(&self, request: Request<Body>, connection: &Arc<Connection>) -> Response<Body> {
         // A client listener makes the call wait instead.
-        if !self.status.progress().is_ready() {
+        if !self.handle.progress().is_ready() {
             return Status::failed_precondition(NOT_READY).into_http();
         }
         self.grpc.call(request, connection).await
     }
 
     async fn inspect(&self, is_admin: bool) -> Result<InspectResponse, Status> {
-        self.operations.describe(is_admin).await
+        Ok(operations::describe(&self.handle, is_admin).await?)
     }
 
     fn backup(&self) -> Option<(BackupStatusResponse, Vec<(u64, u64)>)> {
-        self.backup.describe()
+        backup::describe(&self.handle)
     }
 }
 
 /// Returns what reports this member's state to its own console and to those of other members.
 pub(crate) fn reporter(handle: &Handle, config: &Config) -> Reporter {
-    let (status, grpc) = (handle.status().clone(), Grpc::new(handle));
-    let member = Member { status, grpc, operations: handle.into(), backup: handle.into() };
+    let member = Member { handle: handle.clone(), grpc: Grpc::new(handle) };
     Reporter::new(handle, config, Arc::new(member))
 }
 

@@ -140,7 +140,7 @@ async fn serve_connection(
     let ends = Ends { remote, local: socket.local_address() };
     let accepted = tokio::select! {
         accepted = tokio::time::timeout(SILENCE, acceptor.accept(socket)) => accepted,
-        () = router.ports.status.progress().wait_stopping() => return,
+        () = router.member.progress().wait_stopping() => return,
     };
     let (stream, identity) = match accepted {
         Ok(Ok(accepted)) => accepted,

@@ -2,18 +2,12 @@
 //! type (`docs/internals/spec/http.md`, section 1).
 
 pub(crate) mod access;
-mod answer;
 mod clean;
 pub(crate) mod connection;
 mod debug;
 mod gateway;
 pub(crate) mod grpc;
-mod gzip;
 mod health;
-mod long;
 pub(crate) mod plain;
-mod recorded;
 mod router;
 pub(crate) mod settings;
-mod unary;
-mod watch_stream;

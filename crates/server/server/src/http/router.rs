@@ -1,6 +1,6 @@
 //! Routes client requests to gRPC, the JSON gateway, the v2 API or a plain HTTP handler.
 //!
-//! The HTTP/2 server first calls `method` to see whether a request has a fast path (`unary.rs`), as a
+//! The HTTP/2 server first calls `method` to see whether a request has a fast path (`grpc/fast_path.rs`), as a
 //! put does. All other requests arrive in `route`.
 
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use api::error::Code;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header, request::Parts};
 use http_stack::{
-    Application, Call, Held, Incoming, Next,
+    Application, Held, Incoming, UnaryCall, Work,
     grpc::{is_call, not_grpc, not_post},
 };
 use hyper::body::Body as _;
@@ -19,43 +19,26 @@ use super::{
     access::Access,
     clean, debug,
     gateway::Gateway,
-    grpc::{Grpc, INSPECT},
-    plain, unary,
+    grpc::{
+        Grpc, fast_path,
+        methods::{self, Flag, Kind},
+    },
+    plain,
 };
 use member_runtime::{
-    admission::calls::{self, Clients, Connection, Ends, Limit, Need, Record},
+    admission::calls::{self, Connection, Ends, Limit, Need, Record},
     common::Failure,
-    disk::StoreHandle,
     handle::Handle,
-    status::MemberStatus,
 };
 
 use crate::listen::Surface;
-
-/// The ports that the router and the plain HTTP handlers use.
-pub(super) struct Paths {
-    pub(super) status: Arc<MemberStatus>,
-    clients: Arc<Clients>,
-    pages: plain::Pages,
-    store: StoreHandle,
-}
-
-impl From<&Handle> for Paths {
-    fn from(handle: &Handle) -> Paths {
-        Paths {
-            status: handle.status().clone(),
-            clients: handle.clients().clone(),
-            pages: plain::Pages::from(handle),
-            store: handle.store().clone(),
-        }
-    }
-}
 
 /// Sends a request to its service.
 #[derive(Clone)]
 pub(super) struct Router {
     pub(super) surface: Surface,
-    pub(super) ports: Arc<Paths>,
+    pub(super) member: Handle,
+    pages: Arc<plain::Pages>,
     pub(super) grpc: Arc<Grpc>,
     pub(super) gateway: Option<Gateway>,
     pub(super) v2: Option<crate::v2http::V2>,
@@ -73,12 +56,13 @@ impl Router {
         let gateway = access.gateway.then(gateway);
         let v2 = access.v2.then(|| crate::v2http::V2::new(handle.into(), access.cert_auth));
         let access = Arc::new(access);
-        Router { surface, ports: Arc::new(handle.into()), grpc, gateway, v2, access, connection }
+        let (member, pages) = (handle.clone(), Arc::new(handle.into()));
+        Router { surface, member, pages, grpc, gateway, v2, access, connection }
     }
 
     /// Makes this copy of a listener's router serve one connection.
     pub(super) fn connect(&mut self, ends: Ends, certificate: Option<&str>) {
-        self.connection = self.ports.clients.connect(ends, certificate);
+        self.connection = self.member.clients().connect(ends, certificate);
         if let Some(gateway) = &mut self.gateway {
             gateway.connection = self.connection.clone();
         }
@@ -93,7 +77,7 @@ impl Router {
             Method::DELETE => "/v2/DELETE",
             _ => "unknown",
         };
-        if let Err(refusal) = self.grpc.admission.admit_call(method) {
+        if let Err(refusal) = self.member.admission().admit_call(method) {
             let mut response = Response::new(Body::new(format!("{}\n", refusal.message())));
             *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
             return response;
@@ -125,7 +109,7 @@ impl Router {
             let path = format!("/v3/{below}");
             *request.uri_mut() = with_path(request.uri(), &path);
         }
-        if let Some(refusal) = self.access.refuse(&self.ports.status, &request) {
+        if let Some(refusal) = self.access.refuse(self.member.status(), &request) {
             return refusal;
         }
         let cors = self.access.cors_headers(request.headers());
@@ -147,7 +131,7 @@ impl Router {
         if let Some(clean) = clean.filter(|_| request.method() != Method::CONNECT) {
             return redirect(&with_path(request.uri(), &clean));
         }
-        let request = match debug::route(&self.ports.store, self.access.pprof, request).await {
+        let request = match debug::route(self.member.store(), self.access.pprof, request).await {
             Ok(response) => return response,
             Err(request) => request,
         };
@@ -157,23 +141,23 @@ impl Router {
         }
         match &self.gateway {
             Some(gateway) if path.starts_with("/v3/") => gateway.route(request).await,
-            _ => plain::route(&self.ports.pages, self.surface, request).await,
+            _ => plain::route(&self.pages, self.surface, request).await,
         }
     }
 }
 
 impl Application for Router {
-    type Method = unary::Method;
+    type Method = methods::Method;
 
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         if self.surface != Surface::Metrics
-            && !self.ports.status.progress().is_ready()
-            && request.uri().path() != INSPECT
-            && !request.uri().path().starts_with("/oxetcdpb.Usage/")
+            && !self.member.progress().is_ready()
+            && !methods::Method::find(request.uri().path())
+                .is_some_and(|it| it.has(Flag::BeforeReady))
         {
             tokio::select! {
-                () = self.ports.status.progress().wait_ready() => {}
-                () = self.ports.status.progress().wait_stopping() => {}
+                () = self.member.progress().wait_ready() => {}
+                () = self.member.progress().wait_stopping() => {}
             }
         }
         let kind = request.headers().get(http::header::CONTENT_TYPE);
@@ -186,25 +170,28 @@ impl Application for Router {
                 self.grpc.call(request.map(Body::new), &self.connection).await
             }
             Surface::Grpc => not_grpc(kind),
-            Surface::Metrics => plain::route(&self.ports.pages, self.surface, request).await,
+            Surface::Metrics => plain::route(&self.pages, self.surface, request).await,
             Surface::Client | Surface::Http => self.http(request).await,
         }
     }
 
-    fn method(&self, head: &Parts) -> Option<unary::Method> {
-        unary::method(self, head)
+    fn method(&self, head: &Parts) -> Option<methods::Method> {
+        let serves_grpc = matches!(self.surface, Surface::Client | Surface::Grpc);
+        fast_path::method(head).filter(|_| serves_grpc && self.member.progress().is_ready())
     }
 
     fn streams_requests(&self, path: &str) -> bool {
-        go_text::protojson::method(path).is_some_and(|method| method.client_streams)
+        methods::Method::find(path).is_some_and(|method| method.kind() == Kind::BidiStream)
     }
 
     fn receive_max(&self) -> usize {
-        self.grpc.receive_max()
+        self.member.limits().grpc_bytes_max
     }
 
-    fn answer(&self, method: unary::Method, call: Call) -> Next {
-        unary::answer(self, method, call)
+    fn serve_unary(&self, method: methods::Method, call: UnaryCall) -> Work {
+        let starts_at_once = fast_path::starts_at_once(method, &call);
+        let serving = fast_path::serve(self.grpc.clone(), self.connection.clone(), method, call);
+        Work { future: Box::pin(tokio::task::unconstrained(serving)), starts_at_once }
     }
 
     fn hold_message(&self, bytes: usize) -> Option<Held> {
@@ -232,8 +219,8 @@ impl Application for Router {
     }
 
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {
-        let ports = self.ports.clone();
-        async move { ports.status.progress().wait_stopping().await }
+        let member = self.member.clone();
+        async move { member.progress().wait_stopping().await }
     }
 }
 

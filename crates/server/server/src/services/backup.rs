@@ -1,93 +1,64 @@
 //! The continuous backup of this member: its status, and full backups on demand. etcd has no such service.
 
-use std::sync::{Arc, OnceLock};
-
 use api::{
-    error::Error,
+    error::{Code, Error},
     oxetcdpb::{
         BackupProblem, BackupStatusRequest, BackupStatusResponse, BackupTimeline, MakeBaseRequest,
-        MakeBaseResponse, backup_server::Backup, backup_status_response::Doing,
+        MakeBaseResponse, backup_status_response::Doing,
     },
 };
 use backup::{names::History, shipper};
-use member_runtime::{
-    auth::{Authenticator, Caller},
-    backup::view,
-    common::{Failure, clock::unix_ms},
-    handle::Handle,
-    status::MemberStatus,
-};
-use tonic::{Request, Response, Status};
+use member_runtime::{auth::Caller, backup::view, common::clock::unix_ms, handle::Handle};
 
-/// Serves `Backup`.
-#[derive(Clone)]
-pub(crate) struct BackupService {
-    status: Arc<MemberStatus>,
-    auth: Arc<Authenticator>,
-    backup: Arc<OnceLock<view::Backup>>,
-}
-
-impl From<&Handle> for BackupService {
-    fn from(handle: &Handle) -> BackupService {
-        BackupService {
-            status: handle.status().clone(),
-            auth: handle.auth().clone(),
-            backup: handle.backup_slot().clone(),
-        }
-    }
-}
+use super::{Result, failure};
 
 /// The answer of a member without a backup.
 const NO_BACKUP: &str =
     "oxetcd: continuous backup is not enabled on this member; start it with --backup-url";
 
-#[tonic::async_trait]
-impl Backup for BackupService {
-    async fn status(
-        &self,
-        request: Request<BackupStatusRequest>,
-    ) -> Result<Response<BackupStatusResponse>, Status> {
-        self.auth.require_admin(&Caller::split(request).0).await?;
-        let backup = self.running()?;
-        Ok(Response::new(BackupStatusResponse {
-            header: Some(self.status.header(0)),
-            leader: self.status.progress().leader().0,
-            ..status(backup.place(), backup.status())
-        }))
-    }
-
-    async fn make_base(
-        &self,
-        request: Request<MakeBaseRequest>,
-    ) -> Result<Response<MakeBaseResponse>, Status> {
-        let (caller, request) = Caller::split(request);
-        self.auth.require_admin(&caller).await?;
-        let backup = self.running()?;
-        if self.status.progress().leader() != self.status.member() {
-            return Err(Failure::from(Error::NotLeader).into());
-        }
-        let asked_ms = unix_ms().saturating_add_signed(-backup.status().clock_ahead_ms);
-        if request.allow_unencrypted {
-            backup.allow_unencrypted();
-        }
-        backup.make_base(request.accept_timeline);
-        Ok(Response::new(MakeBaseResponse { header: Some(self.status.header(0)), asked_ms }))
-    }
+pub(crate) async fn status(
+    member: &Handle,
+    caller: &Caller,
+    _: BackupStatusRequest,
+) -> Result<BackupStatusResponse> {
+    member.auth().require_admin(caller).await?;
+    let backup = running(member)?;
+    Ok(BackupStatusResponse {
+        header: Some(member.status().header(0)),
+        leader: member.status().progress().leader().0,
+        ..to_proto(backup.place(), backup.status())
+    })
 }
 
-impl BackupService {
-    /// Returns the status of the backup and its restorable periods, without checking a permission.
-    pub(crate) fn describe(&self) -> Option<(BackupStatusResponse, Vec<(u64, u64)>)> {
-        let backup = self.backup.get()?;
-        let mut current = backup.status();
-        let periods = std::mem::take(&mut current.periods);
-        Some((status(backup.place(), current), periods))
+pub(crate) async fn make_base(
+    member: &Handle,
+    caller: &Caller,
+    request: MakeBaseRequest,
+) -> Result<MakeBaseResponse> {
+    member.auth().require_admin(caller).await?;
+    let backup = running(member)?;
+    if member.status().progress().leader() != member.status().member() {
+        return Err(Error::NotLeader.into());
     }
+    let asked_ms = unix_ms().saturating_add_signed(-backup.status().clock_ahead_ms);
+    if request.allow_unencrypted {
+        backup.allow_unencrypted();
+    }
+    backup.make_base(request.accept_timeline);
+    Ok(MakeBaseResponse { header: Some(member.status().header(0)), asked_ms })
+}
 
-    /// The backup of this member, if it has one.
-    fn running(&self) -> Result<&view::Backup, Status> {
-        self.backup.get().ok_or_else(|| Status::failed_precondition(NO_BACKUP))
-    }
+/// Returns the status of the backup and its restorable periods, without checking a permission.
+pub(crate) fn describe(member: &Handle) -> Option<(BackupStatusResponse, Vec<(u64, u64)>)> {
+    let backup = member.backup_slot().get()?;
+    let mut current = backup.status();
+    let periods = std::mem::take(&mut current.periods);
+    Some((to_proto(backup.place(), current), periods))
+}
+
+/// The backup of this member, if it has one.
+fn running(member: &Handle) -> Result<&view::Backup> {
+    member.backup_slot().get().ok_or_else(|| failure(Code::FailedPrecondition, NO_BACKUP))
 }
 
 /// The problems of a backup, as clients receive them.
@@ -100,7 +71,7 @@ pub(super) fn problems(status: &shipper::Status) -> Vec<BackupProblem> {
     problems.collect()
 }
 
-fn status(place: &str, status: shipper::Status) -> BackupStatusResponse {
+fn to_proto(place: &str, status: shipper::Status) -> BackupStatusResponse {
     let doing = match status.doing {
         shipper::Doing::Starting => Doing::Starting,
         shipper::Doing::Following => Doing::Following,

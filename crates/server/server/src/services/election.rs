@@ -1,138 +1,139 @@
 //! Election: one leader of a name at a time, with a value that it proclaims (`docs/internals/spec/grpc.md`,
 //! section 10).
 
-use std::pin::Pin;
-
 use api::{
-    etcdserverpb::{ResponseHeader, TxnRequest, response_op::Response as Answer},
+    error::Code,
+    etcdserverpb::{ResponseHeader, TxnRequest, response_op::Response as OpResponse},
     kv::RawKeyValue,
     mvccpb::event::EventType,
     range::{KeyRange, prefix_end},
     v3electionpb::{
         CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse,
         ProclaimRequest, ProclaimResponse, ResignRequest, ResignResponse,
-        election_server::Election,
     },
 };
 use bytes::Bytes;
-use futures_core::Stream;
+use member_runtime::{auth::Caller, common::Failure, handle::Handle};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
 
-use super::session::{
-    Contender, Session, Sessions, created_at, first, first_created, get, prefix_of, put_op,
-    range_op, release, session_key,
+use super::{
+    Messages, Result, failure,
+    session::{
+        Contender, Session, created_at, first, first_created, get, prefix_of, put_op, range_op,
+        release, session_key,
+    },
 };
 
 /// Leaders that may wait for a client that observes.
 const OBSERVED_MAX: usize = 16;
 
-type Leaders = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
-
-#[tonic::async_trait]
-impl Election for Sessions {
-    type ObserveStream = Leaders;
-
-    async fn campaign(
-        &self,
-        request: Request<CampaignRequest>,
-    ) -> Result<Response<CampaignResponse>, Status> {
-        let (session, CampaignRequest { name, lease, value }) = Session::split(self, request);
-        let lease = session.lease(lease).await?;
-        let prefix = prefix_of(&name);
-        let key = session_key(&prefix, lease);
-        let answer = session
-            .txn(TxnRequest {
-                compare: vec![created_at(&key, 0)],
-                success: vec![put_op(&key, value.clone(), lease)],
-                failure: vec![range_op(get(&key))],
-            })
-            .await?;
-        let header = answer.header;
-        let mut rev = header.map_or(0, |header| header.revision);
-        let own = match answer.responses.first().and_then(|op| op.response.as_ref()) {
-            Some(Answer::ResponseRange(range)) => first(range),
-            _ => None,
-        };
-        if let Some(own) = &own {
-            rev = own.create_revision;
-        }
-        let contender = Contender::new(&session, prefix, &key, rev);
-        if own.is_some_and(|own| own.value != value) {
-            proclaim(&session, &key, rev, value, lease).await?;
-        }
-        contender.wait().await?.ok_or_else(not_leader)?;
-        let leader = Some(LeaderKey { name, key, rev, lease });
-        Ok(Response::new(CampaignResponse { header, leader }))
+pub(crate) async fn campaign(
+    member: &Handle,
+    caller: &Caller,
+    request: CampaignRequest,
+) -> Result<CampaignResponse> {
+    let session = Session::new(member, caller);
+    let CampaignRequest { name, lease, value } = request;
+    let lease = session.lease(lease).await?;
+    let prefix = prefix_of(&name);
+    let key = session_key(&prefix, lease);
+    let answer = session
+        .txn(TxnRequest {
+            compare: vec![created_at(&key, 0)],
+            success: vec![put_op(&key, value.clone(), lease)],
+            failure: vec![range_op(get(&key))],
+        })
+        .await?;
+    let header = answer.header;
+    let mut rev = header.map_or(0, |header| header.revision);
+    let own = match answer.responses.first().and_then(|op| op.response.as_ref()) {
+        Some(OpResponse::ResponseRange(range)) => first(range),
+        _ => None,
+    };
+    if let Some(own) = &own {
+        rev = own.create_revision;
     }
-
-    async fn proclaim(
-        &self,
-        request: Request<ProclaimRequest>,
-    ) -> Result<Response<ProclaimResponse>, Status> {
-        let (session, request) = Session::split(self, request);
-        let leader = request.leader.ok_or_else(missing_leader)?;
-        let lease = session.lease(leader.lease).await?;
-        let header = proclaim(&session, &leader.key, leader.rev, request.value, lease).await?;
-        Ok(Response::new(ProclaimResponse { header }))
+    let contender = Contender::new(&session, prefix, &key, rev);
+    if own.is_some_and(|own| own.value != value) {
+        set_value(&session, &key, rev, value, lease).await?;
     }
-
-    async fn leader(
-        &self,
-        request: Request<LeaderRequest>,
-    ) -> Result<Response<LeaderResponse>, Status> {
-        let (session, request) = Session::split(self, request);
-        let answer = session.range(first_created(&prefix_of(&request.name))).await?;
-        let Some(kv) = answer.kvs.into_iter().next() else {
-            return Err(Status::unknown("election: no leader"));
-        };
-        Ok(Response::new(LeaderResponse { header: answer.header, kv: Some(kv) }))
-    }
-
-    async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Leaders>, Status> {
-        let (session, request) = Session::split(self, request);
-        let (leaders, stream) = mpsc::channel(OBSERVED_MAX);
-        let observer =
-            Observer { session, ports: self.clone(), prefix: prefix_of(&request.name), leaders };
-        executor::spawn(async move {
-            let client_gone = observer.leaders.clone();
-            tokio::select! {
-                () = client_gone.closed() => {}
-                // The stream ends without a word when leaders cannot be followed, as in etcd.
-                _ended = observer.run() => {}
-            }
-        });
-        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
-    }
-
-    async fn resign(
-        &self,
-        request: Request<ResignRequest>,
-    ) -> Result<Response<ResignResponse>, Status> {
-        let (session, request) = Session::split(self, request);
-        let leader = request.leader.ok_or_else(missing_leader)?;
-        let answer = session.txn(release(&leader.key, leader.rev)).await?;
-        Ok(Response::new(ResignResponse { header: answer.header }))
-    }
+    contender.wait().await?.ok_or_else(not_leader)?;
+    let leader = Some(LeaderKey { name, key, rev, lease });
+    Ok(CampaignResponse { header, leader })
 }
 
-fn not_leader() -> Status {
-    Status::unknown("election: not leader")
+pub(crate) async fn proclaim(
+    member: &Handle,
+    caller: &Caller,
+    request: ProclaimRequest,
+) -> Result<ProclaimResponse> {
+    let session = Session::new(member, caller);
+    let leader = request.leader.ok_or_else(missing_leader)?;
+    let lease = session.lease(leader.lease).await?;
+    let header = set_value(&session, &leader.key, leader.rev, request.value, lease).await?;
+    Ok(ProclaimResponse { header })
 }
 
-fn missing_leader() -> Status {
-    Status::unknown("\"leader\" field must be provided")
+pub(crate) async fn leader(
+    member: &Handle,
+    caller: &Caller,
+    request: LeaderRequest,
+) -> Result<LeaderResponse> {
+    let session = Session::new(member, caller);
+    let answer = session.range(first_created(&prefix_of(&request.name))).await?;
+    let Some(kv) = answer.kvs.into_iter().next() else {
+        return Err(failure(Code::Unknown, "election: no leader"));
+    };
+    Ok(LeaderResponse { header: answer.header, kv: Some(kv) })
+}
+
+pub(crate) async fn observe(
+    member: &Handle,
+    caller: &Caller,
+    request: LeaderRequest,
+) -> Result<Messages<LeaderResponse>> {
+    let session = Session::new(member, caller);
+    let (leaders, stream) = mpsc::channel(OBSERVED_MAX);
+    let observer = Observer { session, prefix: prefix_of(&request.name), leaders };
+    executor::spawn(async move {
+        let client_gone = observer.leaders.clone();
+        tokio::select! {
+            () = client_gone.closed() => {}
+            // The stream ends without a word when leaders cannot be followed, as in etcd.
+            _ended = observer.run() => {}
+        }
+    });
+    Ok(Box::pin(ReceiverStream::new(stream)))
+}
+
+pub(crate) async fn resign(
+    member: &Handle,
+    caller: &Caller,
+    request: ResignRequest,
+) -> Result<ResignResponse> {
+    let session = Session::new(member, caller);
+    let leader = request.leader.ok_or_else(missing_leader)?;
+    let answer = session.txn(release(&leader.key, leader.rev)).await?;
+    Ok(ResignResponse { header: answer.header })
+}
+
+fn not_leader() -> Failure {
+    failure(Code::Unknown, "election: not leader")
+}
+
+fn missing_leader() -> Failure {
+    failure(Code::Unknown, "\"leader\" field must be provided")
 }
 
 /// Sets the value of a leader, if it still is the one of this revision.
-async fn proclaim(
+async fn set_value(
     session: &Session,
     key: &Bytes,
     rev: i64,
     value: Bytes,
     lease: i64,
-) -> Result<Option<ResponseHeader>, Status> {
+) -> Result<Option<ResponseHeader>> {
     let txn = TxnRequest {
         compare: vec![created_at(key, rev)],
         success: vec![put_op(key, value, lease)],
@@ -148,22 +149,12 @@ async fn proclaim(
 /// Follows the leaders of a name: who leads now, each value it proclaims, and who leads after it.
 struct Observer {
     session: Session,
-    ports: Sessions,
     prefix: Bytes,
-    leaders: mpsc::Sender<Result<LeaderResponse, Status>>,
-}
-
-/// Leaders are not followed any further.
-struct Ended;
-
-impl From<Status> for Ended {
-    fn from(_told_to_nobody: Status) -> Ended {
-        Ended
-    }
+    leaders: mpsc::Sender<Result<LeaderResponse>>,
 }
 
 impl Observer {
-    async fn run(&self) -> Result<(), Ended> {
+    async fn run(&self) -> Result<()> {
         loop {
             let answer = self.session.range(first_created(&self.prefix)).await?;
             let revision = answer.header.map_or(0, |header| header.revision);
@@ -178,7 +169,7 @@ impl Observer {
     }
 
     /// The first key that is put below the prefix.
-    async fn next_candidate(&self, from: i64) -> Result<(i64, RawKeyValue), Ended> {
+    async fn next_candidate(&self, from: i64) -> Result<(i64, RawKeyValue)> {
         let range = KeyRange::new(self.prefix.clone(), prefix_end(&self.prefix));
         let mut watch = self.session.watch(range, from).await?;
         loop {
@@ -192,7 +183,7 @@ impl Observer {
     }
 
     /// Sends what a leader proclaims until its key is gone.
-    async fn follow(&self, key: Bytes, from: i64) -> Result<(), Ended> {
+    async fn follow(&self, key: Bytes, from: i64) -> Result<()> {
         let mut watch = self.session.watch(KeyRange::Single(key), from).await?;
         loop {
             let (revision, events) = watch.next().await?;
@@ -207,9 +198,12 @@ impl Observer {
         }
     }
 
-    async fn send(&self, revision: i64, kv: RawKeyValue) -> Result<(), Ended> {
-        let header = Some(self.ports.status.header(revision));
+    async fn send(&self, revision: i64, kv: RawKeyValue) -> Result<()> {
+        let header = Some(self.session.member.status().header(revision));
         let leader = LeaderResponse { header, kv: Some(kv) };
-        self.leaders.send(Ok(leader)).await.map_err(|_| Ended)
+        self.leaders
+            .send(Ok(leader))
+            .await
+            .map_err(|_| failure(Code::Canceled, "the client has disconnected"))
     }
 }

@@ -1,61 +1,41 @@
-//! The standard gRPC health service: the empty service name is SERVING once clients are served.
+//! The standard gRPC health service. The empty service name is SERVING once clients are served.
 
-use std::{pin::Pin, sync::Arc};
-
-use api::health::{
-    HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus,
-    health_server::Health as HealthService,
+use api::{
+    error::Code,
+    health::{HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus},
 };
-use futures_core::Stream;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use futures_util::{StreamExt as _, stream};
+use member_runtime::{auth::Caller, handle::Handle};
 
-use member_runtime::status::MemberStatus;
+use super::{Messages, Result, failure};
 
-/// Answers health checks of one member.
-#[derive(Clone)]
-pub(crate) struct Health(pub(crate) Arc<MemberStatus>);
-
-type Statuses = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
-
-fn answer(status: ServingStatus) -> HealthCheckResponse {
-    HealthCheckResponse { status: status as i32 }
+fn response(status: ServingStatus) -> Result<HealthCheckResponse> {
+    Ok(HealthCheckResponse { status: status as i32 })
 }
 
-#[tonic::async_trait]
-impl HealthService for Health {
-    type WatchStream = Statuses;
-
-    async fn check(
-        &self,
-        request: Request<HealthCheckRequest>,
-    ) -> Result<Response<HealthCheckResponse>, Status> {
-        if request.into_inner().service.is_empty() {
-            return Ok(Response::new(answer(ServingStatus::Serving)));
-        }
-        Err(Status::not_found("unknown service"))
+pub(crate) async fn check(
+    _: &Handle,
+    _: &Caller,
+    request: HealthCheckRequest,
+) -> Result<HealthCheckResponse> {
+    if !request.service.is_empty() {
+        return Err(failure(Code::NotFound, "unknown service"));
     }
+    response(ServingStatus::Serving)
+}
 
-    /// Sends the present status, and the end of serving when the member stops.
-    async fn watch(
-        &self,
-        request: Request<HealthCheckRequest>,
-    ) -> Result<Response<Statuses>, Status> {
-        let known = request.into_inner().service.is_empty();
-        let (sender, stream) = tokio::sync::mpsc::channel(2);
-        let status = self.0.clone();
-        let first = if known { ServingStatus::Serving } else { ServingStatus::ServiceUnknown };
-        executor::spawn(async move {
-            if sender.send(Ok(answer(first))).await.is_err() {
-                return;
-            }
-            tokio::select! {
-                () = status.progress().wait_stopping() => {
-                    let _gone = sender.send(Ok(answer(ServingStatus::NotServing))).await;
-                }
-                () = sender.closed() => {}
-            }
-        });
-        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
-    }
+/// Sends the current status, and NOT_SERVING when the member stops.
+pub(crate) async fn watch(
+    member: &Handle,
+    _: &Caller,
+    request: HealthCheckRequest,
+) -> Result<Messages<HealthCheckResponse>> {
+    let is_known = request.service.is_empty();
+    let first = if is_known { ServingStatus::Serving } else { ServingStatus::ServiceUnknown };
+    let status = member.status().clone();
+    let last = async move {
+        status.progress().wait_stopping().await;
+        response(ServingStatus::NotServing)
+    };
+    Ok(stream::iter([response(first)]).chain(stream::once(last)).boxed())
 }

@@ -13,73 +13,51 @@ use api::{
         InternalRaftRequest, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
         LeaseKeepAliveResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
         LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
-        ResponseHeader, lease_server::Lease,
+        ResponseHeader,
     },
     ids::LeaseId,
 };
 use apply::Response as Applied;
-use futures_core::Stream;
-use member_runtime::telemetry::trace::Span;
-use tokio::time::{Sleep, sleep};
-use tonic::{Request, Response, Status, Streaming};
-
+use futures_util::{Stream, future::BoxFuture};
 use member_runtime::{
-    admission::{Proposer, checks::Admission},
-    auth::{Authenticator, Caller},
-    common::Failure,
+    auth::Caller,
     handle::Handle,
     operations::leases::{self, Leases, Queue, Renewed},
-    status::MemberStatus,
-    telemetry::Observers,
+    telemetry::trace::{self, Span},
 };
+use tokio::time::{Sleep, sleep};
 
-/// Serves `Lease`.
-#[derive(Clone)]
-pub(crate) struct LeaseService {
-    status: Arc<MemberStatus>,
-    admission: Arc<Admission>,
-    auth: Arc<Authenticator>,
-    leases: Leases,
-    observers: Arc<Observers>,
-    proposer: Arc<Proposer>,
-}
-
-impl From<&Handle> for LeaseService {
-    fn from(handle: &Handle) -> LeaseService {
-        LeaseService {
-            status: handle.status().clone(),
-            admission: handle.admission().clone(),
-            auth: handle.auth().clone(),
-            leases: Leases::from(handle),
-            observers: handle.observers().clone(),
-            proposer: handle.proposer().clone(),
-        }
-    }
-}
+use super::{Messages, Result};
 
 /// Pause between two looks at leases whose end is on its way.
 const UNDECIDED_PAUSE: Duration = Duration::from_millis(200);
 
 /// The results for the first of the leases to renew, and the header for answers.
-type Renewal = Result<(ResponseHeader, Vec<Renewed>), Failure>;
+type Renewal = Result<(ResponseHeader, Vec<Renewed>)>;
 
 /// The answers of one stream of renewals, in the order of its requests. These are taken as they come:
 /// while some wait for their renewal, the others gather. There is no task but the connection's.
 ///
 /// A lease whose end is on its way holds up no other: its answer comes when that is decided.
 pub(crate) struct KeepAlives {
-    ports: Arc<LeaseService>,
-    caller: Arc<Caller>,
+    client: Arc<Client>,
     span: Option<Span>,
-    requests: Streaming<LeaseKeepAliveRequest>,
+    requests: Messages<LeaseKeepAliveRequest>,
     /// The end of the requests, if they have ended: `Err` for a failure.
-    end: Option<Result<(), Status>>,
+    end: Option<Result<()>>,
     queue: Queue,
     /// Until when leases whose end is on its way are left alone.
     pause: Option<Pin<Box<Sleep>>>,
-    renewing: Option<Pin<Box<dyn Future<Output = Renewal> + Send>>>,
-    stopping: Pin<Box<dyn Future<Output = ()> + Send>>,
+    renewing: Option<BoxFuture<'static, Renewal>>,
+    stopping: BoxFuture<'static, ()>,
     ended: bool,
+}
+
+/// The state that a stream shares with its renewals.
+struct Client {
+    member: Handle,
+    leases: Leases,
+    caller: Caller,
 }
 
 impl KeepAlives {
@@ -92,10 +70,10 @@ impl KeepAlives {
             Poll::Pending => return false,
             Poll::Ready(Some(Ok(request))) => self.queue.push(LeaseId(request.id)),
             Poll::Ready(None) => self.end = Some(Ok(())),
-            Poll::Ready(Some(Err(status))) => {
-                let failures = &self.ports.observers.metrics().requests.stream_failures;
+            Poll::Ready(Some(Err(failure))) => {
+                let failures = &self.client.member.observers().metrics().requests.stream_failures;
                 failures.with_label_values(&["receive", "lease-keepalive"]).inc();
-                self.end = Some(Err(status));
+                self.end = Some(Err(failure));
             }
         }
         true
@@ -116,21 +94,20 @@ impl KeepAlives {
         }
         // With a span each renewal has one of its own.
         if self.span.is_none() {
-            let header = self.ports.status.header(0);
-            if let Some(renewed) = leases::renew_at_once(&self.ports.leases, &ids) {
+            let header = self.client.member.status().header(0);
+            if let Some(renewed) = leases::renew_at_once(&self.client.leases, &ids) {
                 self.queue.settle(header, &renewed);
                 return true;
             }
         }
-        let renewal = keep_alive(self.ports.clone(), self.caller.clone(), ids);
-        self.renewing =
-            Some(Box::pin(member_runtime::telemetry::trace::within(self.span.clone(), renewal)));
+        let renewal = renew(self.client.clone(), ids);
+        self.renewing = Some(Box::pin(trace::within(self.span.clone(), renewal)));
         true
     }
 }
 
 impl Stream for KeepAlives {
-    type Item = Result<LeaseKeepAliveResponse, Status>;
+    type Item = Result<LeaseKeepAliveResponse>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
@@ -151,7 +128,7 @@ impl Stream for KeepAlives {
                     Ok((header, renewed)) => this.queue.settle(header, &renewed),
                     Err(failure) => {
                         this.ended = true;
-                        return Poll::Ready(Some(Err(failure.into())));
+                        return Poll::Ready(Some(Err(failure)));
                     }
                 }
                 continue;
@@ -160,132 +137,113 @@ impl Stream for KeepAlives {
             if !this.queue.has_waiting() {
                 this.take_request(cx);
             }
-            if this.ports.status.progress().stopping() {
+            if this.client.member.status().progress().stopping() {
                 this.ended = true;
             } else if !this.begin(cx) {
                 if this.queue.has_undecided() || this.end.is_none() {
                     ready!(this.stopping.as_mut().poll(cx));
                 }
                 this.ended = true;
-                if let Some(Err(status)) = this.end.take() {
-                    return Poll::Ready(Some(Err(status)));
+                if let Some(Err(failure)) = this.end.take() {
+                    return Poll::Ready(Some(Err(failure)));
                 }
             }
         }
     }
 }
 
-#[tonic::async_trait]
-impl Lease for LeaseService {
-    type LeaseKeepAliveStream = KeepAlives;
-
-    async fn lease_grant(
-        &self,
-        request: Request<LeaseGrantRequest>,
-    ) -> Result<Response<LeaseGrantResponse>, Status> {
-        let (caller, mut request) = Caller::split(request);
-        while request.id == 0 {
-            // A positive id: the sign bit is cleared.
-            request.id = (self.proposer.next_id() & (u64::MAX >> 1)) as i64;
+pub(crate) async fn grant(
+    member: &Handle,
+    caller: &Caller,
+    mut request: LeaseGrantRequest,
+) -> Result<LeaseGrantResponse> {
+    while request.id == 0 {
+        // A positive id: the sign bit is cleared.
+        request.id = (member.proposer().next_id() & (u64::MAX >> 1)) as i64;
+    }
+    let span = trace::child("lease_grant", || trace::grant(&request));
+    let lease_grant = Some(request);
+    let request = InternalRaftRequest { lease_grant, ..Default::default() };
+    match trace::within(span, member.admission().propose(caller, request)).await? {
+        Applied::LeaseGrant(mut response) => {
+            member.status().complete_header(&mut response.header);
+            Ok(response)
         }
-        let span = member_runtime::telemetry::trace::child("lease_grant", || {
-            member_runtime::telemetry::trace::grant(&request)
-        });
-        let lease_grant = Some(request);
-        let request = InternalRaftRequest { lease_grant, ..Default::default() };
-        match member_runtime::telemetry::trace::within(
-            span,
-            self.admission.propose(&caller, request),
-        )
-        .await?
-        {
-            Applied::LeaseGrant(mut response) => {
-                self.status.complete_header(&mut response.header);
-                Ok(Response::new(response))
-            }
-            other => unreachable!("a grant was answered by {other:?}"),
-        }
-    }
-
-    async fn lease_revoke(
-        &self,
-        request: Request<LeaseRevokeRequest>,
-    ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let (caller, request) = Caller::split(request);
-        let span = member_runtime::telemetry::trace::child("lease_revoke", || {
-            member_runtime::telemetry::trace::id_only(request.id)
-        });
-        let lease_revoke = Some(request);
-        let request = InternalRaftRequest { lease_revoke, ..Default::default() };
-        match member_runtime::telemetry::trace::within(
-            span,
-            self.admission.propose(&caller, request),
-        )
-        .await?
-        {
-            Applied::LeaseRevoke(mut response) => {
-                self.status.complete_header(&mut response.header);
-                Ok(Response::new(response))
-            }
-            other => unreachable!("a revoke was answered by {other:?}"),
-        }
-    }
-
-    async fn lease_keep_alive(
-        &self,
-        request: Request<Streaming<LeaseKeepAliveRequest>>,
-    ) -> Result<Response<KeepAlives>, Status> {
-        let (caller, requests) = Caller::split(request);
-        let status = self.status.clone();
-        let stopping = Box::pin(async move { status.progress().wait_stopping().await });
-        Ok(Response::new(KeepAlives {
-            ports: Arc::new(self.clone()),
-            caller: Arc::new(caller),
-            span: member_runtime::telemetry::trace::current(),
-            requests,
-            end: None,
-            queue: Queue::default(),
-            pause: None,
-            renewing: None,
-            stopping,
-            ended: false,
-        }))
-    }
-
-    async fn lease_time_to_live(
-        &self,
-        request: Request<LeaseTimeToLiveRequest>,
-    ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let (caller, request) = Caller::split(request);
-        let seen = self.auth.may_see_lease(&caller, &request).await?;
-        let mut response = leases::time_to_live(&self.leases, request).await?;
-        self.auth.still_seen(seen)?;
-        response.header = Some(self.status.header(0));
-        Ok(Response::new(response))
-    }
-
-    async fn lease_leases(
-        &self,
-        request: Request<LeaseLeasesRequest>,
-    ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let (caller, _) = Caller::split(request);
-        let ids = self.status.shared().lessor().lock().leases();
-        self.auth.may_list_leases(&caller, &ids).await?;
-        let leases = ids.into_iter().map(|id| LeaseStatus { id: id.0 }).collect();
-        Ok(Response::new(LeaseLeasesResponse { header: Some(self.status.header(0)), leases }))
+        other => unreachable!("a grant resulted in {other:?}"),
     }
 }
 
+pub(crate) async fn revoke(
+    member: &Handle,
+    caller: &Caller,
+    request: LeaseRevokeRequest,
+) -> Result<LeaseRevokeResponse> {
+    let span = trace::child("lease_revoke", || trace::id_only(request.id));
+    let lease_revoke = Some(request);
+    let request = InternalRaftRequest { lease_revoke, ..Default::default() };
+    match trace::within(span, member.admission().propose(caller, request)).await? {
+        Applied::LeaseRevoke(mut response) => {
+            member.status().complete_header(&mut response.header);
+            Ok(response)
+        }
+        other => unreachable!("a revoke resulted in {other:?}"),
+    }
+}
+
+pub(crate) async fn keep_alive(
+    member: &Handle,
+    caller: &Caller,
+    requests: Messages<LeaseKeepAliveRequest>,
+) -> Result<KeepAlives> {
+    let status = member.status().clone();
+    let stopping = Box::pin(async move { status.progress().wait_stopping().await });
+    Ok(KeepAlives {
+        client: Arc::new(Client {
+            member: member.clone(),
+            leases: member.into(),
+            caller: caller.clone(),
+        }),
+        span: trace::current(),
+        requests,
+        end: None,
+        queue: Queue::default(),
+        pause: None,
+        renewing: None,
+        stopping,
+        ended: false,
+    })
+}
+
+pub(crate) async fn time_to_live(
+    member: &Handle,
+    caller: &Caller,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse> {
+    let seen = member.auth().may_see_lease(caller, &request).await?;
+    let mut response = leases::time_to_live(&member.into(), request).await?;
+    member.auth().still_seen(seen)?;
+    response.header = Some(member.status().header(0));
+    Ok(response)
+}
+
+pub(crate) async fn list(
+    member: &Handle,
+    caller: &Caller,
+    _: LeaseLeasesRequest,
+) -> Result<LeaseLeasesResponse> {
+    let ids = member.status().shared().lessor().lock().leases();
+    member.auth().may_list_leases(caller, &ids).await?;
+    let leases = ids.into_iter().map(|id| LeaseStatus { id: id.0 }).collect();
+    Ok(LeaseLeasesResponse { header: Some(member.status().header(0)), leases })
+}
+
 /// Renews leases, some of the first ones at least. The header is taken before the renewals, as in etcd.
-async fn keep_alive(ports: Arc<LeaseService>, caller: Arc<Caller>, ids: Vec<LeaseId>) -> Renewal {
-    let header = ports.status.header(0);
-    let begin = |id: &LeaseId| {
-        member_runtime::telemetry::trace::child("lease_renew", || {
-            member_runtime::telemetry::trace::id_only(id.0)
-        })
-    };
+async fn renew(client: Arc<Client>, ids: Vec<LeaseId>) -> Renewal {
+    let Client { member, leases, caller } = &*client;
+    let header = member.status().header(0);
+    let begin = |id: &LeaseId| trace::child("lease_renew", || trace::id_only(id.0));
     let _spans: Vec<Span> = ids.iter().map_while(begin).collect();
-    let who = ports.auth.identify(&caller).await?;
-    let permit = |id| ports.auth.may_renew(who.as_ref(), id);
-    Ok((header, leases::renew(&ports.leases, &ids, permit).await?))
+    let who = member.auth().identify(caller).await?;
+    let permit = |id| member.auth().may_renew(who.as_ref(), id);
+    Ok((header, leases::renew(leases, &ids, permit).await?))
 }

@@ -1,28 +1,47 @@
-//! The gRPC services, one file each: validate, call its ports, fill the header.
+//! The gRPC services, with one module for each service and one function for each method.
+//!
+//! The table in `http/grpc/methods.rs` maps paths to these functions. A function validates its request,
+//! calls the member and fills in the response header. It fails with a [`Failure`], which the dispatcher
+//! converts to a gRPC status.
 
-mod auth;
-mod backup;
-mod cluster;
-mod election;
-mod health;
-mod kv;
-mod lease;
-mod lock;
-mod maintenance;
-mod operations;
+pub(crate) mod auth;
+pub(crate) mod backup;
+pub(crate) mod cluster;
+pub(crate) mod election;
+pub(crate) mod health;
+pub(crate) mod kv;
+pub(crate) mod lease;
+pub(crate) mod lock;
+pub(crate) mod maintenance;
+pub(crate) mod operations;
 mod session;
 mod snapshot;
-mod usage;
+pub(crate) mod usage;
 pub(crate) mod watch;
 
-pub(crate) use auth::AuthService;
-pub(crate) use backup::BackupService;
-pub(crate) use cluster::ClusterService;
-pub(crate) use health::Health;
-pub(crate) use kv::{Carried, KvService, Pieces, Reply};
-pub(crate) use lease::LeaseService;
-pub(crate) use maintenance::MaintenanceService;
-pub(crate) use operations::OperationsService;
-pub(crate) use session::Sessions;
-pub(crate) use usage::UsageService;
-pub(crate) use watch::WatchService;
+use std::borrow::Cow;
+
+use api::error::Code;
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use member_runtime::common::Failure;
+
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
+
+/// A stream of requests or responses. It must not be polled after an error.
+pub(crate) type Messages<M> = BoxStream<'static, Result<M>>;
+
+/// An item of a response stream whose messages may be too large to be held in memory.
+pub(crate) enum Part<M> {
+    Whole(M),
+    /// A piece of an encoded message. The first one begins with gRPC's prefix.
+    Piece {
+        data: Bytes,
+        is_last: bool,
+    },
+}
+
+/// Returns an error that is not in etcd's table (`api::error::Error`).
+pub(crate) fn failure(code: Code, text: impl Into<Cow<'static, str>>) -> Failure {
+    Failure::new(code, text.into())
+}

@@ -5,114 +5,78 @@
 //! lease; the key that was created first wins. Everybody else waits until the one created just
 //! before its own is gone, so that each release wakes one.
 
+use std::{future::poll_fn, sync::Arc};
+
 use api::{
+    error::{Code, Error},
     etcdserverpb::{
         Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
         RequestOp, ResponseHeader, TxnRequest, TxnResponse,
         compare::{CompareResult, CompareTarget, TargetUnion},
-        lease_server::Lease,
         range_request::{SortOrder, SortTarget},
         request_op::Request as Op,
     },
     kv::KeyValue,
-    mvccpb::event::EventType,
+    mvccpb::{Event, event::EventType},
     range::{KeyRange, prefix_end},
 };
 use bytes::Bytes;
-use http::Extensions;
-use std::sync::Arc;
-use tokio::sync::mpsc;
-use tonic::{Request, Status, metadata::MetadataMap};
+use member_runtime::{auth::Caller, common::Failure, handle::Handle, threads::Item};
 use watch::{
-    delivery::{Delivery, StreamId, WatcherKey},
+    delivery::Delivery,
     large::Pieces,
     watcher::{Start, WatcherSpec},
 };
 
-use super::{KvService, LeaseService, watch::next_stream};
-use member_runtime::{
-    auth::{Authenticator, Caller},
-    common::Inbox,
-    handle::Handle,
-    status::MemberStatus,
-    threads::{Item, Outlet, WatchCommand},
+use super::{
+    Result, failure, kv, lease,
+    watch::{Subscription, large},
 };
-
-/// Serves `Lock` and `Election`.
-#[derive(Clone)]
-pub(crate) struct Sessions {
-    pub(super) status: Arc<MemberStatus>,
-    auth: Arc<Authenticator>,
-    kv: Arc<KvService>,
-    lease: Arc<LeaseService>,
-    watch: Arc<Inbox<WatchCommand>>,
-}
-
-impl From<&Handle> for Sessions {
-    fn from(handle: &Handle) -> Sessions {
-        Sessions {
-            status: handle.status().clone(),
-            auth: handle.auth().clone(),
-            kv: Arc::new(KvService::from(handle)),
-            lease: Arc::new(LeaseService::from(handle)),
-            watch: handle.watch().clone(),
-        }
-    }
-}
 
 /// The life of a session's lease when the client brings none.
 const LEASE_TTL_S: i64 = 60;
 
-/// One request of a client, with what it says of the client.
+/// Makes calls on behalf of one client.
 #[derive(Clone)]
 pub(super) struct Session {
-    services: Sessions,
-    metadata: MetadataMap,
-    extensions: Extensions,
+    pub(super) member: Handle,
+    caller: Caller,
 }
 
 impl Session {
-    /// The session of a request, and what it asks.
-    pub(super) fn split<T>(services: &Sessions, request: Request<T>) -> (Session, T) {
-        let (metadata, extensions, message) = request.into_parts();
-        (Session { services: services.clone(), metadata, extensions }, message)
-    }
-
-    fn request<T>(&self, message: T) -> Request<T> {
-        Request::from_parts(self.metadata.clone(), self.extensions.clone(), message)
+    pub(super) fn new(member: &Handle, caller: &Caller) -> Session {
+        Session { member: member.clone(), caller: caller.clone() }
     }
 
     /// The lease to work under: the client's, or a new one that nobody keeps alive.
-    pub(super) async fn lease(&self, given: i64) -> Result<i64, Status> {
+    pub(super) async fn lease(&self, given: i64) -> Result<i64> {
         if given != 0 {
             return Ok(given);
         }
-        let grant = self.request(LeaseGrantRequest { ttl: LEASE_TTL_S, id: 0 });
-        Ok(self.services.lease.lease_grant(grant).await.map_err(inner)?.into_inner().id)
+        let grant = LeaseGrantRequest { ttl: LEASE_TTL_S, id: 0 };
+        Ok(lease::grant(&self.member, &self.caller, grant).await.map_err(as_unknown)?.id)
     }
 
     /// Runs a transaction.
-    pub(super) async fn txn(&self, txn: TxnRequest) -> Result<TxnResponse, Status> {
-        let reply = self.services.kv.serve_txn(self.request(txn)).await.map_err(inner)?;
-        Ok(reply.whole().await?)
+    pub(super) async fn txn(&self, txn: TxnRequest) -> Result<TxnResponse> {
+        kv::txn(&self.member, &self.caller, txn).await.map_err(as_unknown)?.whole().await
     }
 
     /// Reads keys.
-    pub(super) async fn range(&self, range: RangeRequest) -> Result<RangeResponse, Status> {
-        let reply = self.services.kv.serve_range(self.request(range)).await.map_err(inner)?;
-        Ok(reply.whole().await?)
+    pub(super) async fn range(&self, range: RangeRequest) -> Result<RangeResponse> {
+        kv::range(&self.member, &self.caller, range).await.map_err(as_unknown)?.whole().await
     }
 
     /// Deletes a key; returns the header.
-    pub(super) async fn delete(&self, key: Bytes) -> Result<Option<ResponseHeader>, Status> {
+    pub(super) async fn delete(&self, key: Bytes) -> Result<Option<ResponseHeader>> {
         let delete = DeleteRangeRequest { key, ..Default::default() };
         let deleted =
-            self.services.kv.serve_delete_range(self.request(delete)).await.map_err(inner)?;
+            kv::delete_range(&self.member, &self.caller, delete).await.map_err(as_unknown)?;
         Ok(deleted.whole().await?.header)
     }
 
     /// Waits until no key below `prefix` is left that was created at `until` or before.
-    async fn wait_deletes(&self, prefix: &Bytes, until: i64) -> Result<(), Status> {
+    async fn wait_deletes(&self, prefix: &Bytes, until: i64) -> Result<()> {
         loop {
             let mut last = first_created(prefix);
             last.set_sort_order(SortOrder::Descend);
@@ -124,7 +88,7 @@ impl Session {
         }
     }
 
-    async fn wait_delete(&self, key: Bytes, from: i64) -> Result<(), Status> {
+    async fn wait_delete(&self, key: Bytes, from: i64) -> Result<()> {
         let mut watch = self.watch(KeyRange::Single(key), from).await?;
         loop {
             let (_, events) = watch.next().await?;
@@ -135,21 +99,30 @@ impl Session {
     }
 
     /// Watches keys from a revision on.
-    pub(super) async fn watch(&self, range: KeyRange, from: i64) -> Result<LocalWatch, Status> {
-        let caller = Caller::new(&self.metadata, &self.extensions);
-        let judged = self
-            .services
-            .auth
-            .permitted(&caller, |permit| permit.auth.check_read(permit.who, &range));
-        judged.await.map_err(|failure| inner(failure.into()))?;
-        Ok(LocalWatch::new(&self.services, range, from))
+    pub(super) async fn watch(&self, range: KeyRange, from: i64) -> Result<Events> {
+        let auth = self.member.auth();
+        let permitted =
+            auth.permitted(&self.caller, |permit| permit.auth.check_read(permit.who, &range));
+        permitted.await.map_err(as_unknown)?;
+        let spec = WatcherSpec {
+            range,
+            start: Start::At(from),
+            prev_kv: false,
+            filter_put: false,
+            filter_delete: false,
+            progress_notify: false,
+            fragment: false,
+        };
+        let subscription = Subscription::open(&self.member);
+        subscription.commands.create(0, spec);
+        Ok(Events { subscription, large: None })
     }
 }
 
 /// The server is its own client here, and what its client says reaches the caller as it is, but for
 /// the code.
-fn inner(status: Status) -> Status {
-    Status::unknown(status.message())
+fn as_unknown(error: Failure) -> Failure {
+    failure(Code::Unknown, error.message().to_owned())
 }
 
 /// The key of a session below a name; a negative lease shows its sign.
@@ -239,7 +212,7 @@ impl Contender {
 
     /// Waits until all older keys are deleted, and returns the header of the read that then found the key.
     /// Returns `None` if the key has lost its place, even if it was created again.
-    pub(super) async fn wait(mut self) -> Result<Option<ResponseHeader>, Status> {
+    pub(super) async fn wait(mut self) -> Result<Option<ResponseHeader>> {
         let session = self.session.as_ref().expect("a contender waits only once");
         session.wait_deletes(&self.prefix, self.created - 1).await?;
         let own = session.range(get(&self.key)).await?;
@@ -271,9 +244,9 @@ impl Drop for Contender {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         let withdrawal = self.withdrawal();
         runtime.spawn(async move {
-            if let Err(status) = session.txn(withdrawal).await {
+            if let Err(error) = session.txn(withdrawal).await {
                 tracing::debug!(
-                    error = status.message(),
+                    error = error.message(),
                     "failed to delete the key of an abandoned lock or campaign; \
                     it will expire with its lease"
                 );
@@ -282,52 +255,28 @@ impl Drop for Contender {
     }
 }
 
-/// A watcher of the server's own, on a stream of its own.
-pub(super) struct LocalWatch {
-    ports: Sessions,
-    stream: StreamId,
-    outlet: Arc<Outlet>,
-    items: mpsc::Receiver<Item>,
+/// The events of one watcher that the member has created for a session.
+pub(super) struct Events {
+    subscription: Subscription,
     /// The rest of a large revision, with the revision of its header.
     large: Option<(i64, Pieces)>,
 }
 
-impl LocalWatch {
-    fn new(ports: &Sessions, range: KeyRange, from: i64) -> LocalWatch {
-        let stream = next_stream();
-        let (outlet, items) = Outlet::new(ports.status.limits().watch_stream_max);
-        ports.watch.push_always(WatchCommand::Open(stream, outlet.clone()));
-        let spec = WatcherSpec {
-            range,
-            start: Start::At(from),
-            prev_kv: false,
-            filter_put: false,
-            filter_delete: false,
-            progress_notify: false,
-            fragment: false,
-        };
-        let key = WatcherKey { stream, watch_id: 0 };
-        ports.watch.push_always(WatchCommand::Create(key, Box::new(spec)));
-        LocalWatch { ports: ports.clone(), stream, outlet, items, large: None }
-    }
-
-    /// The next events, with the revision of their header.
-    pub(super) async fn next(&mut self) -> Result<(i64, Arc<[api::mvccpb::Event]>), Status> {
-        let lost = || Status::unknown("lost watcher waiting for delete");
+impl Events {
+    /// Returns the next events, with the revision of their header.
+    pub(super) async fn next(&mut self) -> Result<(i64, Arc<[Event]>)> {
+        let lost = || failure(Code::Unknown, "lost watcher waiting for delete");
+        let status = self.subscription.commands.member.status().clone();
         loop {
             if let Some((revision, pieces)) = self.large.take().filter(|(_, it)| !it.is_done()) {
-                let (events, pieces) =
-                    super::watch::large::read(&self.ports.status, pieces, None).await?;
+                let (events, pieces) = large::read(&status, pieces, None).await?;
                 self.large = Some((revision, pieces));
                 return Ok((revision, events.into()));
             }
             let item = tokio::select! {
-                item = self.items.recv() => item.ok_or_else(lost)?,
-                () = self.ports.status.progress().wait_stopping() => return Err(lost()),
+                item = poll_fn(|cx| self.subscription.poll_item(cx)) => item.ok_or_else(lost)?,
+                () = status.progress().wait_stopping() => return Err(lost()),
             };
-            if self.outlet.taken(&item, self.items.len()) {
-                self.ports.watch.push_always(WatchCommand::Room(self.stream));
-            }
             match item {
                 Item::Delivery(Delivery::Events { header_revision, events, .. }) => {
                     return Ok((header_revision, events));
@@ -336,20 +285,12 @@ impl LocalWatch {
                     self.large = Some((events.header_revision, Pieces::new(&events)));
                 }
                 Item::Delivery(Delivery::Compacted { .. }) => {
-                    return Err(Status::unknown(api::error::Error::Compacted.message()));
+                    return Err(as_unknown(Error::Compacted.into()));
                 }
-                Item::Damaged => {
-                    return Err(Status::data_loss(api::error::Error::Corrupt.message()));
-                }
+                Item::Damaged => return Err(Error::Corrupt.into()),
                 Item::Delivery(Delivery::Progress { .. }) | Item::Reply(_) => {}
             }
         }
-    }
-}
-
-impl Drop for LocalWatch {
-    fn drop(&mut self) {
-        self.ports.watch.push_always(WatchCommand::Close(self.stream));
     }
 }
 

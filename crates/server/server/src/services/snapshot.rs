@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api::{etcdserverpb::SnapshotResponse, ids::RaftIndex};
+use api::{error::Code, etcdserverpb::SnapshotResponse, ids::RaftIndex};
 use aws_lc_rs::digest;
 use backend::{image::Image, schema};
 use bytes::Bytes;
@@ -23,12 +23,13 @@ use executor::{LongAnswer, priority};
 use go_text::size;
 use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio_stream::{Stream, wrappers::ReceiverStream};
-use tonic::Status;
 
 use member_runtime::{
     disk::{StoreHandle, space},
     threads::storage_loop,
 };
+
+use super::{Result, failure};
 
 /// Messages that are made and not yet taken by the connection.
 const QUEUED_MAX: usize = 8;
@@ -46,7 +47,7 @@ const STALLED: &str = "snapshot aborted: the client read no data for two minutes
 const TOO_SLOW: &str = "snapshot aborted: the download was so slow that it prevented too much free \
                         space in the backend from being reused; request a new snapshot";
 
-type Message = Result<SnapshotResponse, Status>;
+type Message = Result<SnapshotResponse>;
 
 /// Begins a snapshot of everything applied by now, `with_v2` for the v2 keys too. It waits while too
 /// many are under way.
@@ -69,7 +70,7 @@ pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
         tracing::error!(%error, "failed to start a thread for a database snapshot");
         // There is room for it: nothing was sent.
         let message = format!("failed to start a thread for the snapshot: {error}");
-        let _ = sender.try_send(Err(Status::unavailable(message)));
+        let _ = sender.try_send(Err(failure(Code::Unavailable, message)));
     }
     Messages { received: ReceiverStream::new(receiver), last_word, _long: long }
 }
@@ -89,7 +90,7 @@ impl Stream for Messages {
         if let Poll::Ready(None) = next
             && let Some(why) = std::mem::take(&mut self.last_word).get()
         {
-            return Poll::Ready(Some(Err(Status::unavailable(*why))));
+            return Poll::Ready(Some(Err(failure(Code::Unavailable, *why))));
         }
         next
     }
@@ -122,7 +123,7 @@ fn send(handle: &StoreHandle, sender: &mpsc::Sender<Message>, last_word: &LastWo
         Err(error) => {
             tracing::error!(%error, "failed to create a database snapshot");
             // If the client has gone too, there is nobody to tell.
-            let _ = sender.blocking_send(Err(Status::unknown(error.to_string())));
+            let _ = sender.blocking_send(Err(failure(Code::Unknown, error.to_string())));
         }
     }
 }

@@ -1,134 +1,106 @@
 //! The Usage service, which etcd does not have: load, sizes, watchers, writers and prefix quotas. With
 //! authentication enabled, it requires the root role.
 
-use std::sync::Arc;
-
 use api::{
+    error::Code,
     etcdserverpb::{AlarmRequest, InternalRaftRequest},
     oxetcdpb::{
         QuotasRequest, QuotasResponse, SetQuotaRequest, TopRequest, TopResponse, WatchersRequest,
-        WatchersResponse, WritersRequest, WritersResponse, usage_server::Usage,
+        WatchersResponse, WritersRequest, WritersResponse,
     },
     prefix,
 };
 use go_text::quote::{escape, quote};
 use member_runtime::{
-    admission::{Reader, checks::Admission},
-    auth::{Authenticator, Caller},
-    handle::Handle,
-    status::MemberStatus,
-    telemetry::usage::Reports,
+    admission::calls, auth::Caller, common::Failure, handle::Handle, telemetry::usage::Reports,
 };
-use tonic::{Request, Response, Status};
+
+use super::{Result, failure};
 
 /// The most revisions in one request for writers.
 const REVISIONS_MAX: usize = 1000;
 
-/// Serves `Usage`.
-#[derive(Clone)]
-pub(crate) struct UsageService {
-    status: Arc<MemberStatus>,
-    admission: Arc<Admission>,
-    auth: Arc<Authenticator>,
-    reader: Arc<Reader>,
-    reports: Reports,
-}
-
-impl From<&Handle> for UsageService {
-    fn from(handle: &Handle) -> UsageService {
-        UsageService {
-            status: handle.status().clone(),
-            admission: handle.admission().clone(),
-            auth: handle.auth().clone(),
-            reader: handle.reader().clone(),
-            reports: handle.into(),
-        }
+/// Checks a change against the quotas that this member knows.
+fn check(member: &Handle, request: &SetQuotaRequest) -> Result<()> {
+    let pattern = request.quota.as_ref().map_or(&[][..], |quota| &quota.pattern);
+    let invalid = |why| {
+        failure(
+            Code::InvalidArgument,
+            format!("oxetcd: invalid quota for {}: {why}", quote(pattern)),
+        )
+    };
+    prefix::check_pattern(pattern).map_err(invalid)?;
+    let membership = member.status().shared().membership();
+    if !request.remove {
+        return membership.check_quota(request).map_err(invalid);
     }
-}
-
-impl UsageService {
-    /// Returns the message of a request that comes from an administrator.
-    async fn of_admin<T>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
-        let (caller, message) = Caller::split(request);
-        self.auth.require_admin(&caller).await?;
-        Ok((caller, message))
+    if membership.quotas().iter().any(|quota| quota.pattern == pattern) {
+        return Ok(());
     }
-
-    /// Checks a change against the quotas that this member knows.
-    fn check(&self, request: &SetQuotaRequest) -> Result<(), Status> {
-        let pattern = request.quota.as_ref().map_or(&[][..], |quota| &quota.pattern);
-        let invalid = |why| {
-            Status::invalid_argument(format!("oxetcd: invalid quota for {}: {why}", quote(pattern)))
-        };
-        prefix::check_pattern(pattern).map_err(invalid)?;
-        let membership = self.status.shared().membership();
-        if !request.remove {
-            return membership.check_quota(request).map_err(invalid);
-        }
-        if membership.quotas().iter().any(|quota| quota.pattern == pattern) {
-            return Ok(());
-        }
-        Err(Status::not_found(format!(
+    Err(failure(
+        Code::NotFound,
+        format!(
             "oxetcd: no quota for {} was set at run time; to lift the quota of a flag, set it to 0",
             quote(pattern)
-        )))
-    }
+        ),
+    ))
 }
 
-#[tonic::async_trait]
-impl Usage for UsageService {
-    async fn top(&self, request: Request<TopRequest>) -> Result<Response<TopResponse>, Status> {
-        self.of_admin(request).await?;
-        Ok(Response::new(self.reports.top().await))
-    }
+pub(crate) async fn top(member: &Handle, caller: &Caller, _: TopRequest) -> Result<TopResponse> {
+    member.auth().require_admin(caller).await?;
+    Ok(Reports::from(member).top().await)
+}
 
-    async fn watchers(
-        &self,
-        request: Request<WatchersRequest>,
-    ) -> Result<Response<WatchersResponse>, Status> {
-        let (_, request) = self.of_admin(request).await?;
-        Ok(Response::new(self.reports.watchers(request.limit).await))
-    }
+pub(crate) async fn watchers(
+    member: &Handle,
+    caller: &Caller,
+    request: WatchersRequest,
+) -> Result<WatchersResponse> {
+    member.auth().require_admin(caller).await?;
+    Ok(Reports::from(member).watchers(request.limit).await)
+}
 
-    async fn writers(
-        &self,
-        request: Request<WritersRequest>,
-    ) -> Result<Response<WritersResponse>, Status> {
-        let (_, WritersRequest { revisions }) = self.of_admin(request).await?;
-        if revisions.len() > REVISIONS_MAX {
-            let message = format!("oxetcd: a request may name at most {REVISIONS_MAX} revisions");
-            return Err(Status::invalid_argument(message));
-        }
-        Ok(Response::new(self.reports.writers(&revisions)))
+pub(crate) async fn writers(
+    member: &Handle,
+    caller: &Caller,
+    request: WritersRequest,
+) -> Result<WritersResponse> {
+    let revisions = request.revisions;
+    member.auth().require_admin(caller).await?;
+    if revisions.len() > REVISIONS_MAX {
+        let message = format!("oxetcd: a request may name at most {REVISIONS_MAX} revisions");
+        return Err(failure(Code::InvalidArgument, message));
     }
+    Ok(Reports::from(member).writers(&revisions))
+}
 
-    async fn quotas(
-        &self,
-        request: Request<QuotasRequest>,
-    ) -> Result<Response<QuotasResponse>, Status> {
-        self.of_admin(request).await?;
-        Ok(Response::new(self.reports.counted_quotas().await))
-    }
+pub(crate) async fn quotas(
+    member: &Handle,
+    caller: &Caller,
+    _: QuotasRequest,
+) -> Result<QuotasResponse> {
+    member.auth().require_admin(caller).await?;
+    Ok(Reports::from(member).counted_quotas().await)
+}
 
-    async fn set_quota(
-        &self,
-        request: Request<SetQuotaRequest>,
-    ) -> Result<Response<QuotasResponse>, Status> {
-        let pattern = request.get_ref().quota.clone().unwrap_or_default().pattern;
-        // The audit record of a refused change names its prefix.
-        let note =
-            |_: &Status| _ = member_runtime::admission::calls::note(|call| call.touches(&pattern));
-        let (caller, request) = self.of_admin(request).await.inspect_err(note)?;
-        self.reader.linearizable().await?;
-        self.check(&request).inspect_err(note)?;
-        let (quota, removed) = (request.quota.clone().unwrap_or_default(), request.remove);
-        // etcd exits on an entry without a request that it knows. It takes this one for a listing of
-        // alarms, which changes nothing.
-        let (alarm, set_quota) = (Some(AlarmRequest::default()), Some(request));
-        let request = InternalRaftRequest { alarm, set_quota, ..Default::default() };
-        self.admission.propose(&caller, request).await?;
-        let prefix = &*escape(&quota.pattern);
-        tracing::info!(prefix, limit = quota.limit, removed, "changed a prefix quota");
-        Ok(Response::new(self.reports.counted_quotas().await))
-    }
+pub(crate) async fn set_quota(
+    member: &Handle,
+    caller: &Caller,
+    request: SetQuotaRequest,
+) -> Result<QuotasResponse> {
+    let pattern = request.quota.clone().unwrap_or_default().pattern;
+    // The audit record of a refused change names its prefix.
+    let note = |_: &Failure| _ = calls::note(|call| call.touches(&pattern));
+    member.auth().require_admin(caller).await.inspect_err(note)?;
+    member.reader().linearizable().await?;
+    check(member, &request).inspect_err(note)?;
+    let (quota, removed) = (request.quota.clone().unwrap_or_default(), request.remove);
+    // etcd exits on an entry without a request that it knows. It takes this one for a listing of
+    // alarms, which changes nothing.
+    let (alarm, set_quota) = (Some(AlarmRequest::default()), Some(request));
+    let request = InternalRaftRequest { alarm, set_quota, ..Default::default() };
+    member.admission().propose(caller, request).await?;
+    let prefix = &*escape(&quota.pattern);
+    tracing::info!(prefix, limit = quota.limit, removed, "changed a prefix quota");
+    Ok(Reports::from(member).counted_quotas().await)
 }

@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use client::client::Client;
 use http::{HeaderMap, Request, Response, Uri, Version, header};
 use http_body_util::{BodyExt as _, Full};
-use http_stack::grpc::PREFIX_BYTES;
+use http_stack::grpc::{self, PREFIX_BYTES};
 use tonic::{Status, body::Body};
 
 /// The largest message that a client may send, as etcd's gRPC library has it.
@@ -72,8 +72,7 @@ pub(crate) async fn forward(
     let answer = collected.to_bytes();
     let (size, max) = (answer.len().saturating_sub(PREFIX_BYTES), limits.receive_max);
     if size > max {
-        let text = format!("grpc: received message larger than max ({size} vs. {max})");
-        return Err(Status::resource_exhausted(text));
+        return Err(Status::resource_exhausted(grpc::too_large(size, max)));
     }
     let mut response = Response::from_parts(parts, Body::empty());
     response.headers_mut().remove(header::CONTENT_LENGTH);
@@ -112,8 +111,7 @@ async fn read_message(mut body: Body) -> Result<Bytes, Status> {
 }
 
 fn too_large(size: usize) -> Status {
-    let text = format!("grpc: received message larger than max ({size} vs. {REQUEST_MAX})");
-    Status::resource_exhausted(text)
+    Status::resource_exhausted(grpc::too_large(size, REQUEST_MAX))
 }
 
 #[cfg(test)]

@@ -1,17 +1,8 @@
 //! The series of `/proxy/metrics`.
 
-use std::{
-    pin::Pin,
-    task::{Context, Poll},
-};
-
-use bytes::Bytes;
-use http::{HeaderMap, Response};
-use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use prometheus::{
     Encoder as _, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder, core::Collector,
 };
-use tonic::{Code, Status, body::Body};
 
 /// The series of one proxy.
 pub(crate) struct Metrics {
@@ -84,69 +75,5 @@ impl Metrics {
         let mut text = Vec::new();
         TextEncoder::new().encode(&self.registry.gather(), &mut text).expect("a vector grows");
         text
-    }
-}
-
-/// Reports the status of a call once. A call that is dropped without one was canceled by its client.
-pub(crate) struct Outcome(Option<Box<dyn FnOnce(Code) + Send>>);
-
-impl Outcome {
-    pub(crate) fn new(report: impl FnOnce(Code) + Send + 'static) -> Outcome {
-        Outcome(Some(Box::new(report)))
-    }
-
-    /// Takes the status from the headers of a response, or later from its trailers.
-    pub(crate) fn follow(mut self, response: Response<Body>) -> Response<Body> {
-        if response.headers().contains_key(Status::GRPC_STATUS) {
-            self.end(response.headers());
-            return response;
-        }
-        response.map(|body| Body::new(Ending { body, outcome: self }))
-    }
-
-    fn end(&mut self, headers: &HeaderMap) {
-        if let Some(report) = self.0.take() {
-            report(Status::from_header_map(headers).map_or(Code::Ok, |status| status.code()));
-        }
-    }
-}
-
-impl Drop for Outcome {
-    fn drop(&mut self) {
-        if let Some(report) = self.0.take() {
-            report(Code::Cancelled);
-        }
-    }
-}
-
-/// A response body whose trailers decide the outcome of its call.
-struct Ending {
-    body: Body,
-    outcome: Outcome,
-}
-
-impl HttpBody for Ending {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let polled = Pin::new(&mut self.body).poll_frame(cx);
-        if let Poll::Ready(Some(Ok(frame))) = &polled
-            && let Some(trailers) = frame.trailers_ref()
-        {
-            self.outcome.end(trailers);
-        }
-        polled
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
     }
 }

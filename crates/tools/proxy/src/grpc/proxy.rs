@@ -9,8 +9,8 @@ use client::{client::Client, endpoint::Endpoint};
 use http::{HeaderMap, Request, Response, StatusCode, Version, header, request::Parts as Head};
 use http_body_util::BodyExt as _;
 use http_stack::{
-    Application, Call, Incoming, Next, Settings, Versions, cutoff,
-    grpc::{ENCODING, is_call, not_grpc, split_path, translate, unknown_service},
+    Application, Incoming, Settings, UnaryCall, Versions, Work,
+    grpc::{self, ENCODING, is_call, not_grpc, split_path, unknown_service},
     reply::{go_error, reply},
 };
 use prost::Message as _;
@@ -26,8 +26,9 @@ use super::{
     kv::KvProxy,
     leader::Leader,
     lease::{Keepers, LeaseProxy},
-    metrics::{Metrics, Outcome},
+    metrics::Metrics,
     options::Options,
+    outcome::{EXPIRED, Outcome, translate},
     security::{Side, to_metrics},
     upstream::Upstream,
     watch::WatchProxy,
@@ -182,7 +183,7 @@ impl Proxy {
     /// Answers one call.
     async fn call(&self, request: Request<Body>) -> Response<Body> {
         let path = request.uri().path().to_owned();
-        let method = go_text::protojson::METHODS.iter().find(|method| method.path == path);
+        let method = go_text::protojson::method(&path);
         let is_stream = method.is_some_and(|method| method.server_streams);
         let outcome = method.map(|method| {
             let kind = match (method.client_streams, method.server_streams) {
@@ -194,24 +195,21 @@ impl Proxy {
             let (service, name) = split_path(method.path);
             self.count([kind, service, name])
         });
-        let expiry = cutoff::expiry(request.headers());
+        let mut expiry = grpc::deadline(request.headers()).map(tokio::time::sleep).map(Box::pin);
         let encoding = request.headers().get(ENCODING).cloned();
         let called = self.dispatch(&path, is_stream, request);
-        let mut response = match expiry.map(Box::pin) {
+        let mut response = match &mut expiry {
             None => called.await,
-            Some(mut expiry) => tokio::select! {
+            Some(expiry) => tokio::select! {
                 // The upstream call expires at about the same time, but may report another status.
                 biased;
-                expired = &mut expiry => expired.into_http(),
-                response = called => match is_stream {
-                    true => response.map(|stream| cutoff::until(stream, expiry)),
-                    false => response,
-                },
+                () = expiry => Status::deadline_exceeded(EXPIRED).into_http(),
+                response = called => response,
             },
         };
-        translate(&path, encoding.as_ref(), forward::REQUEST_MAX, &mut response);
+        translate(&path, encoding.as_ref(), response.headers_mut());
         match outcome {
-            Some(outcome) => outcome.follow(response),
+            Some(outcome) => outcome.follow(response, expiry.filter(|_| is_stream)),
             None => response,
         }
     }
@@ -254,7 +252,7 @@ impl Proxy {
                 let forwarded = forward::forward(client, parts.limits, stream, request).await;
                 Ok(forwarded.unwrap_or_else(Status::into_http))
             }
-            _ => Ok(unknown_service(path)),
+            _ => Ok(Status::unimplemented(unknown_service(path)).into_http()),
         };
         match called {
             Ok(response) => response,
@@ -293,7 +291,7 @@ impl Application for Entrance {
         forward::REQUEST_MAX
     }
 
-    fn answer(&self, method: Infallible, _: Call) -> Next {
+    fn serve_unary(&self, method: Infallible, _: UnaryCall) -> Work {
         match method {}
     }
 
@@ -310,9 +308,5 @@ fn one_message(message: &[u8]) -> Response<Body> {
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", http::HeaderValue::from_static("0"));
     let body = http_body_util::Full::new(bytes::Bytes::from(framed));
-    let mut response =
-        Response::new(Body::new(body.with_trailers(async move { Some(Ok(trailers)) })));
-    let kind = http::HeaderValue::from_static("application/grpc");
-    response.headers_mut().insert(header::CONTENT_TYPE, kind);
-    response
+    grpc::response(Body::new(body.with_trailers(async move { Some(Ok(trailers)) })))
 }

@@ -4,25 +4,19 @@
 use std::{
     collections::{BTreeMap, HashMap},
     net::SocketAddr,
-    pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
     time::Instant,
 };
 
 use api::error::CODE_NAMES;
-use bytes::Bytes;
-use http::{HeaderMap, Request, Response};
-use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::RwLock;
 use prometheus::{Histogram, IntCounter, IntCounterVec, Registry};
-use tonic::{Status, body::Body};
+use tonic::Status;
 
 use super::series::{Grpc, GrpcExtensive};
 use crate::telemetry::trace::Span;
 
 const CANCELED: usize = 1;
-const UNKNOWN: usize = 2;
 /// The methods of the health service, and what they stream.
 const HEALTH: [(&str, &str); 2] = [("Check", "unary"), ("Watch", "server_stream")];
 /// Number of client versions that are counted apart. Further ones are counted as unknown: a client may
@@ -33,8 +27,8 @@ const VERSIONS_MAX: usize = 64;
 struct Method {
     is_stream: bool,
     started: IntCounter,
-    received: IntCounter,
-    sent: IntCounter,
+    received: Traffic,
+    sent: Traffic,
     handled: [IntCounter; CODE_NAMES.len()],
     seconds: Option<Histogram>,
 }
@@ -45,8 +39,6 @@ pub struct GrpcMetrics {
     requests: IntCounterVec,
     /// Unary and streaming calls by the version that clients say they have.
     versions: RwLock<BTreeMap<String, [IntCounter; 2]>>,
-    received_bytes: IntCounter,
-    sent_bytes: IntCounter,
 }
 
 impl GrpcMetrics {
@@ -62,21 +54,27 @@ impl GrpcMetrics {
             let counters = Method {
                 is_stream: kind != "unary",
                 started: started.with_label_values(&values),
-                received: received.with_label_values(&values),
-                sent: sent.with_label_values(&values),
+                received: Traffic {
+                    messages: received.with_label_values(&values),
+                    bytes: received_bytes.clone(),
+                },
+                sent: Traffic {
+                    messages: sent.with_label_values(&values),
+                    bytes: sent_bytes.clone(),
+                },
                 handled: CODE_NAMES.map(of_code),
                 seconds: seconds.as_ref().map(|seconds| seconds.with_label_values(&values)),
             };
             methods.insert(path, Arc::new(counters));
         }
-        GrpcMetrics { methods, requests, versions: RwLock::default(), received_bytes, sent_bytes }
+        GrpcMetrics { methods, requests, versions: RwLock::default() }
     }
 
     /// Begins to count a call; `None` for a method that is not there.
     pub fn start(&self, path: &str) -> Option<Call> {
         let method = self.methods.get(path)?.clone();
         method.started.inc();
-        Some(Call { method, began: Instant::now(), code: None, span: None, message: None })
+        Some(Call { method, began: Instant::now(), code: CANCELED, span: None, message: None })
     }
 
     /// Counts a call that was let in, by its client's version.
@@ -99,37 +97,6 @@ impl GrpcMetrics {
         });
         counters[kind].inc();
     }
-
-    /// A request whose messages are counted.
-    pub fn requests(&self, call: Option<&Call>, request: Request<Body>) -> Request<Body> {
-        let Some(call) = call else { return request };
-        let (messages, bytes) = (call.method.received.clone(), self.received_bytes.clone());
-        request.map(|body| Body::new(Counted::new(body, messages, bytes, None)))
-    }
-
-    /// Counts the one message of a unary call.
-    pub fn received(&self, call: &Call, bytes: usize) {
-        call.method.received.inc();
-        self.received_bytes.inc_by(bytes as u64);
-    }
-
-    /// Counts the answer of a unary call, which ends it.
-    pub fn answered(&self, call: &mut Call, bytes: usize) {
-        call.method.sent.inc();
-        self.sent_bytes.inc_by(bytes as u64);
-        call.code = Some(0);
-        call.message = call.span.is_some().then(String::new);
-    }
-
-    /// A response whose messages are counted, and its end.
-    pub fn responses(&self, call: Option<Call>, response: Response<Body>) -> Response<Body> {
-        let Some(mut call) = call else { return response };
-        if call.end(response.headers()) {
-            return response;
-        }
-        let (messages, bytes) = (call.method.sent.clone(), self.sent_bytes.clone());
-        response.map(|body| Body::new(Counted::new(body, messages, bytes, Some(call))))
-    }
 }
 
 /// Every method with what it streams.
@@ -151,17 +118,26 @@ fn all() -> Vec<(String, &'static str)> {
     all
 }
 
-/// The code that headers or trailers say.
-fn code(headers: &HeaderMap) -> Option<usize> {
-    let code = headers.get("grpc-status")?.to_str().ok()?.parse::<usize>().ok();
-    Some(code.filter(|code| *code < CODE_NAMES.len()).unwrap_or(UNKNOWN))
+/// Counts the messages of one method in one direction.
+#[derive(Clone)]
+pub struct Traffic {
+    messages: IntCounter,
+    bytes: IntCounter,
+}
+
+impl Traffic {
+    /// Counts complete `messages`, and `bytes` that do not include gRPC's prefixes.
+    pub fn add(&self, messages: u64, bytes: usize) {
+        self.messages.inc_by(messages);
+        self.bytes.inc_by(bytes as u64);
+    }
 }
 
 /// A call under way. One that goes without a code was cancelled by its client.
 pub struct Call {
     method: Arc<Method>,
     began: Instant,
-    code: Option<usize>,
+    code: usize,
     /// The span of the call, if it is traced, and what it failed with.
     span: Option<Span>,
     message: Option<String>,
@@ -177,141 +153,36 @@ impl Call {
         Some(span)
     }
 
-    /// The call ends with this failure.
-    pub fn failed(&mut self, status: &Status) {
-        let code = status.code() as usize;
-        self.code = Some(if code < CODE_NAMES.len() { code } else { UNKNOWN });
-        self.message = self.span.is_some().then(|| status.message().to_owned());
+    pub fn received(&self) -> &Traffic {
+        &self.method.received
     }
 
-    /// Takes the status from headers or trailers; whether there is one.
-    fn end(&mut self, headers: &HeaderMap) -> bool {
-        self.code = code(headers);
-        if self.span.is_some() {
-            let status = Status::from_header_map(headers);
-            self.message = status.map(|status| status.message().to_owned());
-        }
-        self.code.is_some()
+    pub fn sent(&self) -> &Traffic {
+        &self.method.sent
+    }
+
+    /// Ends the call, which has succeeded if there is no `status`.
+    pub fn end(mut self, status: Option<&Status>) {
+        self.code = status.map_or(0, |status| status.code() as usize);
+        self.message = self.span.is_some().then(|| status.map_or("", Status::message).to_owned());
     }
 }
 
 impl Drop for Call {
     fn drop(&mut self) {
-        let code = self.code.unwrap_or(CANCELED);
         if let Some(span) = self.span.take() {
-            span.ended(code, self.message.as_deref());
+            span.ended(self.code, self.message.as_deref());
         }
-        self.method.handled[code].inc();
+        self.method.handled[self.code].inc();
         if let Some(seconds) = &self.method.seconds {
             seconds.observe(self.began.elapsed().as_secs_f64());
         }
     }
 }
 
-/// A body of gRPC messages that are counted as they pass.
-struct Counted {
-    body: Body,
-    messages: IntCounter,
-    bytes: IntCounter,
-    call: Option<Call>,
-    cutter: Cutter,
-}
-
-impl Counted {
-    fn new(body: Body, messages: IntCounter, bytes: IntCounter, call: Option<Call>) -> Counted {
-        Counted { body, messages, bytes, call, cutter: Cutter::default() }
-    }
-}
-
-/// Follows the five bytes before each message, over any number of frames.
-#[derive(Default)]
-struct Cutter {
-    prefix: [u8; 5],
-    have: usize,
-    /// Bytes of the present message that are still to come.
-    left: usize,
-}
-
-impl Cutter {
-    /// How many messages end in these bytes, and how many of the bytes are theirs.
-    fn pass(&mut self, mut data: &[u8]) -> (u64, u64) {
-        let (mut messages, mut bytes) = (0, 0);
-        while !data.is_empty() {
-            if self.have < self.prefix.len() {
-                let taken = data.len().min(self.prefix.len() - self.have);
-                self.prefix[self.have..self.have + taken].copy_from_slice(&data[..taken]);
-                self.have += taken;
-                data = &data[taken..];
-                if self.have < self.prefix.len() {
-                    break;
-                }
-                let length = self.prefix[1..].try_into().expect("four bytes");
-                self.left = u32::from_be_bytes(length) as usize;
-            }
-            let taken = data.len().min(self.left);
-            data = &data[taken..];
-            bytes += taken as u64;
-            self.left -= taken;
-            if self.left == 0 {
-                messages += 1;
-                self.have = 0;
-            }
-        }
-        (messages, bytes)
-    }
-}
-
-impl HttpBody for Counted {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let this = &mut *self;
-        let polled = Pin::new(&mut this.body).poll_frame(cx);
-        if let Poll::Ready(Some(Ok(frame))) = &polled {
-            if let Some(data) = frame.data_ref() {
-                let (messages, bytes) = this.cutter.pass(data);
-                this.messages.inc_by(messages);
-                this.bytes.inc_by(bytes);
-            } else if let (Some(trailers), Some(call)) = (frame.trailers_ref(), &mut this.call) {
-                if !call.end(trailers) {
-                    call.code = Some(UNKNOWN);
-                }
-                this.call = None;
-            }
-        }
-        polled
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn messages_are_counted_over_frames_of_any_size() {
-        let stream = [&[0, 0, 0, 0, 3, 1, 2, 3][..], &[0; 5], &[0, 0, 0, 0, 1, 9]].concat();
-        for size in 1..=stream.len() {
-            let mut cutter = Cutter::default();
-            let mut sum = (0, 0);
-            for part in stream.chunks(size) {
-                let (messages, bytes) = cutter.pass(part);
-                sum = (sum.0 + messages, sum.1 + bytes);
-            }
-            assert_eq!(sum, (3, 4), "frames of {size}");
-        }
-    }
 
     #[test]
     fn a_call_is_counted_from_start_to_end() {
@@ -321,9 +192,7 @@ mod tests {
         let call = metrics.start("/etcdserverpb.KV/Range");
         metrics.admitted(call.as_ref(), "3.5.0");
         metrics.admitted(call.as_ref(), "\u{1}");
-        let mut response = Response::new(Body::empty());
-        response.headers_mut().insert("grpc-status", "3".parse().unwrap());
-        drop(metrics.responses(call, response));
+        call.unwrap().end(Some(&Status::invalid_argument("")));
         drop(metrics.start("/etcdserverpb.KV/Range"));
         assert_eq!(method.started.get(), 2);
         assert_eq!((method.handled[3].get(), method.handled[CANCELED].get()), (1, 1));

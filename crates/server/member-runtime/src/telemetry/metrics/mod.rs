@@ -31,7 +31,11 @@ use prometheus::Registry;
 
 pub(crate) use self::series::Compactions;
 use self::series::{Checks, Leases, Requests};
-pub use self::{grpc::Call, process::open_files_max, series::Metrics};
+pub use self::{
+    grpc::{Call, Traffic},
+    process::open_files_max,
+    series::Metrics,
+};
 
 impl Metrics {
     /// Registers the metrics, and creates the labelled series that exist from the start.

@@ -9,7 +9,7 @@ use http::Response;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use http_stack::{
     framing::{self, Decoder},
-    grpc::PREFIX_BYTES,
+    grpc::{PREFIX_BYTES, too_large},
 };
 use hyper::body::Frame;
 use member_runtime::{
@@ -76,9 +76,7 @@ impl Values {
             }
             let pending = self.splitter.pending();
             if pending > self.limit {
-                let limit = self.limit;
-                let text =
-                    format!("grpc: received message larger than max ({pending} vs. {limit})");
+                let text = too_large(pending, self.limit);
                 let failure = Failure::new(api::error::Code::ResourceExhausted, text.into());
                 return Err(self.connection.refuse(Limit::RequestSize, failure).into());
             }

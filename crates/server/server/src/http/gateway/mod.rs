@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
 
-use super::{grpc::Grpc, long::InPieces};
+use super::grpc::{Grpc, InPieces};
 use member_runtime::{admission::calls::Connection, status::MemberStatus};
 use messages::{Answers, Values};
 

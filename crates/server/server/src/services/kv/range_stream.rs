@@ -1,143 +1,116 @@
-//! RangeStream (3.7): a range answered in chunks at one revision (`docs/internals/spec/grpc.md`,
-//! section 4.3).
+//! RangeStream (etcd 3.7): a range that is sent in chunks, all read at one revision
+//! (`docs/internals/spec/grpc.md`, section 4.3).
 //!
-//! Chunks grow and shrink so that each stays near the request size limit; a client that does not
-//! read holds one chunk of memory, no more.
+//! The number of keys in a chunk adapts, so that its size stays near the request size limit. A client that
+//! does not read holds the memory of only one chunk.
 
-use std::{
-    future::Future,
-    pin::Pin,
-    task::{Context, Poll},
-};
-
-use api::{
-    etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse},
-    kv::RawKeyValue,
-};
+use api::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
+use apply::validate;
 use auth::Identity;
-use futures_core::Stream;
-use member_runtime::telemetry::trace::Span;
+use futures_util::{StreamExt as _, stream};
+use member_runtime::{
+    admission::{
+        Payer,
+        calls::{self, Asked},
+    },
+    auth::Caller,
+    handle::Handle,
+    telemetry::trace::{self, Span},
+};
 use mvcc::RangeQuery;
 use prost::Message;
-use tonic::Status;
 
-use super::KvService;
-use member_runtime::{admission::Payer, common::Failure};
+use crate::services::{Messages, Result};
 
 const FIRST_CHUNK_KEYS: i64 = 10;
 
-type Reading = Pin<Box<dyn Future<Output = Result<Step, Failure>> + Send>>;
-
-/// The chunks of one request.
-pub(crate) struct RangeStream {
-    reading: Option<Reading>,
-    ports: KvService,
-    /// The caller; `None` once the stream has ended.
-    who: Option<Identity>,
-    /// Lasts as long as the stream.
-    _span: Option<Span>,
+pub(crate) async fn range_stream(
+    member: &Handle,
+    caller: &Caller,
+    mut request: RangeRequest,
+) -> Result<Messages<RangeStreamResponse>> {
+    calls::note(|call| {
+        call.touches(&request.key);
+        call.asks(Asked::Range(request.clone()));
+    });
+    member.observers().metrics().ranges.inc();
+    member.admission().note_read();
+    validate::check_range(&request)?;
+    validate::check_range_stream(&request)?;
+    let span = trace::child("range_streaming", || trace::range_stream(&request));
+    if !request.serializable {
+        member.reader().linearizable().await?;
+    }
+    let who = member.auth().permitted(caller, |permit| permit.range(&request)).await?;
+    // A negative limit means that there is none.
+    request.limit = request.limit.max(0);
+    let cursor = Cursor {
+        member: member.clone(),
+        who,
+        payer: Payer::current(),
+        request: RangeQuery::from(&request),
+        pinned: 0,
+        header: 0,
+        count: 0,
+        sent: 0,
+        chunk_keys: FIRST_CHUNK_KEYS,
+        is_done: false,
+        _span: span,
+    };
+    let chunks = stream::try_unfold(cursor, |mut cursor| async move {
+        if cursor.is_done {
+            // As in etcd, the stream fails at its end if users or roles have changed in the meantime.
+            return cursor.member.auth().still_permitted(&cursor.who).map(|()| None);
+        }
+        let range_response = Some(cursor.next_chunk().await?);
+        Ok(Some((RangeStreamResponse { range_response }, cursor)))
+    });
+    Ok(chunks.boxed())
 }
 
-/// One chunk, and the cursor for the rest if there is one.
-struct Step {
-    response: RangeResponse,
-    rest: Option<Cursor>,
-}
-
-/// Where the next chunk begins and what has been sent before it.
+/// The position of a stream in its range.
 struct Cursor {
-    ports: KvService,
+    member: Handle,
+    who: Identity,
     payer: Option<Payer>,
     /// The rest of the range, with the limit of the whole stream.
     request: RangeQuery,
-    /// The revision that all chunks are read at; 0 before the first.
+    /// The revision that all chunks are read at, or 0 before the first chunk.
     pinned: i64,
-    /// The store's revision when the stream began, for the header.
+    /// The current revision when the stream began, for the header.
     header: i64,
-    /// Total keys of the range, known from the first chunk.
+    /// The number of keys in the range, which the first chunk counts.
     count: i64,
     sent: i64,
     chunk_keys: i64,
-}
-
-impl RangeStream {
-    /// The stream of a checked request.
-    pub(crate) fn new(
-        ports: KvService,
-        mut request: RangeRequest,
-        who: Identity,
-        span: Option<Span>,
-    ) -> RangeStream {
-        // Every negative limit means none.
-        request.limit = request.limit.max(0);
-        let cursor = Cursor {
-            ports: ports.clone(),
-            payer: Payer::current(),
-            request: RangeQuery::from(&request),
-            pinned: 0,
-            header: 0,
-            count: 0,
-            sent: 0,
-            chunk_keys: FIRST_CHUNK_KEYS,
-        };
-        RangeStream { reading: Some(cursor.start()), ports, who: Some(who), _span: span }
-    }
-}
-
-impl Stream for RangeStream {
-    type Item = Result<RangeStreamResponse, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let Some(reading) = &mut self.reading else {
-            // All is sent: the client learns whether it still was allowed to see it, as in etcd.
-            let who = self.who.take();
-            let refused = who.and_then(|who| self.ports.auth.still_permitted(&who).err());
-            return Poll::Ready(refused.map(|failure| Err(failure.into())));
-        };
-        let Poll::Ready(step) = reading.as_mut().poll(cx) else { return Poll::Pending };
-        match step {
-            Ok(step) => {
-                self.reading = step.rest.map(Cursor::start);
-                let range_response = Some(step.response);
-                Poll::Ready(Some(Ok(RangeStreamResponse { range_response })))
-            }
-            Err(failure) => {
-                (self.reading, self.who) = (None, None);
-                Poll::Ready(Some(Err(failure.into())))
-            }
-        }
-    }
+    is_done: bool,
+    _span: Option<Span>,
 }
 
 impl Cursor {
-    fn start(self) -> Reading {
-        Box::pin(self.step())
-    }
-
-    /// Reads the next chunk.
-    async fn step(mut self) -> Result<Step, Failure> {
-        let first = self.pinned == 0;
-        let store = self.ports.status.shared().store();
-        let answer = self.ports.lists.chunk(self.payer.as_ref(), store, self.query()).await?;
-        if first {
+    async fn next_chunk(&mut self) -> Result<RangeResponse> {
+        let store = self.member.status().shared().store();
+        let chunk = self.member.lists().chunk(self.payer.as_ref(), store, self.query()).await?;
+        if self.pinned == 0 {
             self.pinned =
-                if self.request.revision > 0 { self.request.revision } else { answer.revision };
-            self.header = answer.revision;
-            self.count = answer.count;
+                if self.request.revision > 0 { self.request.revision } else { chunk.revision };
+            self.header = chunk.revision;
+            self.count = chunk.count;
         }
-        self.sent += answer.kvs.len() as i64;
+        self.sent += chunk.kvs.len() as i64;
         let limit_reached = self.request.limit > 0 && self.sent >= self.request.limit;
-        if self.request.count_only || limit_reached || !answer.more {
-            let more = answer.more && !self.request.count_only;
-            return Ok(Step { response: self.last(answer.kvs, more), rest: None });
+        self.is_done = self.request.count_only || limit_reached || !chunk.more;
+        if self.is_done {
+            let header = Some(self.member.status().header(self.header));
+            let more = chunk.more && !self.request.count_only;
+            return Ok(RangeResponse { header, kvs: chunk.kvs, more, count: self.count });
         }
-        let response = RangeResponse { kvs: answer.kvs, ..RangeResponse::default() };
+        let response = RangeResponse { kvs: chunk.kvs, ..RangeResponse::default() };
         // A chunk of large values ends before its limit.
         self.chunk_keys = response.kvs.len() as i64;
         self.adapt(response.encoded_len());
-        let last = response.kvs.last().expect("a chunk with more to come has keys");
-        self.request.continue_after(last);
-        Ok(Step { response, rest: Some(self) })
+        self.request.continue_after(response.kvs.last().expect("only the last chunk may be empty"));
+        Ok(response)
     }
 
     /// Returns the query of the next chunk.
@@ -153,18 +126,9 @@ impl Cursor {
         query
     }
 
-    fn last(&self, kvs: Vec<RawKeyValue>, more: bool) -> RangeResponse {
-        RangeResponse {
-            header: Some(self.ports.status.header(self.header)),
-            kvs,
-            more,
-            count: self.count,
-        }
-    }
-
-    /// Doubles a chunk that came out small, halves one that came out large.
+    /// Doubles the number of keys after a small chunk, and halves it after a large one.
     fn adapt(&mut self, bytes: usize) {
-        let target = self.ports.status.limits().request_bytes_max;
+        let target = self.member.limits().request_bytes_max;
         if bytes < target / 2 {
             self.chunk_keys = self.chunk_keys.saturating_mul(2);
         } else if bytes > 2 * target {

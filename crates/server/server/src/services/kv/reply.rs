@@ -8,7 +8,7 @@
 //! Invariant: the pieces together are the message as prost encodes it, behind gRPC's prefix. After a
 //! failure they are shorter than that prefix says, so no client accepts them.
 
-use std::{collections::VecDeque, sync::Arc, vec::IntoIter};
+use std::{collections::VecDeque, vec::IntoIter};
 
 use api::{
     error::Code,
@@ -24,7 +24,6 @@ use http_stack::{
 };
 use member_runtime::{admission::Lists, common::Failure};
 use mvcc::{ListSize, Value};
-use parking_lot::Mutex;
 use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint},
@@ -37,21 +36,8 @@ const FIELD_BYTES: usize = 6;
 
 /// A response of the KV service.
 pub(crate) enum Reply<M> {
-    /// A short message.
     Whole(M),
-    /// A long message.
-    Long(Box<Pieces>),
-}
-
-/// Carries a long response past tonic, in the extensions of an empty one.
-#[derive(Clone)]
-pub(crate) struct Carried(Arc<Mutex<Option<Box<Pieces>>>>);
-
-impl Carried {
-    /// Takes the long response out of `extensions`, if they have one.
-    pub(crate) fn take(extensions: &mut http::Extensions) -> Option<Box<Pieces>> {
-        extensions.remove::<Carried>()?.0.lock().take()
-    }
+    Large(Box<Pieces>),
 }
 
 impl<M: Outlined> Reply<M> {
@@ -63,26 +49,14 @@ impl<M: Outlined> Reply<M> {
         let prefixed = u32::try_from(length).expect("the lists have less than 2 GiB");
         outline.parts.push_front(Part::Bytes([&[0], &prefixed.to_be_bytes()[..]].concat()));
         let page = Vec::new().into_iter();
-        Reply::Long(Box::new(Pieces { length, parts: outline.parts, lists, page }))
-    }
-
-    /// Returns the response for tonic. The caller of tonic must look for [`Carried`].
-    pub(super) fn carried(self) -> tonic::Response<M> {
-        match self {
-            Reply::Whole(message) => tonic::Response::new(message),
-            Reply::Long(pieces) => {
-                let mut response = tonic::Response::new(M::default());
-                response.extensions_mut().insert(Carried(Arc::new(Mutex::new(Some(pieces)))));
-                response
-            }
-        }
+        Reply::Large(Box::new(Pieces { length, parts: outline.parts, lists, page }))
     }
 
     /// Returns the whole message, for a caller within the member that has asked for few keys.
     pub(crate) async fn whole(self) -> Result<M, Failure> {
         let mut pieces = match self {
             Reply::Whole(message) => return Ok(message),
-            Reply::Long(pieces) => pieces,
+            Reply::Large(pieces) => pieces,
         };
         let mut whole = BytesMut::with_capacity(PREFIX_BYTES + pieces.length);
         while let Some(piece) = pieces.next().await? {
@@ -95,9 +69,11 @@ impl<M: Outlined> Reply<M> {
 
 /// A long response that is not sent yet.
 pub(crate) struct Pieces {
-    length: usize,
+    /// The length of the message, without its prefix.
+    pub(crate) length: usize,
     parts: VecDeque<Part>,
-    lists: Box<Lists>,
+    /// The key-values, and the resources that they hold.
+    pub(crate) lists: Box<Lists>,
     page: IntoIter<Value>,
 }
 
@@ -108,16 +84,6 @@ enum Part {
 }
 
 impl Pieces {
-    /// Returns the length of the message, without its prefix.
-    pub(crate) fn length(&self) -> usize {
-        self.length
-    }
-
-    /// Returns the key-values, and the resources that they hold.
-    pub(crate) fn lists(&mut self) -> &mut Lists {
-        &mut self.lists
-    }
-
     /// Returns the next piece, or `None` after the last. It must not be called after a failure.
     pub(crate) async fn next(&mut self) -> Result<Option<Payload>, Failure> {
         let mut piece = Builder::with_capacity(2, 0);
@@ -313,8 +279,8 @@ mod tests {
                 [list(keys, bytes), list(1, bytes), list(keys, 130), list(0, 0), list(2, bytes)];
             let expected = txn(&answers).encode_to_vec();
             let lists = Box::new(Lists::take_from(&mut answers, None));
-            let Reply::Long(mut pieces) = Reply::new(txn(&answers), Some(lists)) else { panic!() };
-            assert_eq!(pieces.length(), expected.len());
+            let Reply::Large(mut pieces) = Reply::new(txn(&answers), Some(lists)) else { panic!() };
+            assert_eq!(pieces.length, expected.len());
             let mut whole = Vec::new();
             while let Some(piece) = pieces.next().await.unwrap() {
                 assert!(piece.remaining() < bytes + (256 << 10));
@@ -331,7 +297,7 @@ mod tests {
             let mut answers = [list(900, 600)];
             let lists = Box::new(Lists::take_from(&mut answers, None));
             let message = RangeResponse { kvs: answers[0].kvs.clone(), ..Default::default() };
-            let Reply::Long(mut pieces) = Reply::new(message, Some(lists)) else { panic!() };
+            let Reply::Large(mut pieces) = Reply::new(message, Some(lists)) else { panic!() };
             let Part::List(_, size) = &mut pieces.parts[2] else { panic!() };
             size.keys = size.keys.checked_add_signed(keys).unwrap();
             size.bytes = size.bytes.checked_add_signed(bytes).unwrap();
@@ -339,7 +305,7 @@ mod tests {
             while let Ok(piece) = pieces.next().await {
                 sent += piece.expect("the message is complete").remaining();
             }
-            let announced = (PREFIX_BYTES + pieces.length()).checked_add_signed(bytes).unwrap();
+            let announced = (PREFIX_BYTES + pieces.length).checked_add_signed(bytes).unwrap();
             assert!(sent < announced, "{keys} keys and {bytes} bytes more were measured");
         }
     }

@@ -13,11 +13,8 @@ use api::{
     etcdserverpb::WatchResponse,
     mvccpb::Event,
 };
-use bytes::{Bytes, BytesMut};
-use futures_util::{
-    StreamExt as _,
-    stream::{self, BoxStream},
-};
+use bytes::BytesMut;
+use futures_util::{StreamExt as _, stream};
 use member_core::history::StoreHistory;
 use member_runtime::{
     admission::{
@@ -30,12 +27,14 @@ use member_runtime::{
 use mvcc::{Pin, ReadError};
 use prost::Message as _;
 use tokio::sync::Semaphore;
-use tonic::Status;
 use watch::{
     history::HistoryError,
     large::{Large, Pieces},
     response,
 };
+
+use super::Part;
+use crate::services::{Messages, failure};
 
 /// The memory of the events that are read at a time.
 const PIECE_BYTES: usize = 256 << 10;
@@ -45,19 +44,6 @@ const PIECE_COPIES: usize = 2;
 const WHOLE_COPIES: usize = 4;
 /// The request timeouts for which a watcher waits for memory.
 const PATIENCE: u32 = 4;
-
-/// What a watch stream sends next.
-pub(crate) enum Part {
-    /// A whole response.
-    Response(WatchResponse),
-    /// A piece of an encoded response. The first begins with gRPC's prefix.
-    Piece {
-        /// The bytes.
-        data: Bytes,
-        /// Whether the response is complete with them.
-        is_last: bool,
-    },
-}
 
 /// Why the events cannot be sent.
 pub(in crate::services) enum Obstacle {
@@ -69,11 +55,11 @@ pub(in crate::services) enum Obstacle {
     Failed(Failure),
 }
 
-impl From<Obstacle> for Status {
-    fn from(obstacle: Obstacle) -> Status {
+impl From<Obstacle> for Failure {
+    fn from(obstacle: Obstacle) -> Failure {
         match obstacle {
-            Obstacle::Compacted(_) => Status::unavailable(Error::Compacted.message()),
-            Obstacle::Refused(failure) | Obstacle::Failed(failure) => failure.into(),
+            Obstacle::Compacted(_) => failure(Code::Unavailable, Error::Compacted.message()),
+            Obstacle::Refused(failure) | Obstacle::Failed(failure) => failure,
         }
     }
 }
@@ -129,19 +115,19 @@ fn only(events: Vec<Event>) -> WatchResponse {
 impl Sending {
     /// Returns the parts to send. They are a single cancellation if the events cannot be sent, and nothing
     /// follows an error.
-    pub(super) fn parts(self) -> BoxStream<'static, Result<Part, Status>> {
+    pub(super) fn parts(self) -> Messages<Part> {
         let started = async move {
             let (compact_revision, cancel_reason) = match self.start().await {
                 Ok(rest) => return self.rest(rest),
                 Err(Obstacle::Compacted(revision)) => (revision, String::new()),
                 Err(Obstacle::Refused(why)) => (self.large.revision + 1, why.message().to_owned()),
                 Err(Obstacle::Failed(failure)) => {
-                    return stream::iter([Err(failure.into())]).boxed();
+                    return stream::iter([Err(failure)]).boxed();
                 }
             };
             let notice =
                 WatchResponse { canceled: true, compact_revision, cancel_reason, ..self.empty };
-            stream::iter([Ok(Part::Response(notice))]).boxed()
+            stream::iter([Ok(Part::Whole(notice))]).boxed()
         };
         stream::once(started).flatten().boxed()
     }
@@ -212,7 +198,7 @@ impl Sending {
     }
 
     /// Reads the events again. The memory stays reserved until the stream asks for more after the last part.
-    fn rest(self, rest: Rest) -> BoxStream<'static, Result<Part, Status>> {
+    fn rest(self, rest: Rest) -> Messages<Part> {
         let steps = stream::unfold(Some((self, rest)), |state| async {
             let (sending, rest) = state.filter(|(_, rest)| !rest.pieces.is_done())?;
             Some(match sending.step(rest).await {
@@ -241,13 +227,13 @@ impl Sending {
         rest.left = left.ok_or(Obstacle::Compacted(self.large.revision))?;
         if self.is_whole() {
             let whole = WatchResponse { events: piece.events, ..self.empty.clone() };
-            return Ok((vec![Part::Response(whole)], rest));
+            return Ok((vec![Part::Whole(whole)], rest));
         }
         if self.large.spec.fragment {
             let piece = WatchResponse { events: piece.events, ..self.empty.clone() };
             let fragments = response::fragment(piece, self.status.limits().grpc_bytes_max);
             let part = |it: WatchResponse| {
-                Part::Response(WatchResponse { fragment: it.fragment || !is_last, ..it })
+                Part::Whole(WatchResponse { fragment: it.fragment || !is_last, ..it })
             };
             return Ok((fragments.into_iter().map(part).collect(), rest));
         }

@@ -5,26 +5,27 @@ use std::{collections::HashMap, future::pending, time::Duration};
 
 use api::{error::Error, range::KeyRange};
 use auth::Identity;
+use member_runtime::handle::Handle;
 use tokio::time::{Interval, interval};
 use watch::request::Action;
 
-use super::{WatchService, known};
+use super::known;
 
 /// How often a stream looks whether users or roles have changed.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// The watchers of one stream, each with the user who asked for it. There are none without the flag.
-pub(super) struct Rights {
+pub(super) struct Permissions {
     watchers: HashMap<i64, (String, KeyRange)>,
     /// Whether authentication was on, and the auth revision, when they were judged last.
     judged: (bool, u64),
     looks: Option<Interval>,
 }
 
-impl Rights {
-    pub(super) fn new(ports: &WatchService) -> Rights {
-        let looks = ports.auth.ends_watches().then(|| interval(LOOK));
-        Rights { watchers: HashMap::new(), judged: (false, 0), looks }
+impl Permissions {
+    pub(super) fn new(member: &Handle) -> Permissions {
+        let looks = member.auth().ends_watches().then(|| interval(LOOK));
+        Permissions { watchers: HashMap::new(), judged: (false, 0), looks }
     }
 
     /// Learns of a watcher that `user` made, or that ended.
@@ -40,11 +41,11 @@ impl Rights {
 
     /// Waits until there are watchers whose users may no longer have them; each with the reason. May be
     /// dropped and called again.
-    pub(super) async fn lost(&mut self, ports: &WatchService) -> Vec<(i64, Error)> {
+    pub(super) async fn lost(&mut self, member: &Handle) -> Vec<(i64, Error)> {
         let Some(looks) = &mut self.looks else { return pending().await };
         loop {
             looks.tick().await;
-            let auth = ports.status.shared().auth();
+            let auth = member.status().shared().auth();
             let now = (auth.is_enabled(), auth.revision());
             if std::mem::replace(&mut self.judged, now) == now {
                 continue;

@@ -1,0 +1,273 @@
+//! The gRPC dispatcher. [`Grpc::serve`] counts, admits and dispatches every call, and converts its
+//! error to a status. `methods.rs` has the table of methods.
+//!
+//! A call arrives in one of two ways, which differ only in how its bytes are moved:
+//! - [`Grpc::call`] takes and returns HTTP bodies (`requests.rs`, `responses.rs`). The JSON gateway and the
+//!   web console use it too.
+//! - `fast_path.rs` takes the whole request from the connection, and writes to the HTTP/2 stream.
+
+pub(super) mod fast_path;
+pub(super) mod methods;
+mod requests;
+mod responses;
+
+use std::{borrow::Cow, future::pending, sync::Arc};
+
+use api::{
+    error::{Code, Error},
+    ids::MemberId,
+};
+use futures_util::future::BoxFuture;
+use http::{HeaderMap, HeaderValue, Request, Response, request::Parts};
+use http_stack::grpc::{deadline, split_path, unknown_method, unknown_service};
+use member_runtime::{
+    admission::{
+        calls::{self, Connection, Need, Record},
+        slow,
+    },
+    auth::Caller,
+    common::Failure,
+    handle::Handle,
+    telemetry::{metrics, trace},
+};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep_until, timeout_at},
+};
+use tonic::{Status, body::Body, metadata::MetadataMap};
+
+pub(super) use self::responses::InPieces;
+use self::{
+    methods::{Flag, Kind, Method},
+    requests::{Input, Requests},
+    responses::Output,
+};
+use crate::services::watch;
+
+/// The memory of the two buffers of a call that has HTTP bodies. It is also the size up to which a request
+/// counts as small.
+const BUFFER_BYTES: usize = 16 << 10;
+
+/// Serves the gRPC calls of one listener.
+pub(crate) struct Grpc {
+    member: Handle,
+    measuring: Arc<Semaphore>,
+}
+
+/// The facts about a call that its headers and its connection provide.
+struct Call<'a> {
+    path: &'a str,
+    /// `None` if there is no method at `path`.
+    method: Option<Method>,
+    caller: Caller,
+    metadata: MetadataMap,
+    deadline: Option<Instant>,
+    connection: &'a Arc<Connection>,
+    /// Limits the watch streams that measure a large revision at the same time.
+    measuring: &'a Arc<Semaphore>,
+}
+
+impl Call<'_> {
+    fn headers(&self) -> &HeaderMap {
+        self.metadata.as_ref()
+    }
+
+    fn has(&self, flag: Flag) -> bool {
+        self.method.is_some_and(|method| method.has(flag))
+    }
+
+    fn is_stream(&self) -> bool {
+        self.method.is_some_and(|method| method.kind() != Kind::Unary)
+    }
+
+    fn requires_leader(&self) -> bool {
+        self.headers().get("hasleader").is_some_and(|value| value == "true")
+    }
+
+    /// Returns the priority of the call's first `bytes` in the memory budget.
+    fn need(&self, bytes: usize) -> Need {
+        if self.has(Flag::Urgent) || (self.has(Flag::UrgentIfSmall) && bytes <= BUFFER_BYTES) {
+            Need::Urgent
+        } else if self.is_stream() {
+            Need::Lasting
+        } else {
+            Need::Ordinary
+        }
+    }
+}
+
+/// The accounting of a call that has been served, until its response has been sent. If this is dropped
+/// before [`Accounts::end`], the call counts as canceled.
+struct Accounts {
+    record: Record,
+    /// `None` for a method without metrics, which is any that etcd does not have.
+    metrics: Option<metrics::Call>,
+}
+
+impl Accounts {
+    /// Ends the call, which has succeeded if there is no `status`.
+    fn end(self, status: Option<&Status>, member: &Handle) {
+        if let Some(metrics) = self.metrics {
+            metrics.end(status);
+        }
+        end_record(self.record, status, member);
+    }
+}
+
+/// Ends the record of a call, and logs a unary call that was slow.
+fn end_record(mut record: Record, status: Option<&Status>, member: &Handle) {
+    record.end(status);
+    if !record.is_stream() {
+        slow::log_call(&record, member.limits().slow_request);
+    }
+}
+
+impl Grpc {
+    pub(crate) fn new(member: &Handle) -> Grpc {
+        Grpc { member: member.clone(), measuring: Arc::new(Semaphore::new(watch::MEASURING_MAX)) }
+    }
+
+    /// Serves a call whose messages are in HTTP bodies.
+    pub(crate) async fn call(
+        &self,
+        request: Request<Body>,
+        connection: &Arc<Connection>,
+    ) -> Response<Body> {
+        let (head, body) = request.into_parts();
+        let uri = head.uri.clone();
+        let call = self.describe(uri.path(), Method::find(uri.path()), head, connection);
+        let requests = Requests::new(body, &call, self.member.limits().grpc_bytes_max);
+        let received = requests.received.clone();
+        let (output, mut accounts) = self.serve(&call, Input::Body(Box::new(requests))).await;
+        accounts.record.transferred(received.lock().take_bytes(), 0);
+        match output {
+            Ok(output) => {
+                let cutoff = call.is_stream().then(|| self.cutoff(&call)).flatten();
+                responses::respond(&self.member, &call, output, accounts, received, cutoff)
+            }
+            Err(status) => {
+                accounts.end(Some(&status), &self.member);
+                let mut response = status.into_http();
+                if requests::check_encoding(call.headers()).is_err() {
+                    let accepted = HeaderValue::from_static("gzip,identity");
+                    response.headers_mut().insert("grpc-accept-encoding", accepted);
+                }
+                response
+            }
+        }
+    }
+
+    fn describe<'a>(
+        &'a self,
+        path: &'a str,
+        method: Option<Method>,
+        head: Parts,
+        connection: &'a Arc<Connection>,
+    ) -> Call<'a> {
+        let deadline = deadline(&head.headers).map(|timeout| Instant::now() + timeout);
+        let metadata = MetadataMap::from_headers(head.headers);
+        let caller = Caller::new(&metadata, &head.extensions);
+        Call { path, method, caller, metadata, deadline, connection, measuring: &self.measuring }
+    }
+
+    /// Runs a call in etcd's order: counts it, starts its span, admits or rejects it, and runs its service
+    /// function until the client's deadline.
+    ///
+    /// The first three steps run before the future is created, which keeps it small.
+    fn serve<'a>(
+        &'a self,
+        call: &'a Call<'a>,
+        mut input: Input,
+    ) -> impl Future<Output = (Result<Output, Status>, Accounts)> + Send + use<'a> {
+        let observers = self.member.observers();
+        // `Record::end` replaces the owned path of a method that does not exist.
+        let name = call.method.map_or_else(|| Cow::Owned(call.path.into()), |it| it.path().into());
+        let mut record = Record::new(call.connection.clone(), name, call.is_stream());
+        let mut metrics = observers.metrics().grpc.start(call.path);
+        let span = metrics.as_mut().and_then(|metrics| {
+            let span = observers.tracer().call(call.path, call.headers())?;
+            metrics.begin_span(span, call.connection.ends().local)
+        });
+        let bytes = match &input {
+            Input::Whole(message) => {
+                record.transferred(message.len() as u64, 0);
+                message.len()
+            }
+            Input::Body(_) => BUFFER_BYTES,
+        };
+        let serving = self.admit(call, &mut record, bytes).and_then(|version| {
+            observers.metrics().grpc.admitted(metrics.as_ref(), version);
+            let method = call.method.ok_or_else(|| unknown(call.path))?;
+            input.begin(call.headers(), metrics.as_ref())?;
+            Ok(method.dispatch(&self.member, call, input))
+        });
+        let serving = calls::within(
+            record,
+            trace::within(span, async move {
+                match call.deadline {
+                    None => serving?.await,
+                    Some(at) => timeout_at(at, serving?).await.unwrap_or(Err(Failure::DEADLINE)),
+                }
+            }),
+        );
+        async move {
+            let (output, record) = serving.await;
+            (output.map_err(Status::from), Accounts { record, metrics })
+        }
+    }
+
+    /// Checks a call before its request is decoded, in etcd's order, and reserves `bytes` for the request.
+    /// Returns the API version that the client reports.
+    fn admit<'a>(
+        &self,
+        call: &'a Call<'_>,
+        record: &mut Record,
+        bytes: usize,
+    ) -> Result<&'a str, Failure> {
+        let status = self.member.status();
+        if status.is_learner() && !call.has(Flag::Learner) {
+            return Err(Error::NotSupportedForLearner.into());
+        }
+        let version = call.headers().get("client-api-version");
+        let version = std::str::from_utf8(version.map_or(&[], HeaderValue::as_bytes))
+            .map_err(|_| Error::InvalidClientApiVersion)?;
+        if call.requires_leader() && status.progress().leader() == MemberId(0) {
+            return Err(Error::NoLeader.into());
+        }
+        self.member.admission().admit_call(call.path)?;
+        record.reserve(bytes, call.need(bytes))?;
+        Ok(version)
+    }
+
+    /// Returns a future that resolves when a response stream must be closed: at its deadline, or after three
+    /// election timeouts without a leader if it requires one (`docs/internals/spec/grpc.md`, section 3.1).
+    fn cutoff(&self, call: &Call<'_>) -> Option<BoxFuture<'static, Failure>> {
+        let events = self.member.status().events();
+        let leaderless = call.requires_leader().then(|| events.watch_leaderless());
+        let deadline = call.deadline;
+        if leaderless.is_none() && deadline.is_none() {
+            return None;
+        }
+        let expired = async move {
+            sleep_until(deadline?).await;
+            Some(())
+        };
+        // The sender is dropped with the member, which closes its streams anyway.
+        let leader_lost = async move { leaderless?.changed().await.ok() };
+        Some(Box::pin(async move {
+            tokio::select! {
+                biased;
+                Some(()) = expired => Failure::DEADLINE,
+                Some(()) = leader_lost => Error::NoLeader.into(),
+                else => pending().await,
+            }
+        }))
+    }
+}
+
+/// Returns the error for a path that names no method.
+fn unknown(path: &str) -> Failure {
+    let is_known_service = methods::has_service(split_path(path).0);
+    let text = if is_known_service { unknown_method(path) } else { unknown_service(path) };
+    Failure::new(Code::Unimplemented, text.into())
+}

@@ -1,0 +1,308 @@
+//! Reads and decodes the request messages of a call. They count against the memory budget of its
+//! connection.
+
+use std::{
+    future::poll_fn,
+    io::{self, Read as _},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use api::error::{Code, Error};
+use bytes::{Buf as _, Bytes, BytesMut};
+use flate2::bufread::MultiGzDecoder;
+use futures_util::stream;
+use http::HeaderMap;
+use http_stack::{
+    framing,
+    grpc::{ENCODING, PREFIX_BYTES, is_gzip, too_large, unknown_encoding},
+};
+use hyper::body::Body as _;
+use member_core::fair::memory::SMALL_BYTES;
+use member_runtime::{
+    admission::calls::{self, Need, Reservation},
+    common::Failure,
+    telemetry::metrics::{self, Traffic},
+};
+use parking_lot::Mutex;
+use prost::Message;
+use tonic::body::Body;
+
+use super::{Call, methods::Kind};
+use crate::services::{Messages, failure};
+
+/// The request side of a call.
+pub(super) enum Input {
+    /// The only message of a call on the fast path, without its prefix.
+    Whole(Bytes),
+    Body(Box<Requests>),
+}
+
+impl Input {
+    /// Starts to count the messages of a call that has been admitted.
+    pub(super) fn begin(
+        &mut self,
+        headers: &HeaderMap,
+        metrics: Option<&metrics::Call>,
+    ) -> Result<(), Failure> {
+        let traffic = metrics.map(metrics::Call::received);
+        match self {
+            Input::Whole(message) => traffic.iter().for_each(|it| it.add(1, message.len())),
+            Input::Body(requests) => {
+                check_encoding(headers)?;
+                requests.traffic = traffic.cloned();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the first message. Any others are checked and discarded.
+    pub(super) async fn single<M: Message + Default>(self) -> Result<M, Failure> {
+        let mut requests = match self {
+            Input::Whole(message) => return decode(message),
+            Input::Body(requests) => requests,
+        };
+        let first = poll_fn(|cx| requests.poll_message(cx)).await?;
+        let first = decode(first.ok_or_else(|| internal("Missing request message."))?)?;
+        while let Some(message) = poll_fn(|cx| requests.poll_message(cx)).await? {
+            decode::<M>(message)?;
+        }
+        Ok(first)
+    }
+
+    /// Returns all messages as a stream.
+    pub(super) fn stream<M: Message + Default>(self) -> Messages<M> {
+        let Input::Body(mut requests) = self else { unreachable!("a stream has no fast path") };
+        Box::pin(stream::poll_fn(move |cx| {
+            requests.poll_message(cx).map(|next| next.transpose().map(|message| decode(message?)))
+        }))
+    }
+}
+
+/// Rejects a request that is compressed with anything but gzip.
+pub(super) fn check_encoding(headers: &HeaderMap) -> Result<(), Failure> {
+    match headers.get(ENCODING) {
+        Some(encoding) if encoding != "gzip" && encoding != "identity" => {
+            Err(failure(Code::Unimplemented, unknown_encoding(encoding.as_bytes())))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Decodes a request. A transaction that is nested too deeply for the decoder gets the same error as one
+/// that is nested too deeply for validation.
+fn decode<M: Message + Default>(message: Bytes) -> Result<M, Failure> {
+    M::decode(message).map_err(|error| match api::error::is_nested_too_deeply(&error) {
+        true => Error::TooManyOps.into(),
+        false => failure(Code::Internal, error.to_string()),
+    })
+}
+
+fn internal(text: &'static str) -> Failure {
+    failure(Code::Internal, text)
+}
+
+/// The part of a request body's state that lasts until its call ends.
+pub(super) struct Received {
+    /// The bytes that have not been added to the call's record.
+    unreported: u64,
+    /// The memory of the largest message so far.
+    memory: Reservation,
+}
+
+impl Received {
+    pub(super) fn take_bytes(&mut self) -> u64 {
+        std::mem::take(&mut self.unreported)
+    }
+}
+
+/// Splits a request body into messages.
+pub(super) struct Requests {
+    body: Body,
+    buffer: BytesMut,
+    /// Whether the current message is compressed, and its length, once its prefix has been read.
+    current: Option<(bool, usize)>,
+    is_gzip: bool,
+    is_stream: bool,
+    /// The size limit of a message, both before and after decompression.
+    limit: usize,
+    need: Need,
+    traffic: Option<Traffic>,
+    pub(super) received: Arc<Mutex<Received>>,
+}
+
+impl Requests {
+    pub(super) fn new(body: Body, call: &Call<'_>, limit: usize) -> Requests {
+        let received = Received { unreported: 0, memory: call.connection.hold(0) };
+        Requests {
+            body,
+            buffer: BytesMut::new(),
+            current: None,
+            is_gzip: is_gzip(call.headers()),
+            is_stream: call.method.is_some_and(|method| method.kind() == Kind::BidiStream),
+            limit,
+            need: call.need(0),
+            traffic: None,
+            received: Arc::new(Mutex::new(received)),
+        }
+    }
+
+    /// Returns the next message, uncompressed and without its prefix, or `None` at the end of the body.
+    fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Failure>> {
+        loop {
+            if let Some(message) = self.take_message()? {
+                return Poll::Ready(Ok(Some(message)));
+            }
+            let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)) else {
+                return Poll::Ready(self.check_end().map(|()| None));
+            };
+            let frame =
+                frame.map_err(|status| failure(Code::Internal, status.message().to_owned()));
+            let data = frame?.into_data().unwrap_or_default();
+            self.received.lock().unreported += data.len() as u64;
+            self.buffer.extend_from_slice(&data);
+        }
+    }
+
+    /// Removes the next message from the buffer, if all of it has arrived.
+    fn take_message(&mut self) -> Result<Option<Bytes>, Failure> {
+        if self.current.is_none()
+            && let Some((flag, length)) = framing::prefix(&self.buffer)
+        {
+            self.reserve(flag, length)?;
+            self.check_prefix(flag, length)?;
+            self.buffer.advance(PREFIX_BYTES);
+            self.buffer.reserve(length.saturating_sub(self.buffer.len()));
+            self.current = Some((flag != 0, length));
+        }
+        let Some((is_compressed, length)) = self.current else { return Ok(None) };
+        let is_incomplete = self.buffer.len() < length;
+        self.received.lock().memory.set_waits_for_client(is_incomplete);
+        if is_incomplete {
+            return Ok(None);
+        }
+        self.current = None;
+        self.traffic.iter().for_each(|traffic| traffic.add(1, length));
+        let message = self.buffer.split_to(length).freeze();
+        if is_compressed { self.inflate(&message).map(Some) } else { Ok(Some(message)) }
+    }
+
+    /// Reserves the memory of a message before it is allocated.
+    fn reserve(&self, flag: u8, length: usize) -> Result<(), Failure> {
+        // The uncompressed size is not known yet, so it is estimated.
+        let expected = if flag == 0 { length } else { length.saturating_mul(8) };
+        let is_large = self.need == Need::Urgent && expected > SMALL_BYTES;
+        let need = if is_large { Need::Ordinary } else { self.need };
+        let memory = &mut self.received.lock().memory;
+        memory.grow_to(expected.min(self.limit), need)?;
+        calls::note(|record| record.received(memory.bytes()));
+        Ok(())
+    }
+
+    fn check_prefix(&self, flag: u8, length: usize) -> Result<(), Failure> {
+        let limit = self.limit;
+        if flag > 1 {
+            let text = format!(
+                "protocol error: received message with invalid compression flag: {flag} (valid flags \
+                 are 0 and 1), while sending request"
+            );
+            Err(failure(Code::Internal, text))
+        } else if flag == 1 && !self.is_gzip {
+            Err(internal(
+                "protocol error: received message with compressed-flag but no grpc-encoding was \
+                 specified",
+            ))
+        } else if length <= limit {
+            Ok(())
+        } else if self.is_stream && !self.is_gzip {
+            let text = format!(
+                "Error, decoded message length too large: found {length} bytes, the limit is: {limit} \
+                 bytes"
+            );
+            Err(failure(Code::OutOfRange, text))
+        } else {
+            Err(failure(Code::ResourceExhausted, too_large(length, limit)))
+        }
+    }
+
+    /// Checks that the body has not ended within a message.
+    fn check_end(&self) -> Result<(), Failure> {
+        if self.is_gzip && (self.current.is_some() || !self.buffer.is_empty()) {
+            return Err(failure(Code::Internal, io::ErrorKind::UnexpectedEof.to_string()));
+        }
+        if self.buffer.is_empty() {
+            Ok(())
+        } else {
+            Err(internal("Unexpected EOF decoding stream."))
+        }
+    }
+
+    /// Decompresses a message, which may have several gzip members (RFC 1952, section 2.2).
+    fn inflate(&self, compressed: &[u8]) -> Result<Bytes, Failure> {
+        let (mut message, limit) = (Vec::new(), self.limit);
+        MultiGzDecoder::new(compressed)
+            .take((limit as u64).saturating_add(1))
+            .read_to_end(&mut message)
+            .map_err(|_| internal("grpc: failed to decompress the message"))?;
+        if message.len() > limit {
+            let text =
+                format!("grpc: received message after decompression larger than max {limit}");
+            return Err(failure(Code::ResourceExhausted, text));
+        }
+        Ok(message.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::StreamBody;
+    use hyper::body::Frame;
+    use member_runtime::admission::calls::{Clients, Ends};
+
+    use super::*;
+
+    /// Reads a body that arrives in frames of `size`. Returns the lengths of its messages.
+    async fn read(body: &[u8], size: usize) -> Result<Vec<usize>, Failure> {
+        let frame = |data| Ok::<_, tonic::Status>(Frame::data(Bytes::copy_from_slice(data)));
+        let frames: Vec<_> = body.chunks(size).map(frame).collect();
+        let connection = Arc::new(Clients::default()).connect(Ends::default(), None);
+        let call = Call {
+            path: "",
+            method: None,
+            caller: Default::default(),
+            metadata: Default::default(),
+            deadline: None,
+            connection: &connection,
+            measuring: &Arc::new(tokio::sync::Semaphore::new(0)),
+        };
+        let mut requests =
+            Requests::new(Body::new(StreamBody::new(stream::iter(frames))), &call, 3);
+        let mut lengths = Vec::new();
+        while let Some(message) = poll_fn(|cx| requests.poll_message(cx)).await? {
+            lengths.push(message.len());
+        }
+        assert_eq!(requests.received.lock().take_bytes(), body.len() as u64);
+        Ok(lengths)
+    }
+
+    #[tokio::test]
+    async fn messages_are_counted_over_frames_of_any_size() {
+        let body = [&[0, 0, 0, 0, 3, 1, 2, 3][..], &[0; 5], &[0, 0, 0, 0, 1, 9]].concat();
+        for size in 1..=body.len() {
+            assert_eq!(read(&body, size).await.unwrap(), [3, 0, 1], "frames of {size}");
+        }
+    }
+
+    #[tokio::test]
+    async fn malformed_messages_are_rejected() {
+        for (body, error) in [
+            (&[0, 0, 0, 0, 4][..], "larger than max (4 vs. 3)"),
+            (&[0, 0, 0, 0, 2, 1], "Unexpected EOF"),
+            (&[1, 0, 0, 0, 0], "no grpc-encoding was specified"),
+            (&[2, 0, 0, 0, 0], "invalid compression flag: 2"),
+        ] {
+            assert!(read(body, 2).await.unwrap_err().message().contains(error), "{error}");
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! A stream in the watch hub. Both the watch streams of clients and the watchers of locks and elections
+//! reach the watch thread through this module.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    task::{Context, Poll, ready},
+};
+
+use member_runtime::{
+    handle::Handle,
+    threads::{Item, Outlet, WatchCommand},
+};
+use tokio::sync::{mpsc, oneshot};
+use watch::{
+    delivery::{StreamId, WatcherKey},
+    request::Action,
+    watcher::WatcherSpec,
+};
+
+/// The next stream ID. The IDs never leave the process.
+static NEXT_STREAM: AtomicU64 = AtomicU64::new(1);
+
+/// The receiving side of a stream. Dropping it closes the stream and removes its watchers.
+pub(in crate::services) struct Subscription {
+    pub(in crate::services) commands: Commands,
+    items: mpsc::Receiver<Item>,
+}
+
+/// The sending side of a stream.
+#[derive(Clone)]
+pub(in crate::services) struct Commands {
+    pub(in crate::services) member: Handle,
+    pub(super) stream: StreamId,
+    pub(super) outlet: Arc<Outlet>,
+}
+
+impl Subscription {
+    /// Opens a stream whose queue counts against the memory of the current call's connection.
+    pub(in crate::services) fn open(member: &Handle) -> Subscription {
+        let stream = StreamId(NEXT_STREAM.fetch_add(1, Ordering::Relaxed));
+        let (outlet, items) = Outlet::new(member.limits().watch_stream_max);
+        let commands = Commands { member: member.clone(), stream, outlet: outlet.clone() };
+        commands.send(WatchCommand::Open(stream, outlet));
+        Subscription { commands, items }
+    }
+
+    /// Takes the next item, and notifies the hub if a full queue has capacity again.
+    pub(in crate::services) fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Option<Item>> {
+        let item = ready!(self.items.poll_recv(cx));
+        if item.as_ref().is_some_and(|item| self.commands.outlet.taken(item, self.items.len())) {
+            self.commands.send(WatchCommand::Room(self.commands.stream));
+        }
+        Poll::Ready(item)
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        // Events that will never be sent no longer count as pending.
+        let taken = &self.commands.member.observers().metrics().events_taken;
+        self.items.close();
+        while let Ok(item) = self.items.try_recv() {
+            if let Item::Delivery(delivery) = item {
+                taken.inc_by(delivery.count() as u64);
+            }
+        }
+        self.commands.send(WatchCommand::Close(self.commands.stream));
+    }
+}
+
+impl Commands {
+    fn send(&self, command: WatchCommand) {
+        self.member.watch().push_always(command);
+    }
+
+    pub(in crate::services) fn create(&self, watch_id: i64, spec: WatcherSpec) {
+        let key = WatcherKey { stream: self.stream, watch_id };
+        self.send(WatchCommand::Create(key, Box::new(spec)));
+    }
+
+    /// Performs an action. For a cancellation or a progress request, it waits for the watch thread.
+    pub(super) async fn execute(&self, action: Action) {
+        let (done, wait) = oneshot::channel();
+        match action {
+            Action::Reply(response) => {
+                let _is_connected = self.outlet.reply(response).await;
+                return;
+            }
+            Action::Create { watch_id, spec } => return self.create(watch_id, spec),
+            Action::Cancel { watch_id } => {
+                self.send(WatchCommand::Cancel(WatcherKey { stream: self.stream, watch_id }, done));
+            }
+            Action::Progress => self.send(WatchCommand::Progress(self.stream, done)),
+        }
+        // This fails only if the watch thread has stopped.
+        let _ = wait.await;
+    }
+}

@@ -1,0 +1,140 @@
+//! Ends the calls of the proxy: rewrites tonic's errors, closes streams at their deadline, and reports each
+//! call's status.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Response};
+use http_stack::grpc::{too_large, unknown_encoding, unknown_method};
+use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use tokio::time::Sleep;
+use tonic::{Code, Status, body::Body};
+
+use super::forward::REQUEST_MAX;
+
+/// The error text of a call whose deadline has passed.
+pub(crate) const EXPIRED: &str = "context deadline exceeded";
+
+/// Replaces the errors of tonic's own layers with those of etcd's gRPC library. `encoding` is that of the
+/// request.
+pub(crate) fn translate(path: &str, encoding: Option<&HeaderValue>, response: &mut HeaderMap) {
+    let Some(status) = Status::from_header_map(response) else { return };
+    match (status.code(), status.message()) {
+        (Code::Unimplemented, "") => set_status(response, status.code(), &unknown_method(path)),
+        (Code::Unimplemented, text) if text.starts_with("Content is compressed") => {
+            let text = unknown_encoding(encoding.map_or(&[], HeaderValue::as_bytes));
+            set_status(response, status.code(), &text);
+        }
+        (Code::OutOfRange, text) => {
+            let Some(size) = oversized_bytes(text) else { return };
+            set_status(response, Code::ResourceExhausted, &too_large(size, REQUEST_MAX));
+        }
+        _ => {}
+    }
+}
+
+fn set_status(headers: &mut HeaderMap, code: Code, text: &str) {
+    Status::new(code, text).add_header(headers).expect("the text is percent-encoded");
+}
+
+/// Extracts the size from tonic's "message length too large" error.
+fn oversized_bytes(text: &str) -> Option<usize> {
+    let tail = text.strip_prefix("Error, decoded message length too large: found ")?;
+    tail.split(' ').next()?.parse().ok()
+}
+
+/// Reports the status of a call once. A call that is dropped without one was canceled by its client.
+pub(crate) struct Outcome(Option<Box<dyn FnOnce(Code) + Send>>);
+
+impl Outcome {
+    pub(crate) fn new(report: impl FnOnce(Code) + Send + 'static) -> Outcome {
+        Outcome(Some(Box::new(report)))
+    }
+
+    /// Takes the status from the headers of a response, or later from its trailers. The body is closed
+    /// early when `expiry` resolves.
+    pub(crate) fn follow(
+        mut self,
+        response: Response<Body>,
+        expiry: Option<Pin<Box<Sleep>>>,
+    ) -> Response<Body> {
+        if response.headers().contains_key(Status::GRPC_STATUS) {
+            self.end(response.headers());
+            return response;
+        }
+        response.map(|body| Body::new(Ending { body, expiry, outcome: self }))
+    }
+
+    fn end(&mut self, headers: &HeaderMap) {
+        if let Some(report) = self.0.take() {
+            report(Status::from_header_map(headers).map_or(Code::Ok, |status| status.code()));
+        }
+    }
+}
+
+impl Drop for Outcome {
+    fn drop(&mut self) {
+        if let Some(report) = self.0.take() {
+            report(Code::Cancelled);
+        }
+    }
+}
+
+/// A response body whose trailers decide the outcome of its call.
+struct Ending {
+    body: Body,
+    expiry: Option<Pin<Box<Sleep>>>,
+    outcome: Outcome,
+}
+
+impl HttpBody for Ending {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let frame = if self.expiry.take_if(|timer| timer.as_mut().poll(cx).is_ready()).is_some() {
+            self.body = Body::empty();
+            let mut trailers = HeaderMap::new();
+            set_status(&mut trailers, Code::DeadlineExceeded, EXPIRED);
+            Some(Ok(Frame::trailers(trailers)))
+        } else {
+            ready!(Pin::new(&mut self.body).poll_frame(cx))
+        };
+        if let Some(trailers) = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.trailers_ref())
+        {
+            self.outcome.end(trailers);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tonics_size_error_is_translated() {
+        let text = "Error, decoded message length too large: found 3000000 bytes, the limit is: 2";
+        assert_eq!(oversized_bytes(text), Some(3_000_000));
+        assert_eq!(oversized_bytes("something else"), None);
+        let mut response = Status::out_of_range(text).into_http::<()>();
+        translate("/a/b", None, response.headers_mut());
+        let status = Status::from_header_map(response.headers()).unwrap();
+        assert_eq!(status.code(), Code::ResourceExhausted);
+        assert_eq!(status.message(), too_large(3_000_000, REQUEST_MAX));
+    }
+}
