@@ -70,7 +70,9 @@ pub enum Input {
     StepDown,
     /// Acknowledges [`Output::Persist`](crate::Output::Persist): this ready and all earlier ones are
     /// durable.
-    Persisted { ready: u64 },
+    Persisted {
+        ready: u64,
+    },
     /// The state machine has accepted or rejected the next membership change. This must be sent once
     /// for each such entry, in order, and before the [`Input::Applied`] that covers the entry.
     ApplyConfChange {
@@ -78,7 +80,9 @@ pub enum Input {
         change: ConfChange,
     },
     /// Acknowledges [`Output::Apply`](crate::Output::Apply): all entries up to this index are applied.
-    Applied { index: RaftIndex },
+    Applied {
+        index: RaftIndex,
+    },
     /// The backend durably contains everything up to this index. Followers that are too far behind
     /// receive this snapshot instead of entries.
     SnapshotTaken {
@@ -88,5 +92,7 @@ pub enum Input {
     },
     /// Discards in-memory entries up to this index, except those after the snapshot and those that a
     /// follower will need after a snapshot transfer.
-    Compact { index: RaftIndex },
+    Compact {
+        index: RaftIndex,
+    },
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use tokio::{io::AsyncReadExt as _, runtime::Handle};
+use tokio::runtime::Handle;
 
 use crate::{error::Error, reader::Reader, writer::Writer};
 

@@ -3,18 +3,13 @@
 use std::{
     fs::File,
     io::{self, Read as _},
-    pin::Pin,
     sync::Arc,
-    task::{Context, Poll, ready},
 };
 
 use bytes::{Buf as _, Bytes};
-use futures_util::{Future, StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
 use object_store::{GetOptions, GetRange, GetResult, GetResultPayload, ObjectMeta};
-use tokio::{
-    io::{AsyncRead, ReadBuf},
-    time::Instant,
-};
+use tokio::time::Instant;
 
 use crate::{
     bucket::{Bucket, within},
@@ -24,54 +19,46 @@ use crate::{
 
 const FILE_CHUNK_BYTES: usize = 256 << 10;
 
-type Chunk = Result<Option<Bytes>, Error>;
-type Waiting = Pin<Box<dyn Future<Output = (Chunks, Chunk)> + Send>>;
-
-/// An object that is being downloaded. It is read in chunks, or through [`AsyncRead`].
+/// An object that is being downloaded. It is read in chunks, or through [`crate::Blocking`].
 pub struct Reader {
-    /// `None` while [`AsyncRead`] waits for a chunk.
-    chunks: Option<Chunks>,
-    waiting: Option<Waiting>,
-    /// The part of the last chunk that [`AsyncRead`] has not returned yet.
-    rest: Bytes,
-    bytes: u64,
-}
-
-struct Chunks {
     bucket: Bucket,
     name: String,
     /// The object as the first response described it.
     meta: ObjectMeta,
-    /// The body of the current response, unless it has failed.
+    /// The body of the current response, unless it has failed or ended.
     stream: Option<BoxStream<'static, object_store::Result<Bytes>>>,
+    /// The number of bytes that have not been received yet.
     left: u64,
+    /// The part of the last chunk that [`Reader::read`] has not returned yet.
+    rest: Bytes,
 }
 
 impl Reader {
     pub(crate) fn new(bucket: Bucket, name: String, result: GetResult) -> Reader {
         let (meta, left) = (result.meta.clone(), result.meta.size);
-        let chunks = Some(Chunks { bucket, name, meta, stream: Some(body(result)), left });
-        Reader { chunks, waiting: None, rest: Bytes::new(), bytes: left }
+        Reader { bucket, name, meta, stream: Some(body(result)), left, rest: Bytes::new() }
     }
 
-    /// The size of the whole object.
+    /// Returns the size of the whole object.
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.meta.size
     }
 
-    /// Returns the next chunk, or `None` at the end. It must not be mixed with [`AsyncRead`].
-    pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
-        match &mut self.chunks {
-            Some(chunks) => chunks.next().await,
-            None => Ok(None),
+    /// Works like [`io::Read::read`]. It must not be mixed with [`Reader::chunk`].
+    pub(crate) async fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.rest.is_empty() {
+            let Some(chunk) = self.chunk().await.map_err(io::Error::other)? else { return Ok(0) };
+            self.rest = chunk;
         }
+        let taken = self.rest.len().min(buffer.len());
+        self.rest.copy_to_slice(&mut buffer[..taken]);
+        Ok(taken)
     }
-}
 
-impl Chunks {
-    /// Returns the next bytes. After a transient failure, it tries to resume until the time limit has
-    /// passed. The library resumes too, but only a few times for each request, and not after a stall.
-    async fn next(&mut self) -> Chunk {
+    /// Returns the next chunk, or `None` at the end. After a transient failure, it tries to resume
+    /// until the time limit has passed. The library resumes too, but only a few times for each
+    /// request, and not after a stall.
+    pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
         let mut first_failure = None;
         loop {
             let error = match self.receive().await {
@@ -91,7 +78,7 @@ impl Chunks {
         }
     }
 
-    async fn receive(&mut self) -> Chunk {
+    async fn receive(&mut self) -> Result<Option<Bytes>, Error> {
         let attempt = self.bucket.attempt("read", &self.name);
         let stream = match &mut self.stream {
             Some(stream) => stream,
@@ -112,7 +99,10 @@ impl Chunks {
         let chunk = within(&attempt, self.bucket.limit(0), stream.try_next()).await?;
         let bytes = chunk.as_ref().map_or(0, Bytes::len) as u64;
         match self.left.checked_sub(bytes) {
-            Some(0) if chunk.is_none() => Ok(None),
+            Some(0) if chunk.is_none() => {
+                self.stream = None;
+                Ok(None)
+            }
             Some(left) if chunk.is_some() => {
                 self.left = left;
                 Ok(chunk)
@@ -126,41 +116,6 @@ fn body(result: GetResult) -> BoxStream<'static, object_store::Result<Bytes>> {
     match result.payload {
         GetResultPayload::File(file, _) => of_file(file),
         GetResultPayload::Stream(stream) => stream,
-    }
-}
-
-impl AsyncRead for Reader {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let this = &mut *self;
-        while this.rest.is_empty() {
-            if this.waiting.is_none() {
-                let Some(mut chunks) = this.chunks.take() else { return Poll::Ready(Ok(())) };
-                this.waiting = Some(Box::pin(async move {
-                    let chunk = chunks.next().await;
-                    (chunks, chunk)
-                }));
-            }
-            let Some(waiting) = &mut this.waiting else { return Poll::Ready(Ok(())) };
-            let (chunks, chunk) = ready!(waiting.as_mut().poll(cx));
-            this.waiting = None;
-            match chunk {
-                Err(error) => {
-                    // A further read must not look like the end of the object.
-                    this.chunks = Some(chunks);
-                    return Poll::Ready(Err(io::Error::other(error)));
-                }
-                Ok(None) => return Poll::Ready(Ok(())),
-                Ok(Some(chunk)) => (this.chunks, this.rest) = (Some(chunks), chunk),
-            }
-        }
-        let taken = this.rest.len().min(buffer.remaining());
-        buffer.put_slice(&this.rest[..taken]);
-        this.rest.advance(taken);
-        Poll::Ready(Ok(()))
     }
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::{Bucket, Options};
+use crate::{Bucket, Options, Reader};
 use server::Server;
 
 /// Returns credentials that the test server accepts.
@@ -33,6 +33,14 @@ fn names(objects: &[crate::Object]) -> Vec<&str> {
 /// Returns data in which a misplaced chunk is detectable.
 fn pattern(bytes: usize) -> Bytes {
     (0..bytes).map(|at| (at / 251 + at) as u8).collect()
+}
+
+/// Appends the rest of a download to `all`.
+async fn read_to_end(reader: &mut Reader, all: &mut Vec<u8>) {
+    let mut buffer = [0; 4096];
+    while let read @ 1.. = reader.read(&mut buffer).await.expect("the download succeeds") {
+        all.extend_from_slice(&buffer[..read]);
+    }
 }
 
 /// Advances the clock, which otherwise has to run while requests are in flight.

@@ -1,7 +1,5 @@
 //! Tests of S3 operations with network and server faults.
 
-use tokio::io::AsyncReadExt as _;
-
 use super::{server::Fault, *};
 use crate::{Deleted, Kind, Put};
 
@@ -100,7 +98,7 @@ async fn an_interrupted_download_is_resumed() {
     server.put("etcd/a", pattern(1 << 20));
     server.fail("GET", Fault::CutBody(700_000));
     let mut all = Vec::new();
-    bucket.read("a").await.unwrap().read_to_end(&mut all).await.unwrap();
+    read_to_end(&mut bucket.read("a").await.unwrap(), &mut all).await;
     assert!(all == pattern(1 << 20));
     assert!(server.last_header("range").is_some(), "the download was not resumed");
     server.fail("GET", Fault::CutBody(300_000));

@@ -1,9 +1,7 @@
 //! Uploads and downloads continue for as long as they make progress.
 
-use tokio::io::AsyncReadExt as _;
-
 use super::{server::Fault, *};
-use crate::{Error, Kind, Put, Reader};
+use crate::{Error, Kind, Put};
 
 const BYTES: usize = 100_000;
 /// The time limit of these tests, which only skipping the clock can reach.
@@ -14,8 +12,10 @@ async fn download(server: &Server, fault: Fault) -> (Reader, Vec<u8>) {
     server.put("etcd/a", pattern(BYTES));
     server.fail("GET", fault);
     let mut reader = bucket(server, "&timeout=1h").read("a").await.expect("the object exists");
-    let mut start = vec![0; 1000];
-    reader.read_exact(&mut start).await.expect("the start arrives");
+    let mut start = Vec::new();
+    while start.len() < 1000 {
+        start.extend(reader.chunk().await.expect("the start arrives").expect("it is long enough"));
+    }
     (reader, start)
 }
 
@@ -29,7 +29,7 @@ async fn a_download_is_resumed_any_number_of_times() {
     let server = Server::start().await;
     let (mut reader, mut all) = download(&server, Fault::CutBody(1000)).await;
     (0..5).for_each(|_| server.fail("GET", Fault::CutBody(1000)));
-    reader.read_to_end(&mut all).await.unwrap();
+    read_to_end(&mut reader, &mut all).await;
     assert!(all == pattern(BYTES));
     assert_eq!(server.seen().0.len(), 7);
 }
@@ -39,7 +39,7 @@ async fn a_download_outlasts_the_retries_of_one_request() {
     let server = Server::start().await;
     let (mut reader, mut all) = download(&server, Fault::CutBody(1000)).await;
     (0..5).for_each(|_| server.fail("GET", Fault::Error(503, "SlowDown", "later")));
-    reader.read_to_end(&mut all).await.unwrap();
+    read_to_end(&mut reader, &mut all).await;
     assert!(all == pattern(BYTES));
 }
 
@@ -48,7 +48,7 @@ async fn a_download_that_stalls_is_resumed() {
     let server = Server::start().await;
     let (mut reader, mut all) = download(&server, Fault::StallBody(1000)).await;
     all.extend(chunk_after_a_stall(&mut reader).await.unwrap().unwrap());
-    reader.read_to_end(&mut all).await.unwrap();
+    read_to_end(&mut reader, &mut all).await;
     assert!(all == pattern(BYTES));
 }
 
