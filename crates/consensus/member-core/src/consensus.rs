@@ -224,7 +224,9 @@ impl Consensus {
             }
             Input::Message(message) if self.leads() => self.priority.receive(message, now_ms),
             Input::Applied { index } => self.snapshots.applied(*index),
-            Input::SnapshotStatus { delivered: true, .. } => self.snapshots.store_delivered(now_ms),
+            Input::SnapshotStatus { delivered: true, .. } => {
+                self.snapshots.transfer_finished(now_ms)
+            }
             _ => {}
         }
         let is_applied = matches!(input, Input::Applied { .. });
@@ -418,7 +420,7 @@ impl Consensus {
                 self.priority.offer(&mut messages);
                 let is_snapshot = |message: &Message| message.r#type == MessageType::MsgSnap as i32;
                 if messages.iter().any(is_snapshot) {
-                    self.snapshots.store_sent(now_ms);
+                    self.snapshots.transfer_started(now_ms);
                 }
                 Job::Send(messages)
             }

@@ -163,13 +163,13 @@ impl Snapshots {
         self.applied = self.applied.max(index);
     }
 
-    pub fn store_sent(&mut self, now_ms: u64) {
+    pub fn transfer_started(&mut self, now_ms: u64) {
         self.sent_at_ms = Some(now_ms);
     }
 
     /// Records the end of a snapshot transfer, and retains the later entries while the follower
     /// installs it.
-    pub fn store_delivered(&mut self, now_ms: u64) {
+    pub fn transfer_finished(&mut self, now_ms: u64) {
         let took = self.sent_at_ms.map_or(0, |at| now_ms.saturating_sub(at));
         self.retain_until_ms = now_ms + self.limits.install_ms + 2 * took;
     }

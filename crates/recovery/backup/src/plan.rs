@@ -177,7 +177,7 @@ impl Contents {
 
     /// Plans from a given full backup, as far towards the target as the segments lead.
     pub fn plan_from(&self, timeline: History, base: Base, target: Target) -> Plan {
-        let is_base = match target {
+        let is_full_backup = match target {
             // A full backup may lack entries from before its time, so the next segments are needed.
             Target::Latest | Target::Time(_) => false,
             Target::Revision(revision) => base.revision == revision,
@@ -197,7 +197,7 @@ impl Contents {
             Target::Index(index) => segment.last >= index,
         };
         let (segments, is_reached) =
-            if is_base { (Vec::new(), true) } else { self.chain(base.index, is_enough) };
+            if is_full_backup { (Vec::new(), true) } else { self.chain(base.index, is_enough) };
         let end = segments.last().map_or(base.index, |(segment, _)| segment.last);
         let idle_ms = self.idle_until(end);
         let is_reached = match target {

@@ -247,7 +247,7 @@ impl Replay {
                     before = Joint::of(entry);
                     if before.index > self.at.index {
                         let next = marks.peek().copied();
-                        if self.stop_at_base_time(next) {
+                        if self.stop_at_full_backup_time(next) {
                             break;
                         }
                         let time = self.time_between(previous, next);
@@ -270,7 +270,7 @@ impl Replay {
     /// The time of a full backup can always be restored. The state is that of the full backup, with the later
     /// entries that a timestamp shows to be from before that time: a deposed leader does not have them.
     /// `next` is the timestamp after the next entry. Returns whether the replay has stopped.
-    fn stop_at_base_time(&mut self, next: Option<Mark>) -> bool {
+    fn stop_at_full_backup_time(&mut self, next: Option<Mark>) -> bool {
         if let (Target::Time(time_ms), None) = (self.target, self.seek)
             && next.is_none_or(|next| next.time_ms > time_ms)
         {
@@ -328,7 +328,7 @@ impl Replay {
     /// Commits the pending changes after the last segment. Fails unless the backend then holds the target.
     pub fn finish(mut self) -> Result<Progress, ReplayError> {
         let (end, idle_ms) = self.end;
-        self.stop_at_base_time(None);
+        self.stop_at_full_backup_time(None);
         if !self.progress.is_reached && self.at.index == end && idle_ms > 0 {
             self.pass(Mark { time_ms: idle_ms, exact: true, precise: true })?;
         }

@@ -10,7 +10,7 @@
 //! The leader writes, and the followers watch so that they can take over. Nothing depends on there being only
 //! one writer: what two members of a cluster write about an entry is the same.
 //!
-//! Each listing is followed by the same steps: `join` decides which timeline is this cluster's, `line` finds
+//! Each listing is followed by the same steps: `join` decides which timeline is this cluster's, `active` finds
 //! missing segments, `confirm` reads new ones back and determines the restore point, `full_backup` takes full backups,
 //! and `upkeep` merges, deletes and verifies. `safeguards` notices a backup that has vanished, has failed a
 //! verification or would lose its encryption.
@@ -24,6 +24,7 @@
 //! - Each kind of operation has its own requests, deadlines, pauses and error state, so none blocks or hides
 //!   another.
 
+mod active;
 mod calls;
 mod clock;
 mod confirm;
@@ -32,7 +33,6 @@ mod full_backup;
 mod health;
 mod idle;
 mod join;
-mod line;
 mod listing;
 mod notes;
 mod report;
@@ -47,12 +47,12 @@ use api::ids::{ClusterId, RaftIndex};
 use mvcc::HashKv;
 
 use self::{
+    active::{ActiveTimeline, Put, Stored},
     calls::{Call, Calls},
     clock::Clocks,
     health::{Commits, Errors, Safeguards},
     idle::Idling,
     join::{Identity, Review},
-    line::{Line, Put, Stored},
     listing::Listing,
     notes::Notes,
     upkeep::Upkeep,
@@ -98,16 +98,16 @@ pub struct Shipper {
     /// When the listing began that the restore point was last determined from.
     point_listed_ms: u64,
     /// The timeline that this member writes.
-    line: Option<Line>,
+    active: Option<ActiveTimeline>,
     puts: Vec<Put>,
     /// Uploaded segments, until a listing must show them.
     stored: VecDeque<Stored>,
     /// The WAL is retained from this entry on.
     hold: RaftIndex,
     /// A full backup was requested, or is needed because something is missing.
-    wants_base: bool,
+    wants_full_backup: bool,
     /// Until this time, the last full backup may not be listed yet.
-    base_at_ms: u64,
+    full_backup_at_ms: u64,
     upkeep: Upkeep,
     safeguards: Safeguards,
     idling: Option<Idling>,
@@ -170,7 +170,7 @@ impl Shipper {
             Event::MakeBase { accept } => {
                 self.acknowledge_vanishing();
                 self.errors.hurry(Aspect::FullBackup);
-                (self.wants_base, self.list_at_ms) = (true, now_ms);
+                (self.wants_full_backup, self.list_at_ms) = (true, now_ms);
                 if accept && self.state.leads {
                     self.identity.accepts = true;
                     self.renew(now_ms);
@@ -253,7 +253,7 @@ impl Shipper {
     fn begin_drain(&mut self, to: RaftIndex, has_led: bool, now_ms: u64) {
         let until_ms = now_ms + self.settings.request_ms;
         self.drain = Some(Drain { to, until_ms, has_led });
-        if self.line.is_none() {
+        if self.active.is_none() {
             self.list_at_ms = now_ms;
         }
     }
@@ -269,11 +269,11 @@ impl Shipper {
 
     /// Stops writing the timeline, and lists the backup to find out how to continue.
     fn leave(&mut self, now_ms: u64) {
-        (self.line, self.review, self.list_at_ms) = (None, None, now_ms);
+        (self.active, self.review, self.list_at_ms) = (None, None, now_ms);
         self.puts.clear();
         self.stored.clear();
         self.upkeep.leave();
-        self.calls.forget_line();
+        self.calls.forget_active();
     }
 
     fn list(&mut self, now_ms: u64, out: &mut Vec<Request>) {
@@ -291,7 +291,8 @@ impl Shipper {
         {
             return;
         }
-        let is_placed = self.line.as_ref().map_or(!self.writes(), |line| self.has_base(line));
+        let is_placed =
+            self.active.as_ref().map_or(!self.writes(), |active| self.has_full_backup(active));
         // Newer timelines have later names, so a listing that starts at this cluster's shows them too.
         let own = self.status.history.filter(|_| is_placed && !is_audit);
         let after = own.map(|own| self.list_from(own)).unwrap_or_default();
@@ -306,8 +307,9 @@ impl Shipper {
         let count = self.listing.catalog.histories.get(&timeline).map(|it| it.segments.len());
         let changed = self.upkeep.changed.take();
         // The marker of a successful verification is stored with its full backup.
-        let needs_bases = changed == Some(RaftIndex(0)) || self.safeguards.failed_ms.is_some();
-        if count.unwrap_or(0) <= self.settings.listed_max || needs_bases {
+        let needs_full_backups =
+            changed == Some(RaftIndex(0)) || self.safeguards.failed_ms.is_some();
+        if count.unwrap_or(0) <= self.settings.listed_max || needs_full_backups {
             return timeline.prefix();
         }
         // Nothing is merged across a final segment.
@@ -380,7 +382,7 @@ impl Shipper {
                     self.list_at_ms = now_ms;
                 }
             }
-            (Call::Base, Answer::Base(_)) => self.base_done(now_ms),
+            (Call::Base, Answer::Base(_)) => self.full_backup_done(now_ms),
             (Call::Combine(parts) | Call::Merge(parts), Answer::Done) => {
                 self.merged(&parts, now_ms, out);
             }
@@ -421,7 +423,7 @@ impl Shipper {
             Call::Base => {
                 // Each attempt may upload the whole backend.
                 pauses.1 *= 10;
-                self.wants_base = true;
+                self.wants_full_backup = true;
             }
             Call::Combine(_) => self.list_at_ms = now_ms,
             Call::Verify => {

@@ -58,29 +58,29 @@ fn corrupt_page(store: &Path) -> Result<Option<String>> {
 }
 
 pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
-    let (mut standing, log) = Standing::of_log(&OsFs, wal)
+    let (mut report, log) = Standing::of_log(&OsFs, wal)
         .with_context(|| format!("{} does not contain a valid WAL", wal.display()))?;
     let (store, first) = (snap.join(STORE_NAME), log.as_ref().map_or(0, |log| log.first));
-    let is_wal_intact = standing.fault.is_none();
+    let is_wal_intact = report.fault.is_none();
     if store.join(DATA_NAME).exists() {
         match open_store(&store)? {
-            Ok(backend) => standing.read_store(Arc::new(backend), log.as_ref())?,
-            Err(fault) => standing.note(fault),
+            Ok(backend) => report.read_store(Arc::new(backend), log.as_ref())?,
+            Err(fault) => report.note(fault),
         }
     } else if Adoption::is_due(snap) || snap.join(engine::DB_NAME).exists() {
-        standing.note(Fault::Unopened);
+        report.note(Fault::Unopened);
     } else {
         // A WAL that still has its first entry rebuilds the backend.
-        standing.read_store(Arc::new(MemBackend::new()), log.as_ref().filter(|_| first > 0))?;
-        if standing.last.is_some_and(|last| last.index > 0) {
-            standing.note(Fault::NoBackend);
+        report.read_store(Arc::new(MemBackend::new()), log.as_ref().filter(|_| first > 0))?;
+        if report.last.is_some_and(|last| last.index > 0) {
+            report.note(Fault::NoBackend);
         }
     }
-    let is_behind = standing.revision > 0 && standing.applied < first;
+    let is_behind = report.revision > 0 && report.applied < first;
     if is_wal_intact && is_behind && snap.join(format!("{first:016x}.snap.db")).exists() {
-        standing.fault = Some(Fault::Unopened);
+        report.fault = Some(Fault::Unopened);
     }
-    Ok(standing)
+    Ok(report)
 }
 
 /// Opens a backend, or returns the corruption that prevents that.

@@ -35,10 +35,10 @@ impl Note for DroppedRows {
     const PATH: &str = "member/oxetcd.dropped-rows";
 }
 
-fn intact(standing: Standing) -> Result<Standing> {
-    match &standing.fault {
+fn intact(report: Standing) -> Result<Standing> {
+    match &report.fault {
         Some(fault) => bail!("cannot recover from the surviving member: {fault}"),
-        None => Ok(standing),
+        None => Ok(report),
     }
 }
 
@@ -53,7 +53,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 /// stay held for as long as this lives.
 pub struct Recovered {
     staged: Staged,
-    standing: Standing,
+    report: Standing,
     _stopped: Option<fs::File>,
 }
 
@@ -67,9 +67,9 @@ impl Recovered {
         let mut entries = fs::read_dir(dir.root()).into_iter().flatten().flatten();
         let moved = entries.find(|entry| inode(&entry.path()) == old);
         if let Some((moved, name)) = moved.zip(Path::new(Fence::PATH).file_name()) {
-            let _ = write_json(&moved.path().join(name), &Fence::of(&self.standing));
+            let _ = write_json(&moved.path().join(name), &Fence::of(&self.report));
         }
-        Ok((self.standing, aside))
+        Ok((self.report, aside))
     }
 }
 
@@ -117,8 +117,8 @@ impl Held {
         let wal_parent = self.dir.act_in_parent_of(&wal)?;
         refound(order, &log, backend, new)?;
         drop(wal_parent);
-        let standing = intact(examine(&wal, &snap)?)?;
-        Ok(Recovered { staged, standing, _stopped: stopped })
+        let report = intact(examine(&wal, &snap)?)?;
+        Ok(Recovered { staged, report, _stopped: stopped })
     }
 }
 

@@ -45,10 +45,12 @@ pub enum Answer {
     /// Nothing has changed, and the member must wait for this reason.
     Wait(String),
     /// The next step is possible, or was taken.
+    #[serde(rename = "GoOn")]
     GoOn,
     /// The member must start with an empty data dir.
     Join {
         /// The member's new ID.
+        #[serde(rename = "heir")]
         heir: u64,
         members: Vec<Peer>,
     },

@@ -35,7 +35,7 @@ pub(crate) struct Route<'a> {
 impl Fetch {
     /// Returns the metadata of the plan's full backup or, if that is corrupt, of the one that replaces it.
     pub fn metadata(&self, plan: &Plan) -> Result<Info, Failure> {
-        Route::new(self, plan).read_base(Fetch::info)
+        Route::new(self, plan).read_full_backup(Fetch::info)
     }
 }
 
@@ -47,11 +47,11 @@ impl<'a> Route<'a> {
 
     /// Writes the snapshot of the newest intact full backup to a file.
     pub(crate) fn snapshot(&mut self, path: &Path) -> Result<Info, Failure> {
-        self.read_base(|fetch, plan| fetch.snapshot(plan, path))
+        self.read_full_backup(|fetch, plan| fetch.snapshot(plan, path))
     }
 
     /// Reads the plan's full backup, or else the newest older one that leads to the same state.
-    fn read_base(
+    fn read_full_backup(
         &mut self,
         read: impl Fn(&Fetch, &Plan) -> Result<Info, Fault>,
     ) -> Result<Info, Failure> {
@@ -189,7 +189,7 @@ mod tests {
             fetch.put(&object.to_string(), body.into()).unwrap();
         };
         let (timeline, term) = (History { start_ms: 1, cluster: ClusterId(7) }, Term(1));
-        let put_base = |index: u64, metadata: Vec<u8>| {
+        let put_full_backup = |index: u64, metadata: Vec<u8>| {
             let base = Base { index: RaftIndex(index), term, revision: 1, time_ms: index };
             put(Object::Image(timeline, base), b"image".to_vec());
             put(Object::Info(timeline, base), metadata);
@@ -198,13 +198,13 @@ mod tests {
             let plan = fetch.catalog().unwrap().plan(Target::Latest, None).unwrap();
             fetch.metadata(&plan)
         };
-        put_base(20, b"corrupt".to_vec());
+        put_full_backup(20, b"corrupt".to_vec());
         let error = read().unwrap_err().to_string();
         assert!(error.contains("cannot parse info.json"), "{error}");
 
         let members = vec![info::Member { name: "m1".to_owned(), ..info::Member::default() }];
         let older = Info { version: info::VERSION, members, ..Info::default() };
-        put_base(10, older.write());
+        put_full_backup(10, older.write());
         let (first, last) = (RaftIndex(11), RaftIndex(20));
         let segment = names::Segment { first, last, term, crc: 0, revision: 1, time_ms: 20 };
         put(Object::Segment(timeline, segment), b"segment".to_vec());

@@ -67,8 +67,8 @@ fn entries_stay_in_memory_while_a_follower_installs_a_snapshot() {
     snapshots.applied(RaftIndex(100));
     assert_eq!(snapshots.trim(RaftIndex(9), false, 0), None, "not worth it yet");
     assert_eq!(snapshots.trim(RaftIndex(20), false, 0), Some(Some(RaftIndex(15))));
-    snapshots.store_sent(100);
-    snapshots.store_delivered(600);
+    snapshots.transfer_started(100);
+    snapshots.transfer_finished(600);
     assert_eq!(snapshots.trim(RaftIndex(40), false, 2_599), Some(None));
     assert_eq!(snapshots.trim(RaftIndex(60), false, 2_600), Some(Some(RaftIndex(55))));
 }

@@ -11,7 +11,7 @@ use crate::{
 
 const CLUSTER: ClusterId = ClusterId(7);
 
-fn history(start_ms: u64) -> History {
+fn timeline_at(start_ms: u64) -> History {
     History { start_ms, cluster: CLUSTER }
 }
 
@@ -37,7 +37,7 @@ type Written<'a> = (u64, &'a [u64], &'a [(u64, u64)]);
 fn catalog(of: &[Written<'_>]) -> Catalog {
     let mut names = vec!["v1/other".to_owned(), "readme".to_owned()];
     for (start_ms, bases, segments) in of {
-        let history = history(*start_ms);
+        let history = timeline_at(*start_ms);
         for index in *bases {
             names.push(Object::Image(history, base(*index)).to_string());
             names.push(Object::Info(history, base(*index)).to_string());
@@ -77,8 +77,8 @@ fn select(catalog: &Catalog, target: Target) -> String {
 }
 
 fn link(catalog: &mut Catalog, timeline: u64, kind: Kind, predecessor: u64) {
-    let fact = Fact::Origin(Origin::of(kind, history(predecessor)));
-    catalog.markers.insert(Marker { timeline: history(timeline), fact });
+    let fact = Fact::Origin(Origin::of(kind, timeline_at(predecessor)));
+    catalog.markers.insert(Marker { timeline: timeline_at(timeline), fact });
 }
 
 #[test]
@@ -100,16 +100,16 @@ fn the_fewest_segments_are_read() {
 #[test]
 fn a_revision_is_replayed_to_even_if_a_later_full_backup_has_it() {
     // The entries after 20 create no revision.
-    let add_base = |catalog: &mut Catalog, timeline: u64, index: u64| {
-        let contents = catalog.histories.entry(history(timeline)).or_default();
+    let add_full_backup = |catalog: &mut Catalog, timeline: u64, index: u64| {
+        let contents = catalog.histories.entry(timeline_at(timeline)).or_default();
         contents.bases.insert(Base { revision: 20, ..base(index) }, 10);
     };
     for (segments, expected) in [(&[(11, 20)][..], "10 11-20"), (&[][..], "22")] {
         let mut catalog = catalog(&[(1, &[10], segments)]);
-        add_base(&mut catalog, 1, 22);
-        add_base(&mut catalog, 1, 25);
+        add_full_backup(&mut catalog, 1, 22);
+        add_full_backup(&mut catalog, 1, 25);
         assert_eq!(select(&catalog, Target::Revision(20)), expected);
-        add_base(&mut catalog, 2, 30);
+        add_full_backup(&mut catalog, 2, 30);
         link(&mut catalog, 2, Kind::Continued, 1);
         assert_eq!(select(&catalog, Target::Revision(20)), expected);
     }
@@ -157,9 +157,9 @@ fn an_idle_cluster_is_not_a_gap() {
 
     let mut mark = |index, time_ms| {
         let idle = Idle { index: RaftIndex(index), time_ms };
-        let marker = Object::Idle(history(1), idle);
+        let marker = Object::Idle(timeline_at(1), idle);
         assert_eq!(Object::parse(&marker.to_string()), Some(marker));
-        catalog.histories.get_mut(&history(1)).unwrap().idle.insert(idle);
+        catalog.histories.get_mut(&timeline_at(1)).unwrap().idle.insert(idle);
         [Target::Time(60_000), Target::Latest].map(|target| select(&catalog, target))
     };
     assert_eq!(mark(20, 60_000), ["10 11-20", "10 11-20"]);
@@ -171,12 +171,13 @@ fn an_idle_cluster_is_not_a_gap() {
 fn an_empty_restart_makes_the_latest_state_ambiguous() {
     let mut catalog = catalog(&[(1, &[10], &[(11, 20)])]);
     let empty = Base { index: RaftIndex(3), term: Term(1), revision: 1, time_ms: 50_000 };
-    catalog.histories.entry(history(2)).or_default().bases.insert(empty, 10);
+    catalog.histories.entry(timeline_at(2)).or_default().bases.insert(empty, 10);
     assert_eq!(select(&catalog, Target::Latest), "2 choices");
     assert_eq!(select(&catalog, Target::Revision(15)), "2 choices");
     assert_eq!(select(&catalog, Target::Time(50_000)), "2 choices");
     assert_eq!(select(&catalog, Target::Time(15_000)), "10 11-20");
-    let named = |of| Selection { timeline: Some(history(of)), ..Selection::new(Target::Latest, 0) };
+    let named =
+        |of| Selection { timeline: Some(timeline_at(of)), ..Selection::new(Target::Latest, 0) };
     assert_eq!(show(catalog.select(&named(1))), "10 11-20");
     assert_eq!(catalog.select(&named(9)), Err(PlanError::Nothing));
 }
@@ -193,7 +194,7 @@ fn a_twin_that_has_stopped_does_not_hide_the_later_times_of_the_cluster() {
     }
     assert_eq!(select(&catalog, Target::Time(75_000)), "70 71-80");
     let selection = Selection::new(Target::Time(45_000), NOW_MS);
-    let named = Selection { timeline: Some(history(1)), ..selection };
+    let named = Selection { timeline: Some(timeline_at(1)), ..selection };
     assert_eq!(show(catalog.select(&named)), "10 11-60");
 }
 
@@ -222,14 +223,14 @@ fn later_writes_without_a_full_backup_are_a_gap() {
 #[test]
 fn a_time_that_the_clock_showed_twice_is_ambiguous() {
     let mut catalog = catalog(&[(1, &[10], &[(11, 90)])]);
-    let contents = catalog.histories.entry(history(2)).or_default();
+    let contents = catalog.histories.entry(timeline_at(2)).or_default();
     contents.bases.insert(Base { time_ms: 30_000, ..base(90) }, 10);
     contents.segments.insert(names::Segment { time_ms: 40_000, ..segment(91, 95) }, 10);
     assert_eq!(select(&catalog, Target::Time(35_000)), "2 choices");
     let at = |time_ms, now_ms| catalog.select(&Selection::new(Target::Time(time_ms), now_ms));
     assert_eq!(at(20_000, NOW_MS).unwrap().trusted_ms, (0, 31_000));
     // The first timeline ends in the future, so its clock was the wrong one.
-    assert_eq!(at(35_000, 20_000).unwrap().history, history(2));
+    assert_eq!(at(35_000, 20_000).unwrap().history, timeline_at(2));
 }
 
 proptest! {
@@ -252,10 +253,10 @@ proptest! {
 
 #[test]
 fn a_full_backup_without_its_metadata_is_incomplete() {
-    let image = Object::Image(history(1), base(10)).to_string();
+    let image = Object::Image(timeline_at(1), base(10)).to_string();
     let catalog = Catalog::read([(image, 10)]);
     assert_eq!(catalog.plan(Target::Latest, None), Err(PlanError::Nothing));
-    assert_eq!(catalog.histories[&history(1)].fragments.len(), 1);
+    assert_eq!(catalog.histories[&timeline_at(1)].fragments.len(), 1);
 }
 
 proptest! {
@@ -268,7 +269,7 @@ proptest! {
     ) {
         let segments: Vec<_> = segments.iter().map(|(first, more)| (*first, first + more)).collect();
         let catalog = catalog(&[(1, &[from], &segments)]);
-        let contents = &catalog.histories[&history(1)];
+        let contents = &catalog.histories[&timeline_at(1)];
         let (chain, is_enough) =
             contents.chain(RaftIndex(from), |segment| segment.last.0 >= wanted);
         // The smallest number of segments that reaches each entry.
@@ -309,7 +310,7 @@ proptest! {
 fn a_full_backup_from_a_clock_that_was_ahead_is_found_by_its_time() {
     let mut catalog = catalog(&[(1, &[20], &[(11, 30)])]);
     let ahead = Base { time_ms: 900_000, ..base(10) };
-    catalog.histories.get_mut(&history(1)).unwrap().bases.insert(ahead, 10);
+    catalog.histories.get_mut(&timeline_at(1)).unwrap().bases.insert(ahead, 10);
     let plan = catalog.plan(Target::Time(ahead.time_ms), None).unwrap();
     assert_eq!((plan.base, plan.is_reached), (ahead, true));
 }
@@ -334,7 +335,7 @@ fn a_span_does_not_end_at_a_time_that_may_precede_its_backdated_full_backup() {
     let mut catalog = catalog(&[(1, &[20], &[])]);
     let ahead = |first, last| names::Segment { time_ms: AHEAD_MS + last, ..segment(first, last) };
     let untimed = names::Segment { time_ms: 0, ..segment(26, 30) };
-    let contents = catalog.histories.get_mut(&history(1)).unwrap();
+    let contents = catalog.histories.get_mut(&timeline_at(1)).unwrap();
     contents.segments.extend([ahead(11, 19), ahead(20, 25), untimed].map(|it| (it, 10)));
     assert_eq!(unrestorable(&catalog), None);
     assert_eq!(catalog.spans()[0].plan.end_ms(), base(20).time_ms);
@@ -350,7 +351,7 @@ proptest! {
     ) {
         let clock_ms = |index: u64| index * 1000 + if index >= jump { AHEAD_MS } else { 0 };
         let mut catalog = Catalog::default();
-        let contents = catalog.histories.entry(history(1)).or_default();
+        let contents = catalog.histories.entry(timeline_at(1)).or_default();
         for (index, is_corrected) in bases {
             let time_ms = if is_corrected { index * 1000 } else { clock_ms(index) };
             contents.bases.insert(Base { time_ms, ..base(index) }, 10);
@@ -369,10 +370,10 @@ proptest! {
 fn a_timeline_that_ends_in_the_future_still_shows_that_a_later_clock_was_behind() {
     let mut catalog = catalog(&[(1, &[10, 40], &[(11, 40)])]);
     let ahead = names::Segment { time_ms: AHEAD_MS, ..segment(41, 50) };
-    catalog.histories.get_mut(&history(1)).unwrap().segments.insert(ahead, 10);
-    let behind = catalog.histories.entry(history(2)).or_default();
+    catalog.histories.get_mut(&timeline_at(1)).unwrap().segments.insert(ahead, 10);
+    let behind = catalog.histories.entry(timeline_at(2)).or_default();
     behind.bases.insert(Base { time_ms: 1000, ..base(50) }, 10);
     behind.segments.insert(segment(51, 60), 10);
     let plan = catalog.select(&Selection::new(Target::Time(20_000), NOW_MS)).unwrap();
-    assert_eq!((plan.history, plan.trusted_ms.0), (history(2), 39_000));
+    assert_eq!((plan.history, plan.trusted_ms.0), (timeline_at(2), 39_000));
 }

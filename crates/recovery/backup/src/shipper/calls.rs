@@ -91,7 +91,7 @@ impl Calls {
     }
 
     /// Forgets the requests for a timeline that is no longer written.
-    pub(super) fn forget_line(&mut self) {
+    pub(super) fn forget_active(&mut self) {
         self.open.retain(|_, (call, _)| matches!(call, Call::List { .. }));
     }
 

@@ -24,13 +24,13 @@ const SEGMENT_MS: u64 = 200;
 impl Shipper {
     /// Combines the recent segments before a listing. Returns whether the listing should wait for that.
     pub(super) fn combine(&mut self, now_ms: u64, out: &mut Vec<Request>) -> bool {
-        let Some(line) = self.line.as_mut().filter(|_| self.state.leads) else { return false };
-        if let Some(began_ms) = line.combined_ms.filter(|at_ms| Some(*at_ms) > self.listed_ms) {
+        let Some(active) = self.active.as_mut().filter(|_| self.state.leads) else { return false };
+        if let Some(began_ms) = active.combined_ms.filter(|at_ms| Some(*at_ms) > self.listed_ms) {
             // A slow upload delays the listing only briefly.
             return self.calls.has(Aspect::Combine)
                 && now_ms < began_ms + self.settings.list_ms / 5;
         }
-        let mut recent = std::mem::take(&mut line.recent);
+        let mut recent = std::mem::take(&mut active.recent);
         recent.sort_by_key(|(segment, _)| *segment);
         let parts: Vec<Segment> = recent.iter().map(|(segment, _)| *segment).collect();
         let is_chain = parts.windows(2).all(|pair| pair[0].last.next() == pair[1].first);
@@ -44,10 +44,10 @@ impl Shipper {
         if pack::merge(&parts, |_| Ok(packs.next().unwrap_or_default()), &mut bytes).is_err() {
             return false;
         }
-        let name = Object::Segment(line.history, into).to_string();
+        let name = Object::Segment(active.history, into).to_string();
         let work = Work::Store { name, bytes: bytes.into() };
         self.calls.ask(Call::Combine(parts), work, now_ms + self.settings.request_ms, out);
-        line.combined_ms = Some(now_ms);
+        active.combined_ms = Some(now_ms);
         true
     }
 
@@ -86,7 +86,7 @@ impl Shipper {
         now_ms: u64,
         out: &mut Vec<Request>,
     ) {
-        let Some(line) = self.line.as_ref().filter(|_| !segments.is_empty()) else { return };
+        let Some(active) = self.active.as_ref().filter(|_| !segments.is_empty()) else { return };
         let chain: Vec<Segment> = segments.iter().map(|(segment, _)| *segment).collect();
         let call = call(chain.clone());
         if self.calls.has(call.aspect()) || !self.errors.may_try(call.aspect(), now_ms) {
@@ -95,7 +95,7 @@ impl Shipper {
         let into = merge::name(&chain).filter(|_| matches!(call, Call::Merge(_)));
         let time_ms = segments.iter().map(|(_, bytes)| SEGMENT_MS + Settings::transfer_ms(*bytes));
         let deadline_ms = now_ms + self.settings.request_ms + time_ms.sum::<u64>();
-        self.calls.ask(call, Work::Copy { history: line.history, chain, into }, deadline_ms, out);
+        self.calls.ask(call, Work::Copy { history: active.history, chain, into }, deadline_ms, out);
     }
 
     pub(super) fn read_back(
@@ -104,21 +104,21 @@ impl Shipper {
         now_ms: u64,
         out: &mut Vec<Request>,
     ) {
-        if let Some(line) = &mut self.line {
-            line.read.extend(segments);
+        if let Some(active) = &mut self.active {
+            active.read.extend(segments);
         }
         self.settle(now_ms, out);
     }
 
     /// Records a corrupt segment, and schedules its entries to be uploaded again.
     pub(super) fn found_corrupt(&mut self, segment: Segment, why: String, now_ms: u64) {
-        let Some(line) = &mut self.line else { return };
-        if !self.listing.found_corrupt(line.history, segment, &why) {
+        let Some(active) = &mut self.active else { return };
+        if !self.listing.found_corrupt(active.history, segment, &why) {
             return;
         }
-        line.due = line.due.max(segment.last);
+        active.due = active.due.max(segment.last);
         self.upkeep.covered.clear();
-        self.upkeep.condemned.insert((line.history, segment));
+        self.upkeep.condemned.insert((active.history, segment));
         self.upkeep.merge_at_ms = now_ms + self.settings.pause_ms.1;
         self.list_at_ms = now_ms;
         self.status.failures += 1;
@@ -138,18 +138,18 @@ impl Shipper {
 
     /// Starts the work that follows from a listing, or from segments that were read back since.
     pub(super) fn settle(&mut self, now_ms: u64, out: &mut Vec<Request>) {
-        let Some(line) = &self.line else { return };
-        let layers = self.listing.layers(line.history);
-        let contents = self.listing.catalog.histories.get(&line.history);
+        let Some(active) = &self.active else { return };
+        let layers = self.listing.layers(active.history);
+        let contents = self.listing.catalog.histories.get(&active.history);
         // The next listing will combine the recent ones.
-        let is_recent = |segment: &Segment| line.recent.iter().any(|(it, _)| it == segment);
+        let is_recent = |segment: &Segment| active.recent.iter().any(|(it, _)| it == segment);
         let unread = layers.outer.iter().filter(|(it, _)| !self.is_confirmed(it) && !is_recent(it));
-        let read_to = line.read.last().map_or(RaftIndex(0), |it| it.last);
+        let read_to = active.read.last().map_or(RaftIndex(0), |it| it.last);
         let (new, old): (Vec<_>, Vec<_>) = unread.partition(|(it, _)| it.last > read_to);
         // Older ones have their own requests, so that a large merge does not delay the restore point.
         let (new, old) = (self.batch(new.into_iter()), self.batch(old.into_iter()));
-        let has_base = contents.is_some_and(|contents| !contents.bases.is_empty());
-        let has_recent = !line.recent.is_empty();
+        let has_full_backup = contents.is_some_and(|contents| !contents.bases.is_empty());
+        let has_recent = !active.recent.is_empty();
 
         self.copy(Call::Confirm, &new, now_ms, out);
         self.copy(Call::Check, &old, now_ms, out);
@@ -160,12 +160,12 @@ impl Shipper {
         // probably fail when it is read back.
         if let Some(end) = self.determine_point(new.is_empty()) {
             // The next leader must find the entry that the timeline ends with in its WAL.
-            if has_base {
+            if has_full_backup {
                 let is_eager = is_on(Mutant::LogReleasedUnseen);
                 self.hold = if is_eager { self.hold.max(end) } else { end };
                 self.notes.forget_before(end);
             }
-            self.take_base(now_ms, out);
+            self.take_full_backup(now_ms, out);
         }
         if new.is_empty() && !self.calls.has(Aspect::Read) {
             self.errors.clear(Aspect::Read);
@@ -174,9 +174,9 @@ impl Shipper {
     }
 
     pub(super) fn is_confirmed(&self, segment: &Segment) -> bool {
-        self.line
+        self.active
             .as_ref()
-            .is_none_or(|line| segment.last <= line.presumed || line.read.contains(segment))
+            .is_none_or(|active| segment.last <= active.presumed || active.read.contains(segment))
     }
 
     pub(super) fn confirmed_prefix<'a>(&self, layers: &'a Layers) -> &'a [(Segment, u64)] {
@@ -188,8 +188,8 @@ impl Shipper {
     /// first entry in the WAL at which the confirmed segments of the written timeline end.
     pub(super) fn determine_point(&mut self, is_current: bool) -> Option<RaftIndex> {
         let catalog = &self.listing.catalog;
-        let written = self.line.as_ref().and_then(|line| {
-            let listed = catalog.histories.get(&line.history)?;
+        let written = self.active.as_ref().and_then(|active| {
+            let listed = catalog.histories.get(&active.history)?;
             let segments = listed.segments.iter().filter(|(it, _)| self.is_confirmed(it));
             let segments = segments.map(|(segment, bytes)| (*segment, *bytes)).collect();
             Some(Contents { bases: listed.bases.clone(), segments, ..Contents::default() })
@@ -206,16 +206,16 @@ impl Shipper {
             .filter_map(|it| Some((*it, catalog.histories.get(it)?)));
         // Only a leader reads segments back. Other members, including a former leader, rely on the
         // listing.
-        let line = self.line.as_ref().filter(|_| self.state.leads);
-        let current = line.map(|line| line.history).zip(written.as_ref());
+        let active = self.active.as_ref().filter(|_| self.state.leads);
+        let current = active.map(|active| active.history).zip(written.as_ref());
         let newest = current.into_iter().chain(listed).find(|(_, it)| !it.bases.is_empty());
         let timeline = newest.map(|(timeline, _)| timeline);
         let point = newest.and_then(|(_, contents)| {
             let base = contents.bases.keys().next_back()?;
             let (chain, _) = contents.chain(base.index, |_| false);
             let start = (base.index, base.revision, base.time_ms, base.time_ms);
-            Some(chain.iter().fold(start, |(_, revision, time_ms, base_ms), (next, _)| {
-                (next.last, revision.max(next.revision), time_ms.max(next.time_ms), base_ms)
+            Some(chain.iter().fold(start, |(_, revision, time_ms, taken_ms), (next, _)| {
+                (next.last, revision.max(next.revision), time_ms.max(next.time_ms), taken_ms)
             }))
         });
         let own: Vec<History> = lineage.iter().filter(is_own).copied().collect();
@@ -233,6 +233,6 @@ impl Shipper {
         }
         self.note_verifications(timeline);
         self.note_restore_point(timeline);
-        self.open_end(self.line.as_ref()?.history, &written?).map(|end| end.last)
+        self.open_end(self.active.as_ref()?.history, &written?).map(|end| end.last)
     }
 }

@@ -50,8 +50,8 @@ impl Shipper {
     /// Uploads a marker if one is due and the backup has all entries before it.
     pub(super) fn mark_idle(&mut self, now_ms: u64, out: &mut Vec<Request>) {
         let (shipped, is_busy) = (self.shipped(), self.is_marking_idle());
-        let (Some(line), Some(idling)) = (&self.line, &mut self.idling) else { return };
-        let Some(contents) = self.listing.catalog.histories.get(&line.history) else { return };
+        let (Some(active), Some(idling)) = (&self.active, &mut self.idling) else { return };
+        let Some(contents) = self.listing.catalog.histories.get(&active.history) else { return };
         let Idle { index, time_ms } = idling.confirmed;
         let covered_ms = idling.sent_ms.unwrap_or(idling.since_ms);
         let interval_ms = match contents.idle.len() {
@@ -65,7 +65,7 @@ impl Shipper {
             return;
         }
         idling.sent_ms = Some(time_ms);
-        let marker = Object::Idle(line.history, idling.confirmed);
+        let marker = Object::Idle(active.history, idling.confirmed);
         let work = Work::Store { name: marker.to_string(), bytes: Bytes::new() };
         self.calls.ask(Call::Idle(Some(marker)), work, now_ms + self.settings.request_ms, out);
     }

@@ -16,8 +16,8 @@ use mutants::{Mutant, is_on};
 
 use super::{
     Aspect, Request, Shipper, Work,
+    active::{ActiveTimeline, joint_of},
     calls::Call,
-    line::{Line, joint_of},
 };
 use crate::{
     lineage::{Fact, Kind, Marker, Origin, RecoveryPoint},
@@ -101,7 +101,7 @@ impl Shipper {
         if !(is_clean && is_decided) && self.writes() {
             self.retry_review(now_ms);
         }
-        if self.line.is_none() {
+        if self.active.is_none() {
             self.determine_point(true);
             if !self.state.leads {
                 self.drain = None;
@@ -124,17 +124,17 @@ impl Shipper {
     /// Compares the segments that others have added to this timeline, because a clone of this cluster passes
     /// the comparison at the point where it was copied. Returns whether all match; `None` while reading.
     fn review_other_writers(&mut self, now_ms: u64, out: &mut Vec<Request>) -> Option<bool> {
-        let Some(line) = &self.line else { return Some(true) };
-        let timeline = line.history;
+        let Some(active) = &self.active else { return Some(true) };
+        let timeline = active.history;
         let contents = self.listing.catalog.histories.get(&timeline);
         let segments = contents.into_iter().flat_map(|contents| contents.segments.keys());
-        let unknown: Vec<Segment> = segments.filter(|end| !line.knows(end)).copied().collect();
+        let unknown: Vec<Segment> = segments.filter(|end| !active.knows(end)).copied().collect();
         let mut is_clean = true;
         for end in unknown {
             match self.compare(timeline, end, now_ms, out) {
                 Verdict::Reading => return None,
                 Verdict::Later => is_clean = false,
-                Verdict::Same | Verdict::Purged => self.line.as_mut()?.learn(&end),
+                Verdict::Same | Verdict::Purged => self.active.as_mut()?.learn(&end),
                 Verdict::Foreign => {
                     self.leave(now_ms);
                     return None;
@@ -150,7 +150,7 @@ impl Shipper {
         let mut is_decided = true;
         let tips = self.listing.catalog.tips().into_iter().rev();
         for tip in tips.filter(|tip| tip.cluster == self.cluster).collect::<Vec<_>>() {
-            let written = self.line.as_ref().map(|line| line.history);
+            let written = self.active.as_ref().map(|active| active.history);
             if written == Some(tip) {
                 continue;
             }
@@ -164,7 +164,7 @@ impl Shipper {
                 (Verdict::Later, _) => is_decided = false,
                 (Verdict::Same, Some(end)) if !is_older => {
                     self.join(tip, &end, now_ms);
-                    if self.line.is_none() {
+                    if self.active.is_none() {
                         return Some(is_decided);
                     }
                 }
@@ -242,7 +242,7 @@ impl Shipper {
 
     /// Follows a timeline that matches the Raft log, and writes it if this member may.
     fn join(&mut self, timeline: History, end: &Segment, now_ms: u64) {
-        if self.line.is_some() {
+        if self.active.is_some() {
             let review = self.review.take();
             self.leave(now_ms);
             self.review = review;
@@ -264,9 +264,9 @@ impl Shipper {
         let is_closed = self.identity.closed == Some(timeline)
             || self.identity.key == 0 && self.precedes_encrypted(timeline);
         if writes && catalog.markers.contains(&key) && !is_closed {
-            let mut line = Line::resume(timeline, end, catalog);
-            line.presumed = self.presumed(timeline);
-            self.line = Some(line);
+            let mut active = ActiveTimeline::resume(timeline, end, catalog);
+            active.presumed = self.presumed(timeline);
+            self.active = Some(active);
             // A leader is about to read the listed segments back, so the entries that they make restorable do
             // not count as lag. A former leader does not read them.
             let listed = catalog.histories.get(&timeline).filter(|_| self.state.leads);
@@ -278,9 +278,9 @@ impl Shipper {
     /// Makes the written timeline supersede an older one of the same Raft log.
     fn link(&mut self, older: History) {
         self.identity.own.insert(older);
-        if let Some(line) = &mut self.line {
+        if let Some(active) = &mut self.active {
             let fact = Fact::Origin(Origin::of(Kind::Continued, older));
-            line.markers.insert(Marker { timeline: line.history, fact });
+            active.markers.insert(Marker { timeline: active.history, fact });
         }
     }
 
@@ -328,7 +328,7 @@ impl Shipper {
         let is_claimed = rivals.iter().any(|rival| catalog.lineage(*rival).contains(&own));
         self.note_other_timelines(&rivals);
         self.identity.rivals = rivals;
-        if is_claimed && self.line.is_some() && self.state.leads {
+        if is_claimed && self.active.is_some() && self.state.leads {
             self.renew(self.tick_ms);
         }
     }
@@ -410,12 +410,13 @@ impl Shipper {
         let facts = origins.iter().copied().map(Fact::Origin).chain([Fact::Key(self.identity.key)]);
         let markers = facts.map(|fact| Marker { timeline, fact }).collect();
         // The WAL stays retained: until there is a full backup, the previous timeline may have to continue.
-        self.line = Some(Line::new(timeline, RaftIndex(entry.index.saturating_sub(1)), markers));
+        self.active =
+            Some(ActiveTimeline::new(timeline, RaftIndex(entry.index.saturating_sub(1)), markers));
         self.identity.own.insert(timeline);
         self.identity.accepts = false;
         self.status.history = Some(timeline);
         self.status.histories += 1;
-        self.base_at_ms = 0;
+        self.full_backup_at_ms = 0;
         self.put_markers(now_ms, out);
     }
 }

@@ -23,12 +23,12 @@ impl Shipper {
     }
 
     fn doing(&self) -> Doing {
-        match &self.line {
+        match &self.active {
             _ if self.hold().is_none() => Doing::Overflowing,
             _ if self.listed_ms.is_none() => Doing::Starting,
             _ if !self.state.leads => Doing::Following,
             None => Doing::Joining,
-            Some(line) if !self.has_base(line) => Doing::Beginning,
+            Some(active) if !self.has_full_backup(active) => Doing::Beginning,
             Some(_) => Doing::Shipping,
         }
     }

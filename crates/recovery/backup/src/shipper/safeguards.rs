@@ -38,7 +38,7 @@ impl Shipper {
         let after_ms = self.safeguards.acknowledged_ms.map_or(0, |time_ms| time_ms + 1);
         self.safeguards.vanished_ms = Some(self.time_ms().max(after_ms));
         // The writer of a timeline counts its losses as it repairs them.
-        if self.line.is_none() {
+        if self.active.is_none() {
             self.lost(format!("timeline {timeline} is missing from the storage"));
         }
     }
@@ -73,10 +73,12 @@ impl Shipper {
         // A new full backup depends on nothing that is stored. The member's own failure has requested one.
         let is_new = std::mem::replace(&mut guards.failed_ms, failed_ms) != failed_ms
             && self.errors.get(Aspect::Verify).is_none();
-        self.wants_base |= is_new && self.state.leads && failed_ms > Some(self.status.base_time_ms);
+        self.wants_full_backup |=
+            is_new && self.state.leads && failed_ms > Some(self.status.base_time_ms);
         if timeline.is_some() {
             self.status.backed_up = timeline;
-            if self.line.as_ref().is_none_or(|line| line.markers.is_subset(&catalog.markers)) {
+            if self.active.as_ref().is_none_or(|active| active.markers.is_subset(&catalog.markers))
+            {
                 guards.vanished_ms = None;
             }
         }
@@ -123,7 +125,7 @@ impl Shipper {
         let listed = previous.into_iter().rfind(|tip| catalog.key(*tip) > Some(0));
         self.status.encrypted = listed.or(self.status.encrypted.filter(|_| !is_plain));
         self.safeguards.encrypted =
-            self.status.encrypted.filter(|_| self.identity.key == 0 && self.line.is_none());
+            self.status.encrypted.filter(|_| self.identity.key == 0 && self.active.is_none());
     }
 
     /// Whether a timeline is older than an encrypted one that has vanished.

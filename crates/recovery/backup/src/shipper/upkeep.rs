@@ -65,11 +65,11 @@ impl Upkeep {
 
 impl Shipper {
     pub(super) fn start_upkeep(&mut self, layers: &Layers, now_ms: u64, out: &mut Vec<Request>) {
-        let Some(line) = self.line.as_ref().filter(|_| self.state.leads && !self.is_stopping)
+        let Some(active) = self.active.as_ref().filter(|_| self.state.leads && !self.is_stopping)
         else {
             return;
         };
-        let timeline = line.history;
+        let timeline = active.history;
         let may_delete = self.upkeep.locked_until_ms <= now_ms;
         // Nothing is deleted before this member has read what replaces it.
         let replaces = |it: &Segment| {
@@ -79,7 +79,7 @@ impl Shipper {
                 })
         };
         let is_unread =
-            |it: &Segment| it.last <= line.presumed && !line.read.contains(it) && replaces(it);
+            |it: &Segment| it.last <= active.presumed && !active.read.contains(it) && replaces(it);
         let unread = self.batch(layers.outer.iter().filter(|(it, _)| is_unread(it)));
         if may_delete && self.errors.get(Aspect::Delete).is_none() {
             self.copy(Call::Check, &unread, now_ms, out);
@@ -139,8 +139,9 @@ impl Shipper {
         self.upkeep.changed = self.upkeep.changed.into_iter().chain(first).min();
         self.upkeep.merged_ms = Some(now_ms);
         self.list_at_ms = now_ms;
-        if let Some(line) = self.line.as_ref().filter(|_| is_on(Mutant::PartsDeletedUnverified)) {
-            let names = parts.iter().map(|part| Object::Segment(line.history, *part).to_string());
+        if let Some(active) = self.active.as_ref().filter(|_| is_on(Mutant::PartsDeletedUnverified))
+        {
+            let names = parts.iter().map(|part| Object::Segment(active.history, *part).to_string());
             self.upkeep.covered.extend(names);
             self.delete(now_ms, out);
         }
@@ -148,13 +149,13 @@ impl Shipper {
 
     /// Returns the segments whose entries are safe elsewhere.
     fn redundant(&self, timeline: History, layers: &Layers) -> VecDeque<String> {
-        let Some(line) = &self.line else { return VecDeque::new() };
+        let Some(active) = &self.active else { return VecDeque::new() };
         let covered = layers.covered.iter().filter(|(_, by)| {
-            line.read.contains(by) && !self.upkeep.condemned.contains(&(timeline, *by))
+            active.read.contains(by) && !self.upkeep.condemned.contains(&(timeline, *by))
         });
         // A corrupt segment may have intact parts, so it stays until others or the WAL have all its entries.
         let is_replaced = |corrupt: &Segment| {
-            let read = layers.outer.iter().map(|(it, _)| it).filter(|it| line.read.contains(it));
+            let read = layers.outer.iter().map(|(it, _)| it).filter(|it| active.read.contains(it));
             let next = read.fold(corrupt.first, |next, it| match it.first <= next {
                 true => next.max(it.last.next()),
                 false => next,
@@ -162,7 +163,7 @@ impl Shipper {
             next > corrupt.last
                 || self.hold().is_some_and(|hold| hold < next) && self.state.first <= next && {
                     // Uploading it again may need its name.
-                    line.next() > corrupt.last && self.puts.is_empty()
+                    active.next() > corrupt.last && self.puts.is_empty()
                 }
         };
         let corrupt = self.listing.corrupt.keys();
@@ -254,7 +255,7 @@ impl Shipper {
             self.upkeep.verify_at_ms = now_ms.saturating_add(self.settings.verify_every_ms);
         } else {
             // A new full backup depends on nothing that is stored.
-            self.wants_base = true;
+            self.wants_full_backup = true;
         }
     }
 

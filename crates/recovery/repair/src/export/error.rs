@@ -37,7 +37,7 @@ pub enum Error {
     #[error(
         "the backend has only applied entry {0} and is behind the start of the WAL: {RESTART_ADVICE}"
     )]
-    StoreBehind(u64),
+    BackendBehind(u64),
     #[error(transparent)]
     Tail(tail::Error),
     #[error("failed to access the WAL: {0}")]
@@ -55,7 +55,7 @@ pub enum Error {
 impl From<tail::Error> for Error {
     fn from(error: tail::Error) -> Error {
         match error {
-            tail::Error::BackendBehind(applied) => Error::StoreBehind(applied),
+            tail::Error::BackendBehind(applied) => Error::BackendBehind(applied),
             tail::Error::Wal(error) => Error::Log(error),
             error => Error::Tail(error),
         }

@@ -98,8 +98,8 @@ pub fn export(
         Wal::open_keeping(files.fs.clone(), &files.wal_dir, &start, options, Keep::NONE)?;
     let log = Log::of(fs, &files.wal_dir, &read);
     let [store, aside] = [STORE_NAME, EXPORTED_NAME].map(|name| files.snap_dir.join(name));
-    let has_store = fs.exists(&store).map_err(failed("stat", &store))?;
-    let tail = match has_store {
+    let has_backend = fs.exists(&store).map_err(failed("stat", &store))?;
+    let tail = match has_backend {
         // The file is then a complete snapshot, and etcd does not apply these entries by its own rules.
         true => tail::commit(backend, &log, Until::FlagsMatter)?,
         // etcd's own database is only read, and etcd replays its tail.
@@ -108,7 +108,7 @@ pub fn export(
     let view = &*backend.read()?;
     let plan = Plan::make(view, &log, &read, target)?;
 
-    if has_store {
+    if has_backend {
         fs.remove_dir_all(&aside).map_err(failed("remove", &aside))?;
     }
     let bytes = database::write(fs, &files.snap_dir, view, &plan.changes, &mut |bytes, total| {
@@ -117,7 +117,7 @@ pub fn export(
     })?;
     // etcd can start from a reversible data dir at any time, so its file must not fall behind the record.
     let db = files.snap_dir.join(DB_NAME);
-    let is_reversible = has_store && fs.exists(&db).map_err(failed("stat", &db))?;
+    let is_reversible = has_backend && fs.exists(&db).map_err(failed("stat", &db))?;
     if is_reversible {
         rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;
     }
@@ -127,7 +127,7 @@ pub fn export(
     if !is_reversible {
         rename(fs, &files.snap_dir, UNFINISHED_DB, DB_NAME)?;
     }
-    if has_store {
+    if has_backend {
         rename(fs, &files.snap_dir, STORE_NAME, EXPORTED_NAME)?;
     }
     Ok(Exported { release: plan.release, tail, bytes })

@@ -56,7 +56,7 @@ impl Plan {
         let (applied, _) = meta::read_consistent(view)?.unwrap_or_default();
         let mut members = Membership::load(view, ClusterId(read.metadata.cluster_id), usize::MAX)?;
         let end = log.position(applied.0).filter(|_| members.members().next().is_some());
-        let end = end.ok_or(Error::StoreBehind(applied.0))?;
+        let end = end.ok_or(Error::BackendBehind(applied.0))?;
 
         let cluster = release_of(&members);
         let release = target.release.unwrap_or(cluster);

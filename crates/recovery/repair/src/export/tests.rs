@@ -259,7 +259,7 @@ fn a_wal_that_is_in_use_or_does_not_overlap_the_backend_is_refused() {
     log.save_snapshot(&walpb::Snapshot { index: 8, term: 2, conf_state }).unwrap();
     log.save(Some(&HardState { term: 2, vote: 1, commit: 8 }), &[]).unwrap();
     log.close().unwrap();
-    assert!(matches!(member.export(TO_OLDEST), Err(Error::StoreBehind(APPLIED))));
+    assert!(matches!(member.export(TO_OLDEST), Err(Error::BackendBehind(APPLIED))));
     member.store.commit(&meta::put_consistent(RaftIndex(9), Term(2))).unwrap();
     assert!(matches!(member.export(TO_OLDEST), Err(Error::Tail(tail::Error::WalBehind(9)))));
 }

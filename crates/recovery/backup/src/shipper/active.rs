@@ -17,7 +17,7 @@ use crate::{
 
 /// The timeline that a member writes.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct ActiveTimeline {
     pub(super) history: History,
     /// The entry after which this member began to write it.
     start: Joint,
@@ -44,7 +44,7 @@ pub(super) struct Line {
     pub(super) recent: Vec<(names::Segment, Bytes)>,
     pub(super) combined_ms: Option<u64>,
     /// The last listing showed a full backup.
-    had_base: bool,
+    had_full_backup: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -62,11 +62,15 @@ pub(super) struct Stored {
     at_ms: u64,
 }
 
-impl Line {
+impl ActiveTimeline {
     /// A new timeline, whose first segment starts after the entry `index`.
-    pub(super) fn new(history: History, index: RaftIndex, markers: BTreeSet<Marker>) -> Line {
+    pub(super) fn new(
+        history: History,
+        index: RaftIndex,
+        markers: BTreeSet<Marker>,
+    ) -> ActiveTimeline {
         let start = Joint { index, ..Joint::default() };
-        Line {
+        ActiveTimeline {
             history,
             start,
             next: start,
@@ -82,26 +86,30 @@ impl Line {
             read: BTreeSet::new(),
             recent: Vec::new(),
             combined_ms: None,
-            had_base: false,
+            had_full_backup: false,
         }
     }
 
     /// An existing timeline, to be continued after the segment `end`.
-    pub(super) fn resume(history: History, end: &names::Segment, catalog: &Catalog) -> Line {
+    pub(super) fn resume(
+        history: History,
+        end: &names::Segment,
+        catalog: &Catalog,
+    ) -> ActiveTimeline {
         // Retention deletes the markers of failed verifications.
         let markers = catalog.markers_of(history);
         let markers = markers.filter(|marker| !matches!(marker.fact, Fact::VerifyFailed(_)));
-        let mut line = Line::new(history, end.last, markers.collect());
-        (line.start, line.next) = (joint_of(end), joint_of(end));
-        (line.time_ms, line.revision, line.is_open) = (end.time_ms, end.revision, true);
+        let mut active = ActiveTimeline::new(history, end.last, markers.collect());
+        (active.start, active.next) = (joint_of(end), joint_of(end));
+        (active.time_ms, active.revision, active.is_open) = (end.time_ms, end.revision, true);
         let segments =
             catalog.histories.get(&history).into_iter().flat_map(|it| it.segments.keys());
         for segment in segments.filter(|segment| segment.last <= end.last) {
-            line.learn(segment);
+            active.learn(segment);
             // The last segment may have no timestamps.
-            line.time_ms = line.time_ms.max(segment.time_ms);
+            active.time_ms = active.time_ms.max(segment.time_ms);
         }
-        line
+        active
     }
 
     /// The first entry that no segment has.
@@ -154,11 +162,11 @@ impl Shipper {
     /// The entry up to which all uploads were acknowledged; `None` if this member does not write.
     pub(super) fn shipped(&self) -> Option<RaftIndex> {
         let first = self.puts.iter().map(|put| RaftIndex(put.name.first.0 - 1)).min();
-        self.line.as_ref().map(|line| first.unwrap_or(line.next.index).min(line.next.index))
+        self.active.as_ref().map(|active| first.unwrap_or(active.next.index).min(active.next.index))
     }
 
-    pub(super) fn has_base(&self, line: &Line) -> bool {
-        let contents = self.listing.catalog.histories.get(&line.history);
+    pub(super) fn has_full_backup(&self, active: &ActiveTimeline) -> bool {
+        let contents = self.listing.catalog.histories.get(&active.history);
         contents.is_some_and(|contents| !contents.bases.is_empty())
     }
 
@@ -185,26 +193,26 @@ impl Shipper {
 
     /// Uploads the markers that the listing lacks, and returns whether it had all.
     pub(super) fn put_markers(&mut self, now_ms: u64, out: &mut Vec<Request>) -> bool {
-        let Some(line) = &mut self.line else { return false };
-        line.markers.extend(self.safeguards.markers(line.history));
+        let Some(active) = &mut self.active else { return false };
+        active.markers.extend(self.safeguards.markers(active.history));
         let catalog = &self.listing.catalog;
         let mut missing: BTreeSet<Marker> =
-            line.markers.difference(&catalog.markers).copied().collect();
+            active.markers.difference(&catalog.markers).copied().collect();
         if missing.is_empty() {
             // Retention deletes the objects that the origin of an unmarked timeline is inferred from.
-            for timeline in catalog.lineage(line.history) {
+            for timeline in catalog.lineage(active.history) {
                 let origins = catalog.origins(timeline).into_iter();
                 let markers = origins.map(|origin| Marker { timeline, fact: Fact::Origin(origin) });
                 missing.extend(markers.filter(|marker| !catalog.markers.contains(marker)));
             }
-            line.is_open = true;
+            active.is_open = true;
         }
         if missing.is_empty() {
             self.errors.clear(Aspect::Marker);
             return true;
         }
-        if line.markers_at_ms <= now_ms && !self.calls.has(Aspect::Marker) {
-            line.markers_at_ms = now_ms + self.settings.list_ms;
+        if active.markers_at_ms <= now_ms && !self.calls.has(Aspect::Marker) {
+            active.markers_at_ms = now_ms + self.settings.list_ms;
             for marker in missing {
                 let work = Work::Store { name: marker.to_string(), bytes: Bytes::new() };
                 self.calls.ask(Call::Mark, work, now_ms + self.settings.request_ms, out);
@@ -216,31 +224,32 @@ impl Shipper {
 
     /// Cuts the next segment if it is due, and uploads those that wait.
     pub(super) fn ship(&mut self, now_ms: u64, out: &mut Vec<Request>) {
-        let Some(line) = self.line.as_mut().filter(|line| line.is_open) else { return };
+        let Some(active) = self.active.as_mut().filter(|active| active.is_open) else { return };
         if !self.errors.may_try(Aspect::Segment, now_ms) {
             return;
         }
         let deadline_ms = now_ms + self.settings.request_ms;
         for put in self.puts.iter_mut().filter(|put| !put.is_sent) {
             put.is_sent = true;
-            line.learn(&put.name);
-            let name = Object::Segment(line.history, put.name).to_string();
+            active.learn(&put.name);
+            let name = Object::Segment(active.history, put.name).to_string();
             let work = Work::Put { name, bytes: put.bytes.clone() };
             self.calls.ask(Call::Put(put.name), work, deadline_ms, out);
         }
         let is_last = self.is_stopping || self.drain.is_some();
-        let is_due = is_last || line.cut_ms == 0 || line.cut_ms + self.settings.cut_ms <= now_ms;
+        let is_due =
+            is_last || active.cut_ms == 0 || active.cut_ms + self.settings.cut_ms <= now_ms;
         if !is_due || self.puts.len() >= self.settings.puts {
             return;
         }
         let to = self.state.readable;
         let to = self.drain.map_or(to, |drain| drain.to.min(to));
         let is_reading = self.calls.any(|call| matches!(call, Call::Read));
-        if is_reading || line.next() > to || !self.errors.may_try(Aspect::Wal, now_ms) {
+        if is_reading || active.next() > to || !self.errors.may_try(Aspect::Wal, now_ms) {
             return;
         }
-        let to = line.skip_stored(&self.listing.catalog).map_or(to, |gap_end| gap_end.min(to));
-        let from = line.next();
+        let to = active.skip_stored(&self.listing.catalog).map_or(to, |gap_end| gap_end.min(to));
+        let from = active.next();
         if from <= to {
             let work = Work::Read { from, to, bytes_max: self.settings.segment_bytes };
             self.calls.ask(Call::Read, work, deadline_ms, out);
@@ -249,24 +258,24 @@ impl Shipper {
 
     /// Makes a segment of entries that were read from the WAL.
     pub(super) fn cut(&mut self, entries: &[Entry], now_ms: u64) {
-        let Some(line) = &mut self.line else { return };
-        line.cut_ms = now_ms;
-        if entries.first().is_none_or(|first| first.index != line.next.index.0 + 1) {
+        let Some(active) = &mut self.active else { return };
+        active.cut_ms = now_ms;
+        if entries.first().is_none_or(|first| first.index != active.next.index.0 + 1) {
             // A listing has changed the position since these entries were requested.
             return;
         }
-        let (next, mut term) = (line.next.index.0 + 1, line.next.term.0);
+        let (next, mut term) = (active.next.index.0 + 1, active.next.term.0);
         let follows = entries.iter().enumerate().all(|(at, entry)| {
             let before = std::mem::replace(&mut term, entry.term);
             entry.index == next + at as u64 && entry.term >= before
         });
         if !follows {
             // Committed entries have consecutive indexes, and their terms never decrease.
-            let error = format!("the Raft log is not contiguous at index {}", line.next);
+            let error = format!("the Raft log is not contiguous at index {}", active.next);
             self.leave(now_ms);
             return self.failed(Call::Read, error, now_ms);
         }
-        let timestamps = self.notes.timestamps(entries, line.time_ms);
+        let timestamps = self.notes.timestamps(entries, active.time_ms);
         if timestamps.clock_went_back {
             // The clock shows times that this timeline already has. Uploads in flight still belong to it.
             if self.puts.is_empty() {
@@ -275,11 +284,11 @@ impl Shipper {
             return;
         }
         let entries = &entries[..timestamps.entries];
-        let last = RaftIndex(line.next.index.0 + entries.len() as u64);
-        let mut writer = Writer::new(self.cluster, line.next);
+        let last = RaftIndex(active.next.index.0 + entries.len() as u64);
+        let mut writer = Writer::new(self.cluster, active.next);
         writer.reserve(entries);
         let mut marks = timestamps.marks.iter().peekable();
-        let mut at = line.next.index;
+        let mut at = active.next.index;
         let mut entries = entries.iter();
         loop {
             while let Some((_, mark)) = marks.next_if(|(index, _)| *index <= at) {
@@ -293,18 +302,18 @@ impl Shipper {
             writer.entry(entry);
             at = RaftIndex(entry.index);
         }
-        line.next = writer.last();
-        line.time_ms = line.time_ms.max(timestamps.exact_ms());
-        line.revision = line.revision.max(self.notes.revision_at(last).unwrap_or(0));
+        active.next = writer.last();
+        active.time_ms = active.time_ms.max(timestamps.exact_ms());
+        active.revision = active.revision.max(self.notes.revision_at(last).unwrap_or(0));
         // After a full segment the next one follows at once.
         let is_full = writer.bytes() >= self.settings.segment_bytes;
-        line.cut_ms = if is_full { 0 } else { now_ms };
+        active.cut_ms = if is_full { 0 } else { now_ms };
         let name = names::Segment {
             first: RaftIndex(last.0 + 1 - writer.entries()),
             last,
-            term: line.next.term,
-            crc: line.next.crc.unwrap_or_default(),
-            revision: line.revision,
+            term: active.next.term,
+            crc: active.next.crc.unwrap_or_default(),
+            revision: active.revision,
             time_ms: timestamps.exact_ms(),
         };
         self.puts.push(Put { name, bytes: writer.finish(), is_sent: false });
@@ -313,7 +322,7 @@ impl Shipper {
     /// Handles a WAL that no longer has the next entry. Unless another member has uploaded it, a
     /// new timeline starts.
     pub(super) fn gone(&mut self, now_ms: u64) {
-        let index = self.line.as_ref().map(Line::next).unwrap_or_default();
+        let index = self.active.as_ref().map(ActiveTimeline::next).unwrap_or_default();
         self.purged(index);
         self.status.last_error = format!("entry {index} is no longer in the WAL");
         self.leave(now_ms);
@@ -326,13 +335,16 @@ impl Shipper {
         self.status.bytes += put.bytes.len() as u64;
         self.stored.push_back(Stored { last: segment.last, at_ms: now_ms });
         self.list_soon();
-        let Some(line) = &mut self.line else { return };
-        line.recent.push((segment, pack));
-        let bytes: usize = line.recent.iter().map(|(_, pack)| pack.len()).sum();
+        let Some(active) = &mut self.active else { return };
+        active.recent.push((segment, pack));
+        let bytes: usize = active.recent.iter().map(|(_, pack)| pack.len()).sum();
         if bytes > self.settings.segment_bytes {
-            line.recent.clear();
+            active.recent.clear();
         }
-        if !line.had_base && line.read.is_empty() && self.errors.get(Aspect::Read).is_none() {
+        if !active.had_full_backup
+            && active.read.is_empty()
+            && self.errors.get(Aspect::Read).is_none()
+        {
             // The first full backup waits for this segment to be read back.
             self.list_at_ms = now_ms;
         }
@@ -348,38 +360,40 @@ impl Shipper {
     /// has them, replaced by a full backup.
     pub(super) fn find_missing(&mut self, began_ms: u64, now_ms: u64, out: &mut Vec<Request>) {
         self.upkeep.is_marked = self.put_markers(now_ms, out);
-        let Some(timeline) = self.line.as_ref().map(|line| line.history) else { return };
+        let Some(timeline) = self.active.as_ref().map(|active| active.history) else { return };
         let nothing = Contents::default();
         let contents = self.listing.catalog.histories.get(&timeline).unwrap_or(&nothing);
         let end = self.open_end(timeline, contents);
-        let Some(line) = &mut self.line else { return };
-        line.forget_deleted(contents, self.hold);
+        let Some(active) = &mut self.active else { return };
+        active.forget_deleted(contents, self.hold);
         let first = self.state.first;
-        let seen = end.as_ref().map_or(line.start, joint_of);
+        let seen = end.as_ref().map_or(active.start, joint_of);
         let base = contents.bases.keys().next_back();
-        let reached = contents.reach(base.map_or(line.start.index, |base| base.index));
-        let is_base_lost = std::mem::replace(&mut line.had_base, base.is_some()) && base.is_none();
+        let reached = contents.reach(base.map_or(active.start.index, |base| base.index));
+        let is_full_backup_lost =
+            std::mem::replace(&mut active.had_full_backup, base.is_some()) && base.is_none();
 
         let is_due = |stored: &Stored| stored.at_ms + self.settings.late_ms <= began_ms;
         let due = self.stored.iter().filter(|stored| is_due(stored)).map(|it| it.last).max();
-        let due = due.unwrap_or_default().max(line.due);
+        let due = due.unwrap_or_default().max(active.due);
         let is_missing = seen.index < due;
         self.stored.retain(|stored| !is_missing && !is_due(stored) && stored.last > seen.index);
-        line.due = seen.index;
+        active.due = seen.index;
         // Once a gap is filled, the segments after it need not be uploaded again.
-        if is_missing || line.next.index < seen.index {
-            (line.next, line.cut_ms) = (seen, 0);
+        if is_missing || active.next.index < seen.index {
+            (active.next, active.cut_ms) = (seen, 0);
             let earlier = contents.segments.keys().filter(|segment| segment.last <= seen.index);
-            line.time_ms = earlier.map(|segment| segment.time_ms).max().unwrap_or(0);
-            line.revision = end.map_or(0, |end| end.revision);
-            line.presumed = line.presumed.min(seen.index);
-            line.recent.clear();
+            active.time_ms = earlier.map(|segment| segment.time_ms).max().unwrap_or(0);
+            active.revision = end.map_or(0, |end| end.revision);
+            active.presumed = active.presumed.min(seen.index);
+            active.recent.clear();
         }
         // Uploads resume after a segment, so they cannot fill a gap that no segment precedes.
         let is_beyond_repair = reached < first || reached < seen.index;
-        self.wants_base |= reached < due && is_beyond_repair && self.base_at_ms <= now_ms;
+        self.wants_full_backup |=
+            reached < due && is_beyond_repair && self.full_backup_at_ms <= now_ms;
         let is_corrupt = |(_, corrupt): &(_, names::Segment)| corrupt.last > seen.index;
-        if is_base_lost {
+        if is_full_backup_lost {
             self.lost("the full backups of the timeline are missing from the storage".to_owned());
         } else if is_missing && !self.listing.corrupt.keys().any(is_corrupt) {
             self.lost(format!(
