@@ -1,10 +1,8 @@
 //! The [`Handle`] of a running member, which gives out its ports.
 //!
-//! A port is a narrow interface to one part of the member: [`MemberStatus`], [`Admission`], [`Proposer`],
-//! [`Reader`], [`Authenticator`], [`Observers`] or [`StoreHandle`].
-//! A service is a plain struct whose fields are the
-//! ports that it needs, and it takes them from the handle in its `From<&Handle>` implementation. No port
-//! holds the handle, so ports can be tested without a running member.
+//! A port is a narrow interface to one part of the member: [`MemberStatus`], [`Admission`],
+//! [`Proposer`], [`Reader`], [`Authenticator`], [`Observers`] or [`StoreHandle`]. No port holds the
+//! handle, so ports can be tested without a running member.
 
 use std::{
     path::{Path, PathBuf},
@@ -111,27 +109,22 @@ impl Handle {
         self.inner.store.tasks()
     }
 
-    /// A shortcut for [`MemberStatus::member`].
     pub fn member(&self) -> MemberId {
         self.inner.status.member()
     }
 
-    /// A shortcut for [`MemberStatus::cluster`].
     pub fn cluster(&self) -> ClusterId {
         self.inner.status.cluster()
     }
 
-    /// A shortcut for [`MemberStatus::progress`].
     pub fn progress(&self) -> &Progress {
         self.inner.status.progress()
     }
 
-    /// A shortcut for [`MemberStatus::shared`].
     pub fn shared(&self) -> &Shared {
         self.inner.status.shared()
     }
 
-    /// A shortcut for [`MemberStatus::limits`].
     pub fn limits(&self) -> &Limits {
         self.inner.status.limits()
     }
@@ -151,7 +144,6 @@ impl Handle {
         self.inner.node_inbox.push_always(NodeEvent::AdvanceTicks(ticks));
     }
 
-    /// Returns the inbox of the watch thread.
     pub fn watch(&self) -> &Arc<Inbox<WatchCommand>> {
         &self.inner.watch
     }
@@ -216,7 +208,6 @@ impl Handle {
         &self.inner.backup
     }
 
-    /// Stores the continuous backup that was started for this member.
     pub(crate) fn set_backup(&self, backup: Backup) {
         assert!(self.inner.backup.set(backup).is_ok(), "a member starts once");
     }

@@ -112,8 +112,8 @@ fn drain(proposer: &Proposer) -> Vec<NodeEvent> {
     events
 }
 
-/// Lets other tasks run, and returns the id of the one request that the node thread has got.
-async fn asked(proposer: &Proposer) -> u64 {
+/// Yields to other tasks, and returns the ID of the only request in the node thread's inbox.
+async fn request_id(proposer: &Proposer) -> u64 {
     tokio::task::yield_now().await;
     let events = drain(proposer);
     match events[..] {
@@ -128,7 +128,7 @@ async fn a_proposal_is_pending_until_it_is_answered() {
     let mut proposal = pin!(proposer.propose(InternalRaftRequest::default()));
     assert!(proposal.as_mut().now_or_never().is_none());
     assert_eq!(observers.metrics().proposals_pending.get(), 1);
-    proposer.waiters().answer([(asked(&proposer).await, Err(Error::NoSpace.into()))]);
+    proposer.waiters().answer([(request_id(&proposer).await, Err(Error::NoSpace.into()))]);
     assert!(proposal.await.unwrap_err().is(Error::NoSpace));
     assert_eq!(observers.metrics().proposals_pending.get(), 0);
 }
@@ -159,7 +159,7 @@ async fn a_read_waits_until_the_confirmed_index_is_applied() {
         Arc::new(Reader::new(proposer.status().clone(), observers, proposer.node_inbox().clone()));
     let mut read = pin!(reader.linearizable());
     assert!(read.as_mut().now_or_never().is_none());
-    reader.answer(asked(&proposer).await, RaftIndex(5));
+    reader.answer(request_id(&proposer).await, RaftIndex(5));
     proposer.status().progress().set_applied(RaftIndex(4));
     tokio::task::yield_now().await;
     assert!(read.as_mut().now_or_never().is_none());
@@ -215,7 +215,7 @@ async fn the_first_renewal_waits_for_a_quorum_and_the_next_does_not() {
     let (port, proposer, reader) = leases_port();
     let mut first = pin!(leases::renew_one_here(&port, LeaseId(1)));
     assert!(first.as_mut().now_or_never().is_none());
-    reader.answer(asked(&proposer).await, RaftIndex(5));
+    reader.answer(request_id(&proposer).await, RaftIndex(5));
     port.status.progress().set_applied(RaftIndex(5));
     assert_eq!(first.await, Ok(3600));
     assert_eq!(leases::renew_one_here(&port, LeaseId(1)).now_or_never(), Some(Ok(3600)));
@@ -228,7 +228,7 @@ async fn a_lease_is_reported_unknown_only_if_the_term_outlasts_the_quorum() {
         let request = LeaseTimeToLiveRequest { id: 2, keys: false };
         let mut answer = pin!(leases::time_to_live_here(&port, request));
         assert!(answer.as_mut().now_or_never().is_none());
-        reader.answer(asked(&proposer).await, RaftIndex(5));
+        reader.answer(request_id(&proposer).await, RaftIndex(5));
         port.status.progress().set_term(term);
         port.status.progress().set_applied(RaftIndex(5));
         assert_eq!(answer.await.unwrap_err(), expected);
@@ -247,7 +247,7 @@ async fn the_only_member_reports_a_lease_unknown_only_after_applying_what_is_com
     assert!(ttl.as_mut().now_or_never().is_none());
     assert!(renewal.as_mut().now_or_never().is_none());
     // Entry 5 is the grant, which a removed member has already acknowledged.
-    reader.answer(asked(&proposer).await, RaftIndex(5));
+    reader.answer(request_id(&proposer).await, RaftIndex(5));
     let now_ms = port.status.clock().now_ms();
     port.status.shared().lessor().lock().grant(LeaseId(2), 3600, now_ms, &mut Vec::new()).unwrap();
     port.status.progress().set_applied(RaftIndex(5));
@@ -370,6 +370,6 @@ async fn a_bad_token_is_ignored_while_authentication_is_off() {
     let (caller, request) = Caller::split(request);
     let mut proposal = pin!(port.propose(&caller, request));
     assert!(proposal.as_mut().now_or_never().is_none());
-    proposer.waiters().answer([(asked(&proposer).await, Ok(Response::Empty))]);
+    proposer.waiters().answer([(request_id(&proposer).await, Ok(Response::Empty))]);
     assert_eq!(proposal.await, Ok(Response::Empty));
 }

@@ -54,9 +54,7 @@ use crate::{
 
 /// The settings of a running member.
 pub struct Options {
-    /// The configuration from flags, environment or file.
     pub config: Config,
-    /// Limits of requests and queues.
     pub limits: Limits,
     /// `--name`.
     pub name: String,
@@ -78,15 +76,11 @@ pub struct Options {
 
 /// The state of a member that has been loaded but is not running yet.
 pub struct Parts {
-    /// This member.
     pub member: MemberId,
-    /// Its cluster.
     pub cluster: ClusterId,
-    /// The on-disk database.
     pub backend: Arc<dyn Backend>,
     /// The state that was loaded from the backend.
     pub machine: StateMachine,
-    /// The open WAL.
     pub wal: Wal,
     /// The Raft state that was read from the WAL.
     pub recovered: Recovered,

@@ -9,10 +9,9 @@ use go_text::size;
 const REQUEST_BYTES: u64 = 10 << 20;
 /// The largest quota that is recommended.
 const QUOTA_BYTES: i64 = 8 << 30;
-/// How often watchers may be told of progress.
+/// The minimum interval of watch progress notifications.
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// Says what is unwise in the configuration.
 pub(crate) fn warn(config: &Config) {
     if config.max_request_bytes() > REQUEST_BYTES {
         tracing::warn!(

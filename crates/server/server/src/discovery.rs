@@ -1,7 +1,8 @@
-//! Finding the other members of a new cluster before the first start (`docs/internals/spec/raft-server.md`,
-//! section 8): by SRV records of a DNS domain (`srv`), or by keys in another etcd (`registry`).
+//! Finds the other members of a new cluster before the first start
+//! (`docs/internals/spec/raft-server.md`, section 8), from the SRV records of a DNS domain (`srv`)
+//! or from keys in another etcd cluster (`registry`).
 //!
-//! Either ends in what `--initial-cluster` would have said; everything after that is as if it had.
+//! The result replaces `--initial-cluster`, and the start then continues as usual.
 
 mod registry;
 mod srv;
@@ -9,22 +10,21 @@ mod srv;
 use anyhow::{Context, Result, anyhow, ensure};
 use config::{Config, UrlsMap};
 
-/// A cluster that was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
-    /// What `--initial-cluster` would have said.
+    /// The value for `--initial-cluster`.
     pub(crate) cluster: String,
-    /// What `--initial-cluster-token` would have said, where that is not its own value.
+    /// The value for `--initial-cluster-token`, if discovery overrides it.
     pub(crate) token: Option<String>,
-    /// The name that certificates of other members must have, where it is not that of their hosts.
+    /// The name that peer certificates must have, if it is not their host name.
     pub(crate) server_name: Option<String>,
 }
 
-/// Finds the cluster of a member with these URLs for its peers, if the flags ask for that.
+/// Runs discovery for a member with these peer URLs, if the flags ask for it.
 pub(crate) async fn discover(config: &Config, peer_urls: &[String]) -> Result<Option<Found>> {
     if !config.discovery().endpoints.is_empty() {
         if !config.is_new_cluster() {
-            return Ok(None); // Refused by the check of joining.
+            return Ok(None); // Joining reports this as an error.
         }
         discover_by_registry(config, peer_urls).await.map(Some)
     } else if !config.discovery().srv.is_empty() {
@@ -34,7 +34,7 @@ pub(crate) async fn discover(config: &Config, peer_urls: &[String]) -> Result<Op
     }
 }
 
-/// Members that come to the same token become one cluster.
+/// Members that register under the same token form one cluster.
 async fn discover_by_registry(config: &Config, peer_urls: &[String]) -> Result<Found> {
     let (discovery, name) = (config.discovery(), config.name());
     tracing::info!("Bootstrapping cluster using v3 discovery.");
@@ -72,9 +72,9 @@ async fn discover_by_dns(config: &Config, peer_urls: &[String]) -> Result<Found>
         by_name.0.contains_key(name),
         "error setting up initial cluster: cannot find local etcd member {name:?} in SRV records"
     );
-    let has_authority = !config.peer_tls().trusted_ca_file.is_empty();
-    // Certificates by a public authority name the domain, not each member.
-    let is_public = cluster.contains("https://") && !has_authority;
+    let has_ca = !config.peer_tls().trusted_ca_file.is_empty();
+    // Certificates from a public CA name the domain rather than each member.
+    let is_public = cluster.contains("https://") && !has_ca;
     let server_name = is_public.then(|| discovery.srv.clone());
     Ok(Found { cluster, token: None, server_name })
 }

@@ -51,7 +51,7 @@ const RETAIN_MS: u16 = 25;
 /// With at most this much memory, the allocator retains none that is free.
 const SMALL_MEMORY_BYTES: usize = 256 << 20;
 
-/// The server's requests to the program's allocator.
+/// The hooks into the program's allocator.
 #[derive(Clone, Copy, Debug)]
 pub struct Allocator {
     /// Returns free memory to the kernel. It is called periodically.
@@ -62,7 +62,7 @@ pub struct Allocator {
     pub in_use: fn() -> u64,
 }
 
-/// Runs `etcd` with these arguments (the program's name first) until it is told to stop.
+/// Runs `etcd` with these arguments, starting with the program's name, until a signal stops it.
 pub fn main(args: Vec<OsString>, allocator: Allocator) -> ExitCode {
     member_runtime::telemetry::profile::Memory::count_by(allocator.in_use);
     let config = match config::start(args) {
@@ -97,8 +97,8 @@ fn runtime_builder(config: &Config) -> tokio::runtime::Builder {
     builder
 }
 
-/// Serves until a signal asks to stop, and returns it, or until the member has left the cluster, and
-/// returns 0.
+/// Serves until a signal arrives, and returns that signal. Returns 0 if the member was removed from
+/// the cluster.
 async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     let starting = systemd::starting();
     check_data_dir(config);
@@ -112,7 +112,8 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     let listeners = Listeners::bind(&settings).await?;
     bootstrap::discover(&mut settings).await?;
     config_warnings::warn(config);
-    // Joining waits for other members; nothing has been begun that could not be left as it is.
+    // Joining waits for other members, so a signal must interrupt it. Every step of a start is safe
+    // to interrupt.
     let dir = datadir::DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
     let explained = backend::engine::explain_signals(dir.root(), &dir.rebuild_advice());
     let member = tokio::select! {
@@ -164,7 +165,7 @@ fn ignore_other_signals() -> Result<()> {
     Ok(())
 }
 
-/// Waits for a signal to stop; returns it.
+/// Waits for SIGTERM or SIGINT, and returns the signal.
 async fn signalled(terminate: &mut Signal, interrupt: &mut Signal) -> i32 {
     let (signal, name) = tokio::select! {
         _ = terminate.recv() => (libc::SIGTERM, "terminated"),
@@ -185,7 +186,8 @@ fn leave(signal: i32) -> ! {
 /// cannot be killed that way, so it exits with status 0.
 fn exit_by_signal(signal: i32) -> ExitCode {
     if std::process::id() != 1 {
-        // SAFETY: both calls take plain numbers; the handler being replaced is tokio's own.
+        // SAFETY: `SIG_DFL` installs no handler, so no code runs in signal context. It replaces
+        // only tokio's handler, and the process is about to exit.
         unsafe {
             libc::signal(signal, libc::SIG_DFL);
             libc::raise(signal);

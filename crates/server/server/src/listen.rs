@@ -18,7 +18,7 @@ use crate::tls_setup::Security;
 pub(crate) enum Surface {
     /// gRPC and every HTTP path.
     Client,
-    /// gRPC alone: HTTP has listeners of its own (`--listen-client-http-urls`).
+    /// Only gRPC, because HTTP has its own listeners (`--listen-client-http-urls`).
     Grpc,
     /// Every HTTP path, without gRPC.
     Http,
@@ -26,7 +26,7 @@ pub(crate) enum Surface {
     Metrics,
 }
 
-/// File descriptors that are kept for everything but client connections.
+/// The file descriptors that are reserved for everything other than client connections.
 const RESERVED_FILES: u64 = 150;
 
 /// A listener, and what is served on it.
@@ -59,7 +59,6 @@ impl Drop for UnixSocket {
 }
 
 impl Listener {
-    /// Accepts the next connection.
     pub(crate) async fn accept(&self) -> io::Result<tls::Socket> {
         match self {
             Listener::Tcp(listener) => {
@@ -239,9 +238,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_unix_socket_takes_the_place_of_one_left_behind() {
-        let folder = tempfile::TempDir::new().unwrap();
-        let path = folder.path().join("a:1");
+    fn a_stale_unix_socket_is_replaced() {
+        let dir = tempfile::TempDir::new().unwrap();
+        let path = dir.path().join("a:1");
         let text = path.to_str().unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
         let _inside = runtime.enter();
@@ -249,14 +248,14 @@ mod tests {
         assert!(path.exists());
         drop(bind_unix(text).unwrap());
         assert!(!path.exists());
-        // Anything else at that place stays.
+        // A file that is not a socket is never removed.
         std::fs::write(&path, "data").unwrap();
         assert!(bind_unix(text).is_err());
         assert!(path.exists());
     }
 
     #[test]
-    fn an_address_of_ipv6_on_the_same_port_keeps_it_from_0_0_0_0() {
+    fn an_ipv6_url_on_the_same_port_restricts_0_0_0_0_to_ipv4() {
         let listed = |urls: &str| {
             let mut config = Config::default();
             config.set("listen-client-urls", urls).unwrap();
@@ -267,10 +266,10 @@ mod tests {
     }
 
     #[test]
-    fn one_place_may_serve_with_and_without_tls() {
-        let folder = tempfile::TempDir::new().unwrap();
+    fn one_address_may_serve_with_and_without_tls() {
+        let dir = tempfile::TempDir::new().unwrap();
         let hosts = ["127.0.0.1".to_owned()];
-        let made = tls::self_signed::open(folder.path(), &hosts, 1).unwrap();
+        let made = tls::self_signed::open(dir.path(), &hosts, 1).unwrap();
         let with = Acceptor::tls(tls::ServerOptions::new(made.cert, made.key)).unwrap();
         let url = |text| Url::parse(text).unwrap();
         let mut wanted = Vec::new();

@@ -50,9 +50,9 @@ impl Member {
         let client = PeerClient::new(dial.clone(), tokio::runtime::Handle::current());
         let initialized = wal::Wal::exists(&*settings.fs, &settings.wal_dir);
         startup_log::announce(&settings.config, settings.limits.cpus, initialized.unwrap_or(false));
-        let is_damaged = self_heal::prepare(settings, &client, peer).await?;
+        let is_corrupt = self_heal::prepare(settings, &client, peer).await?;
         let takeover = bootstrap::prepare(settings).inspect_err(log_bootstrap_failure)?;
-        let started = Member::open(settings, dial, client, is_damaged).await;
+        let started = Member::open(settings, dial, client, is_corrupt).await;
         match (&started, takeover) {
             (Err(error), Some(takeover)) => takeover.revert(error),
             (Ok(_), Some(takeover)) => takeover.finish(),
@@ -65,7 +65,7 @@ impl Member {
         settings: &Settings,
         dial: Arc<tls::Connector>,
         client: PeerClient,
-        is_damaged: bool,
+        is_corrupt: bool,
     ) -> Result<Member> {
         let mut parts =
             bootstrap::open(settings, &client).await.inspect_err(log_bootstrap_failure)?;
@@ -81,7 +81,7 @@ impl Member {
         let options = options(settings, dial);
         let handle = running::handle(&options, &mut parts, client)?;
         let release = Release(handle.clone());
-        handle.store().damaged().add(is_damaged.into());
+        handle.store().damaged().add(is_corrupt.into());
         if parts.had_data && settings.initial_corrupt_check {
             corruption::check_initially(&handle).await?;
         }
@@ -89,7 +89,6 @@ impl Member {
         Ok(Member { handle, threads, _release: release })
     }
 
-    /// Returns the handle to this member's ports.
     pub(crate) fn handle(&self) -> Handle {
         self.handle.clone()
     }
@@ -224,7 +223,7 @@ fn log_bootstrap_failure(error: &anyhow::Error) {
     tracing::error!(error = %format!("{error:#}"), "bootstrap failed");
 }
 
-/// Opens connections to other members.
+/// Returns the connector for connections to other members.
 fn dialer(settings: &Settings) -> tls::Connector {
     let connector = settings.security.peer_connector();
     match &settings.peer_server_name {

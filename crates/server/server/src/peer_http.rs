@@ -1,7 +1,7 @@
-//! Serves members' requests other than raft's, on the peer listener (`docs/internals/spec/http.md`,
-//! section 4): the members, promotion, hashes, leases, versions.
+//! Serves the peer requests other than Raft's (`docs/internals/spec/http.md`, section 4): members,
+//! promotions, hashes, leases and versions.
 //!
-//! Texts and statuses are etcd's: members of other releases read them.
+//! Texts and statuses match etcd's, because members that run other releases parse them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -69,10 +69,10 @@ impl From<&Handle> for PeerPaths {
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/protobuf";
 const PROMOTE: &str = "/members/promote/";
-/// The longest body of a request: ids and flags.
+/// The limit on request bodies, which contain only IDs and flags.
 const REQUEST_MAX: usize = 64 * 1024;
 
-/// Answers a request that is not one of raft's.
+/// Responds to a request that is not one of Raft's.
 pub(crate) async fn route(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> {
     let path = request.uri().path();
     match path {
@@ -100,12 +100,12 @@ pub(crate) async fn route(ports: &PeerPaths, request: Request<Incoming>) -> Resp
     }
 }
 
-/// The refusal of a method other than GET.
+/// Returns an error response unless the method is GET.
 fn get(request: &Request<Incoming>) -> Option<Response<Body>> {
     (request.method() != Method::GET).then(|| method_not_allowed("GET"))
 }
 
-/// Names the cluster in an answer.
+/// Adds the cluster ID header.
 fn with_cluster(ports: &PeerPaths, mut response: Response<Body>) -> Response<Body> {
     let id =
         HeaderValue::from_str(&ports.status.cluster().to_string()).expect("hex digits are a value");
@@ -118,7 +118,7 @@ fn list_members(ports: &PeerPaths) -> Response<Body> {
     with_cluster(ports, reply(StatusCode::OK, JSON, json))
 }
 
-/// A list of members as Go's encoder writes it, with the line feed at its end.
+/// Encodes members as Go's JSON encoder does, with a trailing newline.
 fn members_json<'a>(members: impl IntoIterator<Item = &'a membership::Member>) -> Vec<u8> {
     let mut json = membership::members_to_json(members);
     json.push(b'\n');
@@ -189,13 +189,13 @@ async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body
     };
     match corruption::hash(&ports.status, request.revision).await {
         Ok(hash) => {
-            let answer = HashAnswer {
+            let response = HashAnswer {
                 header: HashHeader { revision: ports.status.shared().store().revision() },
                 hash: hash.hash,
                 compact_revision: hash.compact_revision,
                 hash_revision: hash.revision,
             };
-            let json = serde_json::to_vec(&answer).expect("numbers are JSON");
+            let json = serde_json::to_vec(&response).expect("numbers always serialize");
             with_cluster(ports, reply(StatusCode::OK, JSON, json))
         }
         Err(error) => {
@@ -207,7 +207,7 @@ async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body
                 mvcc::ReadError::Storage(error) if error.is_damage() => {
                     api::error::Error::Corrupt.message()
                 }
-                // As in `status`: the member stops rather than to go on without its store.
+                // Any other backend error is fatal.
                 mvcc::ReadError::Storage(error) => {
                     member_runtime::common::fatal("failed to read the backend", &error)
                 }
@@ -217,7 +217,7 @@ async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body
     }
 }
 
-/// The paths about leases: answered by the primary alone.
+/// Serves the lease paths, which succeed only on the primary lessor.
 async fn lease(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> {
     if request.method() != Method::POST {
         return go_error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
@@ -225,10 +225,10 @@ async fn lease(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> 
     let path = request.uri().path().to_owned();
     let body = match read(request).await {
         Ok(body) => body,
-        Err(Unread::TooLarge) => {
+        Err(ReadError::TooLarge) => {
             return go_error(StatusCode::PAYLOAD_TOO_LARGE, "request body too large");
         }
-        Err(Unread::Broken) => return go_error(StatusCode::BAD_REQUEST, "error reading body"),
+        Err(ReadError::Broken) => return go_error(StatusCode::BAD_REQUEST, "error reading body"),
     };
     let unreadable = || go_error(StatusCode::BAD_REQUEST, "error unmarshalling request");
     match &path[..] {
@@ -247,7 +247,7 @@ async fn lease(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> 
     }
 }
 
-/// Waits until this member has applied what is committed; the refusal when that takes too long.
+/// Waits until the committed entries are applied, or returns the response for a timeout.
 async fn caught_up(ports: &PeerPaths) -> Result<(), Response<Body>> {
     let text = "waiting for node to catch up its applied index has timed out";
     ports.status.catch_up().await.map_err(|_| go_error(StatusCode::REQUEST_TIMEOUT, text))
@@ -259,10 +259,10 @@ async fn renew(ports: &PeerPaths, request: LeaseKeepAliveRequest) -> Response<Bo
     }
     match leases::renew_one_here(&ports.leases, LeaseId(request.id)).await {
         Ok(ttl) => {
-            let answer = LeaseKeepAliveResponse { header: None, id: request.id, ttl };
-            reply(StatusCode::OK, PROTOBUF, answer.encode_to_vec())
+            let response = LeaseKeepAliveResponse { header: None, id: request.id, ttl };
+            reply(StatusCode::OK, PROTOBUF, response.encode_to_vec())
         }
-        Err(unanswered) => not_renewed(unanswered),
+        Err(error) => not_renewed(error),
     }
 }
 
@@ -273,7 +273,7 @@ async fn renew_all(ports: &PeerPaths, request: ManyRenewals) -> Response<Body> {
     let ids: Vec<LeaseId> = request.ids.into_iter().map(LeaseId).collect();
     match leases::renew_here(&ports.leases, &ids).await {
         Ok(renewed) => reply(StatusCode::OK, PROTOBUF, ManyRenewed::new(&renewed).encode_to_vec()),
-        Err(unanswered) => not_renewed(unanswered),
+        Err(error) => not_renewed(error),
     }
 }
 
@@ -294,10 +294,10 @@ async fn time_to_live(ports: &PeerPaths, request: LeaseInternalRequest) -> Respo
     let request = request.lease_time_to_live_request.unwrap_or_default();
     match leases::time_to_live_here(&ports.leases, request).await {
         Ok(mut found) => {
-            // Empty, but there: old members read it.
+            // Older members expect a header, even an empty one.
             found.header = Some(Default::default());
-            let answer = LeaseInternalResponse { lease_time_to_live_response: Some(found) };
-            reply(StatusCode::OK, PROTOBUF, answer.encode_to_vec())
+            let response = LeaseInternalResponse { lease_time_to_live_response: Some(found) };
+            reply(StatusCode::OK, PROTOBUF, response.encode_to_vec())
         }
         Err(Unanswered::NotFound) => go_error(StatusCode::NOT_FOUND, "lease not found"),
         Err(Unanswered::NotPrimary | Unanswered::Failed(_)) => {
@@ -320,19 +320,18 @@ async fn downgrade_enabled(ports: &PeerPaths) -> Response<Body> {
     with_cluster(ports, response)
 }
 
-/// Why a body was not read.
-pub(crate) enum Unread {
+pub(crate) enum ReadError {
     TooLarge,
     Broken,
 }
 
-/// Reads the body of a request, for as long as a member takes to send one.
-pub(crate) async fn read(request: Request<Incoming>) -> Result<Bytes, Unread> {
+/// Reads a request body, with limits on its size and on the time.
+pub(crate) async fn read(request: Request<Incoming>) -> Result<Bytes, ReadError> {
     const PATIENCE: Duration = Duration::from_secs(10);
     let body = Limited::new(request.into_body(), REQUEST_MAX).collect();
     match tokio::time::timeout(PATIENCE, body).await {
         Ok(Ok(collected)) => Ok(collected.to_bytes()),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(Unread::TooLarge),
-        Ok(Err(_)) | Err(_) => Err(Unread::Broken),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(ReadError::TooLarge),
+        Ok(Err(_)) | Err(_) => Err(ReadError::Broken),
     }
 }

@@ -1,4 +1,4 @@
-//! The listener on which other members reach this one.
+//! Accepts the connections of other members, and routes their requests.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,13 +22,13 @@ use crate::{
 const DRAIN: Duration = Duration::from_secs(1);
 /// Connections that may be open at a time.
 const CONNECTIONS_MAX: usize = 4096;
-/// How long a connection may take until its first request can be read: a member speaks at once, and
-/// the time for a TLS handshake lies within it. Who says nothing must not keep a place.
-const ARRIVAL: Duration = Duration::from_secs(30);
+/// The timeout for a new connection's TLS handshake and first bytes. Members send a request at
+/// once, and a silent connection must not occupy a slot forever.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
-/// Serves other members until the member stops, and its peers have been stopped.
+/// Serves other members until the last step of the shutdown.
 pub(crate) async fn serve(
     listener: Listener,
     acceptor: Acceptor,
@@ -77,7 +77,7 @@ async fn serve_connection(
     reporter: Reporter,
 ) {
     let remote = stream.remote_address();
-    let (stream, certificate) = match accept_within(ARRIVAL, &acceptor, stream).await {
+    let (stream, certificate) = match accept_within(ACCEPT_TIMEOUT, &acceptor, stream).await {
         Some(Ok((stream, identity))) => (stream, identity.certificate),
         Some(Err(error)) => return crate::tls_setup::log_refusal("peer", remote, &error),
         None => {
@@ -89,14 +89,14 @@ async fn serve_connection(
     };
     let sender = Arc::new(Sender { trust: local.trust.clone(), certificate });
     let stopping = ports.clone();
-    let answer = move |request| {
+    let respond = move |request| {
         let (ports, local, reporter) = (ports.clone(), local.clone(), reporter.clone());
         let sender = sender.clone();
         async move { route(&ports, &local, &reporter, &sender, request).await }
     };
     let shutdown = async move { stopping.status.progress().wait_peers_stopping().await };
     rafthttp::direct(async move {
-        if let Err(error) = rafthttp::serve_connection(stream, stalled, answer, shutdown).await {
+        if let Err(error) = rafthttp::serve_connection(stream, stalled, respond, shutdown).await {
             http_stack::refusal::log_http1(remote, &error);
             tracing::debug!(%error, ?remote, "peer connection closed with an error");
         }
@@ -104,7 +104,7 @@ async fn serve_connection(
     .await;
 }
 
-/// `None` when the other side takes too long: it may be silent for ever where TLS is not asked for.
+/// Returns `None` on a timeout. Without TLS, a client could otherwise stay silent forever.
 async fn accept_within(
     limit: Duration,
     acceptor: &Acceptor,
@@ -113,7 +113,7 @@ async fn accept_within(
     tokio::time::timeout(limit, acceptor.accept(socket)).await.ok()
 }
 
-/// Raft's routes are the transport's; all others are about the cluster.
+/// Passes Raft requests to the transport, and all others to their handlers.
 async fn route(
     ports: &Routes,
     local: &Local,
@@ -129,7 +129,8 @@ async fn route(
         Served::NotMine(request) => request,
     };
     match request.uri().path() {
-        // Whoever is refused here renews its leases through etcd's path, so none expires by mistake.
+        // A sender that gets this 404 falls back to etcd's renewal path, so no lease expires by
+        // mistake.
         RENEWALS if !sender.may_be_member() => text(StatusCode::NOT_FOUND, "404 page not found\n"),
         path if path.starts_with("/oxetcd/") && !sender.may_be_member() => {
             peer_trust::refusal().map(boxed)
@@ -176,7 +177,7 @@ mod tests {
         let mut speaking = TcpStream::connect(address).await.unwrap();
         speaking.write_all(b"GET").await.unwrap();
         let (socket, _) = listener.accept().await.unwrap();
-        let accepted = accept_within(ARRIVAL, &Acceptor::plain(), socket.into()).await;
+        let accepted = accept_within(ACCEPT_TIMEOUT, &Acceptor::plain(), socket.into()).await;
         assert!(accepted.unwrap().is_ok());
     }
 }

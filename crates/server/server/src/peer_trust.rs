@@ -1,9 +1,9 @@
-//! Tells members from clients on the peer port, where one CA may have signed the certificates of both
-//! (docs/operate/security.md).
+//! Distinguishes members from clients on the peer port, where one CA may have signed the
+//! certificates of both (docs/operate/security.md).
 //!
-//! A member normally presents the certificate with which it serves its peer URL, and others verify that
-//! against the URL's host. A client's certificate is not valid for serving that host. This needs nothing from
-//! the sender, so it also recognizes members that run an earlier release.
+//! A member normally presents the certificate with which it serves its peer URL, and others verify
+//! that against the URL's host. A client's certificate is not valid for serving that host. This
+//! needs nothing from the sender, so it also recognizes members that run an earlier release.
 
 use std::sync::Arc;
 
@@ -14,15 +14,15 @@ use http_stack::reply::go_error;
 use tls::VerifiedCertificate;
 use tonic::body::Body;
 
-/// What marks a member's certificate, judging by this member's own.
+/// How the certificates of members are recognized, which is inferred from this member's own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Trust {
     /// The handshake accepts only the names that the operator has listed.
     Listed,
-    /// It is valid for serving the member's peer URL.
+    /// A member's certificate is valid for serving its peer URL.
     Host,
-    /// Nothing for certain, because members present separate client certificates. This member's has this
-    /// common name.
+    /// There is no reliable sign, because members present separate client certificates. The value
+    /// is the common name of this member's.
     Unknown(String),
 }
 
@@ -63,7 +63,7 @@ impl Sender {
         self.trust != Trust::Host || self.certificate.as_ref().is_none_or(|it| it.can_serve())
     }
 
-    /// Returns whether nothing shows that it is other than a member at one of these peer URLs.
+    /// Returns whether it could be a member at one of these peer URLs.
     pub(crate) fn may_be_at(&self, urls: &[String]) -> bool {
         self.trust != Trust::Host || self.certificate.is_none() || self.is_at(urls)
     }

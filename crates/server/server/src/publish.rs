@@ -1,4 +1,4 @@
-//! Telling the cluster this member's name and client URLs, after which clients are served.
+//! Publishes this member's name and client URLs to the cluster. Clients are served only after that.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +12,6 @@ use member_runtime::{
     peers::versions,
 };
 
-/// Between two attempts.
 const RETRY: Duration = Duration::from_millis(500);
 
 /// How long a member of a new cluster delays its clients until the cluster version is decided.
@@ -20,8 +19,7 @@ const VERSION_WAIT: Duration = Duration::from_secs(1);
 /// The first version that knows `ClusterMemberAttrSetRequest`. Older members panic on it.
 const ATTRIBUTES_REQUEST: Version = Version { major: 3, minor: 5, patch: 0 };
 
-/// Publishes the member's name and client URLs through raft, again and again until it is accepted;
-/// then clients are served.
+/// Proposes the member's attributes until that succeeds, and then marks the member as ready.
 pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<String>) {
     // A joining member knows the cluster version once it has applied its own addition.
     let is_known = || {
@@ -84,13 +82,13 @@ async fn send(proposer: &Proposer, name: &str, client_urls: &[String]) -> Outcom
     proposer.propose(InternalRaftRequest { cluster_member_attr_set, ..Default::default() }).await
 }
 
-/// One attempt; `None` when it was sent to a leader that has been replaced since, and which may have
-/// lost it. To be told twice does no harm.
+/// Makes one attempt. Returns `None` if the leader changed meanwhile, because the old one may have
+/// lost the proposal. Publishing twice is harmless.
 async fn attempt(proposer: &Proposer, proposal: impl Future<Output = Outcome>) -> Option<Outcome> {
     let mut leader = proposer.status().progress().watch_leader();
     let sent_to = *leader.borrow_and_update();
     let replaced = async {
-        // Also when the same member leads again: in between it took nothing.
+        // This includes a re-election of the same member, which accepted no proposals in between.
         let mut known = false;
         while !known {
             leader.changed().await.expect("the sender is in the proposer");

@@ -17,11 +17,8 @@ use crate::{
     tls_setup::Security,
 };
 
-/// A member's settings, taken from flags, environment or file.
 pub(crate) struct Settings {
-    /// `--name`.
     pub(crate) name: String,
-    /// `--data-dir`.
     pub(crate) data_dir: PathBuf,
     /// `--wal-dir`, or `member/wal` in the data dir.
     pub(crate) wal_dir: PathBuf,
@@ -31,46 +28,40 @@ pub(crate) struct Settings {
     pub(crate) initial_cluster_token: String,
     /// `--initial-advertise-peer-urls`.
     pub(crate) peer_urls: Vec<String>,
-    /// The name that certificates of other members must have, where `--discovery-srv` found them
-    /// and no authority of our own vouches for them.
+    /// The name that peer certificates must have, if `--discovery-srv` found the peers and no
+    /// trusted CA is configured.
     pub(crate) peer_server_name: Option<String>,
     /// `--advertise-client-urls`.
     pub(crate) client_urls: Vec<String>,
     /// `--pre-vote`.
     pub(crate) pre_vote: bool,
-    /// Not `--unsafe-no-fsync`.
+    /// The opposite of `--unsafe-no-fsync`.
     pub(crate) fsync: bool,
-    /// `--max-learners`.
     pub(crate) learners_max: usize,
     /// Whether remaining times of leases are recorded (gate LeaseCheckpoint).
     pub(crate) lease_checkpoint: bool,
     /// Whether those are stored while the cluster version is below 3.6 (gate
     /// LeaseCheckpointPersist).
     pub(crate) lease_checkpoint_persist: bool,
-    /// How often each loop over the cluster looks.
     pub(crate) monitors: MonitorSettings,
     /// Whether a member with data compares it with its peers before it serves (gate
     /// InitialCorruptCheck).
     pub(crate) initial_corrupt_check: bool,
     /// HTTP/2 settings of client connections.
     pub(crate) http: HttpSettings,
-    /// Limits of requests and queues.
     pub(crate) limits: Limits,
     /// How long a stream between members may stall (`--raft-read-timeout` and
     /// `--raft-write-timeout`, whichever is longer).
     pub(crate) peer_stalled: Duration,
-    /// The certificates of listeners and connections.
     pub(crate) security: Security,
-    /// The backup, if there is to be one (`--backup-url`).
     pub(crate) backup: Option<member_runtime::backup::Options>,
-    /// Where the log is: the operating system's files, but for tests.
+    /// The file system of the WAL. Tests and embedding programs can replace it.
     pub(crate) fs: Arc<dyn vfs::Fs>,
-    /// The configuration from flags, environment or file.
     pub(crate) config: Config,
 }
 
 impl Settings {
-    /// The settings that a checked configuration means.
+    /// Derives the settings from a validated configuration.
     pub(crate) fn new(config: &Config) -> anyhow::Result<Settings> {
         let data_dir = PathBuf::from(config.data_dir());
         let wal_dir = match config.wal_dir().as_str() {
@@ -118,7 +109,6 @@ fn monitor_settings(config: &Config) -> anyhow::Result<MonitorSettings> {
     })
 }
 
-/// The backup that the flags ask for.
 fn backup(config: &Config, wal_dir: &Path) -> Option<member_runtime::backup::Options> {
     let key_file = config.backup_encryption_key();
     (!config.backup_url().is_empty()).then(|| member_runtime::backup::Options {
@@ -142,7 +132,7 @@ fn http_settings(config: &Config) -> HttpSettings {
     let timeout = config.grpc_keepalive_timeout();
     let on = !interval.is_zero() && !timeout.is_zero();
     let ping_min = match config.grpc_keepalive_min_time().to_std() {
-        // Not set at all, for gRPC: its own default.
+        // Zero means unset, which selects gRPC's default.
         Duration::ZERO => Duration::from_secs(5 * 60),
         time => time,
     };

@@ -1,27 +1,26 @@
-//! The log of a member's start: the lines that tell an operator, and the scripts of
-//! operators, what it runs with. Messages and fields are etcd's.
+//! Logs the settings with which a member starts. The messages and fields are etcd's, because
+//! operators' scripts parse them.
 
 use config::{Config, GoDuration, Retention, UrlsMap};
 use logging::strings;
 
 use member_runtime::status::MemberStatus;
 
-/// Says what a member is about to start with.
 pub(crate) fn announce(config: &Config, cpus_used: usize, initialized: bool) {
     let discovery = config.discovery();
     let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let milliseconds = |count: u64| GoDuration::from(std::time::Duration::from_millis(count));
-    // Of a member with data only that data says who belongs to its cluster.
-    let founds = !initialized || config.force_new_cluster();
+    // A member with data takes its membership from that data, and not from the flags.
+    let is_new = !initialized || config.force_new_cluster();
     let cluster = UrlsMap::parse(config.initial_cluster()).map(|cluster| cluster.joined());
-    let cluster = cluster.ok().filter(|_| founds).unwrap_or_default();
-    let token = if founds { config.initial_cluster_token().as_str() } else { "" };
+    let cluster = cluster.ok().filter(|_| is_new).unwrap_or_default();
+    let token = if is_new { config.initial_cluster_token().as_str() } else { "" };
     let cors = config.cors().joined();
     let mut cors: Vec<&str> = cors.split(',').collect();
     cors.sort_unstable();
     let mut hosts = config.host_whitelist().clone();
     hosts.sort();
-    let kept = kept(config);
+    let retention = retention(config);
     tracing::info!(
         "etcd-version" = api::version::SERVER,
         "git-sha" = config::GIT_SHA,
@@ -66,8 +65,8 @@ pub(crate) fn announce(config: &Config, cpus_used: usize, initialized: bool) {
         "corrupt-check-time-interval" = %config.corrupt_check_time(),
         "compact-check-time-interval" = %config.compact_hash_check_time(),
         "auto-compaction-mode" = config.auto_compaction_mode(),
-        "auto-compaction-retention" = kept,
-        "auto-compaction-interval" = kept,
+        "auto-compaction-retention" = retention,
+        "auto-compaction-interval" = retention,
         "discovery-token" = discovery.token,
         "discovery-endpoints" = discovery.endpoints.join(","),
         "discovery-dial-timeout" = %discovery.dial_timeout,
@@ -88,7 +87,7 @@ pub(crate) fn announce(config: &Config, cpus_used: usize, initialized: bool) {
 }
 
 /// Describes the retention of automatic compaction: a time, or a count of revisions.
-fn kept(config: &Config) -> String {
+fn retention(config: &Config) -> String {
     match config.auto_compaction_retention() {
         Ok(Retention::Periodic(time)) => time.to_string(),
         Ok(Retention::Revisions(count)) => count.to_string(),
@@ -96,7 +95,6 @@ fn kept(config: &Config) -> String {
     }
 }
 
-/// Says where a member serves.
 pub(crate) fn serving(config: &Config, status: &MemberStatus) {
     tracing::info!(
         "local-member-id" = %status.member(),

@@ -34,7 +34,7 @@ pub(crate) fn starting() -> Option<Starting> {
 /// Resets the watchdog's timer, if there is one.
 pub(crate) fn feed_watchdog() {
     if config::watchdog_limit().is_some() {
-        tell("WATCHDOG=1");
+        notify("WATCHDOG=1");
     }
 }
 
@@ -43,7 +43,7 @@ pub(crate) async fn run(handle: Handle) {
     let mut is_ready = false;
     let announce = async {
         handle.progress().wait_ready().await;
-        tell("READY=1");
+        notify("READY=1");
         is_ready = true;
         std::future::pending().await
     };
@@ -53,7 +53,7 @@ pub(crate) async fn run(handle: Handle) {
         () = handle.progress().wait_stopping() => {}
     }
     if is_ready {
-        tell("STOPPING=1");
+        notify("STOPPING=1");
     }
 }
 
@@ -73,7 +73,7 @@ async fn watchdog(handle: &Handle) {
     }
 }
 
-fn tell(message: &str) {
+fn notify(message: &str) {
     if executor::is_embedded() {
         return;
     }

@@ -1,9 +1,11 @@
-//! TLS of one member: what the `--cert-file` and `--peer-cert-file` families of flags mean.
+//! Builds a member's TLS acceptors and its connector from the `--cert-file` and `--peer-cert-file`
+//! families of flags.
 //!
-//! As in etcd: a listener with `https` needs a certificate, and one with `http` passes it over; the
-//! file of trusted authorities alone makes clients show certificates; the certificate for
-//! connections that this member opens is its server's unless it has one of its own; one made at
-//! start (`--auto-tls`) stands alone, without authorities, lists and restrictions.
+//! The rules are etcd's:
+//! - An `https` listener needs a certificate, and an `http` listener ignores it.
+//! - Setting a trusted CA file is enough to require client certificates.
+//! - Outgoing connections use the server certificate unless a client certificate is configured.
+//! - With `--auto-tls`, trusted CAs, CRLs and allowed names are ignored.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -34,7 +36,7 @@ pub(crate) struct Security {
     self_signed: Vec<SelfSigned>,
 }
 
-/// A pair that the member has made, and what it takes to make it again.
+/// A key pair from `--auto-tls`, and the arguments for renewing it.
 #[derive(Clone)]
 struct SelfSigned {
     files: self_signed::Files,
@@ -43,7 +45,8 @@ struct SelfSigned {
 }
 
 impl Security {
-    /// Reads the files that the configuration names, and makes the certificates that it asks for.
+    /// Loads the configured files, and generates the self-signed certificates that the flags ask
+    /// for.
     pub(crate) fn open(config: &Config) -> Result<Security> {
         let policy = Policy::new(
             config.cipher_suites(),
@@ -77,7 +80,7 @@ impl Security {
         client.check_console(&console_urls, config.console_allow_keys_without_tls())?;
         client.check_urls(&client_urls, &metrics_urls)?;
         client.announce("starting with client TLS", config);
-        // Metrics listeners are made like peer listeners: a certificate must fit its address.
+        // Like peer listeners, metrics listeners check a client's certificate against its address.
         let checks = !client.tls.skip_client_san_verification;
         Ok(Security {
             client: client.acceptor(&client_urls, &policy, false)?,
@@ -89,13 +92,14 @@ impl Security {
         })
     }
 
-    /// Lists the certificates in use; of several with one kind, file and name, the first to end.
+    /// Lists the certificates in use. Of several with the same kind, file and name, it keeps the
+    /// one that expires first.
     pub(crate) async fn expiries(&self) -> Vec<Expiry> {
         let mut all = Vec::new();
         if let Some(peer) = &self.peer {
             all.extend(self.connector.expiries().await);
             all.extend(peer.expiries().await);
-            // Other members tell of their own.
+            // Other members report their own certificates.
             all.retain(|expiry| expiry.kind != Kind::Client);
         }
         for acceptor in self.client.iter().chain(&self.metrics).chain(&self.console) {
@@ -106,35 +110,30 @@ impl Security {
         all
     }
 
-    /// Returns the work of renewing the certificate in `file`, if the member has made it. The work
-    /// blocks, and says whether it succeeded.
+    /// Returns a function that renews the certificate in `file`, if it is self-signed. The function
+    /// blocks, and returns whether it succeeded.
     pub(crate) fn renewal(&self, file: &str) -> Option<impl FnOnce() -> bool + use<>> {
         let made =
             self.self_signed.iter().find(|made| made.files.cert.as_os_str() == file)?.clone();
         Some(move || made.files.renew(&made.hosts, made.years))
     }
 
-    /// Returns the acceptor for a client URL.
     pub(crate) fn client_acceptor(&self, url: &Url) -> Acceptor {
         choose(self.client.as_ref(), url)
     }
 
-    /// Returns the acceptor for a metrics URL.
     pub(crate) fn metrics_acceptor(&self, url: &Url) -> Acceptor {
         choose(self.metrics.as_ref(), url)
     }
 
-    /// Returns the acceptor for a URL of the web console.
     pub(crate) fn console_acceptor(&self, url: &Url) -> Acceptor {
         choose(self.console.as_ref(), url)
     }
 
-    /// Returns the acceptor for a peer URL.
     pub(crate) fn peer_acceptor(&self, url: &Url) -> Acceptor {
         choose(self.peer.as_ref(), url)
     }
 
-    /// Returns the connector to other members.
     pub(crate) fn peer_connector(&self) -> Connector {
         self.connector.clone()
     }
@@ -148,8 +147,8 @@ fn choose(acceptor: Option<&Acceptor>, url: &Url) -> Acceptor {
     }
 }
 
-/// The address that connections to other members come from, if the gate SetMemberLocalAddr asks for
-/// one: the first that is advertised to them and is not the loopback's.
+/// Returns the source address for peer connections if the gate SetMemberLocalAddr is enabled. It is
+/// the first advertised IP address that is not a loopback address.
 fn local_address(config: &Config) -> Option<IpAddr> {
     if !config.feature_gates().enabled("SetMemberLocalAddr") {
         return None;
@@ -203,11 +202,11 @@ pub(crate) fn log_refusal(side: &str, remote: Option<SocketAddr>, rejected: &Rej
     );
 }
 
-/// TLS towards clients, or towards other members.
+/// The TLS settings for clients or for peers.
 struct Side {
     tls: TlsConfig,
     is_peer: bool,
-    /// The pair, if it was made at start; nobody can verify it.
+    /// The key pair from `--auto-tls`, which peers cannot verify.
     self_signed: Option<SelfSigned>,
 }
 
@@ -215,7 +214,7 @@ impl Side {
     fn peer(config: &Config) -> Result<Side> {
         let hosts = config.listen_peer_urls().iter().map(own_host).collect();
         let side = Side { tls: config.peer_tls().clone(), is_peer: true, self_signed: None };
-        side.with_made(config, "peer", hosts)
+        side.with_auto_tls(config, "peer", hosts)
     }
 
     fn client(config: &Config) -> Result<Side> {
@@ -224,11 +223,12 @@ impl Side {
         let console = config.listen_console_urls().iter().filter(|url| url.is_tls());
         let hosts = urls.chain(console).map(own_host).collect();
         let side = Side { tls: config.client_tls().clone(), is_peer: false, self_signed: None };
-        side.with_made(config, "client", hosts)
+        side.with_auto_tls(config, "client", hosts)
     }
 
-    /// The side, with a certificate made at start if that is asked for and none is given.
-    fn with_made(self, config: &Config, name: &str, hosts: Vec<String>) -> Result<Side> {
+    /// Generates a self-signed certificate, if auto TLS is enabled and no certificate is
+    /// configured.
+    fn with_auto_tls(self, config: &Config, name: &str, hosts: Vec<String>) -> Result<Side> {
         if !self.tls.auto_tls {
             return Ok(self);
         }
@@ -240,8 +240,8 @@ impl Side {
         if asks || !self.tls.crl_file.is_empty() {
             tracing::warn!("ignoring {name} certificate authentication: auto TLS is without it");
         }
-        let folder = PathBuf::from(config.data_dir()).join("fixtures").join(name);
-        let files = self_signed::open(&folder, &hosts, config.self_signed_cert_validity())
+        let dir = PathBuf::from(config.data_dir()).join("fixtures").join(name);
+        let files = self_signed::open(&dir, &hosts, config.self_signed_cert_validity())
             .with_context(|| format!("failed to get {name} self-signed certs"))?;
         let text = |path: &PathBuf| path.to_string_lossy().into_owned();
         let (cert, key) = (text(&files.cert), text(&files.key));
@@ -281,7 +281,7 @@ impl Side {
         tracing::info!("tls-info" = %info, "cipher-suites" = %strings(suites), "{message}");
     }
 
-    /// Warns of URLs without TLS that a certificate was given for.
+    /// Warns about URLs without TLS, for which the certificate flags are ignored.
     fn warn_of_ignored(&self, urls: &[&Url]) {
         let (scheme, flag) = match self.is_peer {
             true => ("HTTP", "--peer-client-cert-auth"),
@@ -303,7 +303,7 @@ impl Side {
         }
     }
 
-    /// Refuses URLs with TLS that no certificate was given for.
+    /// Rejects TLS URLs if there is no certificate.
     fn check_urls(&self, client: &[&Url], metrics: &[&Url]) -> Result<()> {
         if !self.is_empty() {
             return Ok(());
@@ -398,7 +398,7 @@ impl Side {
         let mut options = ClientOptions {
             trusted_ca_file: path(&t.trusted_ca_file),
             insecure_skip_verify: self.self_signed.is_some(),
-            // As etcd's: a second, and as long as an election takes.
+            // As in etcd, this is one second plus the election timeout.
             dial_timeout: Duration::from_millis(1_000 + config.election_timeout_ms()),
             local_address: local_address(config),
             ..ClientOptions::default()
@@ -414,7 +414,7 @@ impl Side {
         Ok(Connector::new(options)?)
     }
 
-    /// A certificate goes with its key.
+    /// Checks that each certificate comes with its key.
     fn check_pairs(&self) -> Result<()> {
         let t = &self.tls;
         if t.key_file.is_empty() || t.cert_file.is_empty() {
@@ -450,7 +450,7 @@ impl Side {
     }
 }
 
-/// The host that a certificate made at start is for; none for a unix socket.
+/// Returns the host name for a self-signed certificate, which is empty for a Unix socket.
 fn own_host(url: &Url) -> String {
     if url.is_unix() { String::new() } else { url.hostname().to_owned() }
 }

@@ -1,4 +1,4 @@
-//! Builds the port that identifies and judges callers.
+//! Creates the [`Authenticator`] from the flags.
 
 use std::sync::Arc;
 
@@ -9,7 +9,6 @@ use tokio::sync::Semaphore;
 use crate::admission::{Proposer, Reader, limits::LOGINS_AT_ONCE_MAX};
 
 impl Authenticator {
-    /// The port that the flags describe.
     pub(crate) fn new(
         config: &Config,
         proposer: Arc<Proposer>,
@@ -36,7 +35,7 @@ impl Authenticator {
     }
 }
 
-/// A cost that bcrypt does not have is replaced, as in etcd.
+/// Replaces a cost that bcrypt does not support with the default, as etcd does.
 fn checked_cost(given: u64) -> u32 {
     let cost = u32::try_from(given).ok().filter(|cost| auth::password::COSTS.contains(cost));
     cost.unwrap_or_else(|| {

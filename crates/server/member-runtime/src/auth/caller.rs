@@ -10,7 +10,6 @@ use tonic::{Request, metadata::MetadataMap};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommonName(pub Arc<str>);
 
-/// The credentials of one call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
     token: Option<String>,

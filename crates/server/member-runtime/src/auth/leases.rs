@@ -1,7 +1,7 @@
-//! Rights to leases, for what never goes through raft: keep-alives, times to live, the list.
+//! Permission checks for the lease requests that bypass Raft: keep-alive, time to live and list.
 //!
-//! A lease has no recorded owner; its keys decide. Administrators pass whatever the revision of
-//! their identity; for all others users and roles must not have changed meanwhile.
+//! A lease has no owner, so the permissions on its keys decide. Administrators pass at any auth
+//! revision. For other users, the auth revision must not have changed since they were identified.
 
 use api::{error::Error, etcdserverpb::LeaseTimeToLiveRequest, ids::LeaseId};
 use apply::Permit;
@@ -11,7 +11,7 @@ use super::{Authenticator, Caller};
 use crate::common::Failure;
 
 impl Authenticator {
-    /// Whether a lease may be renewed: as one may be revoked, by who may write all its keys.
+    /// Checks that the user may write all keys of the lease, as for a revocation.
     pub fn may_renew(&self, who: Option<&Identity>, id: LeaseId) -> Result<(), Failure> {
         let auth = self.status.shared().auth();
         if !auth.is_enabled() {
@@ -21,8 +21,8 @@ impl Authenticator {
         Ok(Permit { auth: &auth, lessor: self.status.shared().lessor(), who }.write_lease(id)?)
     }
 
-    /// Whether what a lease has left may be seen; its keys, by who may read all of them. Returns the
-    /// auth revision of the judgement, for [`Self::still_seen`], if keys are asked for.
+    /// Checks that the caller may see a lease's TTL and, if it asks for the keys, may read all of
+    /// them. In that case it returns the auth revision of the check, for [`Self::still_seen`].
     pub async fn may_see_lease(
         &self,
         caller: &Caller,
@@ -42,7 +42,7 @@ impl Authenticator {
         Ok(Some(auth.revision()))
     }
 
-    /// Refuses the keys of a lease when users or roles changed since they were judged.
+    /// Fails if users or roles have changed since [`Self::may_see_lease`] returned `revision`.
     pub fn still_seen(&self, revision: Option<u64>) -> Result<(), Failure> {
         let auth = self.status.shared().auth();
         if auth.is_enabled() && revision.is_some_and(|revision| revision != auth.revision()) {
@@ -51,7 +51,7 @@ impl Authenticator {
         Ok(())
     }
 
-    /// Whether these leases may be listed: by who may read all keys of all of them.
+    /// Checks that the caller may read all keys of all these leases.
     pub async fn may_list_leases(&self, caller: &Caller, ids: &[LeaseId]) -> Result<(), Failure> {
         let who = self.identify(caller).await?;
         let auth = self.status.shared().auth();

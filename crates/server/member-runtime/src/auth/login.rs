@@ -1,12 +1,12 @@
-//! Passwords of logins: compared off the threads that serve connections, a few at a time, and never
-//! twice for the same one.
+//! Checks and hashes passwords on background threads, and caches the results of the checks.
 //!
-//! Bcrypt is slow on purpose. Thousands of clients that come back at once mostly bring passwords
-//! that were compared before, so what a comparison said is kept, under a digest of the user, the
-//! stored hash and the password, keyed with a secret of this process. Because the stored hash is in
-//! it, what was kept dies with the password it was about, and not with every change of the store.
+//! Bcrypt is deliberately slow. When thousands of clients reconnect at once, most of them send a
+//! password that has been checked before. Results are cached under an HMAC of the user name, the
+//! stored hash and the password, keyed with a secret of this process. Because the stored hash is
+//! part of the key, an entry becomes obsolete when its password changes, but survives other changes
+//! to users and roles.
 //!
-//! Comparisons run on background threads, at most one for every two CPUs, which short requests preempt.
+//! There is at most one thread for every two CPUs, and short requests preempt them.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -29,48 +29,46 @@ use crate::{
 
 type Digest = [u8; 32];
 
-/// Compares and hashes passwords.
 pub(super) struct Passwords {
     inner: Arc<Inner>,
     /// `--bcrypt-cost`.
     cost: u32,
-    /// Where comparisons are waited for, on behalf of all callers with the same password.
+    /// Runs each comparison as a task, which all callers with the same password share.
     tasks: Handle,
 }
 
 struct Inner {
     secret: hmac::Key,
-    /// One permit for each password that may be worked on at once.
+    /// Limits how many passwords are processed at once.
     turns: Semaphore,
-    /// One permit for each that may wait.
-    places: Arc<Semaphore>,
-    answers: Mutex<Answers>,
-    /// The threads that do the slow work; they end with this.
+    /// Limits how many passwords may wait.
+    queue_slots: Arc<Semaphore>,
+    comparisons: Mutex<Comparisons>,
     workers: Workers,
 }
 
-/// Comparisons of passwords, finished or under way.
+/// The running comparisons, and two generations of cached results.
 #[derive(Default)]
-struct Answers {
+struct Comparisons {
     pending: HashMap<Digest, watch::Receiver<Option<bool>>>,
-    /// How many of them there are of each user.
+    /// The number of running comparisons for each user.
     pending_of: HashMap<String, usize>,
     recent: HashMap<Digest, bool>,
     older: HashMap<Digest, bool>,
 }
 
-impl Answers {
-    fn known(&mut self, digest: &Digest) -> Option<bool> {
-        if let Some(answer) = self.recent.get(digest) {
-            return Some(*answer);
+impl Comparisons {
+    fn cached(&mut self, digest: &Digest) -> Option<bool> {
+        if let Some(is_match) = self.recent.get(digest) {
+            return Some(*is_match);
         }
-        let answer = self.older.remove(digest)?;
-        self.keep(*digest, answer);
-        Some(answer)
+        let is_match = self.older.remove(digest)?;
+        self.cache(*digest, is_match);
+        Some(is_match)
     }
 
-    /// Counts one more comparison for a user; false when there are enough. Whoever guesses the
-    /// password of one user must not keep all others waiting.
+    /// Counts a new comparison, or returns false if the user is at its limit. An attack on one
+    /// user's password must not block the logins of other users.
     fn enter(&mut self, user: &str) -> bool {
         let count = self.pending_of.entry(user.to_owned()).or_default();
         let fits = *count < PASSWORDS_WAITING_OF_USER_MAX;
@@ -86,29 +84,29 @@ impl Answers {
         }
     }
 
-    fn keep(&mut self, digest: Digest, answer: bool) {
+    fn cache(&mut self, digest: Digest, is_match: bool) {
         if self.recent.len() >= PASSWORDS_KEPT_MAX {
             self.older = std::mem::take(&mut self.recent);
         }
-        self.recent.insert(digest, answer);
+        self.recent.insert(digest, is_match);
     }
 }
 
 impl Passwords {
-    /// At most `turns` passwords are worked on at once. Called on the member's runtime.
+    /// Processes at most `turns` passwords at once. Call this on the member's runtime.
     pub(super) fn new(cost: u32, turns: usize) -> Passwords {
         let secret: Digest = rand::rng().random();
         let inner = Inner {
             secret: hmac::Key::new(hmac::HMAC_SHA256, &secret),
             turns: Semaphore::new(turns),
-            places: Arc::new(Semaphore::new(PASSWORDS_WAITING_MAX)),
-            answers: Mutex::default(),
+            queue_slots: Arc::new(Semaphore::new(PASSWORDS_WAITING_MAX)),
+            comparisons: Mutex::default(),
             workers: Workers::new("passwords", turns, priority::set_background),
         };
         Passwords { inner: Arc::new(inner), cost, tasks: Handle::current() }
     }
 
-    /// Whether `password` is the one of `hash`, which is stored for `user`.
+    /// Returns whether `password` matches `hash`, which is the stored hash of `user`.
     pub(super) async fn matches(
         &self,
         user: &str,
@@ -116,51 +114,52 @@ impl Passwords {
         password: String,
     ) -> Result<bool, Failure> {
         let digest = self.inner.digest(user, &hash, &password);
-        let mut answer = {
-            let mut answers = self.inner.answers.lock();
-            if let Some(answer) = answers.known(&digest) {
-                return Ok(answer);
+        let mut is_match = {
+            let mut comparisons = self.inner.comparisons.lock();
+            if let Some(is_match) = comparisons.cached(&digest) {
+                return Ok(is_match);
             }
-            match answers.pending.get(&digest) {
+            match comparisons.pending.get(&digest) {
                 Some(pending) => pending.clone(),
                 None => {
-                    let place = self.inner.places.clone().try_acquire_owned();
-                    let place = place.map_err(|_| Failure::from(Error::TooManyRequests))?;
-                    if !answers.enter(user) {
+                    let slot = self.inner.queue_slots.clone().try_acquire_owned();
+                    let slot = slot.map_err(|_| Failure::from(Error::TooManyRequests))?;
+                    if !comparisons.enter(user) {
                         return Err(Error::TooManyRequests.into());
                     }
                     let user = user.to_owned();
                     let (sender, receiver) = watch::channel(None);
-                    answers.pending.insert(digest, receiver.clone());
-                    // On its own: others may wait for it when this caller is gone.
+                    comparisons.pending.insert(digest, receiver.clone());
+                    // This is a separate task because other callers may wait for it after this one
+                    // is gone.
                     let inner = self.inner.clone();
                     self.tasks.spawn(async move {
-                        let answer = inner.compare(hash, password).await;
-                        let mut answers = inner.answers.lock();
-                        answers.pending.remove(&digest);
-                        answers.leave(&user);
-                        if let Some(answer) = answer {
-                            answers.keep(digest, answer);
+                        let is_match = inner.compare(hash, password).await;
+                        let mut comparisons = inner.comparisons.lock();
+                        comparisons.pending.remove(&digest);
+                        comparisons.leave(&user);
+                        if let Some(is_match) = is_match {
+                            comparisons.cache(digest, is_match);
                         }
-                        sender.send_replace(answer);
-                        drop(place);
+                        sender.send_replace(is_match);
+                        drop(slot);
                     });
                     receiver
                 }
             }
         };
-        let answer = answer.wait_for(Option::is_some).await.map(|answer| *answer);
-        answer.ok().flatten().ok_or_else(|| Error::Stopped.into())
+        let is_match = is_match.wait_for(Option::is_some).await.map(|is_match| *is_match);
+        is_match.ok().flatten().ok_or_else(|| Error::Stopped.into())
     }
 
-    /// The hash of a new password, as requests carry it.
+    /// Hashes a new password, and encodes the hash for a Raft request.
     pub(super) async fn hash(&self, password: String) -> Result<String, Failure> {
         if password.len() > password::BYTES_MAX {
             let message = "bcrypt: password length exceeds 72 bytes".into();
             return Err(Failure::new(Code::Unknown, message));
         }
-        let place = self.inner.places.try_acquire();
-        let _place = place.map_err(|_| Failure::from(Error::TooManyRequests))?;
+        let slot = self.inner.queue_slots.try_acquire();
+        let _place = slot.map_err(|_| Failure::from(Error::TooManyRequests))?;
         let cost = self.cost;
         let salt = rand::rng().random();
         let hashing = move || {
@@ -172,7 +171,7 @@ impl Passwords {
 }
 
 impl Inner {
-    /// Each part with its length before it, so that no two triples give one digest.
+    /// Each part is prefixed with its length, so that different triples give different inputs.
     fn digest(&self, user: &str, hash: &[u8], password: &str) -> Digest {
         let mut context = hmac::Context::with_key(&self.secret);
         for part in [user.as_bytes(), hash, password.as_bytes()] {
@@ -186,7 +185,7 @@ impl Inner {
         self.work(move || password::matches(password.as_bytes(), &hash)).await
     }
 
-    /// Does slow work when it is its turn; `None` when the member stops.
+    /// Runs `work` on a background thread. Returns `None` if the member stops.
     async fn work<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -211,7 +210,7 @@ mod tests {
         let ask = |password: &str| passwords.matches("alice", stored.clone(), password.to_owned());
         assert!(ask("secret").await.unwrap());
         assert!(!ask("wrong").await.unwrap());
-        // Nothing can be compared any more; what is known still is.
+        // No further comparison can run, but cached results are still returned.
         passwords.inner.turns.close();
         assert!(ask("secret").await.unwrap());
         assert!(!ask("wrong").await.unwrap());
@@ -249,7 +248,7 @@ mod tests {
         while let Some(guess) = guesses.join_next().await {
             assert!(!guess.unwrap().unwrap());
         }
-        assert!(passwords.inner.answers.lock().pending_of.is_empty());
+        assert!(passwords.inner.comparisons.lock().pending_of.is_empty());
     }
 
     #[tokio::test]
@@ -264,16 +263,16 @@ mod tests {
                 )
             })
             .collect();
-        while passwords.inner.answers.lock().pending.is_empty() {
+        while passwords.inner.comparisons.lock().pending.is_empty() {
             tokio::task::yield_now().await;
         }
-        assert_eq!(passwords.inner.places.available_permits(), PASSWORDS_WAITING_MAX - 1);
+        assert_eq!(passwords.inner.queue_slots.available_permits(), PASSWORDS_WAITING_MAX - 1);
         waiting[0].abort();
         drop(turn);
         for waiting in waiting.into_iter().skip(1) {
             assert!(waiting.await.unwrap().unwrap());
         }
-        assert!(passwords.inner.answers.lock().pending.is_empty());
+        assert!(passwords.inner.comparisons.lock().pending.is_empty());
     }
 
     #[tokio::test]
@@ -292,18 +291,18 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_kept_within_bounds() {
-        let mut answers = Answers::default();
+    fn the_cache_is_bounded() {
+        let mut comparisons = Comparisons::default();
         let digest = |n: usize| {
             let mut digest = [0; 32];
             digest[..8].copy_from_slice(&n.to_be_bytes());
             digest
         };
         for n in 0..3 * PASSWORDS_KEPT_MAX {
-            answers.keep(digest(n), true);
-            assert_eq!(answers.known(&digest(0)), Some(true), "asked for all the time");
+            comparisons.cache(digest(n), true);
+            assert_eq!(comparisons.cached(&digest(0)), Some(true), "asked for all the time");
         }
-        assert!(answers.recent.len() + answers.older.len() <= 2 * PASSWORDS_KEPT_MAX);
-        assert_eq!(answers.known(&digest(1)), None);
+        assert!(comparisons.recent.len() + comparisons.older.len() <= 2 * PASSWORDS_KEPT_MAX);
+        assert_eq!(comparisons.cached(&digest(1)), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Passwords of users of the v2 API: other users, the same rules for how many are worked on at once.
+//! Passwords of v2 users. They are separate from v3 users, but share the same concurrency limits.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use super::Authenticator;
 use crate::common::Failure;
 
 impl Authenticator {
-    /// Whether `password` is the one of `hash`, which is stored for a user of the v2 API.
+    /// Returns whether `password` matches `hash`, which is the stored hash of a v2 user.
     pub async fn v2_matches(
         &self,
         user: &str,
@@ -17,7 +17,7 @@ impl Authenticator {
         self.passwords.matches(&format!("v2 {user}"), Bytes::from(hash), password).await
     }
 
-    /// The hash of a new password, as it is stored.
+    /// Hashes a new password in the form that the v2 store keeps.
     pub async fn v2_hash(&self, password: String) -> Result<String, Failure> {
         let encoded = self.passwords.hash(password).await?;
         let hash = STANDARD.decode(encoded).expect("a hash is encoded as requests carry it");

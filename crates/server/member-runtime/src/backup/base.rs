@@ -1,4 +1,4 @@
-//! Makes a base: the image of the store at one entry, on its way into the bucket while it is read.
+//! Takes a full backup: streams a snapshot of the backend to the object storage.
 
 use std::io::{self, Write};
 
@@ -23,11 +23,11 @@ use crate::{
     threads::{Spread, storage_loop},
 };
 
-/// How often a view is taken anew because a compaction came between it and its hash.
+/// How often to open a new read transaction if a compaction runs between opening it and hashing.
 const ATTEMPTS: usize = 5;
 
-/// Makes a base of a history. It counts once its [`Info`] is there, which is written when the image has been
-/// read back.
+/// Takes a full backup in the timeline `history`. The backup becomes valid when its [`Info`] is
+/// written, which happens after the snapshot has been read back.
 pub(super) fn make(
     handle: &Handle,
     objects: &Objects,
@@ -58,7 +58,7 @@ pub(super) fn make(
         sealer.write_all(&chunk)
     })?;
     drop(view);
-    // As `snapshot save` ends its files.
+    // Append the checksum, as `etcdctl snapshot save` does.
     sealer.write_all(sum.finish().as_ref())?;
     let Hashed { target, sum, bytes } = sealer.finish()?;
     let written = objects.wait(target.into_inner().finish())?;
@@ -91,7 +91,7 @@ pub(super) fn make(
     Ok(base)
 }
 
-/// Reads an image as it is stored, and compares it with what was written. That takes no key.
+/// Downloads a stored snapshot and checks its SHA-256. This needs no decryption key.
 pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result<()> {
     let mut read = Hashed::new(io::sink());
     io::copy(&mut objects.read(image)?, &mut read)?;
@@ -100,7 +100,7 @@ pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result
     Ok(())
 }
 
-/// A view of the store with everything that is applied, where it ends, and its hash.
+/// Returns a read transaction that includes every applied entry, its position and its hash.
 fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, Base, HashKv)> {
     for _ in 0..ATTEMPTS {
         let near = handle.shared().store().revision();
@@ -134,7 +134,7 @@ fn member(member: &membership::Member) -> info::Member {
     }
 }
 
-/// Sums up what is written through it.
+/// A writer that hashes and counts the bytes that pass through it.
 struct Hashed<W> {
     target: W,
     sum: digest::Context,

@@ -30,7 +30,7 @@ impl IdleProbe {
         IdleProbe { last: RaftIndex(0), due: Instant::now() }
     }
 
-    /// Takes the state of a tick. A confirmation arrives later, as a message.
+    /// Starts a confirmation if one is due. Its result arrives later, as a message.
     pub(super) fn tick(&mut self, handle: &Handle, state: &LogState, to: &mpsc::Sender<Message>) {
         let is_idle = std::mem::replace(&mut self.last, state.last) == state.last;
         if !is_idle || !state.leads || state.committed < state.last || Instant::now() < self.due {

@@ -8,7 +8,6 @@ use std::{
 use aws_lc_rs::digest::{SHA256, digest};
 use object_storage::{Error, envelope::Keys};
 
-/// How often the file is read.
 const RELOAD: Duration = Duration::from_secs(2);
 
 /// `--backup-encryption-key`.

@@ -1,4 +1,4 @@
-//! The log of a member as the shipper sees it: how far it is, and its entries.
+//! Gives the shipper the member's log positions, and reads committed entries from the WAL files.
 
 use std::{
     path::{Path, PathBuf},
@@ -11,14 +11,13 @@ use wal::{Followed, Follower};
 
 use crate::{common::clock::unix_ms, handle::Handle};
 
-/// How often the files are measured.
+/// The interval at which the size of the WAL is measured.
 const MEASURE: Duration = Duration::from_secs(5);
 
-/// The log on the disk of a member that runs.
 pub(super) struct LogOnDisk {
     handle: Handle,
     dir: PathBuf,
-    /// Where reading goes on.
+    /// The reader that continues after the last entry read.
     follower: Option<Follower>,
     bytes: u64,
     measured: Option<Instant>,
@@ -26,12 +25,11 @@ pub(super) struct LogOnDisk {
 
 impl LogOnDisk {
     pub(super) fn new(handle: &Handle, dir: PathBuf) -> LogOnDisk {
-        // Starts the recording.
+        // The first call starts the recording of append times.
         handle.progress().appends();
         LogOnDisk { handle: handle.clone(), dir, follower: None, bytes: 0, measured: None }
     }
 
-    /// How it is now.
     pub(super) fn state(&mut self) -> LogState {
         if self.measured.is_none_or(|measured| measured.elapsed() >= MEASURE) {
             self.measured = Some(Instant::now());
@@ -60,7 +58,7 @@ impl LogOnDisk {
         }
     }
 
-    /// Committed entries of it.
+    /// Reads committed entries.
     pub(super) fn read(&mut self, from: RaftIndex, to: RaftIndex, bytes_max: usize) -> Answer {
         let follower = self.follower.take().filter(|follower| follower.next() == from);
         let new = || Follower::new(self.handle.fs().clone(), &self.dir, from);
@@ -76,7 +74,7 @@ impl LogOnDisk {
     }
 }
 
-/// Bytes of the files in a folder. One that goes meanwhile does not count.
+/// Returns the total size of the files in a directory, ignoring files that are deleted meanwhile.
 fn size(dir: &Path) -> u64 {
     let files = std::fs::read_dir(dir).into_iter().flatten().flatten();
     files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()

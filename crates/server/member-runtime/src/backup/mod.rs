@@ -50,14 +50,14 @@ use self::{
 };
 use crate::{common::clock::unix_ms, disk::mounts, handle::Handle};
 
-/// How often the shipper is told how the log is. Moments are marked so often, too.
+/// The interval at which the shipper receives the log state. It is also the resolution of restore
+/// points.
 const TICK_MS: u64 = 100;
 /// How long a member that shuts down continues to upload its last entries.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
 /// Requests to a directory are free, so uploads are confirmed at this shorter interval.
 const DIRECTORY_LIST_MS: u64 = 1000;
 
-/// The settings of the backup.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// `--backup-url`.
@@ -72,11 +72,10 @@ pub struct Options {
     pub keep: Keep,
     /// `--backup-verify-interval`; zero disables verification.
     pub verify_every: Duration,
-    /// The WAL directory.
     pub wal_dir: PathBuf,
-    /// `--max-learners`: a restore needs it.
+    /// `--max-learners`, which a restore needs.
     pub max_learners: usize,
-    /// Whether checkpoints of leases are stored whatever the version of the cluster is; so does this.
+    /// Whether lease checkpoints are stored at any cluster version, which a restore also needs.
     pub store_checkpoints: bool,
 }
 
@@ -87,7 +86,8 @@ impl Options {
     }
 }
 
-/// Starts the thread. Invalid settings fail here; whether the storage responds, the thread finds out.
+/// Starts the backup thread. Invalid settings fail here; the thread reports unreachable storage
+/// later.
 pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
     let key_file = KeyFile::new(options.key_file.clone());
     let objects = Objects::open(&options.url, key_file.read()?)?;
@@ -121,7 +121,7 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
         messages: messages.clone(),
         status: status.clone(),
         warnings: Warnings::default(),
-        about: about(handle, &options),
+        base_info: base_info(handle, &options),
         hashes: Hashes::new(options.verify_every),
         verifier: Verifier::new(handle, options.url, options.key_file),
         handle: handle.clone(),
@@ -136,7 +136,8 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
     Ok(Backup::new(messages, status, place, thread))
 }
 
-/// Returns what the recoveries that led to this cluster have kept. The scrub reports a corrupt record.
+/// Returns the recovery points of the recoveries that led to this cluster. A corrupt record is
+/// ignored here, because the scrub reports it.
 fn recovery_points(handle: &Handle) -> BTreeMap<ClusterId, RecoveryPoint> {
     let read = handle.store().backend().read();
     let recoveries = read.and_then(|read| datadir::load_recoveries(&*read, handle.cluster().0));
@@ -152,8 +153,8 @@ fn recovery_points(handle: &Handle) -> BTreeMap<ClusterId, RecoveryPoint> {
     points.collect()
 }
 
-/// Returns the description that all bases of this member share.
-fn about(handle: &Handle, options: &Options) -> Info {
+/// Returns the fields of [`Info`] that are the same in all full backups of this member.
+fn base_info(handle: &Handle, options: &Options) -> Info {
     Info {
         version: ::backup::info::VERSION,
         cluster_id: handle.cluster().to_string(),
@@ -171,13 +172,13 @@ struct Shipping {
     shipper: Shipper,
     log: LogOnDisk,
     objects: Objects,
-    /// For the answers of requests.
+    /// Delivers the results of storage requests to this thread.
     messages: mpsc::Sender<Message>,
     status: Arc<Mutex<Status>>,
     warnings: Warnings,
     key_file: KeyFile,
     timeline_file: TimelineFile,
-    about: Info,
+    base_info: Info,
     hashes: Hashes,
     verifier: Verifier,
 }
@@ -203,11 +204,11 @@ impl Shipping {
                 Some(Ok(Message::Stop)) => {
                     end = Some(Instant::now() + DRAIN_LIMIT);
                     let state = self.log.state();
-                    self.tell(Event::Log(state));
+                    self.handle_event(Event::Log(state));
                     Event::Stop
                 }
             };
-            let status = self.tell(event);
+            let status = self.handle_event(event);
             self.warnings.log(&status, Instant::now());
             self.timeline_file.record(&status);
             self.reload_keys();
@@ -215,7 +216,7 @@ impl Shipping {
                 && self.hashes.is_due(status.revision, Instant::now())
             {
                 let handle = self.handle.clone();
-                let _or_the_next = self.aside(move || hashes::compute(&handle));
+                let _or_the_next = self.spawn_work(move || hashes::compute(&handle));
             }
             if end.is_some_and(|end| self.shipper.is_drained() || end <= Instant::now()) {
                 if !self.shipper.is_drained() {
@@ -240,11 +241,11 @@ impl Shipping {
             self.objects.keys = keys;
             fingerprint(&self.objects.keys)
         });
-        self.tell(Event::Key(key));
+        self.handle_event(Event::Key(key));
     }
 
     /// Passes an event to the shipper, and performs or starts the resulting requests.
-    fn tell(&mut self, event: Event) -> Status {
+    fn handle_event(&mut self, event: Event) -> Status {
         // Each response may have brought a newer reading of the storage's clock.
         let storage_ms = self.objects.bucket.server_time_ms();
         let storage_ms = storage_ms.filter(|_| matches!(event, Event::Done { .. }));
@@ -260,8 +261,8 @@ impl Shipping {
             for Request { number, deadline_ms, work } in requests.drain(..) {
                 match work {
                     Work::Read { from, to, bytes_max } => {
-                        let answer = self.log.read(from, to, bytes_max);
-                        events.push_back(Event::Done { number, answer });
+                        let result = self.log.read(from, to, bytes_max);
+                        events.push_back(Event::Done { number, answer: result });
                     }
                     work => self.begin(number, deadline_ms, work),
                 }
@@ -281,43 +282,48 @@ impl Shipping {
         let time = Duration::from_millis(
             deadline_ms.saturating_sub(self.handle.status().clock().now_ms()),
         );
-        let (handle, about) = (self.handle.clone(), self.about.clone());
+        let (handle, base_info) = (self.handle.clone(), self.base_info.clone());
         let (objects, verifier) =
             (self.objects.until(Instant::now() + time), self.verifier.clone());
         let messages = self.messages.clone();
-        let begun = self.aside(move || {
-            // Shares are mounted and unmounted while the member runs, and a look at one may stall.
+        let begun = self.spawn_work(move || {
+            // File systems can be mounted and unmounted while the member runs, and the check may
+            // stall.
             if matches!(work, Work::List { .. })
                 && let Some(directory) = objects.place().strip_prefix("file://")
             {
                 let risk = mounts::risk(Path::new(directory), handle.snap_dir());
                 let _ended = messages.send(Message::Tell(Event::Location(risk)));
             }
-            let answer = match work {
+            let result = match work {
                 Work::List { after } => objects.list(&after).map(Answer::Listing),
                 Work::Put { name, bytes } => objects.put(&name, bytes).map(Answer::Stored),
                 Work::Store { name, bytes } => objects.store(&name, bytes).map(|()| Answer::Done),
                 Work::Copy { history, chain, into } => objects.copy(history, &chain, into),
                 Work::Delete { names } => objects.delete(&names),
                 Work::Base { history, clock_ahead_ms } => {
-                    base::make(&handle, &objects, history, clock_ahead_ms, about).map(Answer::Base)
+                    base::make(&handle, &objects, history, clock_ahead_ms, base_info)
+                        .map(Answer::Base)
                 }
                 Work::Verify(plan) => verifier.run(&handle, &objects, &plan).map(|()| Answer::Done),
                 Work::Read { .. } => unreachable!("the thread of the backup reads the log itself"),
             };
-            let answer = answer.unwrap_or_else(|error| Answer::Failed(format!("{error:#}")));
-            Some(Event::Done { number, answer })
+            let result = result.unwrap_or_else(|error| Answer::Failed(format!("{error:#}")));
+            Some(Event::Done { number, answer: result })
         });
         if let Err(error) = begun {
-            let answer = Answer::Failed(format!("failed to start a thread: {error}"));
-            let _ended = self.messages.send(Message::Tell(Event::Done { number, answer }));
+            let result = Answer::Failed(format!("failed to start a thread: {error}"));
+            let _ended = self.messages.send(Message::Tell(Event::Done { number, answer: result }));
         }
     }
 
-    /// Runs slow work on another thread, so that this one marks moments on time.
-    fn aside(&self, work: impl FnOnce() -> Option<Event> + Send + 'static) -> std::io::Result<()> {
+    /// Runs slow work on another thread, so that this one records restore points on time.
+    fn spawn_work(
+        &self,
+        work: impl FnOnce() -> Option<Event> + Send + 'static,
+    ) -> std::io::Result<()> {
         let messages = self.messages.clone();
-        self.objects.aside(move || {
+        self.objects.spawn_work(move || {
             if let Some(event) = work() {
                 let _ended = messages.send(Message::Tell(event));
             }

@@ -1,7 +1,7 @@
-//! The object storage as the shipper uses it: everything in it is compressed, and encrypted if there is a key.
+//! Reads and writes the backup's objects. They are compressed, and encrypted if there is a key.
 //!
-//! Requests run on background threads, which those that serve clients preempt: signing, TLS and
-//! compression are most of what a backup costs.
+//! Requests run on background threads, which the threads that serve clients preempt, because
+//! signing, TLS and compression account for most of a backup's CPU time.
 
 use std::{
     collections::VecDeque,
@@ -24,23 +24,25 @@ use object_storage::{
 use parking_lot::Mutex;
 use tokio::runtime::{self, Runtime};
 
-/// Threads for the files of a `file://` bucket and for looking up names: enough for two segments and two
-/// parts of a large object. Each keeps some megabytes of what it has allocated.
+/// Threads for the files of a `file://` bucket and for DNS lookups. This is enough for two segments
+/// and two parts of a large object. Each thread retains a few megabytes of freed memory.
 const FILE_THREADS_MAX: usize = 4;
 /// The number of segments that are requested ahead of the one that is being read.
 const READ_AHEAD: usize = 16;
 
-/// A bucket and the keys for it; cheap to clone. Its methods wait, within [`Objects::aside`].
+/// A bucket and its encryption keys. It is cheap to clone. Its methods block, so call them within
+/// [`Objects::spawn_work`].
 #[derive(Clone)]
 pub(super) struct Objects {
     pub(super) bucket: Bucket,
     pub(super) keys: Keys,
     threads: runtime::Handle,
-    /// When the work at hand is given up.
-    end: Instant,
+    /// The deadline of the current work.
+    deadline: Instant,
 }
 
-/// Starts the threads, once. They last as long as the process: a member that stops waits for no request.
+/// Starts the I/O runtime on first use. It lasts as long as the process, so a member that stops
+/// does not wait for its requests.
 fn threads() -> io::Result<runtime::Handle> {
     static RUNTIME: Mutex<Option<Runtime>> = Mutex::new(None);
     let mut runtime = RUNTIME.lock();
@@ -59,16 +61,16 @@ impl Objects {
     pub(super) fn open(url: &str, keys: Keys) -> Result<Objects> {
         let bucket = Bucket::open(url, &object_storage::Options::of_process())?;
         let threads = threads().context("failed to start a thread")?;
-        Ok(Objects { bucket, keys, threads, end: Instant::now() })
+        Ok(Objects { bucket, keys, threads, deadline: Instant::now() })
     }
 
     pub(super) fn place(&self) -> String {
         self.bucket.to_string()
     }
 
-    /// Runs slow work on a new thread. The allocators keep freed buffers for the thread that had them, so
-    /// threads of a pool would each come to hold those of the largest request.
-    pub(super) fn aside(&self, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    /// Runs slow work on a new thread. Allocators cache freed buffers per thread, so each thread of
+    /// a pool would eventually retain the buffers of the largest request.
+    pub(super) fn spawn_work(&self, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let threads = self.threads.clone();
         let run = move || {
             let _within = threads.enter();
@@ -77,22 +79,21 @@ impl Objects {
         executor::spawn_thread("backup-work", run).map(drop)
     }
 
-    /// Returns a copy whose requests are given up at `end`.
-    pub(super) fn until(&self, end: Instant) -> Objects {
-        Objects { end, ..self.clone() }
+    /// Returns a copy whose requests time out at `deadline`.
+    pub(super) fn until(&self, deadline: Instant) -> Objects {
+        Objects { deadline, ..self.clone() }
     }
 
-    /// Whether the work at hand is given up.
     pub(super) fn is_late(&self) -> bool {
-        self.end <= Instant::now()
+        self.deadline <= Instant::now()
     }
 
-    /// Waits for an operation of the bucket.
+    /// Blocks until a storage operation completes or the deadline passes.
     pub(super) fn wait<T>(
         &self,
         operation: impl Future<Output = Result<T, object_storage::Error>>,
     ) -> Result<T> {
-        let done = self.threads.block_on(tokio::time::timeout_at(self.end.into(), operation));
+        let done = self.threads.block_on(tokio::time::timeout_at(self.deadline.into(), operation));
         Ok(done.ok().context("the request timed out")??)
     }
 
@@ -104,18 +105,19 @@ impl Objects {
         Blocking::new(self.threads.block_on(self.bucket.write(&object.to_string())))
     }
 
-    /// Seals and stores a segment, and returns it as it is stored.
+    /// Compresses, encrypts and uploads a segment. Returns the uploaded bytes.
     pub(super) fn put(&self, name: &str, bytes: Bytes) -> Result<Bytes> {
         let stored = pack::stored(name, envelope::seal(&self.keys, bytes).into());
         self.store(name, stored.clone()).map(|()| stored)
     }
 
-    /// Stores an object. One that already exists has the same entries, because its name says so.
+    /// Uploads an object. An existing object with that name is accepted, because the name
+    /// identifies its entries.
     pub(super) fn store(&self, name: &str, bytes: Bytes) -> Result<()> {
         self.wait(self.bucket.put(name, bytes)).map(drop)
     }
 
-    /// Checks segments, and stores them as one if there is a name for that.
+    /// Verifies a chain of segments, and merges them into the segment `into` if that is given.
     pub(super) fn copy(
         &self,
         history: History,

@@ -35,15 +35,16 @@ use crate::{
     handle::Handle,
 };
 
-/// The directory of a test restore, next to `snap`: the data dir is the one place that a member is sure to have.
+/// The directory of a test restore. It is next to `snap`, because the data directory is the only
+/// place that a member can certainly write to.
 const DIRECTORY: &str = "backup-verify";
 /// A test restore begins if the disk has free space for this many backends: the snapshot, the keys and
 /// replayed entries, and what the member writes meanwhile.
 const BACKENDS: u64 = 3;
-/// It is cancelled when less space than this is left: four WAL files.
+/// A test restore is cancelled when less disk space than this is left, which is four WAL segments.
 const DISK_BYTES_MIN: u64 = 256 << 20;
-/// The memory that it needs in addition to a key index like the member's. It is cancelled when less than
-/// half of this is left.
+/// The memory that a test restore needs in addition to a key index like the member's. It is
+/// cancelled when less than half of this is left.
 const MEMORY_BYTES: u64 = 256 << 20;
 /// How often these limits are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -53,7 +54,8 @@ enum Attempt {
     Restored,
     /// The backup is corrupt or incomplete, or has made the restore panic.
     Failed(anyhow::Error),
-    /// The member cannot restore, which says nothing about the backup. A text is logged as a warning.
+    /// The member cannot restore, so the backup's state is unknown. The reason, if any, is logged
+    /// as a warning.
     Skipped(Option<&'static str>),
 }
 
@@ -69,7 +71,7 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    /// Removes what a test restore has left that ended with its member.
+    /// Removes the files of a test restore that was interrupted by a shutdown or crash.
     pub(super) fn new(handle: &Handle, url: String, key_file: Option<PathBuf>) -> Verifier {
         let directory = handle.snap_dir().with_file_name(DIRECTORY);
         let verifier = Verifier { url, key_file, directory, turn: Arc::default() };
@@ -156,13 +158,13 @@ impl Verifier {
             Selection { timeline: Some(timeline), ..Selection::new(Target::Latest, began_ms) };
         let catalog = fetch.catalog().map_err(failed)?;
         let plan = fetch.plan(&catalog, &latest).map_err(failed)?;
-        let damaged = |why| Ok(Attempt::Failed(anyhow!("the test restore failed: {why}")));
+        let backup_failed = |why| Ok(Attempt::Failed(anyhow!("the test restore failed: {why}")));
         let state = match State::restore(&fetch, &plan, &self.directory, &mut |_| {}) {
-            Err(failure) if fetch.has_found_damage() => return damaged(failure.to_string()),
+            Err(failure) if fetch.has_found_damage() => return backup_failed(failure.to_string()),
             state => state.map_err(failed)?,
         };
         if let Some(corrupt) = state.corrupt.first() {
-            return damaged(format!(
+            return backup_failed(format!(
                 "part of the backup is corrupt, and the restore had to use other objects instead: {corrupt}"
             ));
         }
@@ -201,8 +203,8 @@ fn supervise(
     }
 }
 
-/// Returns what the member lacks, if anything. `memory_bytes` derives the free memory that is needed from
-/// the memory in use.
+/// Returns a message if disk space or memory is too low. `memory_bytes` derives the free memory
+/// that is needed from the memory in use.
 fn shortage(
     handle: &Handle,
     disk_bytes: u64,
@@ -232,17 +234,18 @@ fn memory(limit: u64, read: impl Fn(&str) -> Option<String>) -> (u64, u64) {
     }
 }
 
-/// Reads every byte that a restore would, compares the checksums, and leaves a note.
+/// Reads every byte that a restore would read, checks the checksums, and records the verification.
 fn check(objects: &Objects, plan: &Plan) -> Result<()> {
     let Plan { history, base, .. } = *plan;
-    let proof = Object::Proof(history, Proof { time_ms: unix_ms(), base, is_restored: false });
+    let verification =
+        Object::Proof(history, Proof { time_ms: unix_ms(), base, is_restored: false });
     let info = objects.wait(objects.bucket.get(&Object::Info(history, base).to_string()))?;
     base::read_back(objects, Object::Image(history, base), &Info::read(&info)?)?;
     let chain: Vec<_> = plan.segments.iter().map(|(segment, _)| *segment).collect();
     if let Answer::Damaged(_, why) | Answer::Failed(why) = objects.copy(history, &chain, None)? {
         bail!(why);
     }
-    objects.wait(objects.bucket.put(&proof.to_string(), Bytes::new())).map(drop)
+    objects.wait(objects.bucket.put(&verification.to_string(), Bytes::new())).map(drop)
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ use std::{
 use ::backup::shipper::{Event, Status};
 use parking_lot::Mutex;
 
-/// The backup of a running member.
 pub struct Backup {
     messages: mpsc::Sender<Message>,
     status: Arc<Mutex<Status>>,
@@ -18,9 +17,7 @@ pub struct Backup {
 
 /// A message to the backup thread.
 pub(super) enum Message {
-    /// Something for the shipper.
     Tell(Event),
-    /// The member stops.
     Stop,
 }
 
@@ -34,19 +31,18 @@ impl Backup {
         Backup { messages, status, place, thread: Mutex::new(Some(thread)) }
     }
 
-    /// How it is.
     pub fn status(&self) -> Status {
         self.status.lock().clone()
     }
 
-    /// Where it goes: the URL without settings and secrets.
+    /// Returns the backup URL without its parameters and credentials.
     pub fn place(&self) -> &str {
         &self.place
     }
 
     /// Requests a full backup from the leader; with `accept`, in a timeline that supersedes all others.
     pub fn make_base(&self, accept: bool) {
-        // A member that stops makes none.
+        // The request is dropped if the member is stopping.
         let _stopping = self.messages.send(Message::Tell(Event::MakeBase { accept }));
     }
 
@@ -55,7 +51,7 @@ impl Backup {
         let _stopping = self.messages.send(Message::Tell(Event::AllowUnencrypted));
     }
 
-    /// Ships what is left, but not for long, and ends the thread.
+    /// Uploads the remaining entries, for a limited time, and joins the thread.
     pub(crate) fn stop(&self) {
         let _ended = self.messages.send(Message::Stop);
         if let Some(thread) = self.thread.lock().take() {

@@ -11,7 +11,6 @@ use super::fatal::fatal;
 /// The reason why a request failed, as its client will see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The gRPC code.
     code: Code,
     message: Cow<'static, str>,
     /// The row of etcd's error table, if this failure is one.

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use api::ids::MemberId;
 
-/// A generator of request IDs.
 pub(crate) struct RequestIds {
     prefix: u64,
     suffix: AtomicU64,

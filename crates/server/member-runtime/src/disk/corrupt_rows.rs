@@ -1,13 +1,12 @@
-//! The count of damaged rows; health checks read it.
+//! Counts the corrupt backend rows that have been found. Health checks read the count.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How many damaged rows this process has met.
 #[derive(Default)]
 pub struct Damaged(AtomicU64);
 
 impl Damaged {
-    /// Adds rows. True if they are the first ones.
+    /// Adds rows, and returns whether they are the first.
     pub fn add(&self, rows: usize) -> bool {
         self.0.fetch_add(rows as u64, Ordering::Relaxed) == 0
     }
@@ -18,13 +17,13 @@ impl Damaged {
         let _always = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
     }
 
-    /// Whether there are any, in words.
+    /// Returns a message if any rows are corrupt.
     pub fn reason(&self) -> Option<String> {
         let rows = self.0.load(Ordering::Relaxed);
         (rows > 0).then(|| format!("{rows} backend rows are corrupt"))
     }
 
-    /// The store was replaced.
+    /// Resets the count after the backend was replaced.
     pub(crate) fn forget(&self) {
         self.0.store(0, Ordering::Relaxed);
     }

@@ -10,9 +10,8 @@ use membership::{Membership, Version};
 use parking_lot::Mutex;
 use repair::export::reversible::{Activity, Mirror};
 
-/// What a reversible member starts with.
+/// The initial state of a reversible migration.
 pub struct Start {
-    /// Its data directory.
     pub dir: DataDir,
     /// The release in the directory's marker.
     pub release: Version,

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Gives access to the backend of a running member. It is cheap to clone. The quota check,
-/// `check_quota`, is in `room/keeper.rs`.
+/// `check_quota`, is in `space/keeper.rs`.
 #[derive(Clone)]
 pub struct StoreHandle {
     inner: Arc<StoreParts>,
@@ -41,7 +41,6 @@ impl StoreHandle {
         StoreHandle { inner: Arc::new(parts) }
     }
 
-    /// Returns the status of the member.
     pub fn status(&self) -> &MemberStatus {
         &self.inner.status
     }
@@ -56,12 +55,10 @@ impl StoreHandle {
         &self.inner.proposer
     }
 
-    /// Returns the port for metrics and trace spans.
     pub fn observers(&self) -> &Arc<Observers> {
         &self.inner.observers
     }
 
-    /// Returns the progress of physical compaction.
     pub(crate) fn compactions(&self) -> &CompactionProgress {
         &self.inner.compactions
     }
@@ -71,17 +68,14 @@ impl StoreHandle {
         &self.inner.room
     }
 
-    /// Returns the state of a reversible migration.
     pub fn reversible(&self) -> &Reversible {
         &self.inner.reversible
     }
 
-    /// Returns the on-disk database.
     pub fn backend(&self) -> &Arc<dyn backend::Backend> {
         &self.inner.backend
     }
 
-    /// Returns the corrupt rows that have been found.
     pub fn damaged(&self) -> &crate::disk::corrupt_rows::Damaged {
         &self.inner.damaged
     }

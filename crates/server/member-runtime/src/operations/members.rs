@@ -31,7 +31,6 @@ use crate::{
     telemetry::Observers,
 };
 
-/// The port that changes the members.
 #[derive(Clone)]
 pub struct Members {
     pub(crate) status: Arc<MemberStatus>,
@@ -53,7 +52,7 @@ impl From<&Handle> for Members {
     }
 }
 
-/// Pause between two tries to have the leader promote.
+/// The pause between two attempts to promote a learner through the leader.
 const RETRY: Duration = Duration::from_millis(50);
 
 /// Returns the member that a client wants to add, with a new ID.
@@ -110,13 +109,13 @@ pub async fn remove(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failur
     propose(ports, change(kind, id, Vec::new()), check).await
 }
 
-/// Moves a member to other peer URLs; returns all members.
+/// Changes a member's peer URLs, and returns all members.
 pub async fn update(
     ports: &Members,
     id: MemberId,
     peer_urls: Vec<String>,
 ) -> Result<Vec<Member>, Failure> {
-    // etcd takes any text, and all its members then stop at a peer without a URL.
+    // etcd accepts any text, and all of its members then crash on a peer without a valid URL.
     if membership::urls::parse(peer_urls.iter().map(String::as_str)).is_err() {
         return Err(Error::MemberBadUrls.into());
     }

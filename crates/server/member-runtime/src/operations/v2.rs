@@ -1,5 +1,5 @@
-//! Requests of the v2 API as a member carries them out: reads from its own store, everything else
-//! through raft; and the entries by which the leader has keys expire.
+//! Executes v2 key requests. Reads are served locally, and everything else goes through Raft. The
+//! leader also proposes the entries that expire keys.
 
 use std::{sync::Arc, time::Duration};
 
@@ -37,20 +37,19 @@ impl From<&Handle> for V2Keys {
     }
 }
 
-/// How often the leader looks for keys that expire.
+/// The interval at which the leader expires keys.
 const SYNC: Duration = Duration::from_millis(500);
 
-/// Why a request failed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum V2Failure {
-    /// By the rules of the store.
+    /// The v2 store rejected the request.
     Store(v2store::Error),
-    /// It did not get so far.
+    /// The request did not reach the v2 store.
     Member(Failure),
 }
 
 impl V2Failure {
-    /// The number of the store's error.
+    /// Returns the v2 error code, if the store rejected the request.
     pub fn code(&self) -> Option<Code> {
         match self {
             V2Failure::Store(error) => Some(error.code),
@@ -66,18 +65,17 @@ impl From<Failure> for V2Failure {
 }
 
 impl V2Keys {
-    /// Reads from this member's store.
+    /// Reads from this member's v2 store, without Raft.
     pub fn get(&self, path: &str, recursive: bool) -> Result<Arc<Event>, V2Failure> {
         let found = self.status.shared().v2().get(path, recursive, clock::unix_ns());
         found.map_err(V2Failure::Store)
     }
 
-    /// Takes a request through raft.
     pub async fn propose(&self, request: V2Request) -> Result<Arc<Event>, V2Failure> {
         let grows = matches!(&request.method[..], b"PUT" | b"POST");
         let cost = if grows { request.path.len() + request.val.len() } else { 0 };
         match checks::propose_v2(&self.store, cost, self.through_raft(request)).await? {
-            Response::V2(answer) => answer.map_err(V2Failure::Store),
+            Response::V2(result) => result.map_err(V2Failure::Store),
             other => panic!("a request of the v2 API is answered with an event: {other:?}"),
         }
     }
@@ -99,7 +97,7 @@ impl V2Keys {
     }
 }
 
-/// Proposes a put below `/0`, where etcd 3.4 keeps what it knows about the cluster.
+/// Proposes a put below `/0`, where etcd 3.4 keeps the cluster's metadata.
 pub async fn put_cluster_key(
     proposer: &Proposer,
     path: String,
@@ -119,7 +117,8 @@ pub fn rows_of(data: &[u8]) -> Vec<Op> {
     })
 }
 
-/// As the leader, tells the cluster the time while there are keys that expire. Until the member stops.
+/// While this member leads and keys have a TTL, proposes SYNC entries with the current time, which
+/// expire those keys. Runs until the member stops.
 pub async fn sync(ports: V2Keys) {
     loop {
         let is_used =

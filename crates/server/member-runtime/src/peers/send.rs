@@ -14,14 +14,15 @@ use crate::{
     threads::{NodeEvent, Spread, storage_loop},
 };
 
-/// Why a transfer is broken off; the member asks for the store of that time.
+/// The error of an aborted transfer. The follower then gets a new snapshot.
 const TOO_SLOW: &str = "the transfer was so slow that it prevented too much free space \
                         in the backend from being reused";
 
-/// Bytes a second at which the view is measured: a processor would be busy with nothing else.
+/// The rate in bytes per second at which the backend is scanned to plan the snapshot. Without a
+/// limit, the scan would occupy a whole CPU.
 const PLAN_RATE: f64 = (256 << 20) as f64;
 
-/// Begins to send the store to the receiver of `message`. Raft always hears how it ended.
+/// Starts sending a snapshot to the recipient of `message`. Raft is always notified of the outcome.
 pub(super) fn snapshot(handle: &Handle, message: Message) {
     let to = MemberId(message.to);
     let tasks = handle.tasks().clone();
@@ -34,7 +35,8 @@ pub(super) fn snapshot(handle: &Handle, message: Message) {
     });
 }
 
-/// Hands the transfer over to the transport, then feeds it on this thread, which holds the view.
+/// Passes the transfer to the transport, and feeds it from this thread, which holds the read
+/// transaction.
 fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let flush = || storage_loop::flush(handle.store());
     let outgoing = Outgoing::open(&**handle.store().backend(), handle.cluster(), flush)?;
@@ -46,7 +48,7 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     };
     let (body, feed) = body();
     transport.send_snapshot(message, image.bytes(), body);
-    // A receiver that goes away ends the feed: the transport has noticed that, too.
+    // If the receiver disconnects, the feed fails, and the transport reports that to Raft.
     let mut spread = Spread::over(image.bytes());
     let mut send = |chunk: Bytes| {
         spread.pass(handle.progress().stopping(), chunk.len());
@@ -76,7 +78,8 @@ impl Feed {
         self.0.blocking_send(Ok(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 
-    /// Breaks the transfer: what was sent must not be taken for the whole.
+    /// Aborts the transfer, so that the receiver does not mistake the partial data for a complete
+    /// snapshot.
     fn fail(&self, error: &backend::Error) {
         let _nobody_listens = self.0.blocking_send(Err(io::Error::other(error.to_string())));
     }

@@ -1,23 +1,24 @@
-//! Rules of versions: which cluster version to set, which downgrade is allowed, when one is over.
+//! The rules for versions: which cluster version to set, which downgrades are allowed, and when a
+//! downgrade is complete.
 
 use api::version;
 use membership::{Downgrade, Version};
 use thiserror::Error;
 
-/// A downgrade was asked for that leads nowhere.
+/// The target of the current downgrade cannot be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("invalid downgrade target")]
 pub struct InvalidTarget;
 
-/// The oldest release that members of this one hand their data dirs to.
+/// The oldest release of etcd that this one can be downgraded to.
 pub const OLDEST_TARGET: Version = Version { major: 3, minor: 5, patch: 0 };
 
-/// This release.
+/// Returns the etcd version that this release implements.
 pub fn server() -> Version {
     Version::parse(version::SERVER).expect("the release names a version")
 }
 
-/// The oldest cluster version: that of a cluster whose members do not all answer yet.
+/// Returns the lowest cluster version, which a cluster has until all members have reported theirs.
 pub fn minimum() -> Version {
     Version::parse(version::MIN_CLUSTER).expect("the release names a version")
 }
@@ -27,13 +28,13 @@ fn newest() -> Version {
     Version::parse(version::NEWEST_CLUSTER).expect("the release names a version")
 }
 
-/// The lowest of the members' server versions; `None` as soon as one is not known.
+/// Returns the lowest server version, or `None` if any is unknown.
 pub fn lowest(servers: impl IntoIterator<Item = Option<Version>>) -> Option<Version> {
     servers.into_iter().collect::<Option<Vec<Version>>>()?.into_iter().min()
 }
 
-/// The cluster version to set now; `None` to leave it. `lowest` is the lowest server version, if all
-/// members are known.
+/// Returns the cluster version to set, or `None` to keep the current one. `lowest` is the lowest
+/// server version, if all are known.
 pub fn cluster_version(
     current: Option<Version>,
     lowest: Option<Version>,
@@ -48,7 +49,7 @@ pub fn cluster_version(
         if target == current {
             return Ok(None);
         }
-        // A member may be of the target already: one of this release in a newer cluster is.
+        // A member may already run the target version, such as this release in a newer cluster.
         let is_own = lowest.minor_only() == server().minor_only();
         let oldest = if is_own { Some(OLDEST_TARGET) } else { below(lowest) };
         // The target was one below the cluster version when it was checked, but the version may have
@@ -61,25 +62,25 @@ pub fn cluster_version(
     Ok(rises.then_some(lowest))
 }
 
-/// One minor version below; `None` below X.0.
+/// Returns the previous minor version, or `None` for X.0.
 pub fn below(version: Version) -> Option<Version> {
     let minor = version.minor.checked_sub(1)?;
     Some(Version { minor, ..version.minor_only() })
 }
 
-/// Whether a downgrade to `target` has been completed: every member is of that version.
+/// Returns whether every member runs the version `target`.
 pub fn is_complete(target: Version, servers: impl IntoIterator<Item = Option<Version>>) -> bool {
     let target = target.minor_only();
     servers.into_iter().all(|server| server.is_some_and(|server| server.minor_only() == target))
 }
 
-/// Reads the version of a downgrade request, `X.Y` or `X.Y.Z` with what semantic versions may have
-/// after it, as a cluster version.
+/// Parses the version in a downgrade request as a cluster version. It accepts `X.Y`, and `X.Y.Z`
+/// with an optional pre-release and build metadata.
 pub fn parse_target(text: &str) -> Option<Version> {
     semantic(text).or_else(|| semantic(&format!("{text}.0")))
 }
 
-/// `X.Y.Z-pre+meta` as Go's semver library takes it: leading zeros are no fault.
+/// Parses `X.Y.Z-pre+meta` like Go's semver library, which accepts leading zeros.
 fn semantic(text: &str) -> Option<Version> {
     let (text, meta) = text.split_once('+').unwrap_or((text, ""));
     let (text, pre) = text.split_once('-').unwrap_or((text, ""));
@@ -96,14 +97,14 @@ fn semantic(text: &str) -> Option<Version> {
     Some(Version { major, minor, patch: 0 })
 }
 
-/// The cluster version as RPCs show it: `X.Y`.
+/// Formats a cluster version as `X.Y`.
 pub fn shown(version: Version) -> String {
     format!("{}.{}", version.major, version.minor)
 }
 
-/// Whether a member of this release may join a cluster whose known members are at these cluster
-/// versions: at least one is known, and each lies between the oldest and the newest that this release
-/// knows; during a downgrade to this release, each is exactly one minor above it.
+/// Returns whether this release may join a cluster whose members report these cluster versions. At
+/// least one must be known, and each must be in the supported range. During a downgrade to this
+/// release, each must be exactly one minor version above it.
 pub(crate) fn may_join(
     clusters: impl IntoIterator<Item = Option<Version>>,
     downgrading: bool,
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_downgrade_ends_when_all_have_it() {
+    fn a_downgrade_is_complete_when_all_members_run_the_target() {
         let servers = |list: &[&str]| list.iter().map(|s| Version::parse(s)).collect::<Vec<_>>();
         assert!(is_complete(v("3.6.0"), servers(&["3.6.1", "3.6.12"])));
         assert!(!is_complete(v("3.6.0"), servers(&["3.6.1", "3.7.1"])));
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_and_their_forms() {
+    fn versions_are_parsed_and_formatted() {
         assert_eq!(parse_target("3.6"), Some(v("3.6.0")));
         assert_eq!(parse_target("3.6.4"), Some(v("3.6.0")));
         assert_eq!(parse_target("3.06.0-rc.1+x"), Some(v("3.6.0")));

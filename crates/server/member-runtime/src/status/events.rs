@@ -1,5 +1,5 @@
-//! Events from the driver's threads to the loops that watch over a member. They are counted, so
-//! that a busy loop misses none.
+//! Events that the member's threads signal to streams and periodic tasks. Each event is a counter,
+//! so a busy receiver misses none.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -8,7 +8,6 @@ use std::{
 
 use tokio::sync::watch;
 
-/// The events of one member.
 pub struct MemberEvents {
     /// A leader's first entry of its term was applied.
     first_commit: watch::Sender<u64>,
@@ -16,14 +15,13 @@ pub struct MemberEvents {
     cluster_version: watch::Sender<u64>,
     /// Fires when streams that require a leader must be closed.
     leaderless: watch::Sender<u64>,
-    /// When raft ticked last, in clock milliseconds.
+    /// The clock time of the last Raft tick, in milliseconds.
     ticked_ms: AtomicU64,
-    /// Milliseconds between two ticks from which on the second is late.
+    /// A tick is late if it comes this many milliseconds after the previous one.
     late_from_ms: u64,
 }
 
 impl MemberEvents {
-    /// Nothing has happened. A tick is late when it comes `late_from` after the one before.
     pub fn new(late_from: Duration) -> MemberEvents {
         MemberEvents {
             first_commit: watch::Sender::new(0),
@@ -34,42 +32,34 @@ impl MemberEvents {
         }
     }
 
-    /// A leader's first entry of its term was applied.
     pub fn first_commit(&self) {
         self.first_commit.send_modify(|count| *count += 1);
     }
 
-    /// Sees every [`MemberEvents::first_commit`] from now on.
     pub fn watch_first_commit(&self) -> watch::Receiver<u64> {
         self.first_commit.subscribe()
     }
 
-    /// The cluster version was set.
     pub fn cluster_version(&self) {
         self.cluster_version.send_modify(|count| *count += 1);
     }
 
-    /// Sees every [`MemberEvents::cluster_version`] from now on.
     pub fn watch_cluster_version(&self) -> watch::Receiver<u64> {
         self.cluster_version.subscribe()
     }
 
-    /// Streams that need a leader end now.
     pub fn leaderless(&self) {
         self.leaderless.send_modify(|count| *count += 1);
     }
 
-    /// Sees every [`MemberEvents::leaderless`] from now on.
     pub fn watch_leaderless(&self) -> watch::Receiver<u64> {
         self.leaderless.subscribe()
     }
 
-    /// Raft has ticked.
     pub(crate) fn ticked(&self, now_ms: u64) {
         self.ticked_ms.store(now_ms, Ordering::Release);
     }
 
-    /// Whether the next tick of raft is late.
     pub(crate) fn is_tick_late(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.ticked_ms.load(Ordering::Acquire)) >= self.late_from_ms
     }

@@ -1,4 +1,5 @@
-//! The last findings of the loops that watch members, disk and certificates, for services and metrics.
+//! The latest results of the periodic checks of members, disks and certificates. Services and
+//! metrics read them.
 
 use api::oxetcdpb::{Certificate, Replication, Reversibility};
 use config::Config;
@@ -8,28 +9,27 @@ use parking_lot::Mutex;
 
 use super::setup::Setup;
 
-/// The findings at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
-    /// The members as this one sees them; empty unless it leads.
+    /// The replication status of all members. It is empty unless this member leads.
     pub replication: Vec<Replication>,
-    /// The certificates in use.
     pub certificates: Vec<Certificate>,
-    /// Mean time of the recent syncs of the log.
+    /// The mean duration of the recent WAL syncs, or 0 if there were too few.
     pub sync_ms: u64,
-    /// The same in microseconds, however few syncs there were; `None` without any.
+    /// The same in microseconds, for any number of syncs, or `None` if there were none.
     pub sync_us: Option<u64>,
-    /// How far self-healing of this member has come, or why it cannot heal.
+    /// The progress of this member's self-healing, or the reason why it cannot heal.
     pub repair: Option<String>,
     /// The names of the former members that this recovered cluster still expects.
     pub expected: Vec<String>,
     /// One sentence for each cluster that was recovered from the same one, and that this process has met.
     pub twins: Vec<String>,
-    /// Whether etcd can start on the data directory, unless the migration is not reversible.
+    /// Whether etcd can start on the data directory. It is `None` unless the migration is
+    /// reversible.
     pub reversibility: Option<Reversibility>,
 }
 
-/// The findings, and the flags of the autopilot.
+/// The findings, the autopilot's flags and the setup of a member.
 pub struct Oversight {
     flags: Policy,
     setup: Setup,
@@ -47,22 +47,20 @@ impl Oversight {
         Oversight { flags, setup: Setup::new(config), findings: Mutex::default() }
     }
 
-    /// Returns how the member was started.
     pub fn setup(&self) -> &Setup {
         &self.setup
     }
 
-    /// Returns the autopilot's settings in force: the cluster's, and this member's flags for the rest.
+    /// Returns the effective autopilot settings: those of the cluster, with this member's flags as
+    /// defaults.
     pub fn policy(&self, members: &Membership) -> Policy {
         self.flags.overridden(members.autopilot())
     }
 
-    /// Returns the last findings.
     pub fn findings(&self) -> Findings {
         self.findings.lock().clone()
     }
 
-    /// Changes them.
     pub fn note(&self, change: impl FnOnce(&mut Findings)) {
         change(&mut self.findings.lock());
     }

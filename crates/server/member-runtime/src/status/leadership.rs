@@ -1,4 +1,4 @@
-//! Ends the streams of clients that asked for a member with a leader, when there is none for long.
+//! Closes the streams of clients that require a leader, once there has been no leader for a while.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,10 +7,11 @@ use tokio::time::{Instant, sleep};
 
 use super::member::MemberStatus;
 
-/// Election timeouts without a leader after which streams that need one end.
+/// The number of election timeouts without a leader after which those streams are closed.
 const LEADERLESS_MAX: u32 = 3;
 
-/// Watches for a leader until the member stops; tells streams when there has been none for long.
+/// Signals the streams whenever the leader has been missing for too long. Runs until the member
+/// stops.
 pub async fn watch_streams(status: Arc<MemberStatus>) {
     let mut without = 0;
     loop {
@@ -23,14 +24,13 @@ pub async fn watch_streams(status: Arc<MemberStatus>) {
             () = status.progress().wait_stopping() => return,
         }
         without = if status.progress().leader() == MemberId(0) { without + 1 } else { 0 };
-        // Reconnecting costs a client much more than a refused request: streams wait longer.
+        // Reconnecting costs a client much more than a rejected request, so streams get more time.
         if without >= LEADERLESS_MAX {
             status.events().leaderless();
         }
     }
 }
 
-/// The time of one try at forwarding, for loops that go on until `deadline`.
 pub fn time_left(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now())
 }

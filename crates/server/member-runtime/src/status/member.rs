@@ -49,12 +49,10 @@ impl MemberStatus {
         MemberStatus { member, cluster, progress, shared, limits, events, clock, network }
     }
 
-    /// Returns this member's ID.
     pub fn member(&self) -> MemberId {
         self.member
     }
 
-    /// Returns the cluster's ID.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
@@ -69,7 +67,6 @@ impl MemberStatus {
         &self.shared
     }
 
-    /// Returns the limits of requests and queues.
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
@@ -84,7 +81,6 @@ impl MemberStatus {
         self.clock
     }
 
-    /// Returns the connections to the other members.
     pub fn network(&self) -> &Connections {
         &self.network
     }
@@ -99,7 +95,6 @@ impl MemberStatus {
         self.progress.leader() == self.member
     }
 
-    /// Returns whether this member is a learner.
     pub fn is_learner(&self) -> bool {
         let membership = self.shared.membership();
         membership.member(self.member).is_some_and(|member| member.is_learner)

@@ -109,12 +109,10 @@ impl Progress {
         self.leader.subscribe()
     }
 
-    /// Returns the current Raft term.
     pub fn term(&self) -> Term {
         Term(self.term.load(Ordering::Acquire))
     }
 
-    /// Records the Raft term.
     pub(crate) fn set_term(&self, term: Term) {
         self.term.store(term.0, Ordering::Release);
     }
@@ -141,7 +139,6 @@ impl Progress {
         RaftIndex(self.log_end.load(Ordering::Acquire))
     }
 
-    /// Records the last index of the Raft log.
     pub(crate) fn set_log_end(&self, index: RaftIndex) {
         self.log_end.store(index.0, Ordering::Release);
     }
@@ -250,12 +247,10 @@ impl Progress {
         self.unsynced.load(Ordering::Acquire)
     }
 
-    /// Adds to [`Progress::unsynced`].
     pub(crate) fn add_unsynced(&self, bytes: usize) {
         self.unsynced.fetch_add(bytes, Ordering::AcqRel);
     }
 
-    /// Subtracts from [`Progress::unsynced`].
     pub(crate) fn remove_unsynced(&self, bytes: usize) {
         self.unsynced.fetch_sub(bytes, Ordering::AcqRel);
     }
@@ -265,12 +260,10 @@ impl Progress {
         self.peer_bytes.load(Ordering::Acquire)
     }
 
-    /// Adds to [`Progress::peer_bytes`].
     pub(crate) fn add_peer_bytes(&self, bytes: usize) {
         self.peer_bytes.fetch_add(bytes, Ordering::AcqRel);
     }
 
-    /// Subtracts from [`Progress::peer_bytes`].
     pub(crate) fn remove_peer_bytes(&self, bytes: usize) {
         self.peer_bytes.fetch_sub(bytes, Ordering::AcqRel);
     }
@@ -280,12 +273,10 @@ impl Progress {
         self.unapplied.load(Ordering::Acquire)
     }
 
-    /// Adds to [`Progress::unapplied`].
     pub(crate) fn add_unapplied(&self, bytes: usize) {
         self.unapplied.fetch_add(bytes, Ordering::AcqRel);
     }
 
-    /// Subtracts from [`Progress::unapplied`].
     pub(crate) fn remove_unapplied(&self, bytes: usize) {
         self.unapplied.fetch_sub(bytes, Ordering::AcqRel);
     }
@@ -307,12 +298,10 @@ impl Progress {
         self.ready.send_replace(true);
     }
 
-    /// Returns whether the member serves clients.
     pub fn is_ready(&self) -> bool {
         *self.ready.borrow()
     }
 
-    /// Waits until clients are served.
     pub async fn wait_ready(&self) {
         let mut ready = self.ready.subscribe();
         ready.wait_for(|ready| *ready).await.expect("the sender is in self");
@@ -323,7 +312,6 @@ impl Progress {
         self.stopping.send_replace(true);
     }
 
-    /// Returns whether the member is stopping.
     pub fn stopping(&self) -> bool {
         *self.stopping.borrow()
     }

@@ -1,5 +1,6 @@
-//! The flags whose mistakes would otherwise go unnoticed: those that describe a member's place in its
-//! cluster, which matter only at the first start, and those that must be the same on all members.
+//! The flags in which a mistake would otherwise go unnoticed: those that describe the member's
+//! place in its cluster, which matter only at the first start, and those that must be the same on
+//! all members.
 
 use std::{collections::BTreeSet, path::Path};
 

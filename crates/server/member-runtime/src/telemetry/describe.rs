@@ -1,5 +1,5 @@
-//! Requests as the log shows them, in etcd's words: keys are shown, values only by their size,
-//! passwords and tokens not at all.
+//! Formats requests for the server log as etcd does. Keys are shown, values are replaced by their
+//! size, and passwords and tokens are omitted.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use api::etcdserverpb::{
 };
 use prost::Message;
 
-/// The content of a raft entry.
+/// Formats the data of a Raft entry.
 pub fn entry(data: &[u8]) -> String {
     match InternalRaftRequest::decode(data) {
         Ok(request) => raft(&request),
@@ -18,7 +18,6 @@ pub fn entry(data: &[u8]) -> String {
     }
 }
 
-/// A request on its way through raft.
 pub fn raft(request: &InternalRaftRequest) -> String {
     let header = request.header.as_ref().map(header).unwrap_or_default();
     let old = |what: String| format!("header:<{header}> {what}");
@@ -50,11 +49,11 @@ pub fn raft(request: &InternalRaftRequest) -> String {
 
 /// Describes the requests that carry no secrets.
 fn others(request: &InternalRaftRequest) -> String {
-    /// The first of these fields that is there, by the table of its method.
+    /// Formats the first of these fields that is set, using the schema of its method.
     macro_rules! first {
         ($($field:ident: $method:literal,)*) => {
             $(if let Some(request) = &request.$field {
-                let text = known(concat!("/etcdserverpb.", $method), request);
+                let text = by_schema(concat!("/etcdserverpb.", $method), request);
                 return format!(concat!(stringify!($field), ":{{{}}}"), text);
             })*
         };
@@ -93,7 +92,7 @@ fn others(request: &InternalRaftRequest) -> String {
         let attributes = request.member_attributes.clone().unwrap_or_default();
         let mut text = format!("name:{:?}", attributes.name);
         for url in &attributes.client_urls {
-            write!(text, " client_urls:{url:?}").expect("a string takes everything");
+            write!(text, " client_urls:{url:?}").expect("writing to a string cannot fail");
         }
         let member = request.member_id;
         return format!(
@@ -107,8 +106,8 @@ fn others(request: &InternalRaftRequest) -> String {
     String::new()
 }
 
-/// A request of a method, as its table says.
-fn known(method: &str, request: &impl Message) -> String {
+/// Formats a request in protobuf text format, using the schema of `method`.
+fn by_schema(method: &str, request: &impl Message) -> String {
     let method = go_text::protojson::method(method).expect("the table has every method");
     go_text::protojson::text(method.input, &request.encode_to_vec()).unwrap_or_default()
 }
@@ -116,25 +115,24 @@ fn known(method: &str, request: &impl Message) -> String {
 fn header(header: &RequestHeader) -> String {
     let mut text = format!("ID:{}", header.id);
     if !header.username.is_empty() {
-        write!(text, " username:{:?}", header.username).expect("a string takes everything");
+        write!(text, " username:{:?}", header.username).expect("writing to a string cannot fail");
     }
     if header.auth_revision != 0 {
-        write!(text, " auth_revision:{}", header.auth_revision).expect("a string takes everything");
+        write!(text, " auth_revision:{}", header.auth_revision)
+            .expect("writing to a string cannot fail");
     }
     text
 }
 
-/// A range.
 pub fn range(request: &RangeRequest) -> String {
-    known("/etcdserverpb.KV/Range", request)
+    by_schema("/etcdserverpb.KV/Range", request)
 }
 
-/// A deletion.
 pub fn deletion(request: &api::etcdserverpb::DeleteRangeRequest) -> String {
-    known("/etcdserverpb.KV/DeleteRange", request)
+    by_schema("/etcdserverpb.KV/DeleteRange", request)
 }
 
-/// A put, without its value.
+/// Formats a put without its value.
 pub fn put(put: &PutRequest) -> String {
     let mut text = String::new();
     bytes("key", &put.key, &mut text);
@@ -153,7 +151,7 @@ pub fn put(put: &PutRequest) -> String {
     text
 }
 
-/// A transaction, without values at any depth.
+/// Formats a transaction without the values at any depth.
 pub fn txn(txn: &TxnRequest) -> String {
     let all = |ops: &[RequestOp]| ops.iter().map(op).collect::<Vec<_>>().join(" ");
     let compared: Vec<String> = txn.compare.iter().map(compare).collect();
@@ -177,11 +175,11 @@ fn compare(compare: &Compare) -> String {
     let mut text = String::new();
     let result = CompareResult::try_from(compare.result).unwrap_or_default();
     if result != CompareResult::Equal {
-        write!(text, "result:{} ", result.as_str_name()).expect("a string takes everything");
+        write!(text, "result:{} ", result.as_str_name()).expect("writing to a string cannot fail");
     }
     let target = CompareTarget::try_from(compare.target).unwrap_or_default();
     if target != CompareTarget::Version {
-        write!(text, "target:{} ", target.as_str_name()).expect("a string takes everything");
+        write!(text, "target:{} ", target.as_str_name()).expect("writing to a string cannot fail");
     }
     bytes("key", &compare.key, &mut text);
     let redacted = matches!(compare.target_union, Some(TargetUnion::Value(_)));
@@ -194,19 +192,19 @@ fn compare(compare: &Compare) -> String {
         None => ("", 0),
     };
     if !name.is_empty() && (value != 0 || !redacted) {
-        write!(text, "{name}:{value} ").expect("a string takes everything");
+        write!(text, "{name}:{value} ").expect("writing to a string cannot fail");
     }
     bytes("range_end", &compare.range_end, &mut text);
     // Redacted text has etcd's older form, with a space at the end.
     if redacted { text } else { text.trim_end().to_owned() }
 }
 
-/// A field with a key, if it is not empty: everything but printable ASCII as octal numbers.
+/// Appends a bytes field unless it is empty. Bytes other than printable ASCII are escaped in octal.
 fn bytes(name: &str, value: &[u8], out: &mut String) {
     if value.is_empty() {
         return;
     }
-    write!(out, "{name}:\"").expect("a string takes everything");
+    write!(out, "{name}:\"").expect("writing to a string cannot fail");
     for byte in value {
         match byte {
             b'\n' => out.push_str("\\n"),
@@ -215,16 +213,16 @@ fn bytes(name: &str, value: &[u8], out: &mut String) {
             b'"' => out.push_str("\\\""),
             b'\\' => out.push_str("\\\\"),
             b' '..=b'~' => out.push(char::from(*byte)),
-            byte => write!(out, "\\{byte:03o}").expect("a string takes everything"),
+            byte => write!(out, "\\{byte:03o}").expect("writing to a string cannot fail"),
         }
     }
     out.push_str("\" ");
 }
 
-/// A field with a number, if it is not 0.
+/// Appends a numeric field unless it is 0.
 fn number(name: &str, value: i64, out: &mut String) {
     if value != 0 {
-        write!(out, "{name}:{value} ").expect("a string takes everything");
+        write!(out, "{name}:{value} ").expect("writing to a string cannot fail");
     }
 }
 

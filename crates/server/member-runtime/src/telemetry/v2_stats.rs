@@ -1,4 +1,5 @@
-//! The statistics of `/v2/stats/self` and `/v2/stats/leader`. Counted with `--enable-v2` only.
+//! The statistics of `/v2/stats/self` and `/v2/stats/leader`. They are collected only with
+//! `--enable-v2`.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -16,12 +17,11 @@ use v2store::text;
 
 use crate::common::clock;
 
-/// Messages that a rate is taken from.
+/// The number of recent messages from which a rate is computed.
 const SAMPLES_MAX: usize = 200;
-/// After so long without a message there is no rate.
+/// No rate is reported if the last message is older than this.
 const QUIET: Duration = Duration::from_secs(1);
 
-/// See the module.
 pub struct V2Stats {
     name: String,
     enabled: bool,
@@ -37,7 +37,7 @@ struct State {
     followers: BTreeMap<MemberId, Follower>,
 }
 
-/// Messages with entries, one way.
+/// The append messages in one direction.
 #[derive(Default)]
 struct Traffic {
     count: u64,
@@ -53,7 +53,7 @@ impl Traffic {
         self.recent.push_back((now, bytes));
     }
 
-    /// Messages and bytes a second.
+    /// Returns the messages per second and the bytes per second.
     fn rates(&self, now: Instant) -> Option<(f64, f64)> {
         let (first, last) = (self.recent.front()?.0, self.recent.back()?.0);
         let seconds = (last - first).as_secs_f64();
@@ -72,10 +72,10 @@ impl Traffic {
     }
 }
 
-/// How long a follower takes to answer, in milliseconds.
+/// The response times of a follower, in milliseconds.
 #[derive(Default)]
 struct Follower {
-    asked: Option<Instant>,
+    sent_at: Option<Instant>,
     fail: u64,
     success: u64,
     current: f64,
@@ -85,9 +85,9 @@ struct Follower {
 }
 
 impl Follower {
-    fn answered(&mut self, now: Instant) {
-        let Some(asked) = self.asked.take() else { return };
-        let took = (now - asked).as_secs_f64() * 1000.0;
+    fn responded(&mut self, now: Instant) {
+        let Some(sent_at) = self.sent_at.take() else { return };
+        let took = (now - sent_at).as_secs_f64() * 1000.0;
         self.current = took;
         self.success += 1;
         self.sum += took;
@@ -100,7 +100,7 @@ impl Follower {
         let count = (self.success as f64).max(1.0);
         let average = self.sum / count;
         let deviation = (self.sum_of_squares / count - average * average).max(0.0).sqrt();
-        // Without an answer, the least is as much as etcd begins with.
+        // Until the first response, the minimum has etcd's initial value.
         let (least, most) = self.range.unwrap_or(((1_u64 << 63) as f64, 0.0));
         format!(
             "{{\"latency\":{{\"current\":{},\"average\":{average},\"standardDeviation\":{deviation},\
@@ -111,18 +111,15 @@ impl Follower {
 }
 
 impl V2Stats {
-    /// Nothing is counted yet, and never will be unless `enabled`.
     pub fn new(name: &str, enabled: bool) -> V2Stats {
         let (name, state) = (name.to_owned(), Mutex::default());
         V2Stats { name, enabled, started_ns: clock::unix_ns(), state }
     }
 
-    /// Whether the v2 API is served.
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
 
-    /// Notes who leads.
     pub(crate) fn saw_leader(&self, leader: MemberId) {
         let mut state = self.state.lock();
         if leader != MemberId(0) && state.leader.is_none_or(|(known, _)| known != leader) {
@@ -130,7 +127,6 @@ impl V2Stats {
         }
     }
 
-    /// Messages go out.
     pub fn sent(&self, messages: &[Message], size: impl Fn(&Message) -> usize) {
         if !self.enabled {
             return;
@@ -140,11 +136,10 @@ impl V2Stats {
         for message in messages.iter().filter(|m| m.r#type == MessageType::MsgApp as i32) {
             state.sent.add(now, size(message));
             let follower = state.followers.entry(MemberId(message.to)).or_default();
-            follower.asked.get_or_insert(now);
+            follower.sent_at.get_or_insert(now);
         }
     }
 
-    /// Messages came in.
     pub fn received(&self, messages: &[Message], size: impl Fn(&Message) -> usize) {
         if !self.enabled {
             return;
@@ -157,22 +152,22 @@ impl V2Stats {
             } else if message.r#type == MessageType::MsgAppResp as i32
                 && let Some(follower) = state.followers.get_mut(&MemberId(message.from))
             {
-                follower.answered(now);
+                follower.responded(now);
             }
         }
     }
 
-    /// A message was not delivered.
+    /// Counts a message that could not be delivered.
     pub fn failed(&self, to: MemberId) {
         if self.enabled
             && let Some(follower) = self.state.lock().followers.get_mut(&to)
         {
             follower.fail += 1;
-            follower.asked = None;
+            follower.sent_at = None;
         }
     }
 
-    /// `/v2/stats/self`.
+    /// Returns the JSON of `/v2/stats/self`.
     pub fn own(&self, member: MemberId, leader: MemberId) -> String {
         self.saw_leader(leader);
         let leads = leader == member;
@@ -198,7 +193,7 @@ impl V2Stats {
         out
     }
 
-    /// `/v2/stats/leader`.
+    /// Returns the JSON of `/v2/stats/leader`.
     pub fn followers(&self, own: MemberId, membership: &Membership) -> String {
         let state = self.state.lock();
         let others = membership.members().filter(|member| member.id != own);
@@ -222,10 +217,10 @@ mod tests {
         let start = Instant::now();
         let mut follower = Follower::default();
         for millis in [10, 30] {
-            follower.asked = Some(start);
-            follower.answered(start + Duration::from_millis(millis));
+            follower.sent_at = Some(start);
+            follower.responded(start + Duration::from_millis(millis));
         }
-        follower.answered(start);
+        follower.responded(start);
         assert_eq!(
             follower.to_json(),
             r#"{"latency":{"current":30,"average":20,"standardDeviation":10,"minimum":10,"maximum":30},"counts":{"fail":0,"success":2}}"#
@@ -234,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_of_the_last_messages() {
+    fn rates_cover_only_recent_messages() {
         let start = Instant::now();
         let mut traffic = Traffic::default();
         assert_eq!(traffic.rates(start), None);

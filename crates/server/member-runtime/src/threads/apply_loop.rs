@@ -52,7 +52,6 @@ pub(crate) enum ApplyJob {
 
 /// The destinations for work that follows from applied entries.
 pub(crate) struct Outputs {
-    /// The inbox of the storage thread.
     pub storage: Arc<Inbox<StorageEvent>>,
     /// The runtime for follow-up tasks, such as proposing an alarm.
     pub tasks: tokio::runtime::Handle,
@@ -72,7 +71,6 @@ pub(crate) fn size_of_entries(entries: &[Entry]) -> usize {
     entries.iter().map(|entry| entry.data.len() + ENTRY_BYTES).sum()
 }
 
-/// Runs the apply thread.
 pub(crate) fn run(handle: &Handle, thread: WorkerThread<ApplyLoop, ApplyJob>) {
     thread.run(|apply, batch| {
         batch.drain(..).flatten().for_each(|job| apply.run_job(handle, job));

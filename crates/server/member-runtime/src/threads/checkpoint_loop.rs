@@ -1,6 +1,7 @@
-//! The checkpoint thread: takes the steps of `mvcc::Checkpointer`, with the pauses that these ask for.
+//! The checkpoint thread, which runs the steps of `mvcc::Checkpointer` with the pauses that they
+//! request.
 //!
-//! Its priority is the usual one: it takes the lock of the index, and must keep up with the writers.
+//! It has normal priority, because it takes the index lock and must keep up with the writers.
 
 use std::{
     path::Path,

@@ -32,7 +32,6 @@ pub(crate) enum NodeEvent {
     },
     /// A membership change is proposed. Its proposer waits under the change's ID.
     ProposeConfChange {
-        /// The change.
         change: raftpb::ConfChange,
         /// The applied index at which it was checked.
         checked_at: RaftIndex,
@@ -53,7 +52,6 @@ pub(crate) enum NodeEvent {
     },
     /// Raft messages have arrived from another member.
     Messages {
-        /// The messages, in order of arrival.
         messages: Vec<raftpb::Message>,
         /// Their size, as counted against the limit on waiting messages.
         bytes: usize,
@@ -66,7 +64,6 @@ pub(crate) enum NodeEvent {
     SnapshotStatus {
         /// The recipient.
         to: MemberId,
-        /// Whether the recipient accepted the snapshot.
         delivered: bool,
     },
     /// The election timer is to be advanced by this many ticks at startup.
@@ -79,10 +76,7 @@ pub(crate) enum NodeEvent {
     /// A task asks for the current Raft state.
     Inspect(oneshot::Sender<Inspection>),
     /// A linearizable read needs a read index.
-    ReadIndex {
-        /// An ID that is unique to this attempt.
-        id: u64,
-    },
+    ReadIndex { id: u64 },
     /// A read index is overdue. See [`raft_node::Input::HurryReads`].
     HurryReads,
     /// The next WAL segment has been prepared.
@@ -93,10 +87,7 @@ pub(crate) enum NodeEvent {
         ready: u64,
     },
     /// The apply thread has applied or rejected a membership change.
-    ConfChange {
-        /// The change, with node ID 0 if it was rejected.
-        change: raftpb::ConfChange,
-    },
+    ConfChange { change: raftpb::ConfChange },
     /// The apply thread has finished a batch.
     Applied {
         /// The last applied index.
@@ -139,9 +130,7 @@ pub enum WatchCommand {
     Lagged,
     /// A client opened a stream.
     Open(StreamId, Arc<Outlet>),
-    /// A stream was closed.
     Close(StreamId),
-    /// Add a watcher.
     Create(WatcherKey, Box<WatcherSpec>),
     /// Remove a watcher. The reply confirms that it will send no more events.
     Cancel(WatcherKey, oneshot::Sender<()>),
@@ -153,7 +142,6 @@ pub enum WatchCommand {
     Resume,
     /// A task asks for a list of all watchers.
     Survey(oneshot::Sender<Vec<Surveyed>>),
-    /// Stop the thread.
     Stop,
 }
 

@@ -1,4 +1,5 @@
-//! The lease ticker: twice a second asks the lessor what expired and proposes its revocation.
+//! The lease task. Twice a second, it asks the lessor for expired leases and due checkpoints, and
+//! proposes them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +30,8 @@ pub async fn run(handle: Handle) {
         }
         let mut actions = Vec::new();
         let now = handle.status().clock().now_ms();
-        // The lessor's actions hold only in its term: they are dropped after a change of leaders.
+        // The actions are valid only in the lessor's term, so they are dropped after a leader
+        // change.
         let Some(term) = tick(&handle, now, &mut actions) else { continue };
         for action in actions {
             match action {
@@ -77,8 +79,8 @@ async fn checkpoint(handle: Handle, checkpoints: Vec<LeaseCheckpoint>, term: Ter
     lessor.lock().end_checkpoints(term, &ids);
 }
 
-/// Revokes expired leases, a bounded number at a time. The ticker goes on meanwhile; the lessor does
-/// not offer them again for a while.
+/// Revokes expired leases with bounded concurrency. The lease task continues meanwhile, and the
+/// lessor does not report these leases again for a while.
 async fn revoke_all(handle: Handle, ids: Vec<LeaseId>, term: Term, permits: Arc<Semaphore>) {
     if !handle.reader().ensure_leadership().await {
         tracing::warn!(
@@ -99,9 +101,9 @@ async fn revoke_all(handle: Handle, ids: Vec<LeaseId>, term: Term, permits: Arc<
     }
 }
 
-/// Proposes the revocation of a lease that expired in `term`. Its next leader gives the lease its
-/// whole time again: a proposal that came to it would end the lease early. A failed one is offered
-/// again by the lessor.
+/// Proposes the revocation of a lease that expired in `term`. The next leader resets the lease's
+/// TTL, so the proposal must not reach it. If the proposal fails, the lessor reports the lease
+/// again.
 async fn revoke(handle: &Handle, id: LeaseId, term: Term) {
     let lease_revoke = Some(LeaseRevokeRequest { id: id.0 });
     let request = InternalRaftRequest { lease_revoke, ..Default::default() };

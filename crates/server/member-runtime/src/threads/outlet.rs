@@ -17,15 +17,16 @@ const STREAM_BYTES_MAX: usize = 4 << 20;
 
 /// An item in the queue of a stream. The client sees items in the queue's order.
 pub enum Item {
-    /// From the hub.
+    /// Events or a progress notification from the hub.
     Delivery(Delivery),
-    /// The answer to a request of the client.
+    /// The response to a request of the client.
     Reply(Box<WatchResponse>),
-    /// The next events cannot be read: the stream ends.
+    /// The next events are corrupt, so the stream must fail.
     Damaged,
 }
 
-/// The queue of one stream, shared by the hub, the reader of requests and the client's side.
+/// The queue of one stream. The hub and the stream's request reader fill it, and the response
+/// sender drains it.
 pub struct Outlet {
     queue: mpsc::Sender<Item>,
     bytes: AtomicUsize,
@@ -33,7 +34,8 @@ pub struct Outlet {
     connection: Option<Arc<Connection>>,
     /// The memory that the queued events have taken from the budget.
     charged: AtomicUsize,
-    /// The memory that the budget refused last, or 0 once the hub has been told to try again.
+    /// The size of the delivery that the budget last refused, or 0 once the hub has been asked to
+    /// retry.
     wanted: AtomicUsize,
 }
 
@@ -46,7 +48,8 @@ impl Drop for Outlet {
 }
 
 impl Outlet {
-    /// A queue of at most `limit` messages, for the connection of the current call.
+    /// Creates a queue of at most `limit` items, which is charged to the connection of the current
+    /// call.
     pub fn new(limit: usize) -> (Arc<Outlet>, mpsc::Receiver<Item>) {
         let (queue, receiver) = mpsc::channel(limit);
         let (bytes, full) = (AtomicUsize::new(0), AtomicBool::new(false));
@@ -55,7 +58,7 @@ impl Outlet {
         (Arc::new(Outlet { queue, bytes, full, connection, charged, wanted }), receiver)
     }
 
-    /// Queues a reply behind what is there, waiting for room; false when the client is gone.
+    /// Queues a response, waiting for capacity. Returns false if the client is gone.
     pub async fn reply(&self, response: WatchResponse) -> bool {
         self.queue.send(Item::Reply(Box::new(response))).await.is_ok()
     }
@@ -70,8 +73,8 @@ impl Outlet {
         self.queue.closed().await;
     }
 
-    /// The client's side has taken an item, `left` remain; whether the hub is to be told that there
-    /// is room.
+    /// Records that the sender has taken an item and that `left` items remain. Returns whether the
+    /// hub must be notified that the queue has capacity again.
     pub fn taken(&self, item: &Item, left: usize) -> bool {
         let size = match item {
             Item::Delivery(delivery) => {
@@ -87,14 +90,14 @@ impl Outlet {
         low && self.full.swap(false, Ordering::SeqCst)
     }
 
-    /// Returns what a delivery of `size` takes from the budget. Progress notifications take nothing, so
-    /// they never wait. A large revision is counted by the stream that reads it.
+    /// Returns how much a delivery of `size` takes from the budget. Progress notifications take
+    /// nothing, so they never wait. A large revision is charged by the stream that reads it.
     fn charge_of(delivery: &Delivery, size: usize) -> usize {
         if matches!(delivery, Delivery::Events { .. }) { size } else { 0 }
     }
 
-    /// Returns the purpose of `bytes` more. A short queue is no backlog, so that small events are sent in
-    /// batches even while the backlogs of other streams have all the memory that backlogs get.
+    /// Classifies a reservation of `bytes`. A short queue does not count as a backlog, so that
+    /// small events are still batched while other streams have used up the memory for backlogs.
     fn need(&self, bytes: usize) -> Need {
         let charged = self.charged.load(Ordering::Relaxed);
         if charged == 0 || charged + bytes <= SMALL_BYTES { Need::Ordinary } else { Need::Backlog }
@@ -150,7 +153,7 @@ impl Outlet {
         }
         self.bytes.fetch_add(size, Ordering::SeqCst);
         match self.queue.try_send(Item::Delivery(delivery)) {
-            // A client that is gone takes everything.
+            // Deliveries to a closed stream are discarded.
             Ok(()) | Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
             Err(mpsc::error::TrySendError::Full(item)) => {
                 self.bytes.fetch_sub(size, Ordering::SeqCst);
@@ -163,15 +166,15 @@ impl Outlet {
         }
     }
 
-    /// Ends the stream with etcd's "corrupt cluster" behind what is queued; false when there is no
-    /// room to say so.
+    /// Queues etcd's "corrupt cluster" error, which closes the stream. Returns false if the queue
+    /// is full.
     pub(super) fn fail(&self) -> bool {
         !matches!(self.queue.try_send(Item::Damaged), Err(mpsc::error::TrySendError::Full(_)))
     }
 
-    /// Offers, and after a refusal has been marked offers once more: the client may have taken
-    /// everything in between, without seeing the mark. The mark, the bytes and the queue are read
-    /// and written in one order on all threads.
+    /// Offers a delivery. If it is refused, this sets `full` and tries once more, because the
+    /// sender may have drained the queue before it could see the flag. The flag and the byte count
+    /// use `SeqCst` so that all threads agree on that order.
     pub(super) fn offer(&self, delivery: Delivery) -> Result<(), Full> {
         let Err(delivery) = self.try_offer(delivery) else { return Ok(()) };
         self.full.store(true, Ordering::SeqCst);

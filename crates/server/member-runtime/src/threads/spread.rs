@@ -1,36 +1,36 @@
-//! Work in bulk that must not take a disk or a processor from those who serve clients: spread over
-//! time, by sleeping between its pieces. For threads that may sleep.
+//! Paces bulk work by sleeping between its pieces, so that it does not starve clients of disk or
+//! CPU time. Use it only on threads that may block.
 
 use std::time::{Duration, Instant};
 
-/// The least rate, in bytes a second: what a disk hardly notices.
+/// The minimum rate in bytes per second, which is negligible for a disk.
 const RATE_MIN: u64 = 12 << 20;
-/// The longest that a whole is stretched: entries gather behind a store on its way.
+/// The longest time over which work is spread, because Raft entries pile up behind a snapshot in
+/// transit.
 const STRETCH_MAX: Duration = Duration::from_secs(20);
-/// Shorter pauses are saved up.
+/// Shorter pauses are accumulated.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 
-/// The bytes of one piece of work that have been dealt with, and since when.
+/// The rate limiter of one job.
 pub(crate) struct Spread {
-    /// Bytes a second.
+    /// In bytes per second.
     rate: f64,
     began: Instant,
     done: u64,
 }
 
 impl Spread {
-    /// Work on `total` bytes, which begins now.
+    /// Paces a job of `total` bytes that starts now.
     pub(crate) fn over(total: u64) -> Spread {
         let needed = total as f64 / STRETCH_MAX.as_secs_f64();
         Spread::at_rate(needed.max(RATE_MIN as f64))
     }
 
-    /// Work at so many bytes a second.
     pub(crate) fn at_rate(rate: f64) -> Spread {
         Spread { rate, began: Instant::now(), done: 0 }
     }
 
-    /// So many bytes more are done: sleeps until it is time for the next ones, unless the member is
+    /// Counts `bytes` as done, and sleeps until the next piece is due, unless the member is
     /// `stopping`.
     pub(crate) fn pass(&mut self, stopping: bool, bytes: usize) {
         self.done += bytes as u64;
@@ -40,8 +40,8 @@ impl Spread {
         }
     }
 
-    /// How far the work is ahead of its rate. Time in which nothing was done is not made up for by
-    /// haste: it moves the beginning.
+    /// Returns how far the job is ahead of its rate. A job that is behind moves its start time
+    /// forward instead of catching up in a burst.
     fn ahead(&mut self, now: Instant) -> Duration {
         let due = self.began + Duration::from_secs_f64(self.done as f64 / self.rate);
         if let Some(late) = now.checked_duration_since(due) {
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_piece_is_paused_for_and_lost_time_is_not_made_up() {
+    fn work_is_paced_and_does_not_catch_up_after_a_delay() {
         let mut spread = Spread::over(100 << 20);
         let start = spread.began;
         spread.done = 6 << 20;
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_whole_is_not_stretched_for_ever() {
+    fn a_large_job_takes_at_most_the_maximum_time() {
         let mut spread = Spread::over(100 << 30);
         spread.done = 100 << 30;
         assert!(spread.ahead(spread.began) <= STRETCH_MAX);

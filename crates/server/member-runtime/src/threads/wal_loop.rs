@@ -50,7 +50,6 @@ pub(crate) fn run(handle: &Handle, thread: WorkerThread<WalLoop, WalJob<RestoreS
 }
 
 impl WalLoop {
-    /// Wraps an open WAL.
     pub(crate) fn new(handle: &Handle, wal: Wal) -> WalLoop {
         let keep =
             Keep { segments: handle.limits().wals_max, snapshots: handle.limits().snapshots_max };

@@ -30,7 +30,7 @@ fn history(handle: &Handle) -> StoreHistory<'_> {
     super::backlog::history(handle.shared().store())
 }
 
-/// Whether history could not be read because stored rows are damaged.
+/// Returns whether the history could not be read because rows are corrupt.
 fn is_damage(error: &(dyn std::error::Error + Send + Sync + 'static)) -> bool {
     let error = error.downcast_ref::<ReadError>();
     matches!(error, Some(ReadError::Storage(error)) if error.is_damage())
@@ -91,7 +91,7 @@ pub(crate) fn run(handle: &Handle) {
 }
 
 impl WatchLoop<'_> {
-    /// Lets watchers catch up for a while; whether there is more to do now.
+    /// Lets lagging watchers catch up for a while. Returns whether more work is ready.
     fn sync(&mut self, history: &StoreHistory<'_>) -> bool {
         match self.hub.sync(history, self.outlets) {
             Ok(state) => state.more,
@@ -99,13 +99,13 @@ impl WatchLoop<'_> {
                 let Some(stream) = self.hub.unreadable() else {
                     fatal("failed to read history for watchers", &error)
                 };
-                // Its client is told, and may read on elsewhere; all others go on.
-                let told = self.outlets.open.get(&stream).is_none_or(|outlet| outlet.fail());
-                if told {
+                // Only this stream fails. Its client can resume at another member.
+                let is_notified = self.outlets.open.get(&stream).is_none_or(|outlet| outlet.fail());
+                if is_notified {
                     self.execute(WatchCommand::Close(stream));
                 }
-                // Without room it is tried again when something happens.
-                told && self.hub.needs_sync()
+                // If the stream's queue is full, this is retried at the next wake-up.
+                is_notified && self.hub.needs_sync()
             }
             Err(error) => fatal("failed to read history for watchers", &error),
         }
@@ -184,8 +184,8 @@ impl WatchLoop<'_> {
         watchers.collect()
     }
 
-    /// Sets the next progress notification of a stream: the interval and up to a tenth of it more,
-    /// so that streams opened together do not stay together.
+    /// Schedules a stream's next progress notification. Up to 10% of jitter keeps streams that were
+    /// opened together from staying in step.
     fn schedule(&mut self, stream: StreamId) {
         let interval = self.handle.limits().watch_progress_interval;
         let jitter = interval / 10 * rand::rng().random_range(0..1000) / 1000;

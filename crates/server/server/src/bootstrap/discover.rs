@@ -6,8 +6,7 @@ use wal::Wal;
 
 use crate::settings::Settings;
 
-/// Has discovery find the cluster, if the flags ask for that. A member that has a log already knows
-/// its cluster.
+/// Runs discovery if the flags ask for it. A member that has a WAL already knows its cluster.
 pub(crate) async fn discover(settings: &mut Settings) -> Result<()> {
     if Wal::exists(&OsFs, &settings.wal_dir).context("failed to look for the WAL")? {
         return Ok(());

@@ -1,5 +1,5 @@
-//! The first start of a member of a new cluster whose members are all named in advance. Every
-//! member computes the same ids and writes the same first entries.
+//! The first start of a member of a new cluster whose members are all listed in advance. Every
+//! member computes the same IDs and writes the same first entries.
 
 use std::time::Duration;
 
@@ -17,17 +17,16 @@ use member_runtime::peers::client::PeerClient;
 
 use crate::settings::Settings;
 
-/// How long each URL of another member may take to answer whether this one is known already.
+/// The timeout for asking each peer URL whether this member has already started.
 const PROBE: Duration = Duration::from_secs(1);
 
-/// The members of `--initial-cluster` with their ids.
 fn members(settings: &Settings) -> Result<Vec<Member>> {
     let cluster = InitialCluster::parse(&settings.initial_cluster)?;
     Ok(cluster.members(&settings.initial_cluster_token)?)
 }
 
-/// Checks the flags and finds out who this member is. One that the others know as started has lost
-/// its data and must not come back under the same id.
+/// Validates the flags and computes this member's ID. If a peer reports that this member has
+/// already started, it has lost its data and must not rejoin under the same ID.
 pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result<Identity> {
     ensure!(
         !settings.initial_cluster.is_empty(),
@@ -59,8 +58,8 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
     Ok(Identity { member: id, cluster, remotes: Vec::new(), founders: members })
 }
 
-/// The first entries of the log with this metadata; none when its member joins a running cluster,
-/// which sends them. A start that ended before its first entries were written comes here again.
+/// Returns the first entries of the WAL with this metadata, or `None` if the member joins a running
+/// cluster, which sends them. This also covers a start that crashed before it had written them.
 pub(super) fn first_entries(
     settings: &Settings,
     metadata: &Metadata,

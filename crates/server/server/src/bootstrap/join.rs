@@ -1,4 +1,5 @@
-//! The first start of a member that was added to a running cluster: the others tell its id.
+//! The first start of a member that was added to a running cluster. It learns its ID from the other
+//! members.
 
 use std::time::Duration;
 
@@ -10,10 +11,10 @@ use member_runtime::peers::client::PeerClient;
 
 use crate::settings::Settings;
 
-/// How long each URL of another member may take to tell the members.
+/// The timeout for fetching the member list from each peer URL.
 const FETCH: Duration = Duration::from_secs(10);
 
-/// Fetches the members from the others, and finds itself among them by its peer URLs.
+/// Fetches the member list, and finds this member in it by its peer URLs.
 pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result<Identity> {
     settings.config.verify_join().map_err(|error| anyhow!(error))?;
     ensure!(
@@ -31,8 +32,7 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
         .member_by_name(&settings.name)
         .context("--initial-cluster does not list this member")?;
     let members: Vec<_> = matched.members().cloned().collect();
-    // The cluster may be without a quorum until this member runs: its answers are not waited for as
-    // long as etcd does.
+    // The cluster may lack a quorum until this member runs, so the timeout is shorter than etcd's.
     let limit = Duration::from_secs(1) + settings.limits.election_timeout;
     ensure!(
         client.is_compatible(&members, own.id, limit).await,
@@ -43,9 +43,9 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
     Ok(Identity { member: own.id, cluster, remotes, founders: Vec::new() })
 }
 
-/// Asks one member after the other for the cluster, until one knows of this member. (etcd takes the
-/// first answer; but who has just joined, or is slow, may not have heard yet.) Returns the cluster as
-/// this member's flags name it, with the ids that it has, and as it was told.
+/// Asks each peer for the member list until one matches `--initial-cluster`. etcd uses the first
+/// response, but a peer that is slow or has just joined may not know this member yet. Returns the
+/// members from the flag with their real IDs, and the peer's list.
 async fn find_self(
     settings: &Settings,
     client: &PeerClient,
@@ -74,7 +74,7 @@ async fn find_self(
     }))
 }
 
-/// The cluster as etcd shows it in errors.
+/// Formats a cluster as etcd does in its errors.
 fn describe(cluster: &Membership) -> String {
     let members: Vec<String> = cluster
         .members()

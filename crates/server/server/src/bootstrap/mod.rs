@@ -1,9 +1,10 @@
-//! From a data dir to the parts of a member: made new, joined to a running cluster, or recovered
-//! (`docs/internals/spec/raft-server.md`, section 8; `docs/internals/spec/storage.md`, section 7).
+//! Loads a member from its data directory: it creates a new cluster, joins a running one, or
+//! recovers existing data (`docs/internals/spec/raft-server.md`, section 8;
+//! `docs/internals/spec/storage.md`, section 7).
 //!
-//! Whatever a crash leaves behind is one of these: no log, a log without entries, a log with
-//! entries and a store that is older, or a log whose last snapshot came from the leader while the
-//! store has not been replaced by it yet. Each is made good here.
+//! A crash leaves one of these states, and each is handled here: no WAL, a WAL without entries, a
+//! WAL that is ahead of the backend, or a WAL whose last snapshot came from the leader and has not
+//! replaced the backend yet.
 
 pub(crate) mod contradictions;
 mod discover;
@@ -53,7 +54,7 @@ const NO_WAL: LostWal = LostWal::Missing;
 /// The size with which the first WAL segment is created.
 const NEW_WAL_BYTES: u64 = 4 << 10;
 
-/// The identity of this member in a cluster that it has no log of.
+/// The identity of a member that has no WAL yet.
 struct Identity {
     member: MemberId,
     cluster: ClusterId,
@@ -113,7 +114,7 @@ async fn open_or_create(settings: &Settings, client: &PeerClient) -> Result<Part
         }
         return recover::recover(settings, &fs, backend, None);
     }
-    // `--force-new-cluster` is about what is there: without anything, it means nothing, as in etcd.
+    // As in etcd, `--force-new-cluster` has no effect without existing data.
     ensure!(applied.is_none(), NO_WAL);
     let identity = if settings.config.is_new_cluster() {
         initial::identify(settings, client).await?
@@ -151,8 +152,7 @@ fn open_store(snap_dir: &Path, settings: &Settings) -> Result<Arc<dyn Backend>> 
     Ok(Arc::new(backend))
 }
 
-/// Makes a directory that only its owner may enter, as etcd does, and warns of one that is there and
-/// that others may enter.
+/// Creates a directory with mode 0700, as etcd does. Warns if an existing one has another mode.
 fn private_dir(dir: &Path) -> Result<()> {
     use std::os::unix::fs::PermissionsExt;
     make_dir(dir)?;
@@ -170,8 +170,8 @@ fn private_dir(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Makes a directory, and those above it, whose names a power loss does not take: a log that others
-/// rely on must not begin anew.
+/// Creates a directory and its parents, and syncs its parent. The WAL must not vanish in a power
+/// loss once other members rely on it.
 fn make_dir(dir: &Path) -> Result<()> {
     use std::os::unix::fs::DirBuilderExt;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| {
@@ -184,18 +184,19 @@ fn make_dir(dir: &Path) -> Result<()> {
         .with_context(|| format!("failed to sync the parent directory of {}", dir.display()))
 }
 
-/// A directory's mode in the letters of Go.
+/// Formats a directory's mode as Go does.
 fn dir_mode(mode: u32) -> String {
     let special = [(0o4000, 'u'), (0o2000, 'g'), (0o1000, 't')];
     let special = special.into_iter().filter(|(bit, _)| mode & bit != 0).map(|(_, letter)| letter);
-    let rights = "rwxrwxrwx".chars().enumerate();
-    let rights = rights.map(|(at, letter)| if mode & (0o400 >> at) == 0 { '-' } else { letter });
-    std::iter::once('d').chain(special).chain(rights).collect()
+    let permissions = "rwxrwxrwx".chars().enumerate();
+    let permissions =
+        permissions.map(|(at, letter)| if mode & (0o400 >> at) == 0 { '-' } else { letter });
+    std::iter::once('d').chain(special).chain(permissions).collect()
 }
 
-/// A first start: a log that says whose it is, and nothing else yet.
+/// Creates a WAL that contains only the member's and the cluster's IDs.
 fn make_wal(settings: &Settings, fs: &Arc<dyn vfs::Fs>, identity: &Identity) -> Result<()> {
-    // Of `--wal-dir` this may be anybody's directory.
+    // With `--wal-dir`, the parent may be shared, so its mode is not checked.
     if let Some(parent) = settings.wal_dir.parent() {
         make_dir(parent)?;
     }
@@ -212,7 +213,7 @@ fn wal_options(settings: &Settings) -> wal::Options {
     wal::Options { sync: settings.fsync, ..wal::Options::default() }
 }
 
-/// The peer URLs of all members but the one of this name, sorted.
+/// Returns the sorted peer URLs of all members except `own_name`.
 fn urls_of_others<'a>(members: impl Iterator<Item = &'a Member>, own_name: &str) -> Vec<String> {
     let others = members.filter(|member| member.name != own_name);
     let mut urls: Vec<String> = others.flat_map(|member| member.peer_urls.clone()).collect();
@@ -237,7 +238,7 @@ mod tests {
     use super::dir_mode;
 
     #[test]
-    fn modes_are_shown_in_the_letters_of_go() {
+    fn modes_are_formatted_as_in_go() {
         assert_eq!(dir_mode(0o40777), "drwxrwxrwx");
         assert_eq!(dir_mode(0o42750), "dgrwxr-x---");
         assert_eq!(dir_mode(0o41501), "dtr-x-----x");

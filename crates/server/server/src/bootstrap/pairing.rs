@@ -19,7 +19,7 @@ use crate::settings::Settings;
 /// The term of a cluster's first entries, which add its members. A restored backend has applied only those.
 const FIRST_TERM: u64 = 1;
 
-/// What the data directory and the WAL say about each other.
+/// The positions of the backend and the WAL that are compared.
 #[derive(Clone, Copy)]
 pub(super) struct Pair<'a> {
     /// The last entry that the backend has applied.

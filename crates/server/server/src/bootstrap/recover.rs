@@ -1,4 +1,5 @@
-//! Opening the log at its newest snapshot, the store that goes with it, and what comes after.
+//! Opens the WAL at its newest snapshot, loads the matching backend, and reads the entries that
+//! follow.
 
 use std::{path::Path, sync::Arc};
 
@@ -22,7 +23,7 @@ use member_runtime::peers;
 
 use crate::settings::Settings;
 
-/// Recovers a member; `identity` is that of its first start.
+/// Recovers a member. `identity` is set only at its first start.
 pub(super) fn recover(
     settings: &Settings,
     fs: &Arc<dyn vfs::Fs>,
@@ -84,7 +85,7 @@ pub(super) fn recover(
     seed_v2(settings, &*backend, snapshot.as_ref(), &mut machine, &log.outline)?;
     let last = entries.last().map_or(log.start.0.0, |entry| entry.index);
     ensure!(applied.0 <= last, super::LostWal::EndsEarly { applied: applied.0, last });
-    // Entries that the store has applied were committed, even if the log lost the record of that.
+    // Entries that the backend has applied were committed, even if the WAL lost the commit index.
     hard_state.commit = hard_state.commit.max(applied.0);
     hard_state.term = hard_state.term.max(applied_term.0);
     let shared = machine.shared();
@@ -133,7 +134,8 @@ pub(super) fn recover(
     })
 }
 
-/// How many changes of members the log has: all it knows of them before anything is applied.
+/// Counts the membership changes in the WAL, which estimates the cluster size before anything is
+/// applied.
 fn added(entries: &[Entry]) -> usize {
     entries.iter().filter(|entry| entry.r#type == EntryType::EntryConfChange as i32).count()
 }
@@ -171,7 +173,7 @@ fn applied(backend: &dyn Backend) -> Result<u64> {
     Ok(applied.map_or(0, |(index, _)| index.0))
 }
 
-/// A snapshot of the leader that is in the log, but not in the store: its database is here.
+/// Installs a snapshot from the leader that the WAL has recorded but the backend does not have yet.
 fn catch_up(
     fs: &dyn vfs::Fs,
     backend: &dyn Backend,
@@ -182,7 +184,7 @@ fn catch_up(
     let Some(newest) = newest.filter(|newest| newest.index > applied) else { return Ok(()) };
     let path = peers::received_path(snap_dir, RaftIndex(newest.index));
     if !path.exists() {
-        // Without a store at all, or with an older one: told by the caller.
+        // The caller reports a missing or outdated backend.
         return Ok(());
     }
     tracing::info!(
@@ -201,7 +203,7 @@ fn catch_up(
         .with_context(|| format!("failed to recover v3 backend from snapshot {}", path.display()))
 }
 
-/// Gives the store the v2 keys that a data directory of etcd has in its `.snap` file and its log.
+/// Imports the v2 keys that a data directory of etcd has in its `.snap` file and its WAL.
 pub(super) fn seed_v2(
     settings: &Settings,
     backend: &dyn Backend,
@@ -221,7 +223,7 @@ pub(super) fn seed_v2(
     Ok(())
 }
 
-/// The `.snap` file of a snapshot record.
+/// Reads the `.snap` file of a snapshot record.
 pub(super) fn snapshot_at(
     fs: &dyn vfs::Fs,
     snap_dir: &Path,
@@ -231,7 +233,7 @@ pub(super) fn snapshot_at(
     wal::snap::decode(&fs.read(&path).ok()?).ok()
 }
 
-/// The newest snapshot record of the log that the store has applied.
+/// Returns the WAL's newest snapshot record, or fails if the backend is older than that.
 fn newest_covered(
     backend: &dyn Backend,
     snap_dir: &Path,

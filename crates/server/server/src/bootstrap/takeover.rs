@@ -46,8 +46,8 @@ pub(crate) struct Takeover {
 }
 
 impl Takeover {
-    /// Completes the takeover once the member has started. A reversible member removes its former
-    /// backend, which nobody was told to do.
+    /// Completes the takeover once the member has started. A reversible member also removes its
+    /// former backend, because the operator is never asked to.
     pub(crate) fn finish(self) {
         let former = self.snap_dir.join(repair::export::EXPORTED_NAME);
         if self.is_reversible
@@ -365,7 +365,7 @@ impl Plan {
             repair::export::EXPORTED_NAME,
             engine::STORE_NAME
         );
-        // After a swap, a short gap is the work of a crash. A long one points to an outdated WAL.
+        // After a swap, a short gap is caused by a crash, and a long one indicates an outdated WAL.
         let is_crash = is_ahead && is_swap && term > 0 && applied - reached.0 <= CRASH_GAP_MAX;
         let unrecorded = is_crash.then_some((RaftIndex(applied), Term(term)));
         if unrecorded.is_some() {

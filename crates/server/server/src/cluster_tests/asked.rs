@@ -33,7 +33,7 @@ impl Rig {
         self.handle(number).member().0
     }
 
-    /// A request to the peer listener of a member.
+    /// Sends a request to the peer listener of a member.
     pub(super) async fn ask(
         &self,
         number: usize,
@@ -56,27 +56,27 @@ impl Rig {
 }
 
 #[track_caller]
-fn refused<T: std::fmt::Debug>(answer: Result<T, ClientError>, expected: Error) {
-    let failure = answer.expect_err("a refusal");
+fn refused<T: std::fmt::Debug>(response: Result<T, ClientError>, expected: Error) {
+    let failure = response.expect_err("a refusal");
     assert_eq!(failure.message(), expected.message());
     assert_eq!(failure.code() as i32, expected.code() as i32);
 }
 
-/// As [`refused`], of what goes through raft: on a busy machine the leader may be replaced meanwhile,
-/// and then it is asked again.
-async fn refused_by_all<T: std::fmt::Debug, F: Future<Output = Result<T, ClientError>>>(
+/// Like [`refused`], for a request that goes through Raft. It is retried after a timeout, because
+/// the leader may change on a busy machine.
+async fn refused_through_raft<T: std::fmt::Debug, F: Future<Output = Result<T, ClientError>>>(
     ask: impl Fn() -> F,
     expected: Error,
 ) {
-    let mut answer = ask().await;
+    let mut response = ask().await;
     for _ in 0..4 {
-        let failure = answer.as_ref().expect_err("a refusal");
+        let failure = response.as_ref().expect_err("a refusal");
         if !failure.message().starts_with(Error::Timeout.message()) {
             break;
         }
-        answer = ask().await;
+        response = ask().await;
     }
-    refused(answer, expected);
+    refused(response, expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,8 +88,8 @@ async fn leases_are_kept_alive_through_any_member() {
     for number in 1..=3 {
         let client = rig.client(number).await;
         let mut alive = client.keep_alive(77);
-        let answer = alive.next().await.expect("it is alive");
-        assert_eq!((answer.id, answer.ttl), (77, 600), "through member {number}");
+        let response = alive.next().await.expect("it is alive");
+        assert_eq!((response.id, response.ttl), (77, 600), "through member {number}");
         let request = LeaseTimeToLiveRequest { id: 77, keys: true };
         let left = client.lease_time_to_live(request).await.unwrap();
         assert_eq!((left.id, left.granted_ttl), (77, 600), "through member {number}");
@@ -102,16 +102,19 @@ async fn leases_are_kept_alive_through_any_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_cut_off_does_not_say_that_a_lease_is_gone() {
+async fn an_isolated_leader_does_not_report_a_lease_as_missing() {
     let mut rig = Rig::serving(3);
     rig.start_all().await;
     let old = rig.leader().await;
     rig.isolate(old);
-    // A lease that the others may have granted meanwhile. Nobody confirms that it leads.
+    // The other members may have granted this lease, and no quorum confirms this leader.
     for (path, body) in [("/leases", &b"\x08\x4d"[..]), ("/leases/internal", b"\x0a\x02\x08\x4d")] {
         let asked = rig.ask(old, Method::POST, path, body);
-        let answer = tokio::time::timeout(Duration::from_millis(300), asked).await;
-        assert!(answer.is_err() || answer.is_ok_and(|answer| answer.status != 404), "{path}");
+        let response = tokio::time::timeout(Duration::from_millis(300), asked).await;
+        assert!(
+            response.is_err() || response.is_ok_and(|response| response.status != 404),
+            "{path}"
+        );
     }
     rig.rejoin(old);
     rig.end().await;
@@ -140,22 +143,22 @@ async fn changes_of_members_are_refused_for_etcds_reasons() {
         let id = rig.member_id(follower);
         refused(client.member_remove(MemberRemoveRequest { id }).await, Error::UnhealthyCluster);
         let unknown = || client.member_remove(MemberRemoveRequest { id: 99 });
-        refused_by_all(unknown, Error::MemberNotFound).await;
+        refused_through_raft(unknown, Error::MemberNotFound).await;
         let update = |id, url: &str| {
             client.member_update(MemberUpdateRequest { id, peer_urls: vec![url.into()] })
         };
-        refused_by_all(|| update(99, "http://127.0.0.1:1"), Error::MemberNotFound).await;
-        refused_by_all(|| update(id, &rig.peer_url(leader)), Error::PeerUrlExist).await;
+        refused_through_raft(|| update(99, "http://127.0.0.1:1"), Error::MemberNotFound).await;
+        refused_through_raft(|| update(id, &rig.peer_url(leader)), Error::PeerUrlExist).await;
         refused(update(id, "nonsense").await, Error::MemberBadUrls);
         let promote = |id| client.member_promote(MemberPromoteRequest { id });
-        refused_by_all(|| promote(99), Error::MemberNotFound).await;
-        refused_by_all(|| promote(id), Error::MemberNotLearner).await;
+        refused_through_raft(|| promote(99), Error::MemberNotFound).await;
+        refused_through_raft(|| promote(id), Error::MemberNotLearner).await;
     }
     rig.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_learner_serves_little_and_waits_for_its_vote() {
+async fn a_learner_serves_few_requests_until_it_is_promoted() {
     let mut rig = Rig::serving(3);
     rig.config.set("strict-reconfig-check", false).unwrap();
     for number in [1, 2] {
@@ -190,10 +193,10 @@ async fn a_learner_serves_little_and_waits_for_its_vote() {
     assert!(client.status(StatusRequest {}).await.unwrap().is_learner);
     let list = MemberListRequest { linearizable: false };
     refused(client.member_list(list).await, Error::NotSupportedForLearner);
-    // Asked of a follower, so that the leader has to be.
+    // Send the request to a follower, so that it is forwarded to the leader.
     let follower = if leader == 1 { 2 } else { 1 };
     let promote = MemberPromoteRequest { id: learner.0 };
-    let promoted = persist("promote the learner", || async {
+    let promoted = retry("promote the learner", || async {
         let promoted = rig.client(follower).await.member_promote(promote).await;
         promoted.map_err(|error| Failure::from(error.etcd().expect("an error of the table")))
     })
@@ -206,7 +209,7 @@ async fn a_learner_serves_little_and_waits_for_its_vote() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_moves_to_whom_the_leader_is_told() {
+async fn move_leader_transfers_leadership_to_the_target() {
     let mut rig = Rig::serving(3);
     rig.start_all().await;
     let (leader, follower) = (rig.leader().await, rig.follower().await);
@@ -235,21 +238,22 @@ async fn streams_that_need_a_leader_end_without_one() {
     rig.isolate(follower);
     let ended = async { bound.next().await };
     let ended = tokio::time::timeout(PATIENCE, ended).await.expect("the stream ends");
-    let failure = ended.expect("its end is told").error().expect("as an error");
+    let failure = ended.expect("the stream has a last response").error().expect("as an error");
     assert_eq!(failure.message(), Error::NoLeader.message());
     let request = client.require_leader().range(client::kv::get("a")).await;
     refused(request, Error::NoLeader);
     rig.rejoin(follower);
     rig.leader().await;
     rig.put(follower, "a", "1").await;
-    let event = tokio::time::timeout(PATIENCE, free.next()).await.expect("it goes on");
+    let event =
+        tokio::time::timeout(PATIENCE, free.next()).await.expect("the other stream continues");
     let events = event.expect("an event").events;
     assert_eq!(events[0].kv.as_ref().unwrap().decode().unwrap().mod_revision, 2);
     rig.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_downgrade_lowers_the_version_until_it_is_taken_back() {
+async fn a_downgrade_lowers_the_version_until_it_is_cancelled() {
     let mut rig = Rig::serving(2);
     for number in [1, 2] {
         let mut settings = rig.settings(number);
@@ -280,7 +284,7 @@ async fn a_downgrade_lowers_the_version_until_it_is_taken_back() {
     refused(ask(validate, "x").await, Error::WrongDowngradeVersionFormat);
     assert_eq!(ask(DowngradeAction::Cancel, "").await.unwrap().version, "3.7");
     assert_eq!(ask(DowngradeAction::Enable, "3.6.0").await.unwrap().version, "3.7");
-    // The version may be the older one by now, and then that is no target any more.
+    // The cluster version may already be 3.6, which makes the target invalid.
     let refusal = ask(validate, "3.6").await.expect_err("a refusal").message();
     let known = [Error::DowngradeInProcess, Error::InvalidDowngradeTargetVersion];
     assert!(known.iter().any(|error| error.message() == refusal), "{refusal}");
@@ -296,7 +300,7 @@ async fn a_downgrade_lowers_the_version_until_it_is_taken_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_history_goes_by_itself() {
+async fn auto_compaction_removes_old_revisions() {
     let mut rig = Rig::new(2);
     rig.config.set("auto-compaction-retention", "200ms").unwrap();
     rig.start_all().await;
@@ -304,12 +308,12 @@ async fn old_history_goes_by_itself() {
         rig.put(1, "a", value).await;
     }
     let compacted = |number: usize| rig.handle(number).shared().store().compact_revision();
-    eventually("both members have forgotten", || compacted(1) == 4 && compacted(2) == 4).await;
+    eventually("both members have compacted", || compacted(1) == 4 && compacted(2) == 4).await;
     rig.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn peer_routes_answer_as_etcds_do() {
+async fn peer_routes_respond_as_in_etcd() {
     let mut rig = Rig::new(1);
     rig.start_all().await;
     let (get, post) = (Method::GET, Method::POST);
@@ -339,8 +343,12 @@ async fn peer_routes_answer_as_etcds_do() {
         (&get, "/elsewhere", b"", 404, "404 page not found\n"),
     ];
     for (method, path, body, status, text) in cases {
-        let answer = rig.ask(1, (*method).clone(), path, body).await;
-        assert_eq!((answer.status.as_u16(), answer.text().as_str()), (*status, *text), "{path}");
+        let response = rig.ask(1, (*method).clone(), path, body).await;
+        assert_eq!(
+            (response.status.as_u16(), response.text().as_str()),
+            (*status, *text),
+            "{path}"
+        );
     }
     let hash = rig.ask(1, get.clone(), "/members/hashkv", b"{}").await.text();
     assert!(hash.starts_with(r#"{"header":{"revision":1},"hash":"#), "{hash}");
@@ -353,7 +361,7 @@ async fn peer_routes_answer_as_etcds_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_come_to_one_token_become_a_cluster() {
+async fn members_with_the_same_discovery_token_form_a_cluster() {
     let mut registry = Rig::serving(1);
     registry.start_all().await;
     let rig = Rig::new(3);
@@ -365,8 +373,8 @@ async fn members_that_come_to_one_token_become_a_cluster() {
         settings.config.set("discovery-endpoints", registry.client_url(1)).unwrap();
         settings
     };
-    let mut nobody = settings(1);
-    let error = bootstrap::discover(&mut nobody).await.unwrap_err().to_string();
+    let mut too_early = settings(1);
+    let error = bootstrap::discover(&mut too_early).await.unwrap_err().to_string();
     assert_eq!(error, "failed to join discovery cluster (discovery: size key not found)");
 
     registry.put(1, "/_etcd/registry/t/_config/size", "2").await;
@@ -383,13 +391,13 @@ async fn members_that_come_to_one_token_become_a_cluster() {
     }
     let error = bootstrap::discover(&mut settings(3)).await.unwrap_err().to_string();
     assert_eq!(error, "failed to join discovery cluster (discovery: cluster is full)");
-    // Those who are in come back as long as they have no log.
+    // A registered member can run discovery again as long as it has no WAL.
     bootstrap::discover(&mut settings(1)).await.unwrap();
     registry.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_promotion_of_many_tries_ends_in_time() {
+async fn a_promotion_without_a_leader_times_out() {
     let mut rig = Rig::new(2).with_short_elections();
     rig.start_all().await;
     let follower = rig.follower().await;

@@ -1,5 +1,5 @@
-//! Members whose data differs are found: by the leader at its current revision, by the hashes of
-//! compactions, and by themselves before they serve.
+//! Tests of the three corruption checks: the periodic one, the one of compaction hashes, and the
+//! one at startup.
 
 use api::etcdserverpb::{AlarmType, CompactionRequest};
 use backend::{Backend, Bucket, Op, engine::LmdbBackend};
@@ -10,7 +10,7 @@ use super::*;
 use crate::periodic::corruption;
 
 impl Rig {
-    /// Changes the first value in the store of a member that does not run.
+    /// Changes the first value in the backend of a stopped member.
     fn tamper(&self, number: usize) {
         let path = self.data_dir(number).join("member/snap/oxetcd");
         let backend = LmdbBackend::open(&path, backend::engine::LmdbOptions::default()).unwrap();
@@ -30,7 +30,7 @@ impl Rig {
         backend.commit(&[Op::Put { bucket: Bucket::Key, key, value }]).unwrap();
     }
 
-    /// Starts three members, puts keys, and brings a follower back with other data.
+    /// Starts three members and writes keys. Then it stops a follower and changes its data.
     async fn with_a_corrupt_follower(config: impl Fn(&mut Config)) -> (Rig, usize) {
         let mut rig = Rig::new(3);
         config(&mut rig.config);
@@ -61,7 +61,7 @@ async fn the_leader_finds_a_follower_that_differs() {
     assert!(others.iter().all(|number| rig.corrupt_members(*number).is_empty()));
     rig.start(corrupt).await;
     let id = rig.handle(corrupt).member().0;
-    eventually("everybody knows the corrupt member", || {
+    eventually("all members have the CORRUPT alarm", || {
         rig.numbers().iter().all(|number| rig.corrupt_members(*number) == [id])
     })
     .await;
@@ -85,7 +85,7 @@ async fn hashes_of_compactions_show_the_minority() {
     let compaction = Some(CompactionRequest { revision: 3, physical: false });
     let request = InternalRaftRequest { compaction, ..InternalRaftRequest::default() };
     rig.handle(corrupt).proposer().propose(request).await.unwrap();
-    eventually("everybody knows the corrupt member", || {
+    eventually("all members have the CORRUPT alarm", || {
         rig.numbers().iter().all(|number| rig.corrupt_members(*number) == [id])
     })
     .await;
@@ -101,10 +101,10 @@ async fn a_corrupt_member_does_not_start() {
     let settings = rig.settings(corrupt);
     let error = rig.try_start(corrupt, settings).await.unwrap_err().to_string();
     assert!(error.ends_with(" found data inconsistency with peers"), "{error}");
-    // One that is as the others starts, and passes the check later, too.
-    let sound = rig.numbers()[0];
-    rig.stop(sound).await;
-    rig.start(sound).await;
-    corruption::check_initially(rig.handle(sound)).await.unwrap();
+    // An intact member starts, and also passes the check while it runs.
+    let intact = rig.numbers()[0];
+    rig.stop(intact).await;
+    rig.start(intact).await;
+    corruption::check_initially(rig.handle(intact)).await.unwrap();
     rig.end().await;
 }

@@ -1,4 +1,4 @@
-//! Rows that change on the disk under a running member.
+//! Tests of backend rows that become corrupt while the member runs.
 
 use std::os::unix::fs::FileExt;
 
@@ -14,7 +14,7 @@ use member_runtime::threads::storage_loop;
 use crate::{periodic::cluster_version::storage, services::maintenance};
 
 impl Rig {
-    /// Turns over a bit behind each place in the store's file where `text` stands.
+    /// Flips a bit after each occurrence of `text` in the backend file.
     pub(super) fn damage(&self, number: usize, text: &[u8]) {
         let path = self.data_dir(number).join("member/snap/oxetcd/data.mdb");
         let bytes = std::fs::read(&path).unwrap();
@@ -29,7 +29,7 @@ impl Rig {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_row_fails_its_readers_and_not_the_member() {
+async fn a_corrupt_row_fails_its_readers_and_not_the_member() {
     let mut rig = Rig::new(1);
     let mut settings = rig.settings(1);
     settings.monitors.version_check = Duration::from_millis(50);
@@ -52,8 +52,8 @@ async fn a_damaged_row_fails_its_readers_and_not_the_member() {
     assert_eq!((status.storage_version.as_str(), status.leader), ("", handle.member().0));
     let version = rig.ask(1, Method::GET, "/version", b"").await.text();
     assert!(version.contains(r#""storage":"unknown""#), "{version}");
-    // Monitors read the row, too.
-    eventually("the damage is told", || handle.store().damaged().reason().is_some()).await;
+    // The periodic tasks also read the row.
+    eventually("the corruption is reported", || handle.store().damaged().reason().is_some()).await;
     rig.put(1, "k", "2").await;
     assert_eq!(rig.value(1, "k").as_deref(), Some("2"));
     drop(handle);

@@ -1,4 +1,4 @@
-//! A leader whose disk does not answer.
+//! Tests of members whose WAL disk stalls.
 
 use std::{
     io,
@@ -13,28 +13,28 @@ use vfs::{File, Fs, OpenMode, os::OsFs};
 
 use super::*;
 
-/// The operating system's files, whose syncs can be made to hang.
-struct HangingFs {
-    hangs: Arc<AtomicBool>,
+/// The real file system, except that writes and syncs can be made to stall.
+struct StallingFs {
+    is_stalled: Arc<AtomicBool>,
 }
 
-struct HangingFile {
+struct StallingFile {
     file: Box<dyn File>,
-    hangs: Arc<AtomicBool>,
+    is_stalled: Arc<AtomicBool>,
 }
 
-impl HangingFile {
+impl StallingFile {
     fn wait(&self) {
-        while self.hangs.load(Ordering::SeqCst) {
+        while self.is_stalled.load(Ordering::SeqCst) {
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 }
 
-impl Fs for HangingFs {
+impl Fs for StallingFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>> {
         let file = OsFs.open(path, mode)?;
-        Ok(Box::new(HangingFile { file, hangs: self.hangs.clone() }))
+        Ok(Box::new(StallingFile { file, is_stalled: self.is_stalled.clone() }))
     }
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         OsFs.sync_dir(dir)
@@ -59,7 +59,7 @@ impl Fs for HangingFs {
     }
 }
 
-impl File for HangingFile {
+impl File for StallingFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.file.read_at(buf, offset)
     }
@@ -89,16 +89,17 @@ impl File for HangingFile {
     }
 }
 
-/// Bytes of entries that a member of the rig keeps waiting.
+/// The limit on the size of the entries that may wait in a member.
 const BACKLOG: usize = 512 << 10;
 
-/// A rig whose disks hang when their switch is on. The `impatient` members have the short election timeout.
+/// Starts a cluster in which each member's disk stalls while its switch is set. The `impatient`
+/// members have the short election timeout.
 async fn with_switches(impatient: &[usize]) -> (Rig, Vec<Arc<AtomicBool>>) {
     let mut rig = Rig::new(3);
     let switches: Vec<_> = (0..3).map(|_| Arc::new(AtomicBool::new(false))).collect();
     for number in 1..=3 {
         let mut settings = rig.settings(number);
-        settings.fs = Arc::new(HangingFs { hangs: switches[number - 1].clone() });
+        settings.fs = Arc::new(StallingFs { is_stalled: switches[number - 1].clone() });
         settings.limits.backlog_bytes_max = BACKLOG;
         if impatient.contains(&number) {
             settings.limits.election_timeout = SHORT_ELECTION;
@@ -111,24 +112,24 @@ async fn with_switches(impatient: &[usize]) -> (Rig, Vec<Arc<AtomicBool>>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_leaves_a_disk_that_hangs() {
+async fn a_leader_with_a_stalled_disk_is_replaced() {
     let (rig, switches) = with_switches(&[1, 2, 3]).await;
     let stuck = rig.leader().await;
     rig.put(stuck, "before", "1").await;
     switches[stuck - 1].store(true, Ordering::SeqCst);
     let others: Vec<usize> = rig.numbers().into_iter().filter(|n| *n != stuck).collect();
-    // A write shows that the disk hangs: nobody hears of its end from this member.
+    // A write makes the stall visible. This member cannot complete it.
     let put = PutRequest { key: "k".into(), value: "v".into(), ..PutRequest::default() };
     let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
     let handle = rig.handle(stuck).clone();
     let lost = tokio::spawn(async move { handle.proposer().propose(request).await });
-    eventually("somebody else leads", || {
+    eventually("another member leads", || {
         others.iter().any(|n| rig.handle(*n).progress().leader() == rig.handle(*n).member())
     })
     .await;
     let leader = rig.leader_among(&others).await;
     rig.put(leader, "meanwhile", "2").await;
-    persist("read without the member", || rig.handle(leader).reader().linearizable()).await;
+    retry("read without the member", || rig.handle(leader).reader().linearizable()).await;
     switches[stuck - 1].store(false, Ordering::SeqCst);
     drop(lost.await);
     rig.put(stuck, "after", "3").await;
@@ -138,7 +139,7 @@ async fn leadership_leaves_a_disk_that_hangs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_whose_disk_hangs_does_not_stall_writes() {
+async fn a_follower_with_a_stalled_disk_does_not_block_writes() {
     let (rig, switches) = with_switches(&[3]).await;
     let (leader, stuck) = (1, 3);
     rig.make_leader(leader).await;
@@ -158,7 +159,7 @@ async fn a_follower_whose_disk_hangs_does_not_stall_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_whose_disk_hangs_keeps_no_more_than_it_may() {
+async fn a_follower_with_a_stalled_disk_has_a_bounded_backlog() {
     let (rig, switches) = with_switches(&[]).await;
     let (leader, stuck) = (rig.leader().await, rig.follower().await);
     switches[stuck - 1].store(true, Ordering::SeqCst);
@@ -168,13 +169,13 @@ async fn a_follower_whose_disk_hangs_keeps_no_more_than_it_may() {
     }
     let progress = &rig.handle(stuck).progress();
     let backlog = progress.peer_bytes() + progress.unsynced() + progress.unapplied();
-    // Messages that arrived together while there was still room may exceed the limit.
+    // Messages that arrived together while the backlog was below the limit may exceed it.
     assert!(backlog <= BACKLOG + (3 << 20), "{backlog} bytes wait");
     switches[stuck - 1].store(false, Ordering::SeqCst);
     rig.put(leader, "after", "1").await;
     rig.assert_equal().await;
     let progress = &rig.handle(stuck).progress();
-    // The applied index moves before the bytes of its batch are taken off.
+    // The applied index advances before the size of its batch is subtracted.
     eventually("no entry waits to be applied", || progress.unapplied() == 0).await;
     assert_eq!(rig.value(stuck, "after").as_deref(), Some("1"));
     rig.end().await;

@@ -1,9 +1,9 @@
-//! Partitions and lost leaders.
+//! Tests of partitions and leader changes.
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_majority_goes_on_without_its_leader() {
+async fn the_majority_continues_without_its_leader() {
     let mut rig = Rig::new(3).with_short_elections();
     rig.start_all().await;
     let old = rig.leader().await;
@@ -17,7 +17,7 @@ async fn the_majority_goes_on_without_its_leader() {
     let new = rig.leader_among(&majority).await;
     assert_ne!(new, old);
     rig.put(new, "b", "2").await;
-    // Whom nobody answers knows that it does not lead, and reads nothing.
+    // An isolated leader steps down, and serves no linearizable reads.
     eventually("the old leader gives up", || rig.handle(old).progress().leader() == MemberId(0))
         .await;
     let read =
@@ -32,7 +32,7 @@ async fn the_majority_goes_on_without_its_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_was_away_does_not_disturb() {
+async fn a_returning_follower_does_not_cause_an_election() {
     let rig = Rig::started(3).await;
     let follower = rig.follower().await;
     let leader = rig.leader().await;
@@ -48,7 +48,7 @@ async fn a_follower_that_was_away_does_not_disturb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_goes_where_it_is_sent() {
+async fn leadership_is_transferred_to_the_target() {
     let rig = Rig::started(3).await;
     let (leader, follower) = (rig.leader().await, rig.follower().await);
     let target = rig.handle(follower).member();

@@ -1,4 +1,4 @@
-//! Long lists whose clients do not read them.
+//! Tests of large range responses, including those that clients do not read.
 
 use api::etcdserverpb::RangeRequest;
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -17,8 +17,8 @@ fn all() -> RangeRequest {
     RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
 }
 
-/// Calls a method on a connection of its own; takes the head of the answer and no more of it than
-/// fits into the first window.
+/// Calls a method on a new connection, and returns once the response headers arrive. The server can
+/// send only the first flow-control window until the caller reads the body.
 pub(super) async fn stalled(
     port: u16,
     method: &str,
@@ -29,18 +29,18 @@ pub(super) async fn stalled(
     tokio::spawn(connection);
     let request = http::Request::post(format!("http://127.0.0.1:{port}/etcdserverpb.{method}"));
     let request = request.header("content-type", "application/grpc").body(()).unwrap();
-    let (answer, mut body) = sender.send_request(request, false).unwrap();
+    let (response, mut body) = sender.send_request(request, false).unwrap();
     let message = message.encode_to_vec();
     let mut framed = BytesMut::new();
     framed.put_u8(0);
     framed.put_u32(u32::try_from(message.len()).unwrap());
     framed.put_slice(&message);
     body.send_data(framed.freeze(), true).unwrap();
-    answer.await.unwrap()
+    response.await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_do_not_read_their_lists_keep_nobody_waiting() {
+async fn clients_that_do_not_read_their_lists_do_not_block_others() {
     let mut rig = Rig::serving(1);
     rig.start_all().await;
     rig.leader().await;
@@ -51,9 +51,9 @@ async fn clients_that_do_not_read_their_lists_keep_nobody_waiting() {
     let endpoint = Endpoint::parse(&rig.client_url(1));
     let client = Client::new(ClientConfig::new(vec![endpoint])).await.unwrap();
     let port = rig.client_ports[0];
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..STALLED {
-        answers.push(
+        responses.push(
             timeout(PATIENCE, stalled(port, "KV/Range", &all())).await.expect("others wait for it"),
         );
     }
@@ -61,9 +61,9 @@ async fn clients_that_do_not_read_their_lists_keep_nobody_waiting() {
     timeout(PATIENCE, client.put(put)).await.expect("a put waits").unwrap();
     let listed = timeout(PATIENCE, client.range(all())).await.expect("a list waits").unwrap();
     assert_eq!(listed.count, i64::try_from(KEYS).unwrap());
-    // Those who come back to their answers find all of them.
-    for answer in answers {
-        let mut body = answer.into_body();
+    // A client that resumes reading gets its complete response.
+    for response in responses {
+        let mut body = response.into_body();
         let mut bytes = 0;
         while let Some(data) = body.data().await {
             let data: Bytes = data.unwrap();

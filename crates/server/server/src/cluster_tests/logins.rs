@@ -1,4 +1,4 @@
-//! Many users who log in at once.
+//! Tests of many concurrent logins.
 
 use api::{
     authpb::UserAddOptions,
@@ -11,7 +11,7 @@ use api::{
 use super::*;
 use member_runtime::admission::limits::LOGINS_AT_ONCE_MAX;
 
-/// A member with the user root, whose password is `r`.
+/// Starts a member with authentication enabled and the user root, whose password is `r`.
 async fn with_root() -> Rig {
     let rig = Rig::started(1).await;
     rig.leader().await;
@@ -39,7 +39,7 @@ async fn with_root() -> Rig {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn few_logins_are_on_their_way_at_once_and_all_arrive() {
+async fn concurrent_logins_are_limited_and_all_complete() {
     let rig = with_root().await;
     let logins = u32::try_from(LOGINS_AT_ONCE_MAX).unwrap();
     let handle = rig.handle(1).clone();
@@ -52,7 +52,7 @@ async fn few_logins_are_on_their_way_at_once_and_all_arrive() {
             handle.auth().authenticate(request).await
         });
     }
-    // While others have all turns nobody gets through; everything else does.
+    // While all permits are taken, no login completes, but other requests do.
     for _ in 0..10 {
         handle.reader().linearizable().await.unwrap();
     }

@@ -1,4 +1,4 @@
-//! Members that come and go.
+//! Tests of adding, promoting and removing members.
 
 use super::*;
 use member_runtime::operations::members;
@@ -27,7 +27,7 @@ async fn members_join_learn_vote_and_leave() {
     for number in [2, 3] {
         let id = rig.handle(number).member();
         let port = rig.handle(1).into();
-        persist("promote a learner", || members::promote(&port, id, None)).await;
+        retry("promote a learner", || members::promote(&port, id, None)).await;
     }
     rig.wait_ready().await;
     rig.put(2, "b", "2").await;
@@ -38,7 +38,7 @@ async fn members_join_learn_vote_and_leave() {
     rig.make_leader(2).await;
     let gone = rig.handle(1).member();
     let port = rig.handle(2).into();
-    persist("remove the first member", || members::remove(&port, gone)).await;
+    retry("remove the first member", || members::remove(&port, gone)).await;
     drop(port);
     let Running { handle, task, stop } = rig.members[0].take().unwrap();
     drop(handle);
@@ -47,18 +47,18 @@ async fn members_join_learn_vote_and_leave() {
     rig.put(2, "d", "4").await;
     rig.assert_equal().await;
     assert_eq!(rig.handle(3).shared().membership().members().count(), 2);
-    // It must not come back.
+    // A removed member that restarts must stop again.
     rig.wait_unlocked(1).await;
     rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
     let Running { handle, task, stop } = rig.members[0].take().unwrap();
     drop(handle);
-    tokio::time::timeout(PATIENCE, task).await.expect("it is told so").unwrap();
+    tokio::time::timeout(PATIENCE, task).await.expect("it learns of its removal").unwrap();
     drop(stop);
     rig.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_cannot_join() {
+async fn a_member_that_was_not_added_cannot_join() {
     let mut rig = Rig::new(3);
     rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
     rig.wait_ready().await;

@@ -1,8 +1,8 @@
-//! Clusters of members in one process: real threads, sockets and files, no clients but the handle.
+//! Tests of clusters whose members run in this process, with real threads, sockets and files.
 //!
-//! The election timeout is so long that a busy machine neither changes the leader nor lets a request time
-//! out. The rig advances the members' timers to get the first leader. A test of real timeouts uses
-//! [`SHORT_ELECTION`], and must then allow for a change of leader at any time.
+//! The election timeout is so long that a busy machine neither changes the leader nor lets a
+//! request time out. The rig advances the members' timers to get the first leader. A test of real
+//! timeouts uses [`SHORT_ELECTION`], and must then allow for a change of leader at any time.
 
 mod asked;
 mod corrupt;
@@ -41,13 +41,12 @@ use crate::{
     settings::Settings,
 };
 
-/// How long anything may take before a test has failed.
+/// The timeout of every wait in these tests.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The election timeout of members whose timers are under test.
 const SHORT_ELECTION: Duration = Duration::from_secs(1);
 
-/// A running member.
 struct Running {
     handle: Handle,
     stop: oneshot::Sender<()>,
@@ -61,11 +60,11 @@ struct Rig {
     members: Vec<Option<Running>>,
     /// The configuration that all members start with.
     config: Config,
-    /// The client port of each member, where clients are served.
+    /// The client port of each member. It is empty if the members serve no clients.
     client_ports: Vec<u16>,
 }
 
-/// Reserves ports: while a member is stopped nobody takes its own.
+/// Reserves ports, so that nothing else takes a member's port while it is stopped.
 fn free_ports(count: usize) -> Vec<u16> {
     (0..count).map(|_| test_ports::reserve().unwrap().port()).collect()
 }
@@ -78,11 +77,11 @@ async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
         }
     };
     let waited = tokio::time::timeout(PATIENCE, wait).await;
-    waited.unwrap_or_else(|_| panic!("it never came to be that {what}"));
+    waited.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }
 
-/// Tries again until it succeeds.
-async fn persist<T, F: Future<Output = Result<T, member_runtime::common::Failure>>>(
+/// Retries until an attempt succeeds.
+async fn retry<T, F: Future<Output = Result<T, member_runtime::common::Failure>>>(
     what: &str,
     mut attempt: impl FnMut() -> F,
 ) -> T {
@@ -95,11 +94,12 @@ async fn persist<T, F: Future<Output = Result<T, member_runtime::common::Failure
         }
     };
     let done = tokio::time::timeout(PATIENCE, tries).await;
-    done.unwrap_or_else(|_| panic!("it never worked to {what}"))
+    done.unwrap_or_else(|_| panic!("timed out trying to {what}"))
 }
 
 impl Drop for Rig {
-    /// Members that a failed test leaves behind abort the process when their files go.
+    /// Keeps the files of members that a failed test leaves running, because deleting them would
+    /// abort the process.
     fn drop(&mut self) {
         if self.members.iter().any(Option::is_some) {
             self.dir.disable_cleanup(true);
@@ -108,7 +108,7 @@ impl Drop for Rig {
 }
 
 impl Rig {
-    /// A rig with room for `size` members, none of them started.
+    /// Creates a rig for `size` members, without starting them.
     fn new(size: usize) -> Rig {
         let mut config = Config::default();
         config.set("heartbeat-interval", 50).unwrap();
@@ -142,7 +142,7 @@ impl Rig {
         format!("http://127.0.0.1:{}", self.client_ports[number - 1])
     }
 
-    /// A rig whose members have all started as one new cluster.
+    /// Starts a new cluster of `size` members.
     async fn started(size: usize) -> Rig {
         let mut rig = Rig::new(size);
         rig.start_all().await;
@@ -181,7 +181,7 @@ impl Rig {
         handle.inspect_raft().await;
     }
 
-    /// Lets time pass for an isolated member until it has given up its leader.
+    /// Advances an isolated member's timer until it has no leader.
     async fn time_out(&self, number: usize) {
         let lost = async {
             while self.handle(number).progress().leader() != MemberId(0) {
@@ -262,26 +262,27 @@ impl Rig {
         Ok(())
     }
 
-    /// Stops a member as an operator does. Its data dir can be used again afterwards.
+    /// Stops a member gracefully, and waits until its data directory can be used again.
     async fn stop(&mut self, number: usize) {
-        let Running { handle, stop, task } = self.members[number - 1].take().expect("it runs");
+        let Running { handle, stop, task } =
+            self.members[number - 1].take().expect("the member is running");
         drop(handle);
-        let _ended_by_itself = stop.send(());
+        let _already_stopped = stop.send(());
         tokio::time::timeout(PATIENCE, task).await.expect("a member stops").unwrap();
         self.wait_unlocked(number).await;
     }
 
-    /// The store is locked until the last task that knew the member has ended.
+    /// The backend stays locked until the last task that holds the member's handle has exited.
     async fn wait_unlocked(&self, number: usize) {
         let store = self.data_dir(number).join("member/snap/oxetcd");
-        eventually("a stopped member lets go of its store", || {
+        eventually("a stopped member unlocks its backend", || {
             let options = backend::engine::LmdbOptions::default();
             backend::engine::LmdbBackend::open(&store, options).is_ok()
         })
         .await;
     }
 
-    /// Stops what runs; each test ends with it.
+    /// Stops all running members. Every test must call this.
     async fn end(mut self) {
         for number in self.numbers() {
             // No member remains that could take over the leadership.
@@ -291,7 +292,7 @@ impl Rig {
     }
 
     fn handle(&self, number: usize) -> &Handle {
-        &self.members[number - 1].as_ref().expect("it runs").handle
+        &self.members[number - 1].as_ref().expect("the member is running").handle
     }
 
     fn numbers(&self) -> Vec<usize> {
@@ -302,7 +303,7 @@ impl Rig {
         self.numbers().into_iter().find(|number| self.handle(*number).member() == id)
     }
 
-    /// The member that all of `among` take for the leader.
+    /// Waits until the members in `among` agree on a leader, and returns it.
     async fn leader_among(&self, among: &[usize]) -> usize {
         let leader = || {
             let mut seen = among.iter().map(|number| self.handle(*number).progress().leader());
@@ -325,7 +326,7 @@ impl Rig {
     /// Transfers leadership to a member.
     async fn make_leader(&self, number: usize) {
         let target = self.handle(number).member();
-        persist("transfer the leadership", || async move {
+        retry("transfer the leadership", || async move {
             let leader = self.handle(self.leader().await);
             leader.proposer().transfer_leader(target, 2 * SHORT_ELECTION).await
         })
@@ -333,13 +334,13 @@ impl Rig {
         assert_eq!(self.leader().await, number);
     }
 
-    /// A member that runs and does not lead.
+    /// Returns a running member that is not the leader.
     async fn follower(&self) -> usize {
         let leader = self.leader().await;
         self.numbers().into_iter().find(|number| *number != leader).expect("several members run")
     }
 
-    /// Puts a key by way of a member, until it works.
+    /// Puts a key through a member, and retries until that succeeds.
     async fn put(&self, number: usize, key: &str, value: &str) {
         let put = PutRequest {
             key: key.to_owned().into(),
@@ -347,19 +348,19 @@ impl Rig {
             ..PutRequest::default()
         };
         let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
-        persist("put a key", || self.handle(number).proposer().propose(request.clone())).await;
+        retry("put a key", || self.handle(number).proposer().propose(request.clone())).await;
     }
 
-    /// The value that a member has, without asking the others.
+    /// Reads a value from a member's local state.
     fn value(&self, number: usize, key: &str) -> Option<String> {
         let key = bytes::Bytes::copy_from_slice(key.as_bytes());
         let query = RangeQuery::new(KeyRange::Single(key));
-        let answer = self.handle(number).shared().store().range(&query).unwrap();
-        let kv = answer.kvs.first()?.decode().unwrap();
+        let response = self.handle(number).shared().store().range(&query).unwrap();
+        let kv = response.kvs.first()?.decode().unwrap();
         Some(String::from_utf8(kv.value.to_vec()).unwrap())
     }
 
-    /// Waits until all members have applied the same, and compares what they have.
+    /// Waits until all members have the same applied index, hash and membership.
     async fn assert_equal(&self) {
         let numbers = self.numbers();
         eventually("all members have applied the same", || {
@@ -375,12 +376,12 @@ impl Rig {
         self.wait_for_same_membership().await;
     }
 
-    /// Keeps a member from hearing and being heard.
+    /// Drops all messages to and from a member.
     fn isolate(&self, number: usize) {
         self.each_link(number, rafthttp::Transport::pause);
     }
 
-    /// Ends that.
+    /// Undoes [`Rig::isolate`].
     fn rejoin(&self, number: usize) {
         self.each_link(number, rafthttp::Transport::resume);
     }
@@ -389,9 +390,9 @@ impl Rig {
         let id = self.handle(number).member();
         for other in self.numbers().into_iter().filter(|other| *other != number) {
             let other = self.handle(other);
-            change(&other.status().network().transport().expect("it runs"), id);
+            change(&other.status().network().transport().expect("the member is running"), id);
             change(
-                &self.handle(number).status().network().transport().expect("it runs"),
+                &self.handle(number).status().network().transport().expect("the member is running"),
                 other.member(),
             );
         }

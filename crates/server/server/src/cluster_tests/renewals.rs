@@ -1,4 +1,4 @@
-//! Streams of many renewals, as clients with many leases have them.
+//! Tests of keep-alive streams with many renewals.
 
 use api::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -9,11 +9,10 @@ use tokio::task::JoinSet;
 use super::*;
 use member_runtime::peers::client::lease::RENEWALS;
 
-/// More than are taken off a stream at once.
+/// More renewals than the server reads ahead from a stream.
 const BURST: usize = 70_000;
 const GRANTED: i64 = 5;
 
-/// Bytes of one message with its prefix.
 fn framed(id: i64) -> Bytes {
     let message = LeaseKeepAliveRequest { id }.encode_to_vec();
     let mut framed = BytesMut::new();
@@ -23,8 +22,8 @@ fn framed(id: i64) -> Bytes {
     framed.freeze()
 }
 
-/// Sends renewals of these leases, each in a frame of its own and without reading an answer before all
-/// are on their way, as etcd's client may; returns the answers.
+/// Sends one renewal per frame without reading any response, as etcd's client may, and then returns
+/// the responses.
 async fn burst(port: u16, ids: &[i64]) -> Vec<LeaseKeepAliveResponse> {
     let socket = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     let (mut sender, connection) = h2::client::Builder::new()
@@ -36,13 +35,13 @@ async fn burst(port: u16, ids: &[i64]) -> Vec<LeaseKeepAliveResponse> {
     tokio::spawn(connection);
     let url = format!("http://127.0.0.1:{port}/etcdserverpb.Lease/LeaseKeepAlive");
     let request = http::Request::post(url).header("content-type", "application/grpc");
-    let (answer, mut requests) = sender.send_request(request.body(()).unwrap(), false).unwrap();
+    let (response, mut requests) = sender.send_request(request.body(()).unwrap(), false).unwrap();
     for id in ids {
         requests.send_data(framed(*id), false).unwrap();
     }
     requests.send_data(Bytes::new(), true).unwrap();
-    let mut body = answer.await.unwrap().into_body();
-    let (mut bytes, mut answers) = (BytesMut::new(), Vec::new());
+    let mut body = response.await.unwrap().into_body();
+    let (mut bytes, mut responses) = (BytesMut::new(), Vec::new());
     while let Some(data) = body.data().await {
         let data = data.expect("the connection lives");
         body.flow_control().release_capacity(data.len()).unwrap();
@@ -53,16 +52,16 @@ async fn burst(port: u16, ids: &[i64]) -> Vec<LeaseKeepAliveResponse> {
                 break;
             }
             bytes.advance(5);
-            answers.push(LeaseKeepAliveResponse::decode(bytes.split_to(length)).unwrap());
+            responses.push(LeaseKeepAliveResponse::decode(bytes.split_to(length)).unwrap());
         }
     }
     let status = body.trailers().await.unwrap().expect("a stream ends with its status");
     assert_eq!(status["grpc-status"], "0");
-    answers
+    responses
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bursts_of_renewals_are_answered_in_order_through_any_member() {
+async fn bursts_of_renewals_get_ordered_responses_from_any_member() {
     let mut rig = Rig::serving(3);
     rig.start_all().await;
     let (leader, follower) = (rig.leader().await, rig.follower().await);
@@ -70,21 +69,21 @@ async fn bursts_of_renewals_are_answered_in_order_through_any_member() {
         let grant = LeaseGrantRequest { id, ttl: 600 + id };
         rig.client(leader).await.lease_grant(grant).await.unwrap();
     }
-    // The last one is no lease.
+    // The last ID is not a lease.
     let ids: Vec<i64> = (0..BURST as i64).map(|number| 1 + number % (GRANTED + 1)).collect();
     for number in [follower, leader] {
         let port = rig.client_ports[number - 1];
-        let answers = tokio::time::timeout(PATIENCE, burst(port, &ids)).await.expect("answers");
-        let told: Vec<_> = answers.iter().map(|answer| (answer.id, answer.ttl)).collect();
+        let responses = tokio::time::timeout(PATIENCE, burst(port, &ids)).await.expect("answers");
+        let actual: Vec<_> = responses.iter().map(|response| (response.id, response.ttl)).collect();
         let ttl = |id| if id <= GRANTED { 600 + id } else { 0 };
-        let right: Vec<_> = ids.iter().map(|id| (*id, ttl(*id))).collect();
-        assert!(told == right, "through member {number}: {} answers", told.len());
+        let expected: Vec<_> = ids.iter().map(|id| (*id, ttl(*id))).collect();
+        assert!(actual == expected, "through member {number}: {} answers", actual.len());
     }
     rig.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_whose_renewals_travel_together_get_their_own_answers() {
+async fn streams_whose_renewals_are_batched_get_their_own_responses() {
     let mut rig = Rig::serving(3);
     rig.start_all().await;
     let port = rig.client_ports[rig.follower().await - 1];
@@ -93,8 +92,8 @@ async fn streams_whose_renewals_travel_together_get_their_own_answers() {
     for id in 1..=40 {
         client.lease_grant(LeaseGrantRequest { id, ttl: 600 + id }).await.unwrap();
         streams.spawn(async move {
-            for answer in burst(port, &[id; 50]).await {
-                assert_eq!((answer.id, answer.ttl), (id, 600 + id));
+            for response in burst(port, &[id; 50]).await {
+                assert_eq!((response.id, response.ttl), (id, 600 + id));
             }
         });
     }
@@ -108,13 +107,13 @@ async fn streams_whose_renewals_travel_together_get_their_own_answers() {
 async fn only_the_leader_renews_many_leases_at_once() {
     let rig = Rig::started(3).await;
     let (leader, follower) = (rig.leader().await, rig.follower().await);
-    // Packed ids 77 and 78, neither of which is there.
+    // The packed IDs 77 and 78, neither of which exists.
     let body = b"\x0a\x02\x4d\x4e";
-    let answer = rig.ask(leader, Method::POST, RENEWALS, body).await;
-    assert_eq!((answer.status.as_u16(), &answer.body[..]), (200, &b"\x0a\x02\0\0"[..]));
-    let answer = rig.ask(follower, Method::POST, RENEWALS, body).await;
-    assert_eq!((answer.status.as_u16(), answer.text()), (400, "not a primary lessor\n".into()));
-    let answer = rig.ask(leader, Method::POST, RENEWALS, b"\xff").await;
-    assert_eq!(answer.status, 400);
+    let response = rig.ask(leader, Method::POST, RENEWALS, body).await;
+    assert_eq!((response.status.as_u16(), &response.body[..]), (200, &b"\x0a\x02\0\0"[..]));
+    let response = rig.ask(follower, Method::POST, RENEWALS, body).await;
+    assert_eq!((response.status.as_u16(), response.text()), (400, "not a primary lessor\n".into()));
+    let response = rig.ask(leader, Method::POST, RENEWALS, b"\xff").await;
+    assert_eq!(response.status, 400);
     rig.end().await;
 }

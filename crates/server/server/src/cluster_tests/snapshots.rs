@@ -1,4 +1,4 @@
-//! Members too far behind for the log.
+//! Tests of members that are too far behind for the Raft log, and need a snapshot.
 
 use api::{ids::RaftIndex, raftpb::HardState, walpb};
 use backend::{Backend, DbSum, engine::LmdbBackend, image::Image};
@@ -6,22 +6,22 @@ use backend::{Backend, DbSum, engine::LmdbBackend, image::Image};
 use super::*;
 use member_runtime::peers::received_path;
 
-/// A rig whose log is cut early.
-fn forgetful() -> Rig {
+/// Creates a rig whose members keep a short Raft log.
+fn with_short_log() -> Rig {
     let mut rig = Rig::new(3);
     rig.config.set("snapshot-count", 200).unwrap();
     rig.config.set("snapshot-catchup-entries", 10).unwrap();
     rig
 }
 
-/// Whether a snapshot was cut or received.
+/// Returns whether the member has created or received a Raft snapshot.
 fn has_snapshot_file(rig: &Rig, number: usize) -> bool {
     let files = std::fs::read_dir(rig.data_dir(number).join("member/snap")).unwrap();
     let mut names = files.map(|entry| entry.unwrap().file_name());
     names.any(|name| name.to_string_lossy().ends_with(".snap"))
 }
 
-/// More entries than the log keeps in memory, and waits until it has let go of the first.
+/// Writes more entries than the Raft log keeps, and waits until the leader has trimmed it.
 async fn fill(rig: &Rig, leader: usize) {
     let first = rig.handle(leader).progress().applied();
     for i in 0..400 {
@@ -30,7 +30,7 @@ async fn fill(rig: &Rig, leader: usize) {
     let handle = rig.handle(leader);
     let trimmed = async {
         loop {
-            let inspection = handle.inspect_raft().await.expect("it runs");
+            let inspection = handle.inspect_raft().await.expect("the member is running");
             if inspection.status.first > first {
                 return;
             }
@@ -49,8 +49,8 @@ async fn start_behind(rig: &mut Rig, number: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_far_behind_gets_the_store() {
-    let mut rig = forgetful();
+async fn a_member_that_is_far_behind_gets_a_snapshot() {
+    let mut rig = with_short_log();
     rig.start_all().await;
     let follower = rig.follower().await;
     rig.put(follower, "old", "1").await;
@@ -63,7 +63,7 @@ async fn a_member_far_behind_gets_the_store() {
     rig.assert_equal().await;
     assert!(has_snapshot_file(&rig, follower), "it came as a snapshot");
     assert_eq!(rig.value(follower, "k49").as_deref(), Some("399"));
-    // The received store is fully usable: the member restarts from it, leads and is followed.
+    // The received backend is fully usable: the member restarts from it, and then leads.
     rig.stop(follower).await;
     rig.start(follower).await;
     rig.wait_ready().await;
@@ -76,8 +76,8 @@ async fn a_member_far_behind_gets_the_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_member_takes_the_store_in_place() {
-    let mut rig = forgetful();
+async fn a_running_member_installs_a_snapshot() {
+    let mut rig = with_short_log();
     rig.start_all().await;
     let follower = rig.follower().await;
     rig.put(follower, "old", "1").await;
@@ -88,13 +88,14 @@ async fn a_running_member_takes_the_store_in_place() {
     rig.leader_among(&others).await;
     rig.time_out(follower).await;
     fill(&rig, rig.leader_among(&others).await).await;
-    // As if the store were replaced while a flush is planned: the changes after it need another.
+    // Simulate a flush that is scheduled when the backend is replaced. Later changes need a new
+    // flush.
     rig.handle(follower).progress().arm_flush(member_core::commits::Urgency::Now);
     rig.rejoin(follower);
     rig.assert_equal().await;
     rig.put(follower, "caught", "up").await;
     let applied = rig.handle(follower).progress().applied();
-    eventually("changes after the replacement reach the store", || {
+    eventually("changes after the replacement reach the backend", || {
         let view = rig.handle(follower).store().backend().read().unwrap();
         let stored = backend::schema::read_consistent(&*view).unwrap();
         stored.is_some_and(|(index, _)| index >= applied)
@@ -111,10 +112,11 @@ async fn a_running_member_takes_the_store_in_place() {
     rig.end().await;
 }
 
-/// A crash after the log recorded the leader's snapshot and before the store followed it.
+/// Simulates a crash after the WAL has recorded the leader's snapshot, and before the backend has
+/// installed it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_finishes_what_a_crash_cut_off() {
-    let mut rig = forgetful();
+async fn a_start_installs_a_snapshot_that_a_crash_interrupted() {
+    let mut rig = with_short_log();
     rig.start_all().await;
     let follower = rig.follower().await;
     rig.put(follower, "old", "1").await;
@@ -140,14 +142,14 @@ async fn a_start_finishes_what_a_crash_cut_off() {
     wal.save(Some(&hard_state), &[]).unwrap();
     wal.sync().unwrap();
     drop(wal);
-    // A database that was altered after it arrived does not become the store.
+    // A snapshot file that was altered after it arrived is not installed.
     let path = received_path(&rig.data_dir(follower).join("member/snap"), index);
     DbSum::of(&vfs::os::OsFs, &path).unwrap().save(&vfs::os::OsFs, &path).unwrap();
     let whole = std::fs::read(&path).unwrap();
     let value = whole.windows(3).position(|bytes| bytes == b"399").expect("a value is there");
-    let mut damaged = whole.clone();
-    damaged[value] ^= 1;
-    std::fs::write(&path, damaged).unwrap();
+    let mut corrupt = whole.clone();
+    corrupt[value] ^= 1;
+    std::fs::write(&path, corrupt).unwrap();
     let error = rig.try_start(follower, rig.settings(follower)).await.unwrap_err();
     assert!(format!("{error:#}").contains("the snapshot file is corrupt"), "{error:#}");
     std::fs::write(&path, whole).unwrap();
@@ -167,7 +169,7 @@ async fn a_start_finishes_what_a_crash_cut_off() {
     rig.end().await;
 }
 
-/// Writes the store of a member to where a snapshot of it would arrive.
+/// Writes a snapshot of a member's backend to the path at which a follower would receive it.
 fn write_image(handle: &Handle, snap_dir: &std::path::Path) -> (RaftIndex, api::raftpb::ConfState) {
     let view = handle.store().backend().read().unwrap();
     let (index, _) = backend::schema::read_consistent(&*view).unwrap().unwrap();
@@ -184,8 +186,8 @@ fn write_image(handle: &Handle, snap_dir: &std::path::Path) -> (RaftIndex, api::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_is_gone_is_not_made_up() {
-    let mut rig = forgetful();
+async fn a_missing_backend_fails_the_start() {
+    let mut rig = with_short_log();
     rig.start_all().await;
     fill(&rig, rig.leader().await).await;
     let follower = rig.follower().await;
@@ -196,7 +198,7 @@ async fn a_store_that_is_gone_is_not_made_up() {
     std::fs::remove_dir_all(snap_dir.join("oxetcd")).unwrap();
     let error = rig.try_start(follower, rig.settings(follower)).await.unwrap_err().to_string();
     assert!(error.starts_with("database file (") && error.ends_with(") of the backend is missing"));
-    // An empty store is not left behind as if it were one.
+    // The failed start must not leave a backend that looks valid.
     let store = LmdbBackend::open(&snap_dir.join("oxetcd"), Default::default()).unwrap();
     let view = store.read().unwrap();
     assert_eq!(backend::schema::read_consistent(&*view).unwrap(), None);

@@ -1,4 +1,4 @@
-//! Starts, restarts, and refusals to start.
+//! Tests of starts, restarts and refused starts.
 
 use super::*;
 
@@ -18,7 +18,7 @@ async fn three_members_become_one_cluster() {
         assert_eq!(sorted, ["m1", "m2", "m3"]);
         assert!(membership.members().all(|member| !member.client_urls.is_empty()));
     }
-    persist("read on a follower", || rig.handle(follower).reader().linearizable()).await;
+    retry("read on a follower", || rig.handle(follower).reader().linearizable()).await;
     let transport = || rig.handle(follower).status().network().transport().unwrap();
     let connected = || transport().active_peers() == 2;
     eventually("the follower is connected to both other members", connected).await;
@@ -41,7 +41,7 @@ async fn three_members_become_one_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_come_back_with_what_they_had() {
+async fn members_keep_their_data_across_restarts() {
     let mut rig = Rig::started(3).await;
     rig.put(1, "a", "1").await;
     let follower = rig.follower().await;
@@ -64,7 +64,7 @@ async fn members_come_back_with_what_they_had() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_lost_its_data_must_not_come_back() {
+async fn a_member_that_lost_its_data_cannot_rejoin() {
     let mut rig = Rig::started(3).await;
     rig.stop(2).await;
     std::fs::remove_dir_all(rig.data_dir(2)).unwrap();
@@ -74,7 +74,7 @@ async fn a_member_that_lost_its_data_must_not_come_back() {
     rig.end().await;
 }
 
-/// A log that says whose it is and nothing else.
+/// Creates a WAL that contains only the member's and the cluster's IDs.
 fn leave_empty_log(rig: &Rig, number: usize, id: MemberId, cluster: api::ids::ClusterId) {
     let fs: std::sync::Arc<dyn vfs::Fs> = std::sync::Arc::new(vfs::os::OsFs);
     let metadata = api::walpb::Metadata { node_id: id.0, cluster_id: cluster.0 };
@@ -84,7 +84,7 @@ fn leave_empty_log(rig: &Rig, number: usize, id: MemberId, cluster: api::ids::Cl
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_first_start_that_was_cut_off_goes_on() {
+async fn an_interrupted_first_start_continues() {
     let mut rig = Rig::new(3);
     let settings = rig.settings(1);
     let initial = ::membership::InitialCluster::parse(&settings.initial_cluster).unwrap();
@@ -102,7 +102,7 @@ async fn a_first_start_that_was_cut_off_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn joining_that_was_cut_off_goes_on() {
+async fn an_interrupted_join_continues() {
     let mut rig = Rig::new(2);
     rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
     rig.wait_ready().await;
@@ -111,7 +111,7 @@ async fn joining_that_was_cut_off_goes_on() {
         member_runtime::operations::members::new_member(&[rig.peer_url(2)], true).unwrap();
     member_runtime::operations::members::add(&rig.handle(1).into(), &learner).await.unwrap();
     leave_empty_log(&rig, 2, learner.id, rig.handle(1).cluster());
-    // The member's identity comes from the log, even if the flags have changed.
+    // The member's identity comes from the WAL, even if the flags have changed.
     rig.try_start(2, rig.settings_of(2, [1, 2], "new")).await.unwrap();
     eventually("the learner has the key", || rig.value(2, "a").is_some()).await;
     rig.assert_equal().await;
@@ -119,12 +119,12 @@ async fn joining_that_was_cut_off_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopping_leader_hands_over() {
+async fn a_stopping_leader_transfers_leadership() {
     let mut rig = Rig::started(3).await;
     let leader = rig.leader().await;
     let term = rig.handle(leader).progress().term();
     rig.stop(leader).await;
-    // Handed over: the others need not wait for an election timeout, and vote once.
+    // After a transfer, there is exactly one election and no timeout.
     let next = rig.leader().await;
     assert_ne!(next, leader);
     assert_eq!(rig.handle(next).progress().term().0, term.0 + 1);
@@ -132,7 +132,7 @@ async fn a_stopping_leader_hands_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn force_means_nothing_to_a_first_start() {
+async fn force_new_cluster_is_ignored_at_a_first_start() {
     let mut rig = Rig::serving(1);
     rig.config.set("force-new-cluster", true).unwrap();
     rig.start_all().await;
@@ -141,7 +141,7 @@ async fn force_means_nothing_to_a_first_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_goes_on_alone_by_force() {
+async fn force_new_cluster_leaves_one_member() {
     let mut rig = Rig::started(3).await;
     rig.put(1, "a", "1").await;
     rig.assert_equal().await;

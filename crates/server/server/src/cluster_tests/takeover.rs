@@ -35,7 +35,7 @@ const CASES: [&str; 7] = [
     "grown-3.7",
 ];
 
-/// The contents of all files below a directory, by relative path.
+/// Returns the contents of all files below a directory, by relative path.
 fn files(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let (mut found, mut left) = (BTreeMap::new(), vec![root.to_owned()]);
     while let Some(path) = left.pop() {

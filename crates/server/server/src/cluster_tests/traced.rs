@@ -12,7 +12,7 @@ use member_runtime::admission::calls::{Clients, Ends};
 
 use crate::http::grpc::Grpc;
 
-/// Makes a unary call, with these ends of its connection, to the end of its answer.
+/// Makes a unary call and reads its whole response.
 async fn call(grpc: &Grpc, path: &str, message: &impl Message, traceparent: Option<&str>) {
     let message = message.encode_to_vec();
     let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
@@ -67,7 +67,7 @@ async fn calls_are_traced_as_etcd_does() {
     assert_eq!(named("put").events, ["Send raft proposal", "Receive raft result"]);
     assert_eq!(named("txn").attributes["success_first_lease"], "-1");
     assert_eq!(named("lease_grant").attributes["ttl"], "60");
-    // A client's mistake is no fault of the server.
+    // A client error does not mark the span as failed.
     let range = named("etcdserverpb.KV/Range");
     assert_eq!(range.attributes["rpc.response.status_code"], "OUT_OF_RANGE");
     assert_eq!(range.error, "");

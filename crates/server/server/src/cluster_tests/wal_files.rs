@@ -1,4 +1,4 @@
-//! What a running member writes to its WAL, and what `--force-new-cluster` keeps of it.
+//! Tests of the WAL files of a running member, and of the entries that `--force-new-cluster` keeps.
 
 use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt};
 

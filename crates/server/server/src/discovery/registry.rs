@@ -1,5 +1,6 @@
-//! Discovery by another etcd: each member writes a key below the cluster's token, and waits until as
-//! many have come as the cluster is to have. Who came first, by create revision, is in.
+//! Discovery through another etcd cluster. Each member writes a key below the cluster's token, and
+//! waits until the expected number of members have registered. The first ones by create revision
+//! form the cluster.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -16,32 +17,25 @@ use client::{
 use config::{DiscoveryConfig, UrlsMap};
 use thiserror::Error;
 
-/// Where all clusters register.
 const PREFIX: &str = "/_etcd/registry";
-/// After this many failures the pauses do not grow any more.
+/// The backoff stops growing after this many failures.
 const GROWING_RETRIES: u32 = 8;
 
-/// Why a member found no cluster.
 #[derive(Debug, Error)]
 pub(crate) enum DiscoveryError {
-    /// Nobody said how large the cluster is.
     #[error("discovery: size key not found")]
     SizeNotFound,
-    /// What was said is no size.
     #[error("discovery: size key is bad")]
     BadSize,
-    /// As many others as there is room for came earlier.
+    /// The expected number of other members registered earlier.
     #[error("discovery: cluster is full")]
     Full,
-    /// A member registered what is no list of URLs.
     #[error("discovery: invalid peer URL")]
     InvalidUrl,
-    /// The registry cannot be used at all.
     #[error("{0}")]
     Client(String),
 }
 
-/// One registered member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Registered {
     key: String,
@@ -50,14 +44,14 @@ struct Registered {
     created: i64,
 }
 
-/// The members of one cluster that have registered so far, the first to come first.
+/// The members that have registered so far, ordered by create revision.
 #[derive(Debug, Default)]
 struct Cluster {
     members: Vec<Registered>,
 }
 
 impl Cluster {
-    /// Takes note of a key below the members' prefix; the reason when it is none of a member.
+    /// Adds a registration, or returns why it is invalid.
     fn add(&mut self, key: &str, urls: &str, created: i64) -> Result<(), &'static str> {
         if !urls.contains('=') {
             return Err("invalid peer info returned from discovery service");
@@ -70,7 +64,6 @@ impl Cluster {
         Ok(())
     }
 
-    /// Takes note of keys as they are found.
     fn add_all(&mut self, found: &[RawKeyValue]) {
         for kv in found.iter().filter_map(|kv| kv.decode().ok()) {
             let key = String::from_utf8_lossy(&kv.key).trim().to_owned();
@@ -84,13 +77,13 @@ impl Cluster {
         }
     }
 
-    /// Whether there is room for this member: it is among the first, or they are not complete.
-    fn has_room_for(&self, key: &str, size: usize) -> bool {
+    /// Returns whether this member is among the first `size`, or could still be.
+    fn has_place_for(&self, key: &str, size: usize) -> bool {
         let before = self.members.iter().take_while(|member| member.key != key).count();
         before < size
     }
 
-    /// The first `size` members, as `--initial-cluster` names them.
+    /// Returns the first `size` members in the format of `--initial-cluster`.
     fn initial_cluster(&self, size: usize) -> Result<String, DiscoveryError> {
         let first: Vec<&str> =
             self.members.iter().take(size).map(|member| member.urls.as_str()).collect();
@@ -113,8 +106,8 @@ fn join_path(parts: &[&str]) -> String {
     format!("/{}", path.join("/"))
 }
 
-/// Registers this member, `contents` being its name and URLs, and waits for the others. Returns what
-/// `--initial-cluster` would be. Failures of the registry are tried again without end.
+/// Registers this member with `contents`, which has its name and URLs, and waits for the others.
+/// Returns the value for `--initial-cluster`. Failed requests are retried indefinitely.
 pub(crate) async fn join(
     config: &DiscoveryConfig,
     id: MemberId,
@@ -130,15 +123,13 @@ pub(crate) async fn join(
     cluster.initial_cluster(size)
 }
 
-/// The keys of one cluster.
+/// A client for the registry keys of one cluster.
 struct Registry {
     client: Client,
     timeout: Duration,
-    /// Holds the size of the cluster.
     size_key: String,
-    /// All members are below.
+    /// The prefix of the members' keys.
     members: String,
-    /// This member's.
     own_key: String,
 }
 
@@ -157,22 +148,23 @@ impl Registry {
         })
     }
 
-    /// A client whose next call has the time of one request.
+    /// Returns a client whose calls have the request timeout.
     fn client(&self) -> Client {
         self.client.with_timeout(self.timeout)
     }
 
-    /// Size, members and revision of the registry; an error when there is no room for this member.
+    /// Returns the registered members, the cluster size and the registry's revision. Fails if the
+    /// cluster is full.
     async fn check(&self) -> Result<(Cluster, usize, i64), DiscoveryError> {
         let mut retries = Retries::default();
         loop {
-            let looked = async {
+            let fetched = async {
                 let size = self.client().range(client::kv::get(self.size_key.clone())).await?;
                 let members = self.client().range(prefix(&self.members)).await?;
                 Ok::<_, client::error::Error>((size, members))
             };
-            let (size, members) = match looked.await {
-                Ok(looked) => looked,
+            let (size, members) = match fetched.await {
+                Ok(fetched) => fetched,
                 Err(error) => {
                     retries.pause("cluster status check", &error).await;
                     continue;
@@ -182,7 +174,7 @@ impl Registry {
             let size = read_size(size.as_ref().map(|kv| &kv.value[..]))?;
             let mut cluster = Cluster::default();
             cluster.add_all(&members.kvs);
-            if !cluster.has_room_for(&self.own_key, size) {
+            if !cluster.has_place_for(&self.own_key, size) {
                 return Err(DiscoveryError::Full);
             }
             let revision = members.header.map_or(0, |header| header.revision);
@@ -254,14 +246,13 @@ fn read_size(value: Option<&[u8]>) -> Result<usize, DiscoveryError> {
     size.and_then(|size| usize::try_from(size).ok()).ok_or(DiscoveryError::BadSize)
 }
 
-/// Everything below a prefix.
 fn prefix(prefix: &str) -> RangeRequest {
     let mut end = prefix.as_bytes().to_vec();
     *end.last_mut().expect("the prefix of members has letters") += 1;
     RangeRequest { range_end: end.into(), ..client::kv::get(prefix.to_owned()) }
 }
 
-/// The pauses between failures.
+/// Exponential backoff.
 #[derive(Default)]
 struct Retries(u32);
 
@@ -275,7 +266,7 @@ impl Retries {
     }
 }
 
-/// TLS as the flags ask for it; certificates are asked for by naming any file.
+/// Returns a TLS connector if the flags name a certificate file or a server name, or require TLS.
 fn client_tls(config: &DiscoveryConfig) -> Result<Option<tls::Connector>, String> {
     let file = |path: &str| (!path.is_empty()).then(|| PathBuf::from(path));
     let (cert, key) = (file(&config.cert), file(&config.key));
@@ -328,7 +319,7 @@ mod tests {
     const A: &str = "/_etcd/registry/t/members/a";
 
     #[test]
-    fn who_comes_first_is_in() {
+    fn the_first_members_to_register_form_the_cluster() {
         let mut cluster = Cluster::default();
         cluster.add("/k/c", "c=http://c:1", 9).unwrap();
         cluster.add(A, "a=http://a:1,a=http://a:2", 5).unwrap();
@@ -341,10 +332,10 @@ mod tests {
         assert_eq!(cluster.add("/k/d", "http://d:1", 5), invalid);
         let two = cluster.initial_cluster(2).unwrap();
         assert_eq!(two, "a=http://a:1,a=http://a:2,b=http://b:1");
-        assert!(cluster.has_room_for("/k/b", 2));
-        assert!(!cluster.has_room_for("/k/c", 2));
-        assert!(!cluster.has_room_for("/k/new", 3));
-        assert!(cluster.has_room_for("/k/new", 4));
+        assert!(cluster.has_place_for("/k/b", 2));
+        assert!(!cluster.has_place_for("/k/c", 2));
+        assert!(!cluster.has_place_for("/k/new", 3));
+        assert!(cluster.has_place_for("/k/new", 4));
         cluster.add("/k/z", "z=nonsense", 1).unwrap();
         assert!(matches!(cluster.initial_cluster(1), Err(DiscoveryError::InvalidUrl)));
     }
@@ -373,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_etcds() {
+    fn keys_match_those_of_etcd() {
         assert_eq!(join_path(&[PREFIX, "t", "members", "a"]), A);
         assert_eq!(
             join_path(&[PREFIX, "/t/../u/", "_config/size"]),

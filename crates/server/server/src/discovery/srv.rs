@@ -1,5 +1,5 @@
-//! Discovery by DNS: the SRV records of a domain name the members; which of them is this one is
-//! told by its addresses.
+//! Discovery through DNS. The SRV records of a domain list the members, and this member recognizes
+//! its own record by its address.
 
 use std::{
     collections::HashMap,
@@ -10,17 +10,16 @@ use std::{
 use client::dns::{Resolver, SrvRecord};
 use config::Url;
 
-/// What the records say.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Found {
     /// `name=url` of each member.
     pub(crate) members: Vec<String>,
-    /// What went wrong with one scheme or the other; of no account if there are members.
+    /// The errors of each scheme's lookup. They do not matter if any members were found.
     pub(crate) errors: Vec<String>,
 }
 
-/// Looks up the members of `domain`, with TLS and without; `suffix` is of `--discovery-srv-name`,
-/// `name` and `advertised` are this member's.
+/// Looks up the members of `domain`, with and without TLS. `suffix` is `--discovery-srv-name`, and
+/// `name` and `advertised` describe this member.
 pub(crate) async fn members(
     resolver: &Resolver,
     domain: &str,
@@ -74,8 +73,9 @@ async fn members_of(
     name_members(scheme, service, name, &own, resolved).map_err(wrapped)
 }
 
-/// Names the members: this one by its name, all others by a count. A record that does not resolve,
-/// or is this member under another scheme, is left out; that is an error if nothing is left.
+/// Names the members: this one gets its own name, and the others get numbers. A record is skipped
+/// if it does not resolve, or if it is this member with another scheme. That is an error only if no
+/// record is left.
 fn name_members(
     scheme: &str,
     service: &str,
@@ -119,7 +119,7 @@ fn name_members(
     }
 }
 
-/// A host and a port as they stand in a URL.
+/// Formats a host and a port for a URL.
 fn host_port(host: &str, port: u16) -> String {
     match host.parse() {
         Ok(IpAddr::V6(address)) => format!("[{address}]:{port}"),
@@ -127,7 +127,7 @@ fn host_port(host: &str, port: u16) -> String {
     }
 }
 
-/// The address of `host:port`, by preference one of IPv4.
+/// Resolves `host:port`, preferring IPv4.
 async fn resolve(host: &str) -> io::Result<SocketAddr> {
     let (name, port) = host.rsplit_once(':').unwrap_or((host, ""));
     let port = port
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_record_gets_the_name_and_others_a_count() {
+    fn this_member_gets_its_name_and_others_get_numbers() {
         let records = vec![
             record("2.example.com", "10.0.0.2:2480"),
             record("1.example.com", "10.0.0.1:2380"),
@@ -187,7 +187,7 @@ mod tests {
                 record("2.example.com", "10.0.0.2:2380"),
             ]
         };
-        // The own one by another scheme, too: its count is not used by others.
+        // The member's own record has another scheme, so it is skipped and uses up no number.
         let members = name("https", "http://1.example.com:2380", records()).unwrap();
         assert_eq!(members, ["0=https://2.example.com:2380"]);
         let mut only_own = records();
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_version_6_stand_in_brackets() {
+    fn ipv6_addresses_are_bracketed() {
         assert_eq!(host_port("a.example.com", 1), "a.example.com:1");
         assert_eq!(host_port("::1", 1), "[::1]:1");
     }

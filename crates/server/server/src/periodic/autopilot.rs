@@ -1,5 +1,5 @@
-//! The leader's loop over its members: looks at them, tells what it sees, and takes the autopilot's
-//! steps. The rules are `member_core::lookout` and `member_core::autopilot`.
+//! The leader's task that samples the replication status of each member, logs changes, and executes
+//! the autopilot's steps. The rules are in `member_core::lookout` and `member_core::autopilot`.
 
 use std::{
     collections::BTreeMap,
@@ -20,19 +20,18 @@ use config::GoDuration;
 use member_runtime::handle::Handle;
 use tokio::task::JoinSet;
 
-/// The least time between two lines about one member, which may waver between two states.
-const TELL: Duration = Duration::from_millis(STABLE_MS);
+/// The minimum interval between log lines about one member, whose state may flap.
+const LOG_INTERVAL: Duration = Duration::from_millis(STABLE_MS);
 
-/// Runs for ever.
 pub(crate) async fn run(handle: Handle) {
     let began = Instant::now();
     let mut lookout = Lookout::new(handle.limits().election_timeout.as_millis() as u64);
-    let (mut pilot, mut told, mut under_way) =
-        (Autopilot::default(), Told::default(), JoinSet::new());
+    let (mut pilot, mut logged, mut running_step) =
+        (Autopilot::default(), Logged::default(), JoinSet::new());
     loop {
         if !handle.status().leads() {
             handle.oversight().note(|findings| findings.replication.clear());
-            told = Told::default();
+            logged = Logged::default();
             handle.progress().wait_leader(|leader| leader == handle.member()).await;
         }
         let Some(seen) = handle.inspect_raft().await else { return };
@@ -41,14 +40,14 @@ pub(crate) async fn run(handle: Handle) {
             let view = lookout.look(&seen.status, &seen.peers, &members, now_ms as u64);
             (view, handle.oversight().policy(&members))
         };
-        let replication = told.tell(&view, &policy);
+        let replication = logged.report(&view, &policy);
         handle.oversight().note(|findings| findings.replication = replication);
-        under_way.try_join_next();
-        if under_way.is_empty()
+        running_step.try_join_next();
+        if running_step.is_empty()
             && let Some(step) = pilot.step(&view, &policy)
-            && let Some(standing) = view.into_iter().find(|it| it.member.id == step.member())
+            && let Some(status) = view.into_iter().find(|it| it.member.id == step.member())
         {
-            under_way.spawn(take(handle.clone(), step, standing, seen.status));
+            running_step.spawn(take(handle.clone(), step, status, seen.status));
         }
         let is_alone = handle.shared().membership().members().nth(1).is_none();
         executor::next_tick(Duration::from_millis(if is_alone { 2 * LOOK_MS } else { LOOK_MS }))
@@ -56,8 +55,8 @@ pub(crate) async fn run(handle: Handle) {
     }
 }
 
-/// Takes a step that was decided on at `seen`.
-async fn take(handle: Handle, step: Step, standing: Standing, seen: raft_node::Status) {
+/// Executes a step. `seen` is the Raft state on which the decision was based.
+async fn take(handle: Handle, step: Step, status: Standing, seen: raft_node::Status) {
     let (action, done) = match step {
         Step::Promote(_) => ("promote", "promoted a learner"),
         Step::RemoveDead(_) => {
@@ -73,13 +72,13 @@ async fn take(handle: Handle, step: Step, standing: Standing, seen: raft_node::S
             }
             tracing::info!(
                 "member-id" = %step.member(),
-                "member-name" = standing.member.name,
-                "peer-urls" = %logging::strings(&standing.member.peer_urls),
-                "silent-for" = %duration(standing.silent_ms),
+                "member-name" = status.member.name,
+                "peer-urls" = %logging::strings(&status.member.peer_urls),
+                "silent-for" = %duration(status.silent_ms),
                 "autopilot {done}"
             );
         }
-        // Dropped: another change came first, and the next look decides anew.
+        // The proposal was dropped because another change came first. The next round decides again.
         Err(failure) if failure == Error::TooManyRequests.into() => {}
         Err(failure) => {
             let error = failure.message();
@@ -92,61 +91,64 @@ fn duration(ms: u64) -> GoDuration {
     Duration::from_millis(ms).into()
 }
 
-/// A member's state and the kind of its obstacle: a change of either is worth a line.
-type Gist = (State, Option<Discriminant<Obstacle>>);
+/// A member's state and the kind of its obstacle. A change of either is logged.
+type Summary = (State, Option<Discriminant<Obstacle>>);
 
-/// The last line of the log about each member, and its time.
+/// The summary that was last logged for each member, and when.
 #[derive(Default)]
-struct Told(BTreeMap<MemberId, (Gist, Instant)>);
+struct Logged(BTreeMap<MemberId, (Summary, Instant)>);
 
-impl Told {
-    /// Logs what has changed, and returns the view as clients get it.
-    fn tell(&mut self, view: &[Standing], policy: &Policy) -> Vec<Replication> {
-        self.0.retain(|id, _| view.iter().any(|standing| standing.member.id == *id));
-        let tell = |standing: &Standing| {
-            let member = &standing.member;
-            let obstacle = obstacle(view, standing, policy).filter(|_| member.is_learner);
-            let gist = (standing.state, obstacle.as_ref().map(discriminant));
-            // A voter that is in sync soon after the election is no news.
+impl Logged {
+    /// Logs the changes, and returns the replication status in its API form.
+    fn report(&mut self, view: &[Standing], policy: &Policy) -> Vec<Replication> {
+        self.0.retain(|id, _| view.iter().any(|status| status.member.id == *id));
+        let report = |status: &Standing| {
+            let member = &status.member;
+            let obstacle = obstacle(view, status, policy).filter(|_| member.is_learner);
+            let summary = (status.state, obstacle.as_ref().map(discriminant));
+            // A voter that is in sync soon after the election is not logged.
             let expected =
                 (State::InSync, member.is_learner.then(|| discriminant(&Obstacle::Unproven)));
             let last = self.0.entry(member.id).or_insert((expected, Instant::now()));
-            if last.0 != gist && last.1.elapsed() >= TELL && standing.state != State::Leader {
-                *last = (gist, Instant::now());
-                log(standing, obstacle);
+            if last.0 != summary
+                && last.1.elapsed() >= LOG_INTERVAL
+                && status.state != State::Leader
+            {
+                *last = (summary, Instant::now());
+                log(status, obstacle);
             }
             Replication {
                 id: member.id.0,
-                state: standing.state.into(),
-                match_index: standing.matched.0,
-                entries_behind: standing.entries_behind,
-                behind_ms: standing.behind_ms,
-                silent_ms: standing.silent_ms,
+                state: status.state.into(),
+                match_index: status.matched.0,
+                entries_behind: status.entries_behind,
+                behind_ms: status.behind_ms,
+                silent_ms: status.silent_ms,
                 obstacle: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
             }
         };
-        view.iter().map(tell).collect()
+        view.iter().map(report).collect()
     }
 }
 
-fn log(standing: &Standing, obstacle: Option<Obstacle>) {
+fn log(status: &Standing, obstacle: Option<Obstacle>) {
     let promotable = obstacle.map_or("yes".to_owned(), |why| format!("no, because {why}"));
     macro_rules! line {
         ($level:ident, $message:literal) => {
             tracing::$level!(
-                "member-id" = %standing.member.id,
-                "member-name" = standing.member.name,
-                state = standing.state.as_str_name().to_lowercase(),
-                "match-index" = standing.matched.0,
-                "entries-behind" = standing.entries_behind,
-                behind = %duration(standing.behind_ms),
-                "silent-for" = %duration(standing.silent_ms),
-                "can-be-promoted" = standing.member.is_learner.then_some(promotable.as_str()),
+                "member-id" = %status.member.id,
+                "member-name" = status.member.name,
+                state = status.state.as_str_name().to_lowercase(),
+                "match-index" = status.matched.0,
+                "entries-behind" = status.entries_behind,
+                behind = %duration(status.behind_ms),
+                "silent-for" = %duration(status.silent_ms),
+                "can-be-promoted" = status.member.is_learner.then_some(promotable.as_str()),
                 $message
             )
         };
     }
-    match standing.state {
+    match status.state {
         State::InSync => line!(info, "member is in sync with the leader"),
         _ => line!(warn, "member is not in sync with the leader"),
     }

@@ -1,5 +1,5 @@
-//! The loop over the certificates in use: notes their ends, warns of those that are near, and renews
-//! the ones of `--auto-tls`.
+//! The task that publishes the expiry times of the certificates in use, warns before they expire,
+//! and renews those of `--auto-tls`.
 
 use std::{
     collections::BTreeMap,
@@ -12,21 +12,20 @@ use tls::expiry::{Expiry, Kind, Urgency};
 
 use crate::tls_setup::Security;
 
-/// Time between two looks: an operator who has replaced a file sees the result at once.
-const LOOK: Duration = Duration::from_secs(5);
-/// Time between two attempts to renew, each of which may log a failure.
+/// The interval is short so that an operator who has replaced a file soon sees the result.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause after a failed renewal, each of which logs an error.
 const RENEW: Duration = Duration::from_secs(60 * 60);
-/// Time after which a warning is repeated, so that it outlasts the rotation of logs.
+/// The interval at which a warning is repeated, so that it survives log rotation.
 const REMIND: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Runs for ever.
 pub(crate) async fn watch(handle: Handle, security: Security) {
     let mut warned: BTreeMap<(Expiry, Urgency), Instant> = BTreeMap::new();
     let mut failed: Option<Instant> = None;
     loop {
         let (all, now) = (security.expiries().await, (unix_ms() / 1000).cast_signed());
-        let told = all.iter().map(|expiry| to_proto(expiry, now)).collect();
-        handle.oversight().note(|findings| findings.certificates = told);
+        let certificates = all.iter().map(|expiry| to_proto(expiry, now)).collect();
+        handle.oversight().note(|findings| findings.certificates = certificates);
         warned.retain(|_, at| at.elapsed() < REMIND);
         for expiry in all.into_iter().filter(|expiry| expiry.urgency(now) != Urgency::Fine) {
             let renewal = security.renewal(&expiry.file);
@@ -43,7 +42,7 @@ pub(crate) async fn watch(handle: Handle, security: Security) {
                 }
             }
         }
-        executor::next_tick(LOOK).await;
+        executor::next_tick(CHECK_INTERVAL).await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! The loops that watch over a running member and its cluster, each until the member stops.
+//! The periodic tasks of a running member. Each runs until the member stops.
 
 mod autopilot;
 mod certificates;
@@ -17,26 +17,25 @@ use member_runtime::{disk::space::defrag, handle::Handle, status::leadership};
 use self::{cluster_version::monitor, compactor::Compactor};
 use crate::{bootstrap::contradictions, tls_setup::Security};
 
-/// How often, and whether, each loop looks.
+/// The intervals of the periodic tasks.
 #[derive(Clone, Debug)]
 pub(crate) struct MonitorSettings {
-    /// How often the versions of cluster and storage are looked at.
+    /// The interval at which the cluster version and the storage version are checked.
     pub(crate) version_check: Duration,
-    /// `--downgrade-check-time`; zero for never.
+    /// `--downgrade-check-time`; zero disables the check.
     pub(crate) downgrade_check: Duration,
-    /// `--corrupt-check-time`; zero for never.
+    /// `--corrupt-check-time`; zero disables the check.
     pub(crate) corrupt_check: Duration,
-    /// `--compact-hash-check-time`, with gate CompactHashCheck.
+    /// `--compact-hash-check-time`, if the gate CompactHashCheck is enabled.
     pub(crate) compaction_check: Option<Duration>,
-    /// `--auto-defrag-percent` and the like.
     pub(crate) defrag: defrag::Automatic,
-    /// `--scrub-interval`; zero for never.
+    /// `--scrub-interval`; zero disables the scrub.
     pub(crate) scrub: Duration,
     /// `--auto-compaction-retention` and `--auto-compaction-mode`.
     pub(crate) retention: config::Retention,
 }
 
-/// Ends a loop when the member stops.
+/// Cancels a task when the member stops.
 async fn until_stop(handle: Handle, endless: impl Future<Output = ()>) {
     tokio::select! {
         () = endless => {}
@@ -44,7 +43,6 @@ async fn until_stop(handle: Handle, endless: impl Future<Output = ()>) {
     }
 }
 
-/// Starts them.
 pub(crate) fn spawn(
     handle: &Handle,
     settings: &MonitorSettings,

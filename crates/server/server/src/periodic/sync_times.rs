@@ -1,22 +1,20 @@
-//! The loop that keeps the mean time of the log's recent syncs, for `etcdctl doctor`. It reads the
-//! histogram that the log fills anyway.
+//! The task that computes the mean duration of recent WAL syncs for `etcdctl doctor`, from the
+//! existing histogram.
 
 use std::{collections::VecDeque, time::Duration};
 
 use member_runtime::handle::Handle;
 
-/// Time between two readings.
-const READ: Duration = Duration::from_secs(5);
-/// Readings that are kept: a minute of them.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The number of readings that are kept, which covers one minute.
 const READINGS: usize = 12;
-/// Fewer syncs than this say nothing about a disk.
+/// With fewer syncs than this, the mean is not meaningful.
 const SYNCS_MIN: u64 = 10;
 
-/// Runs for ever.
 pub(crate) async fn watch(handle: Handle) {
     let mut readings = VecDeque::from([handle.observers().metrics().log_syncs(); READINGS]);
     loop {
-        tokio::time::sleep(READ).await;
+        tokio::time::sleep(INTERVAL).await;
         let now = handle.observers().metrics().log_syncs();
         let then = readings.pop_front().unwrap_or(now);
         readings.push_back(now);

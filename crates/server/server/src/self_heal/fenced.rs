@@ -43,7 +43,7 @@ pub(super) fn twins(loser: u64, winner: u64) -> String {
     )
 }
 
-/// Says what has happened to a fenced member's cluster.
+/// Describes what has happened to a fenced member's cluster.
 pub(super) fn cause(own: &Standing, mark: &Superseded) -> String {
     let removed = mark.recoveries.iter().map(|recovery| recovery.from).collect();
     let winner = Standing {
@@ -61,7 +61,7 @@ pub(super) fn cause(own: &Standing, mark: &Superseded) -> String {
     }
 }
 
-/// Says why a fenced member does not start, and gives the commands that resolve it.
+/// Explains why a fenced member does not start, and gives the commands that resolve it.
 pub(super) fn refusal(dir: &DataDir, own: &Standing, mark: &Superseded, loss: Loss) -> String {
     let endpoints = match &mark.client_urls[..] {
         [] => String::new(),

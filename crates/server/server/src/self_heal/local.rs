@@ -1,4 +1,4 @@
-//! What a member knows about itself and its peers without asking them.
+//! The information about a member and its peers that is available locally.
 
 use datadir::{DataDir, Note};
 use membership::InitialCluster;

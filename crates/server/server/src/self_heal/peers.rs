@@ -116,7 +116,8 @@ pub(super) async fn fence(client: &PeerClient, url: &str, own: &Standing) {
 /// The result of a request that only a leader can decide.
 pub(super) enum Decision {
     Leader(Answer),
-    /// No leader has responded. `is_removed` says whether another member knows that this one was removed.
+    /// No leader has responded. `is_removed` is set if another member knows that this one was
+    /// removed.
     NoLeader {
         is_removed: bool,
     },

@@ -4,7 +4,8 @@ use std::{os::unix::process::CommandExt, process::Command};
 
 use member_runtime::common::fatal;
 
-/// The environment variable by which [`restart`] tells the new program that no operator started it.
+/// The environment variable that marks a program as started by [`restart`] rather than by an
+/// operator.
 const RESTARTED: &str = "OXETCD_RESTARTED";
 
 /// Whether this program was started by [`restart`].
@@ -15,19 +16,21 @@ pub(crate) fn has_restarted() -> bool {
     }
 }
 
-/// Executes the program again in this process. For the data that is a crash, which loses nothing; a
-/// graceful stop would tell systemd that the service is exiting.
+/// Executes the program again in this process. This is equivalent to a crash, which loses no data.
+/// A graceful stop would report to systemd that the service is exiting.
 pub(super) fn restart(why: &str) -> ! {
     tracing::warn!("restarting {why}");
     member_runtime::common::restart_if_embedded();
     logging::written();
     member_runtime::telemetry::profile::stop_before_exec();
     crate::systemd::feed_watchdog();
-    // LMDB leaves its file open across `exec`, which would keep its space after it is deleted. Kernels
-    // before 5.11 refuse the call, and do keep it.
-    // SAFETY: the call takes plain numbers, and closes nothing before the program is replaced.
+    // LMDB leaves its file open across `exec`, which would keep its space in use after it is
+    // deleted. Kernels before 5.11 reject this call, and the space then stays in use.
+    // SAFETY: with `CLOSE_RANGE_CLOEXEC` the call only sets a flag, so no descriptor that other
+    // code owns is closed before `exec`.
     unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, libc::CLOSE_RANGE_CLOEXEC) };
-    // The link also leads to a program that an upgrade has deleted, but would name the process "exe".
+    // `/proc/self/exe` also works after an upgrade has deleted the program, but it would name the
+    // process "exe".
     let program = std::env::current_exe().ok().filter(|program| program.exists());
     let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
     let mut args = std::env::args_os();

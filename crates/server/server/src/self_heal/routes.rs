@@ -133,10 +133,12 @@ async fn respond_with_report(
     Ok(json(StatusCode::OK, &Standing { state, ..report(ports, local).await? }))
 }
 
-/// Marks the data dir if the sender's cluster has replaced this member's. The monitor then stops the member.
+/// Marks the data directory if the sender's cluster has replaced this member's. The monitor then
+/// stops the member.
 ///
-/// Without the certificate of a member of that cluster, the request is only a hint: the member asks those of the named peer URLs that
-/// it already knows, and uses nothing but their responses.
+/// Without the certificate of a member of that cluster, the request is only a hint. This member
+/// then queries those of the named peer URLs that it already knows, and trusts only their
+/// responses.
 async fn accept_fence(
     ports: &Routes,
     local: &Local,
@@ -180,7 +182,8 @@ async fn replace(
     if let Err(why) = membership::urls::parse(request.urls.iter().map(String::as_str)) {
         return Ok(go_error(StatusCode::BAD_REQUEST, &why));
     }
-    // A member that is being replaced is not in the membership all the time, so it speaks for its own URLs.
+    // A member that is being replaced is temporarily not in the membership, so it is checked
+    // against the URLs in its request.
     if !sender.may_be_at(&request.urls) && !sender.is_at(&ports.member_urls()) {
         return Ok(peer_trust::refusal());
     }
@@ -200,7 +203,7 @@ async fn replace(
     }
 }
 
-/// Takes one step, as the leader.
+/// Takes the next step of healing or rejoining, as the leader.
 async fn lead(
     ports: &Routes,
     local: &Local,

@@ -43,8 +43,9 @@ struct Starter<'a> {
     standby: Standby,
 }
 
-/// Does what must be done to the data dir before it is opened, and responds on the peer `listeners` in the
-/// meantime. Returns whether the member starts with corrupt rows, because it cannot heal yet.
+/// Performs any repair that must precede opening the data directory, and responds on the peer
+/// `listeners` meanwhile. Returns whether the member starts with corrupt rows, because it cannot
+/// heal yet.
 pub(crate) async fn prepare(
     settings: &Settings,
     client: &PeerClient,
@@ -86,14 +87,14 @@ fn outline(settings: &Settings, dir: &DataDir) -> Standing {
 impl Starter<'_> {
     async fn step(&self) -> Result<Next> {
         let Local { dir, heals, .. } = &self.local;
-        if dir.is_in_repair() && self.obey().await? {
+        if dir.is_in_repair() && self.run_requested_recovery().await? {
             return Ok(START);
         }
         let is_fenced = dir.path_of::<Superseded>().exists();
         if !is_fenced && !heals {
             return Ok(START);
         }
-        // A data dir that cannot be read is reported by the start, in etcd's words.
+        // The regular start reports an unreadable data directory with etcd's error.
         match Wal::exists(&*self.settings.fs, dir.wal()) {
             Ok(false) if !is_fenced && empty::is_empty(dir) => return self.start_empty().await,
             Ok(false) | Err(_) if !is_fenced => return Ok(START),
@@ -127,7 +128,8 @@ impl Starter<'_> {
         }
     }
 
-    /// Has a corrupt member replaced. One that can still serve does so if it cannot heal now.
+    /// Asks the leader to replace a corrupt member. If that is not possible now, a member that can
+    /// still serve starts anyway.
     async fn heal(&self, own: &Standing, version: Version) -> Result<Next> {
         let Some(fault @ (Fault::Rows(_) | Fault::Files(_))) = &own.fault else { return Ok(START) };
         tracing::warn!(damage = %fault, "the member's data is corrupt; asking the leader to replace the member");
@@ -177,7 +179,8 @@ impl Starter<'_> {
         }
     }
 
-    /// Has a fenced member rejoin, or returns the reason why it does not start.
+    /// Rejoins a fenced member to the recovered cluster, or fails with the reason why it cannot
+    /// start.
     async fn rejoin(
         &self,
         own: &Standing,

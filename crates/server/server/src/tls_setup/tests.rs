@@ -17,7 +17,7 @@ fn refusal(args: &[&str]) -> String {
 }
 
 #[test]
-fn refusals_are_etcds() {
+fn invalid_flags_give_the_errors_of_etcd() {
     const CLIENT: &str = "--listen-client-urls=https://127.0.0.1:1";
     const ADVERTISE: &str = "--advertise-client-urls=https://127.0.0.1:1";
     let cases: [(&[&str], &str); 9] = [
@@ -69,9 +69,9 @@ fn refusals_are_etcds() {
 }
 
 #[test]
-fn certificates_are_made_where_asked_for() {
-    let folder = tempfile::TempDir::new().unwrap();
-    let data_dir = format!("--data-dir={}", folder.path().display());
+fn auto_tls_generates_certificates() {
+    let dir = tempfile::TempDir::new().unwrap();
+    let data_dir = format!("--data-dir={}", dir.path().display());
     let args = [
         &data_dir,
         "--auto-tls",
@@ -85,7 +85,7 @@ fn certificates_are_made_where_asked_for() {
     let config = config(&args);
     let security = Security::open(&config).unwrap();
     for side in ["client", "peer"] {
-        assert!(folder.path().join("fixtures").join(side).join("cert.pem").exists());
+        assert!(dir.path().join("fixtures").join(side).join("cert.pem").exists());
     }
     let urls = config.listen_client_urls();
     let is_tls: Vec<bool> = urls.iter().map(|url| security.client_acceptor(url).is_tls()).collect();

@@ -1,4 +1,5 @@
-//! Users and roles of the v2 API: their own rules, kept as JSON under `/2` of the v2 store.
+//! Authentication in the v2 API. It has its own users and roles, which are stored as JSON under
+//! `/2` in the v2 store.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -15,17 +16,17 @@ use super::{
 };
 use member_runtime::operations::v2::V2Failure;
 
-/// The role that may do everything.
+/// The role with all permissions.
 pub(super) const ROOT: &str = "root";
-/// The role of those who do not say who they are.
+/// The role of requests without credentials.
 pub(super) const GUEST: &str = "guest";
 
-/// Why users and roles stay as they are.
+/// An error in a request about users or roles.
 #[derive(Debug)]
 pub(super) enum AuthFailure {
-    /// By the rules.
+    /// The request is invalid or not allowed.
     Refused(StatusCode, String),
-    /// The store did not do it.
+    /// The v2 store or the member failed.
     Store(V2Failure),
 }
 
@@ -34,7 +35,6 @@ impl AuthFailure {
         AuthFailure::Refused(status, format!("auth: {text}"))
     }
 
-    /// As an answer.
     pub(super) fn response(&self) -> Response<Body> {
         match self {
             AuthFailure::Refused(status, text) => message(*status, text),
@@ -53,13 +53,12 @@ impl From<V2Failure> for AuthFailure {
     }
 }
 
-/// The result of reading or writing users and roles.
 pub(super) type Result<T> = std::result::Result<T, AuthFailure>;
 
-/// JSON as Go's encoder writes it.
+/// Encodes JSON with the HTML escapes of Go's encoder.
 pub(super) fn go_json(value: &impl Serialize) -> String {
     let json = serde_json::to_string(value).expect("names are strings");
-    // None of these is part of JSON but within strings.
+    // These characters can occur only inside JSON strings.
     json.replace('<', "\\u003c")
         .replace('>', "\\u003e")
         .replace('&', "\\u0026")
@@ -67,13 +66,12 @@ pub(super) fn go_json(value: &impl Serialize) -> String {
         .replace('\u{2029}', "\\u2029")
 }
 
-/// The first value of a text, as Go's decoder reads it; `None` when it is not of this form.
+/// Decodes the first JSON value and ignores the rest, as Go's decoder does.
 pub(super) fn first_value<T: DeserializeOwned>(text: &[u8]) -> Option<T> {
     serde_json::Deserializer::from_slice(text).into_iter::<T>().next()?.ok()
 }
 
 impl V2 {
-    /// Whether users and roles count.
     pub(super) fn auth_enabled(&self) -> bool {
         let Ok(event) = self.ports.keys.get("/2/enabled", false) else { return false };
         event.node.value.as_deref() == Some("true")
@@ -101,7 +99,7 @@ impl V2 {
         })
     }
 
-    /// The names of all users or roles, sorted.
+    /// Returns the sorted names of the users or roles in the directory `of`.
     pub(super) fn names(&self, of: &str) -> Result<Vec<String>> {
         match self.ports.keys.get(of, false) {
             Err(failure) if failure.code() == Some(Code::KeyNotFound) => Ok(Vec::new()),
@@ -131,7 +129,7 @@ impl V2 {
         self.ports.keys.propose(request).await.map(drop)
     }
 
-    /// Makes the directories of users and roles, once.
+    /// Creates the directories of users and roles on first use.
     async fn ensure_directories(&self) -> Result<()> {
         if self.ensured.load(Relaxed) {
             return Ok(());
@@ -150,7 +148,7 @@ impl V2 {
         Ok(())
     }
 
-    /// Writes a resource: one that is there with `prev_exist`, else one that is not.
+    /// Updates a resource if `prev_exist` is set, and otherwise creates it.
     pub(super) async fn set_resource(
         &self,
         name: &str,
@@ -162,7 +160,6 @@ impl V2 {
         Ok(())
     }
 
-    /// Removes a resource.
     pub(super) async fn delete_resource(&self, name: &str) -> Result<()> {
         self.ensure_directories().await?;
         let request = V2Request {
@@ -175,7 +172,7 @@ impl V2 {
         Ok(())
     }
 
-    /// The user that a request comes from, if it proves it.
+    /// Returns the user of a request, if its password is correct.
     async fn user_of(&self, requester: &Requester) -> Option<User> {
         let Some((name, password)) = &requester.basic else {
             tracing::warn!("malformed basic auth encoding");
@@ -197,7 +194,7 @@ impl V2 {
         self.user(name, false).await.ok()
     }
 
-    /// Whether a request may do everything.
+    /// Returns whether a request has root permissions.
     pub(super) async fn is_root(&self, requester: &Requester) -> bool {
         if !self.auth_enabled() {
             return true;
@@ -210,7 +207,7 @@ impl V2 {
         user.is_some_and(|user| user.roles.iter().flatten().any(|role| role == ROOT))
     }
 
-    /// Whether a request may read or write a key.
+    /// Returns whether a request may read or write a key.
     pub(super) async fn may_use_key(
         &self,
         requester: &Requester,
@@ -270,13 +267,12 @@ impl V2 {
     }
 }
 
-/// The answer to a client without the right.
+/// Returns the response to a request that lacks permission.
 pub(super) fn denied() -> Response<Body> {
     message(StatusCode::UNAUTHORIZED, "Insufficient credentials")
 }
 
-/// Answers a request about users or roles by `work`, if its method is among those `allowed` and it may do
-/// everything.
+/// Runs `work` if the request's method is in `allowed` and the request has root permissions.
 pub(super) async fn as_root<F>(
     v2: &V2,
     request: Request<Incoming>,
@@ -297,7 +293,7 @@ where
     with_cluster_id(&v2.ports, response.unwrap_or_else(|failure| failure.response()))
 }
 
-/// A user or a role, or all of them, as an answer.
+/// Returns a JSON response with a trailing newline.
 pub(super) fn shown(status: StatusCode, value: &impl Serialize) -> Response<Body> {
     json(status, go_json(value) + "\n")
 }
@@ -307,7 +303,7 @@ struct Enabled {
     enabled: bool,
 }
 
-/// `/v2/auth/enable`.
+/// Serves `/v2/auth/enable`.
 pub(super) async fn serve(v2: &V2, request: Request<Incoming>) -> Response<Body> {
     let method = request.method().clone();
     if !matches!(method, Method::GET | Method::PUT | Method::DELETE) {

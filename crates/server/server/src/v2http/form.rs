@@ -1,4 +1,4 @@
-//! Paths, queries and forms as Go's `net/http` reads them.
+//! Parses queries and forms as Go's `net/http` does.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ use member_runtime::admission::{
     limits::V2_BODY_BYTES_MAX,
 };
 
-/// The parameters of a request, those of the body before those of the query.
+/// The parameters of a request. Values from the body come before those from the query.
 #[derive(Debug, Default)]
 pub struct Form(HashMap<Vec<u8>, Vec<Vec<u8>>>);
 
@@ -44,19 +44,18 @@ impl Form {
         }
     }
 
-    /// Reads a query, without the pairs that are none.
+    /// Parses a query, and skips malformed pairs.
     pub fn of_query(query: &str) -> Form {
         let mut form = Form::default();
-        let _passed_over = form.add(query.as_bytes());
+        let _skipped = form.add(query.as_bytes());
         form
     }
 
-    /// Every value of a parameter.
     pub fn all(&self, key: &str) -> &[Vec<u8>] {
         self.0.get(key.as_bytes()).map_or(&[], Vec::as_slice)
     }
 
-    /// Adds what it can, and returns the first error.
+    /// Adds the valid pairs, and returns the first error.
     fn add(&mut self, text: &[u8]) -> Result<(), String> {
         let mut failed = Ok(());
         for pair in text.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty()) {
@@ -74,17 +73,17 @@ impl Form {
         failed
     }
 
-    /// The first value of a parameter.
+    /// Returns the first value of a parameter.
     pub fn get(&self, key: &str) -> Option<&[u8]> {
         self.0.get(key.as_bytes()).map(|values| &values[0][..])
     }
 
-    /// The first value, or nothing.
+    /// Returns the first value, or an empty one if the parameter is absent.
     pub(super) fn value(&self, key: &str) -> &[u8] {
         self.get(key).unwrap_or_default()
     }
 
-    /// A number; 0 when it is not given.
+    /// Parses a number. An absent parameter is 0.
     pub(super) fn number(&self, key: &str) -> Option<u64> {
         let Some(value) = self.get(key) else { return Some(0) };
         if value.is_empty() || !value.iter().all(u8::is_ascii_digit) {
@@ -93,15 +92,16 @@ impl Form {
         std::str::from_utf8(value).ok()?.parse().ok()
     }
 
-    /// Reads a value as Go's `ParseBool` does; false when it is not given.
+    /// Parses a value as Go's `ParseBool` does. An absent parameter is false.
     pub(super) fn bool(&self, key: &str) -> Option<bool> {
         let Some(value) = self.get(key) else { return Some(false) };
         number::truth(std::str::from_utf8(value).ok()?)
     }
 }
 
-/// Reads the whole body of the current call, which holds its memory from then on. The error is Go's text
-/// for a body that is too large, or the connection's. If the memory budget refuses it, the call has ended.
+/// Reads the whole body, and charges its memory to the current call. The error is Go's text for an
+/// oversized body, or the connection's error. If the memory budget refuses the body, the call is
+/// marked as failed.
 pub(super) async fn read_body<B>(body: B) -> Result<Bytes, String>
 where
     B: Body<Data = Bytes>,
@@ -148,7 +148,7 @@ mod tests {
     const URL_ENCODED: &str = "application/x-www-form-urlencoded; charset=utf-8";
 
     #[tokio::test]
-    async fn the_body_counts_before_the_query() {
+    async fn the_body_takes_precedence_over_the_query() {
         let read = form("PUT", "a=1&b=%41+x&flag", URL_ENCODED, "a=2&n=7").await.unwrap();
         assert_eq!((read.value("a"), read.value("b")), (&b"2"[..], &b"A x"[..]));
         assert_eq!((read.get("flag"), read.get("none")), (Some(&b""[..]), None));

@@ -1,4 +1,4 @@
-//! `/v2/keys`: requests checked in etcd's order, then carried out.
+//! Serves `/v2/keys`. Requests are validated in the same order as in etcd.
 
 use std::sync::Arc;
 
@@ -15,12 +15,11 @@ use member_runtime::{
     admission::limits::V2_PATH_PARTS_MAX, common::clock, operations::v2::V2Failure,
 };
 
-/// Where keys are in the store.
+/// The directory of the v2 store that holds the clients' keys.
 pub(super) const NAMESPACE: &str = "/1";
 
 const METHODS: &str = "HEAD,GET,PUT,POST,DELETE";
 
-/// A request of the keys API.
 #[derive(Debug)]
 struct KeyRequest {
     request: V2Request,
@@ -31,7 +30,7 @@ struct KeyRequest {
     no_value_on_success: bool,
 }
 
-/// Answers a request whose decoded path below `/v2/keys` is `below`.
+/// Serves a request whose decoded path after `/v2/keys` is `below`.
 pub(super) async fn serve(v2: &V2, request: Request<Incoming>, below: Vec<u8>) -> Response<Body> {
     let method = request.method().clone();
     if !matches!(method, Method::HEAD | Method::GET | Method::PUT | Method::POST | Method::DELETE) {
@@ -44,7 +43,7 @@ pub(super) async fn serve(v2: &V2, request: Request<Incoming>, below: Vec<u8>) -
     };
     let mut response = match parsed {
         Err(error) => failure(&V2Failure::Store(error)),
-        Ok(parsed) => carry_out(v2, parsed, &requester, &method, &below).await,
+        Ok(parsed) => execute(v2, parsed, &requester, &method, &below).await,
     };
     response.headers_mut().insert("x-etcd-cluster-id", super::cluster_id(&v2.ports));
     response
@@ -102,7 +101,7 @@ fn parse(method: &Method, below: &[u8], form: &Form, now: i64) -> Result<KeyRequ
             return Err(error(Code::RefreshTtlRequired, "No TTL value set"));
         }
     }
-    // As Go's durations do, times that no clock reaches wrap around.
+    // A huge TTL wraps around, as Go's durations do.
     let expires = |ttl: u64| now.wrapping_add((ttl as i64).wrapping_mul(text::SECOND_NS));
     let quorum_get = quorum && method == Method::GET;
     let method = if quorum_get { "QGET" } else { method.as_str() };
@@ -128,7 +127,7 @@ fn parse(method: &Method, below: &[u8], form: &Form, now: i64) -> Result<KeyRequ
     Ok(KeyRequest { request, path, wait, stream, since, no_value_on_success })
 }
 
-async fn carry_out(
+async fn execute(
     v2: &V2,
     parsed: KeyRequest,
     requester: &Requester,
@@ -155,12 +154,12 @@ async fn carry_out(
         false => v2.ports.keys.propose(request).await,
     };
     match done {
-        Ok(event) => answer(v2, &event, no_value_on_success),
+        Ok(event) => event_response(v2, &event, no_value_on_success),
         Err(error) => failure(&error),
     }
 }
 
-fn answer(v2: &V2, event: &Arc<Event>, no_value_on_success: bool) -> Response<Body> {
+fn event_response(v2: &V2, event: &Arc<Event>, no_value_on_success: bool) -> Response<Body> {
     let hides = matches!(
         event.action,
         Action::Set | Action::CompareAndSwap | Action::Create | Action::Update
@@ -173,7 +172,7 @@ fn answer(v2: &V2, event: &Arc<Event>, no_value_on_success: bool) -> Response<Bo
     response
 }
 
-/// The answer to a request that failed.
+/// Returns the response for a failed request.
 pub(super) fn failure(failure: &V2Failure) -> Response<Body> {
     let raft;
     let error = match failure {
@@ -194,7 +193,7 @@ pub(super) fn failure(failure: &V2Failure) -> Response<Body> {
     response
 }
 
-/// The rest of a path after `/v2/keys`.
+/// Returns the rest of a path after `/v2/keys`.
 pub(super) fn below(path: &[u8]) -> Option<Vec<u8>> {
     let below = path.strip_prefix(KEYS.as_bytes())?;
     (below.is_empty() || below.starts_with(b"/")).then(|| below.to_vec())

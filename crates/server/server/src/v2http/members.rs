@@ -1,4 +1,4 @@
-//! `/v2/members` and `/v2/machines`.
+//! Serves `/v2/members` and `/v2/machines`.
 
 use api::{error::Error, ids::MemberId};
 use http::{Method, Request, Response, StatusCode, header};
@@ -51,7 +51,7 @@ struct Wanted {
     peer_urls: Option<Vec<String>>,
 }
 
-/// The client URLs of all members.
+/// Lists the client URLs of all members.
 pub(super) fn machines(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return method_not_allowed("GET,HEAD");
@@ -63,7 +63,7 @@ pub(super) fn machines(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     reply(StatusCode::OK, "text/plain; charset=utf-8", urls.join(", "))
 }
 
-/// The members; `below` is what comes after them in the path.
+/// Serves `/v2/members`. `below` is the rest of the path.
 pub(super) async fn serve(v2: &V2, request: Request<Incoming>, below: &str) -> Response<Body> {
     let method = request.method().clone();
     if !matches!(method, Method::GET | Method::POST | Method::DELETE | Method::PUT) {
@@ -82,8 +82,8 @@ pub(super) async fn serve(v2: &V2, request: Request<Incoming>, below: &str) -> R
     with_cluster_id(&v2.ports, done.unwrap_or_else(|refused| refused))
 }
 
-/// An answer, or one that says what is wrong.
-type Answer = Result<Response<Body>, Response<Body>>;
+/// A response, or an error response.
+type Outcome = Result<Response<Body>, Response<Body>>;
 
 fn get(v2: &V2, below: &str) -> Response<Body> {
     let membership = v2.ports.status.shared().membership();
@@ -100,7 +100,7 @@ fn get(v2: &V2, below: &str) -> Response<Body> {
     }
 }
 
-async fn add(v2: &V2, request: Request<Incoming>) -> Answer {
+async fn add(v2: &V2, request: Request<Incoming>) -> Outcome {
     let peer_urls = wanted_urls(request).await?;
     let new = members::new_member(&peer_urls, false).map_err(|failure| other(&failure))?;
     permit(v2).await?;
@@ -113,7 +113,7 @@ async fn add(v2: &V2, request: Request<Incoming>) -> Answer {
     }
 }
 
-async fn remove(v2: &V2, below: &str) -> Answer {
+async fn remove(v2: &V2, below: &str) -> Outcome {
     let id = member_id(below)?;
     permit(v2).await?;
     if v2.ports.status.shared().membership().is_removed(id) {
@@ -127,7 +127,7 @@ async fn remove(v2: &V2, below: &str) -> Answer {
     }
 }
 
-async fn update(v2: &V2, request: Request<Incoming>, below: &str) -> Answer {
+async fn update(v2: &V2, request: Request<Incoming>, below: &str) -> Outcome {
     let id = member_id(below)?;
     let peer_urls = wanted_urls(request).await?;
     permit(v2).await?;
@@ -138,8 +138,8 @@ async fn update(v2: &V2, request: Request<Incoming>, below: &str) -> Answer {
     }
 }
 
-/// With authentication of today's API on, members are changed through that API only: users of this one
-/// are others.
+/// While v3 authentication is enabled, members can be changed only through the v3 API, because v2
+/// has separate users.
 async fn permit(v2: &V2) -> Result<(), Response<Body>> {
     let admitted = v2.ports.auth.require_admin(&Caller::default()).await;
     admitted.map_err(|failure| other(&failure))
@@ -177,7 +177,7 @@ fn member_id(below: &str) -> Result<MemberId, Response<Body>> {
     id.map(MemberId).ok_or_else(|| no_such_member(&below))
 }
 
-/// The URLs in the body of a request.
+/// Reads the peer URLs from a request's body.
 async fn wanted_urls(request: Request<Incoming>) -> Result<Vec<String>, Response<Body>> {
     let kind = request.headers().get(header::CONTENT_TYPE);
     let mut kind = kind.map(|kind| v2store::text::from_bytes(kind.as_bytes())).unwrap_or_default();

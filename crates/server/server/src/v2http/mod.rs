@@ -57,25 +57,23 @@ const KEYS: &str = "/v2/keys";
 #[derive(Clone)]
 pub struct V2 {
     ports: Arc<Ports>,
-    /// `--client-cert-auth`: certificates say who asks.
+    /// `--client-cert-auth`: a certificate's common name identifies a user.
     cert_auth: bool,
-    /// The directories of users and roles are there.
+    /// Whether the directories of users and roles are known to exist.
     ensured: Arc<AtomicBool>,
 }
 
 impl V2 {
-    /// Serves the v2 API of a member.
     pub fn new(ports: Ports, cert_auth: bool) -> V2 {
         V2 { ports: Arc::new(ports), cert_auth, ensured: Arc::default() }
     }
 }
 
-/// An answer in JSON.
 fn json(status: StatusCode, body: String) -> Response<Body> {
     reply(status, "application/json", body)
 }
 
-/// An error that is none of the store.
+/// Returns an error response that does not come from the v2 store.
 fn message(status: StatusCode, text: &str) -> Response<Body> {
     let mut body = String::from("{\"message\":");
     text::push_string(&mut body, text);
@@ -83,7 +81,7 @@ fn message(status: StatusCode, text: &str) -> Response<Body> {
     json(status, body)
 }
 
-/// etcd's answer for errors that are not for clients.
+/// Returns etcd's response for an error whose details are hidden from clients.
 fn internal_error() -> Response<Body> {
     message(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error")
 }
@@ -101,7 +99,7 @@ fn with_cluster_id(ports: &Ports, mut response: Response<Body>) -> Response<Body
     response
 }
 
-/// Where store and raft are.
+/// Adds the headers with the v2 index, the Raft index and the Raft term.
 fn add_indexes(ports: &Ports, response: &mut Response<Body>, index: u64) {
     let headers = response.headers_mut();
     headers.insert("x-etcd-index", header(index));

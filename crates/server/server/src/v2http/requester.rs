@@ -5,14 +5,13 @@ use http::{Request, header};
 
 use member_runtime::auth::CommonName;
 
-/// The credentials of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Requester {
-    /// Whether there is an `Authorization` at all.
+    /// Whether the request has an `Authorization` header.
     pub(super) has_authorization: bool,
-    /// Name and password of HTTP Basic, where they can be read.
+    /// The name and password of HTTP Basic authentication, if they are well formed.
     pub(super) basic: Option<(String, String)>,
-    /// The name in the certificate of the connection, if it has one.
+    /// The common name of the connection's client certificate.
     pub(super) common_name: Option<String>,
 }
 

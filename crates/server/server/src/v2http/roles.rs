@@ -1,4 +1,4 @@
-//! `/v2/auth/roles`.
+//! Serves `/v2/auth/roles`.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use super::{
     users::is_empty,
 };
 
-/// A role, as it is stored, asked for and answered.
+/// A role, in the JSON form of the store, of requests and of responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Role {
@@ -34,7 +34,7 @@ struct Permissions {
     kv: ReadWrite,
 }
 
-/// Keys, or beginnings of keys with a `*` behind them.
+/// Each pattern is a key, or a prefix followed by `*`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct ReadWrite {
@@ -85,14 +85,14 @@ impl ReadWrite {
 }
 
 impl Role {
-    /// A role of this name for every key.
+    /// Returns a role that may read and write every key.
     pub(super) fn of_everything(name: &str) -> Role {
         let all = Some(vec!["/*".to_owned()]);
         let permissions = Permissions { kv: ReadWrite { read: all.clone(), write: all } };
         Role { role: name.to_owned(), permissions, ..Role::default() }
     }
 
-    /// Whether the role lets a key, or with `recursive` all below it, be read or written.
+    /// Returns whether the role may read or write a key, or with `recursive` everything below it.
     pub(super) fn may_use_key(&self, key: &str, recursive: bool, writes: bool) -> bool {
         if self.role == ROOT {
             return true;
@@ -100,12 +100,12 @@ impl Role {
         let kv = &self.permissions.kv;
         let patterns = if writes { &kv.write } else { &kv.read };
         patterns.iter().flatten().any(|pattern| match pattern.strip_suffix('*') {
-            Some(beginning) => key.starts_with(beginning),
+            Some(prefix) => key.starts_with(prefix),
             None => !recursive && key == pattern,
         })
     }
 
-    /// The role after permissions are granted and revoked.
+    /// Applies the grants and revocations in `change`.
     fn merge(&self, change: &Role) -> Result<Role> {
         let mut kv = self.permissions.kv.clone();
         if let Some(grant) = &change.grant {
@@ -133,7 +133,6 @@ fn check_not_root(name: &str) -> Result<()> {
 }
 
 impl V2 {
-    /// A role.
     pub(super) async fn role(&self, name: &str, quorum: bool) -> Result<Role> {
         if name == ROOT {
             return Ok(Role::of_everything(ROOT));
@@ -146,7 +145,6 @@ impl V2 {
         }
     }
 
-    /// Stores a new role.
     pub(super) async fn create_role(&self, role: &Role) -> Result<()> {
         check_not_root(&role.role)?;
         match self.set_resource(&format!("roles/{}", role.role), role, false).await {
@@ -181,7 +179,6 @@ impl V2 {
     }
 }
 
-/// All roles.
 pub(super) async fn serve_all(v2: &V2, request: Request<Incoming>) -> Response<Body> {
     as_root(v2, request, "GET", |_| async { Ok(shown(StatusCode::OK, &all(v2).await?)) }).await
 }
@@ -197,7 +194,6 @@ async fn all(v2: &V2) -> Result<Roles> {
     Ok(Roles { roles })
 }
 
-/// One role.
 pub(super) async fn serve(v2: &V2, request: Request<Incoming>, name: &str) -> Response<Body> {
     let work = |request: Request<Incoming>| async move {
         match *request.method() {
@@ -240,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_are_keys_or_beginnings() {
+    fn patterns_are_keys_or_prefixes() {
         let role =
             role(r#"{"role":"r","permissions":{"kv":{"read":["/a","/b/*"],"write":["*"]}}}"#);
         assert!(role.may_use_key("/a", false, false));

@@ -1,4 +1,4 @@
-//! Sends requests of the v2 API to what answers them.
+//! Routes the requests of the v2 API to their handlers.
 
 use go_text::escape::{Part, unescape};
 use http::{Request, Response, StatusCode};
@@ -9,7 +9,7 @@ use v2store::text;
 use super::{V2, auth, keys, members, message, roles, stats, users};
 
 impl V2 {
-    /// Answers a request whose path begins with `/v2/`.
+    /// Serves a request whose path begins with `/v2/`.
     pub async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         let Ok(path) = unescape(request.uri().path(), Part::Path) else {
             return go_error(StatusCode::BAD_REQUEST, "400 Bad Request");
@@ -39,7 +39,7 @@ impl V2 {
         }
     }
 
-    /// One user or role, or all of them.
+    /// Serves the paths below `/v2/auth/users/` and `/v2/auth/roles/`.
     async fn named(&self, request: Request<Incoming>, path: &str) -> Response<Body> {
         let path = v2store::clean(path);
         let mut parts = path.split('/').skip(3);

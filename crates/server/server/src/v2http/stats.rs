@@ -1,4 +1,4 @@
-//! `/v2/stats`: what this member did, how its followers are, what was asked of its store.
+//! Serves `/v2/stats`: the statistics of this member, its followers and its v2 store.
 
 use http::{Method, Request, Response, StatusCode};
 use http_stack::{Incoming, reply::method_not_allowed};
@@ -6,7 +6,6 @@ use tonic::body::Body;
 
 use super::{V2, json, message};
 
-/// Statistics of this member.
 pub(super) fn own(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     if *request.method() != Method::GET {
         return method_not_allowed("GET");
@@ -20,7 +19,6 @@ pub(super) fn own(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     )
 }
 
-/// How the followers of this leader are.
 pub(super) fn leader(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     if *request.method() != Method::GET {
         return method_not_allowed("GET");
@@ -35,7 +33,6 @@ pub(super) fn leader(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     )
 }
 
-/// Counts of the store's operations.
 pub(super) fn store(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     if *request.method() != Method::GET {
         return method_not_allowed("GET");

@@ -1,4 +1,4 @@
-//! `/v2/auth/users`.
+//! Serves `/v2/auth/users`.
 
 use http::{Method, Request, Response, StatusCode};
 use http_stack::Incoming;
@@ -15,7 +15,8 @@ use super::{
 };
 use member_runtime::operations::v2::V2Failure;
 
-/// A user, as it is stored, asked for and answered. Lists that are not there are `null`, as in etcd.
+/// A user, in the JSON form of the store, of requests and of responses. As in etcd, absent roles
+/// are `null`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct User {
@@ -29,7 +30,6 @@ pub(super) struct User {
     revoke: Option<Vec<String>>,
 }
 
-/// A user with what its roles allow.
 #[derive(Serialize)]
 struct UserWithRoles {
     user: String,
@@ -47,7 +47,7 @@ pub(super) fn is_empty(list: &Option<Vec<String>>) -> bool {
 }
 
 impl User {
-    /// The root user has the root role, said or not.
+    /// Adds the root role to the root user, which always has it.
     fn with_root(mut self) -> User {
         if self.user == ROOT && !self.roles.iter().flatten().any(|role| role == ROOT) {
             self.roles.get_or_insert_default().push(ROOT.to_owned());
@@ -65,7 +65,6 @@ fn not_found(text: impl std::fmt::Display) -> AuthFailure {
 }
 
 impl V2 {
-    /// A user.
     pub(super) async fn user(&self, name: &str, quorum: bool) -> Result<User> {
         match self.resource::<User>(&format!("users/{name}"), quorum).await {
             Ok(user) => Ok(user.with_root()),
@@ -107,7 +106,7 @@ impl V2 {
         Ok(new)
     }
 
-    /// The user after a change of password and roles.
+    /// Applies the new password, grants and revocations in `change`.
     async fn merge_user(&self, old: &User, change: &User) -> Result<User> {
         if old.user != change.user {
             let text = "Merging user data with conflicting usernames:";
@@ -148,7 +147,6 @@ impl V2 {
     }
 }
 
-/// All users.
 pub(super) async fn serve_all(v2: &V2, request: Request<Incoming>) -> Response<Body> {
     as_root(v2, request, "GET", |_| async { Ok(shown(StatusCode::OK, &all(v2).await?)) }).await
 }
@@ -166,7 +164,6 @@ async fn all(v2: &V2) -> Result<Users> {
     Ok(Users { users: Some(users).filter(|users| !users.is_empty()) })
 }
 
-/// One user.
 pub(super) async fn serve(v2: &V2, request: Request<Incoming>, name: &str) -> Response<Body> {
     let work = |request: Request<Incoming>| async move {
         match *request.method() {

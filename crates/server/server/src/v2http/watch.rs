@@ -1,4 +1,4 @@
-//! Waiting for changes of keys: one event, or a stream of them.
+//! Serves v2 watches, which wait for one event or stream all of them.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use member_runtime::{
     common::Failure,
 };
 
-/// The end of a watcher that the store holds.
+/// The sending side of a watcher, which the v2 store holds.
 struct Events(mpsc::Sender<Arc<Event>>);
 
 impl Sink for Events {
@@ -28,7 +28,7 @@ impl Sink for Events {
     }
 }
 
-/// The end that its client holds. It takes the watcher with it.
+/// The receiving side of a watcher. Dropping it removes the watcher from the store.
 struct Watching {
     ports: Ports,
     id: Option<WatcherId>,
@@ -38,7 +38,7 @@ struct Watching {
 }
 
 impl Watching {
-    /// The next line of the answer.
+    /// Waits for the next line of the response.
     async fn next(mut self) -> Option<(Result<Frame<bytes::Bytes>, Status>, Watching)> {
         if self.done {
             return None;
@@ -61,7 +61,8 @@ impl Drop for Watching {
     }
 }
 
-/// Begins to wait. The answer begins at once, so that clients know that they wait.
+/// Starts a watch. The response headers are sent at once, so that the client knows that the watch
+/// is active.
 pub(super) fn begin(
     ports: &Ports,
     path: &str,

@@ -1,5 +1,5 @@
-//! Keys of signed tokens, read from PEM files in every form that etcd takes: private keys as PKCS #1
-//! (RSA), SEC 1 (EC) or PKCS #8, public keys as SubjectPublicKeyInfo, certificate, or PKCS #1.
+//! Reads JWT keys from PEM files in every form that etcd accepts: private keys as PKCS #1 (RSA),
+//! SEC 1 (EC) or PKCS #8, and public keys as SubjectPublicKeyInfo, certificate or PKCS #1.
 
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING,
@@ -13,7 +13,6 @@ const RSA: &[u8] = b"\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01";
 const EC: &[u8] = b"\x2a\x86\x48\xce\x3d\x02\x01";
 const ED25519: &[u8] = b"\x2b\x65\x70";
 
-/// A curve of ECDSA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Curve {
     P256,
@@ -31,17 +30,17 @@ impl Curve {
     }
 }
 
-/// What can sign. Boxed: keys are large, and one process has one.
+/// A private key. The variants are boxed because keys are large.
 pub(crate) enum Signer {
     Rsa(Box<RsaKeyPair>),
     Ec(Box<EcdsaKeyPair>),
     Ed25519(Box<Ed25519KeyPair>),
 }
 
-/// What can verify: the public key as its algorithm wants it.
+/// A public key, in the encoding that its verification algorithm expects.
 pub(crate) type PublicKey = Vec<u8>;
 
-/// The private key of a file and its public part; `None` when it is no such key.
+/// Parses a private RSA key, and returns it with its public key.
 pub(crate) fn rsa_private(file: &[u8]) -> Option<(Signer, PublicKey)> {
     let der = first_pem(file)?;
     let key = RsaKeyPair::from_der(&der).or_else(|_| RsaKeyPair::from_pkcs8(&der)).ok()?;
@@ -49,7 +48,6 @@ pub(crate) fn rsa_private(file: &[u8]) -> Option<(Signer, PublicKey)> {
     Some((Signer::Rsa(Box::new(key)), public))
 }
 
-/// The private Ed25519 key of a file and its public part.
 pub(crate) fn ed_private(file: &[u8]) -> Option<(Signer, PublicKey)> {
     let der = first_pem(file)?;
     let key = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der).ok()?;
@@ -57,7 +55,6 @@ pub(crate) fn ed_private(file: &[u8]) -> Option<(Signer, PublicKey)> {
     Some((Signer::Ed25519(Box::new(key)), public))
 }
 
-/// The private key of a file for an elliptic curve, and its public part.
 pub(crate) fn ec_private(file: &[u8], curve: Curve) -> Option<(Signer, PublicKey)> {
     let algorithm = match curve {
         Curve::P256 => &ECDSA_P256_SHA256_FIXED_SIGNING,
@@ -69,19 +66,18 @@ pub(crate) fn ec_private(file: &[u8], curve: Curve) -> Option<(Signer, PublicKey
     Some((Signer::Ec(Box::new(key)), public))
 }
 
-/// The public RSA key of a file.
 pub(crate) fn rsa_public(file: &[u8]) -> Option<PublicKey> {
     let der = first_pem(file)?;
     if let Ok((_, key)) = public_key(&der, RSA) {
         return Some(key.to_vec());
     }
-    // PKCS #1: two integers.
+    // A PKCS #1 public key is a sequence of two integers.
     let mut key = Reader::new(&der).ok()?.inside(Tag::Sequence).ok()?;
     key.expect(Tag::Integer).and_then(|_| key.expect(Tag::Integer)).ok()?;
     Some(der)
 }
 
-/// The public key of a file, a point of the curve.
+/// Parses a public ECDSA key, which must be on `curve`.
 pub(crate) fn ec_public(file: &[u8], curve: Curve) -> Option<PublicKey> {
     let der = first_pem(file)?;
     let (mut parameters, key) = public_key(&der, EC).ok()?;
@@ -89,31 +85,29 @@ pub(crate) fn ec_public(file: &[u8], curve: Curve) -> Option<PublicKey> {
     (found == curve.oid()).then(|| key.to_vec())
 }
 
-/// The public Ed25519 key of a file.
 pub(crate) fn ed_public(file: &[u8]) -> Option<PublicKey> {
     let der = first_pem(file)?;
     public_key(&der, ED25519).ok().map(|(_, key)| key.to_vec())
 }
 
-/// The contents of the first PEM block of a file, whatever its label says: what it is follows from
-/// the contents, as in etcd.
+/// Decodes the first PEM block of a file. As in etcd, its label is ignored.
 pub(crate) fn first_pem(file: &[u8]) -> Option<Vec<u8>> {
     let text = std::str::from_utf8(file).ok()?;
     let begin = text.find("-----BEGIN ")?;
     let (_, rest) = text[begin..].split_once('\n')?;
     let (body, _) = rest.split_once("-----END ")?;
-    // Headers, as encrypted keys have them, are refused by the letters that they hold.
+    // An encrypted key has headers, which are not valid base64 and are therefore rejected.
     let body: String = body.chars().filter(|letter| !letter.is_ascii_whitespace()).collect();
     STANDARD.decode(body).ok()
 }
 
-/// The key of a SubjectPublicKeyInfo, or of a certificate, with the algorithm's parameters.
+/// Returns the algorithm parameters and the key of a SubjectPublicKeyInfo or a certificate.
 fn public_key<'a>(der: &'a [u8], algorithm: &[u8]) -> Result<(Reader<'a>, &'a [u8]), Malformed> {
     let key = |mut info: Reader<'a>| Ok((parameters(&mut info, algorithm)?, info.bits()?));
     key(Reader::new(der)?.inside(Tag::Sequence)?).or_else(|_| key(certified(der)?))
 }
 
-/// What follows the name of an algorithm, which must be this one.
+/// Reads an AlgorithmIdentifier, which must name `algorithm`, and returns its parameters.
 fn parameters<'a>(info: &mut Reader<'a>, algorithm: &[u8]) -> Result<Reader<'a>, Malformed> {
     let mut identifier = info.inside(Tag::Sequence)?;
     match identifier.expect(Tag::ObjectIdentifier)? == algorithm {
@@ -122,7 +116,7 @@ fn parameters<'a>(info: &mut Reader<'a>, algorithm: &[u8]) -> Result<Reader<'a>,
     }
 }
 
-/// The SubjectPublicKeyInfo within a certificate (RFC 5280, section 4.1).
+/// Returns the SubjectPublicKeyInfo of a certificate (RFC 5280, section 4.1).
 fn certified(der: &[u8]) -> Result<Reader<'_>, Malformed> {
     let mut certificate = Reader::new(der)?.inside(Tag::Sequence)?.inside(Tag::Sequence)?;
     certificate.optional(context(TagNumber(0), true))?; // version

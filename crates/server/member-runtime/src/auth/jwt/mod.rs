@@ -1,6 +1,6 @@
-//! `--auth-token`: which kind of tokens users get, with which options; making and checking signed ones.
+//! Parses `--auth-token`, and signs and verifies JSON Web Tokens.
 //!
-//! Simple tokens are remembered by all members, which is the work of `auth` and `apply`.
+//! Simple tokens are replicated state, which the `auth` and `apply` crates manage.
 
 mod keys;
 mod provider;

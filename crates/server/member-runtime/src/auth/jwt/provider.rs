@@ -1,4 +1,4 @@
-//! `--auth-token`: which kind of tokens, with which options. Read as etcd reads it.
+//! Parses `--auth-token` as etcd does.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,20 +6,19 @@ use config::GoDuration;
 
 use crate::auth::jwt::token::{Jwt, OptionsError};
 
-/// What gives users their tokens.
+/// The kind of token that users get when they log in.
 pub(crate) enum Provider {
-    /// Random tokens that every member remembers.
+    /// Random tokens that every member stores.
     Simple,
-    /// Signed tokens.
     Jwt(Box<Jwt>),
-    /// Nothing: with an empty flag nobody can log in by password.
+    /// The flag is empty, so password logins fail.
     None,
 }
 
 impl Provider {
-    /// The provider that the flag names. Files that it names are read now, once.
+    /// Parses the flag. Key files are read only once, here.
     pub(crate) fn new(flag: &str) -> Result<Provider, OptionsError> {
-        let (kind, options) = split(flag).map_err(|why| why.logged(flag))?;
+        let (kind, options) = split(flag).map_err(|why| why.log(flag))?;
         match kind {
             "simple" => {
                 tracing::warn!("simple token is not cryptographically signed");
@@ -39,21 +38,20 @@ impl Provider {
     }
 }
 
-/// What is wrong with the form of the options.
+/// A syntax error in the options.
 #[derive(Debug, PartialEq, Eq)]
 enum Malformed {
-    /// One of them is no `name=value`.
-    Word,
-    /// This name comes twice.
-    Twice(String),
+    /// An option does not have the form `name=value`.
+    NotAPair,
+    /// This option is given twice.
+    Duplicate(String),
 }
 
 impl Malformed {
-    /// Says it in the log.
-    fn logged(self, flag: &str) -> OptionsError {
+    fn log(self, flag: &str) -> OptionsError {
         match self {
-            Malformed::Word => tracing::error!(option = flag, "invalid token option"),
-            Malformed::Twice(name) => tracing::error!(
+            Malformed::NotAPair => tracing::error!(option = flag, "invalid token option"),
+            Malformed::Duplicate(name) => tracing::error!(
                 option = flag,
                 "duplicate-parameter" = %name,
                 "invalid token option"
@@ -63,22 +61,22 @@ impl Malformed {
     }
 }
 
-/// A kind and its options: `kind,name=value,...`. Names come once.
+/// Splits `kind,name=value,...` into the kind and its options.
 fn split(flag: &str) -> Result<(&str, BTreeMap<String, String>), Malformed> {
     let mut words = flag.split(',');
     let kind = words.next().unwrap_or_default();
     let mut options = BTreeMap::new();
     for word in words {
         let pair = word.split_once('=').filter(|(_, value)| !value.contains('='));
-        let (name, value) = pair.ok_or(Malformed::Word)?;
+        let (name, value) = pair.ok_or(Malformed::NotAPair)?;
         if options.insert(name.to_owned(), value.to_owned()).is_some() {
-            return Err(Malformed::Twice(name.to_owned()));
+            return Err(Malformed::Duplicate(name.to_owned()));
         }
     }
     Ok((kind, options))
 }
 
-/// A time as Go writes it. One that is negative makes tokens that have ended when they are made.
+/// Parses a Go duration. With a negative TTL, tokens are already expired when they are issued.
 fn duration(text: &str) -> Result<Duration, String> {
     GoDuration::parse(text).map(GoDuration::to_std)
 }
@@ -101,9 +99,9 @@ mod tests {
         assert_eq!(jwt, ["jwt", "pub-key:", "sign-method:RS256", "ttl:5m"]);
         assert_eq!(names(""), Ok(vec![String::new()]));
         for bad in ["jwt,", "jwt,ttl", "jwt,ttl=1=2"] {
-            assert_eq!(names(bad), Err(Malformed::Word), "{bad}");
+            assert_eq!(names(bad), Err(Malformed::NotAPair), "{bad}");
         }
-        assert_eq!(names("jwt,ttl=1m,ttl=2m"), Err(Malformed::Twice("ttl".into())));
+        assert_eq!(names("jwt,ttl=1m,ttl=2m"), Err(Malformed::Duplicate("ttl".into())));
     }
 
     #[test]

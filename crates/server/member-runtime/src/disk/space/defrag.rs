@@ -1,5 +1,5 @@
-//! Runs defragmentations, one at a time, on a thread that gives way: upon requests, and by the rules of
-//! `member_core::defrag`.
+//! Defragments the backend on a low-priority thread, on request or when `member_core::defrag`
+//! decides to. One defragmentation runs at a time.
 
 use std::{
     sync::atomic::Ordering,
@@ -18,15 +18,16 @@ use crate::{
     common::Failure, disk::store_handle::StoreHandle, handle::Handle, threads::storage_loop,
 };
 
-/// Between two looks at the size of the file.
-const LOOK: Duration = Duration::from_secs(1);
-/// Bytes that an automatic copy leaves free, unless puts are refused already: the reserve, and two
-/// segments of the log.
+/// The interval at which the file size is checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The disk space that an automatic defragmentation leaves free, unless puts are already being
+/// rejected. It covers the reserve and two WAL segments.
 const SPARE_BYTES: u64 = 160 << 20;
-/// Bytes that a requested copy leaves free, so that puts are not refused because of it.
+/// The disk space that a requested defragmentation leaves free, so that it does not cause puts to
+/// be rejected.
 const REQUESTED_SPARE_BYTES: u64 = 64 << 20;
 
-/// When a member defragments without a request.
+/// The flags that control automatic defragmentation.
 #[derive(Clone, Copy, Debug)]
 pub struct Automatic {
     percent: u64,
@@ -35,7 +36,6 @@ pub struct Automatic {
 }
 
 impl Automatic {
-    /// Reads the flags.
     pub fn new(config: &Config) -> Automatic {
         Automatic {
             percent: config.auto_defrag_percent(),
@@ -45,9 +45,10 @@ impl Automatic {
     }
 }
 
-/// Has the store defragmented, and waits for that or for `patience`: the work goes on without the caller.
+/// Requests a defragmentation and waits for at most `patience`. After that, it continues in the
+/// background.
 pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Failure> {
-    let (sender, answer) = oneshot::channel();
+    let (sender, result) = oneshot::channel();
     {
         let mut requests = handle.room().requests.lock();
         requests.retain(|(_, waiting)| !waiting.is_closed());
@@ -55,7 +56,7 @@ pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Fai
     }
     handle.room().requested.notify_one();
     tokio::select! {
-        answer = answer => answer.unwrap_or_else(|_| Err(Error::Stopped.into())),
+        result = result => result.unwrap_or_else(|_| Err(Error::Stopped.into())),
         () = handle.status().progress().wait_stopping() => Err(Error::Stopped.into()),
         () = tokio::time::sleep(patience) => {
             tracing::info!("responded before the client's deadline; defragmentation continues in the \
@@ -80,7 +81,7 @@ fn spare(handle: &StoreHandle, usual: u64) -> u64 {
     if keeper::trouble(handle).is_some() { COMMIT_BYTES } else { usual }
 }
 
-/// Serves requests and watches the file, until the member stops.
+/// Serves requests and checks the file size until the member stops.
 pub async fn run(handle: Handle, automatic: Automatic) {
     let Automatic { percent, delay, at_start_bytes } = automatic;
     let mut trigger = Trigger::new(handle.member(), percent, delay.as_millis() as u64);
@@ -99,7 +100,7 @@ pub async fn run(handle: Handle, automatic: Automatic) {
             defragment(&handle, "--auto-defrag-percent", spare(SPARE_BYTES)).await;
         }
         tokio::select! {
-            () = executor::next_tick(LOOK) => {}
+            () = executor::next_tick(CHECK_INTERVAL) => {}
             () = handle.store().room().requested.notified() => {}
             () = handle.progress().wait_stopping() => {}
         }
@@ -112,7 +113,10 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     // compactions that came before it.
     let oldest = handle.store().room().requests.lock().iter().map(|(revision, _)| *revision).min();
     let awaited = oldest.unwrap_or_else(|| handle.shared().store().compact_revision());
-    while tokio::time::timeout(LOOK, handle.store().compactions().wait(awaited)).await.is_err() {
+    while tokio::time::timeout(CHECK_INTERVAL, handle.store().compactions().wait(awaited))
+        .await
+        .is_err()
+    {
         if handle.store().room().is_disk_full() || handle.progress().stopping() {
             break;
         }
@@ -128,7 +132,7 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     );
     let (began, metrics) = (Instant::now(), &handle.observers().metrics().store);
     metrics.defragmenting.set(1);
-    let outcome = on_a_thread(handle.clone(), in_use, spare).await;
+    let outcome = run_on_thread(handle.clone(), in_use, spare).await;
     metrics.defragmenting.set(0);
     match &outcome {
         Ok(()) => {
@@ -144,15 +148,15 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
         }
         Err(failure) => tracing::warn!(error = %failure.message(), "failed to defragment"),
     }
-    // A request that came after a further compaction needs a further copy.
+    // A request that arrived after a later compaction stays queued for the next defragmentation.
     let mut requests = handle.store().room().requests.lock();
     for (_, waiting) in requests.extract_if(.., |(revision, _)| *revision <= compacted) {
         let _client_left = waiting.send(outcome.clone());
     }
 }
 
-async fn on_a_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Failure> {
-    check_room(&handle, in_use + spare)?;
+async fn run_on_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Failure> {
+    check_free_space(&handle, in_use + spare)?;
     let (sender, outcome) = oneshot::channel();
     let work = move || {
         executor::priority::set_background();
@@ -165,7 +169,7 @@ async fn on_a_thread(handle: Handle, in_use: u64, spare: u64) -> Result<(), Fail
     outcome.await.map_err(failed)?
 }
 
-/// Takes all steps, after a failure those that free the copy.
+/// Runs all steps of a defragmentation. After a failure, the remaining steps delete the copy.
 fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
     let mut outcome = Ok(());
     while !handle.progress().stopping() {
@@ -178,7 +182,7 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
         storage_loop::refresh_size(handle.store());
         match step {
             Defragmented::Copied(_) => {
-                outcome = check_room(handle, spare);
+                outcome = check_free_space(handle, spare);
                 if outcome.is_err() {
                     handle.store().backend().abandon_defragmentation();
                 }
@@ -195,7 +199,7 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
     Err(Error::Stopped.into())
 }
 
-fn check_room(handle: &Handle, needed: u64) -> Result<(), Failure> {
+fn check_free_space(handle: &Handle, needed: u64) -> Result<(), Failure> {
     let free = handle.store().room().store_free.load(Ordering::Relaxed);
     if free >= needed && !handle.store().room().is_disk_full() {
         return Ok(());

@@ -11,7 +11,7 @@ use api::{
 };
 use backend::ReadTx;
 
-use super::{Short, Space};
+use super::{Shortage, Space};
 use crate::{common::Failure, disk::store_handle::StoreHandle, threads::storage_loop};
 
 /// How long a write that does not fit waits for a running compaction.
@@ -51,18 +51,18 @@ impl StoreHandle {
     /// the quota raises the NOSPACE alarm. A full disk affects only this member, until there is space.
     pub async fn check_quota(&self, cost: u64) -> Result<(), Failure> {
         if self.room().count_write(cost) {
-            Box::pin(measure_aside(self)).await;
+            Box::pin(measure_in_background(self)).await;
         }
         if cost == 0 || space(self).lacks(cost).is_none() {
             return Ok(());
         }
         // This path is rare, so it is boxed to keep the future of every put small.
-        Box::pin(look_again(self, cost)).await
+        Box::pin(recheck(self, cost)).await
     }
 }
 
 /// Measures on another thread, because the disk may stall. A stall then blocks only one such thread.
-async fn measure_aside(handle: &StoreHandle) {
+async fn measure_in_background(handle: &StoreHandle) {
     if handle.room().volumes.is_locked() {
         return;
     }
@@ -71,7 +71,7 @@ async fn measure_aside(handle: &StoreHandle) {
     let _in_time = tokio::time::timeout(PATIENCE, work).await;
 }
 
-async fn look_again(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
+async fn recheck(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
     // With the alarm on, the write is refused in any case.
     let has_alarm = || handle.status().shared().alarms().has(AlarmType::Nospace);
     if !has_alarm() {
@@ -79,12 +79,12 @@ async fn look_again(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
     }
     match space(handle).lacks(cost) {
         None => return Ok(()),
-        Some(Short::Quota) => {
+        Some(Shortage::Quota) => {
             // In a task of its own, the alarm does not become part of this call's audit record.
             let handle = handle.clone();
             let _stopped = executor::spawn(async move { raise_no_space(&handle).await }).await;
         }
-        Some(Short::Disk) => warn(handle),
+        Some(Shortage::Disk) => warn(handle),
     }
     Err(Error::NoSpace.into())
 }
@@ -136,7 +136,7 @@ pub(crate) fn while_full<T>(
 pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), backend::Error> {
     // Held throughout: an older measurement must not take the place of a newer one.
     let mut volumes = handle.room().volumes.lock();
-    let (store, log) = volumes.look(handle.room().is_disk_full());
+    let (store, log) = volumes.measure(handle.room().is_disk_full());
     let size = handle.backend().size()?;
     if rows_changed {
         handle.status().progress().set_db_logical(size.logical, handle.window().taken_growth());
@@ -145,7 +145,7 @@ pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), ba
         .status()
         .progress()
         .set_db_size(backend::Size { room: size.room.min(store.for_puts), ..size });
-    handle.room().store_free.store(store.in_all, Ordering::Relaxed);
+    handle.room().store_free.store(store.total, Ordering::Relaxed);
     handle.room().log_room.store(log.for_puts, Ordering::Relaxed);
     handle.room().rejects_puts.store(space(handle).lacks_disk(0), Ordering::Relaxed);
     for (of, free) in [("store", store), ("log", log)] {
@@ -155,7 +155,7 @@ pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), ba
     Ok(())
 }
 
-/// Describes a disk that is too full for a request of the largest size.
+/// Returns a message if the disk is too full for a request of the largest size.
 pub fn trouble(handle: &StoreHandle) -> Option<String> {
     let is_short = space(handle).lacks_disk(handle.status().limits().request_bytes_max as u64);
     (is_short || handle.room().is_disk_full()).then(|| FULL.to_owned())

@@ -55,14 +55,14 @@ const DISK_SHORT_BYTES: u64 = 64 << 20;
 /// A read transaction may always pin this much.
 const PINNED_BYTES_MIN: u64 = 8 << 20;
 
-/// A request for a defragmentation: the revision that was compacted to by then, and its answer.
+/// A defragmentation request: the compact revision when it arrived, and the channel for its result.
 type Request = (i64, oneshot::Sender<Result<(), Failure>>);
 
 /// State shared by the writes that check for free space.
 pub struct Room {
     /// Held while measuring, so that concurrent writes share one measurement.
     counting: tokio::sync::Mutex<()>,
-    /// Whether a commit waits for room on the disk.
+    /// Whether a commit is waiting for free disk space.
     disk_full: AtomicBool,
     /// Whether puts were being rejected for lack of disk space at the last measurement.
     rejects_puts: AtomicBool,
@@ -74,12 +74,12 @@ pub struct Room {
     wal_headroom: u64,
     warned: Mutex<Option<Instant>>,
     volumes: Mutex<Volumes>,
-    /// Free bytes on the disk of the store, the reserve included.
+    /// The free bytes on the backend's disk, including the reserve.
     store_free: AtomicU64,
-    /// Bytes by which puts may let the log grow.
+    /// The bytes by which puts may grow the WAL.
     log_room: AtomicU64,
-    /// The sum of the costs of all writes that have asked for room.
-    asked: AtomicU64,
+    /// The total cost of all writes that have been checked.
+    checked_bytes: AtomicU64,
     log_pulse: Pulse,
     store_pulse: Pulse,
     requests: Mutex<Vec<Request>>,
@@ -101,7 +101,7 @@ impl Room {
             volumes: Mutex::new(volumes),
             store_free: AtomicU64::new(u64::MAX),
             log_room: AtomicU64::new(u64::MAX),
-            asked: AtomicU64::new(0),
+            checked_bytes: AtomicU64::new(0),
             log_pulse: Pulse::default(),
             store_pulse: Pulse::default(),
             requests: Mutex::default(),
@@ -109,7 +109,6 @@ impl Room {
         }
     }
 
-    /// Bytes by which puts may let the log grow.
     pub(crate) fn log_room(&self) -> u64 {
         self.log_room.load(Ordering::Relaxed)
     }
@@ -136,19 +135,17 @@ impl Room {
         !is_full && self.stalled_seconds.load(Ordering::Relaxed) == 0
     }
 
-    /// The writes to the log.
     pub(crate) fn log_pulse(&self) -> &Pulse {
         &self.log_pulse
     }
 
-    /// The commits of the store.
     pub(crate) fn store_pulse(&self) -> &Pulse {
         &self.store_pulse
     }
 
-    /// Counts a write, and tells whether it is the one that has to measure the disks.
+    /// Counts a write, and returns whether it must measure the disks.
     fn count_write(&self, cost: u64) -> bool {
-        let before = self.asked.fetch_add(cost, Ordering::Relaxed);
+        let before = self.checked_bytes.fetch_add(cost, Ordering::Relaxed);
         cost >= MEASURE_EVERY_BYTES - before % MEASURE_EVERY_BYTES
     }
 
@@ -159,12 +156,12 @@ impl Room {
 
 /// Why a write does not fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Short {
+enum Shortage {
     Quota,
     Disk,
 }
 
-/// The sizes that count.
+/// The sizes that decide whether a write fits.
 #[derive(Clone, Copy)]
 struct Space {
     quota: apply::Quota,
@@ -178,17 +175,17 @@ struct Space {
     log_room: u64,
     /// The part of `room` that the backend must leave to the WAL.
     wal_headroom: u64,
-    /// Changes that wait for the log, or for the next commit.
+    /// The size of the changes that wait for a WAL sync or for the next commit.
     waiting: u64,
 }
 
 impl Space {
-    /// Names the space, quota or disk, that is too small for a write of this cost.
-    fn lacks(&self, cost: u64) -> Option<Short> {
+    /// Returns the resource that is too small for a write of this cost, if any.
+    fn lacks(&self, cost: u64) -> Option<Shortage> {
         if !self.quota.has_room(cost, self.counted) {
-            return Some(Short::Quota);
+            return Some(Shortage::Quota);
         }
-        self.lacks_disk(cost).then_some(Short::Disk)
+        self.lacks_disk(cost).then_some(Shortage::Disk)
     }
 
     fn lacks_disk(&self, cost: u64) -> bool {
@@ -198,7 +195,7 @@ impl Space {
         self.in_use + needed > capacity || needed > self.log_room
     }
 
-    /// Whether a view that keeps so much from being used again must go.
+    /// Returns whether a read transaction that pins this many bytes must be aborted.
     fn pins_too_much(&self, pinned: u64) -> bool {
         let most = self.quota.bytes().unwrap_or(PINNED_BYTES_WITHOUT_QUOTA.max(self.in_use));
         pinned > most || pinned > PINNED_BYTES_MIN && self.room < DISK_SHORT_BYTES
@@ -227,16 +224,16 @@ mod tests {
     }
 
     #[test]
-    fn writes_need_room_within_the_quota_and_on_the_disk() {
+    fn writes_must_fit_the_quota_and_the_disk() {
         let quota = 100 * MIB as i64;
         assert_eq!(space(quota, [10, 10, 1000, 0]).lacks(MIB), None);
-        assert_eq!(space(quota, [200, 99, 1000, 0]).lacks(MIB), Some(Short::Quota));
-        assert_eq!(space(quota, [50, 50, 5, 0]).lacks(MIB), Some(Short::Disk));
+        assert_eq!(space(quota, [200, 99, 1000, 0]).lacks(MIB), Some(Shortage::Quota));
+        assert_eq!(space(quota, [50, 50, 5, 0]).lacks(MIB), Some(Shortage::Disk));
         // The file has free pages.
         assert_eq!(space(quota, [80, 50, 0, 0]).lacks(MIB), None);
-        assert_eq!(space(quota, [80, 50, 0, 15]).lacks(MIB), Some(Short::Disk));
+        assert_eq!(space(quota, [80, 50, 0, 15]).lacks(MIB), Some(Shortage::Disk));
         let log_is_full = Space { log_room: 8 * MIB, ..space(quota, [80, 50, 1000, 0]) };
-        assert_eq!(log_is_full.lacks(MIB), Some(Short::Disk));
+        assert_eq!(log_is_full.lacks(MIB), Some(Shortage::Disk));
         assert_eq!(space(-1, [80, 50, u64::MAX / MIB, 0]).lacks(u64::MAX / 2), None);
     }
 
@@ -252,9 +249,9 @@ mod tests {
     }
 
     #[test]
-    fn a_view_may_keep_as_much_as_the_quota() {
-        let roomy = space(100 * MIB as i64, [150, 50, 1000, 0]);
-        assert!(!roomy.pins_too_much(100 * MIB) && roomy.pins_too_much(100 * MIB + 1));
+    fn a_read_transaction_may_pin_as_much_as_the_quota() {
+        let large_disk = space(100 * MIB as i64, [150, 50, 1000, 0]);
+        assert!(!large_disk.pins_too_much(100 * MIB) && large_disk.pins_too_much(100 * MIB + 1));
         let without = space(-1, [9000, 5000, 9000, 0]);
         assert!(!without.pins_too_much(5000 * MIB) && without.pins_too_much(5001 * MIB));
         let short = space(100 * MIB as i64, [150, 50, 63, 0]);

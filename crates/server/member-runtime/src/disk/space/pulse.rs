@@ -1,31 +1,31 @@
-//! Counts writes to a disk, so that another thread sees one that does not return.
+//! Counts the writes to a disk, so that another thread can detect a stalled one.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// The writes to the log, or those to the store.
+/// Tracks the writes to the WAL, or those to the backend.
 #[derive(Default)]
 pub(crate) struct Pulse {
-    under_way: AtomicU64,
-    ended: AtomicU64,
+    in_progress: AtomicU64,
+    completed: AtomicU64,
 }
 
 impl Pulse {
-    /// Does a write.
+    /// Runs `write` and counts it.
     pub(crate) fn during<T>(&self, write: impl FnOnce() -> T) -> T {
-        self.under_way.fetch_add(1, Relaxed);
+        self.in_progress.fetch_add(1, Relaxed);
         let done = write();
         self.beat();
-        self.under_way.fetch_sub(1, Relaxed);
+        self.in_progress.fetch_sub(1, Relaxed);
         done
     }
 
-    /// Notes progress of long work that writes wait for.
+    /// Records progress in a long operation that blocks writes.
     pub(crate) fn beat(&self) {
-        self.ended.fetch_add(1, Relaxed);
+        self.completed.fetch_add(1, Relaxed);
     }
 
-    /// The count of writes that have ended, if one is under way.
+    /// Returns the number of completed writes, if a write is in progress.
     pub(super) fn waits_at(&self) -> Option<u64> {
-        (self.under_way.load(Relaxed) > 0).then(|| self.ended.load(Relaxed))
+        (self.in_progress.load(Relaxed) > 0).then(|| self.completed.load(Relaxed))
     }
 }

@@ -1,5 +1,5 @@
-//! The thread that watches for disks that hang, by the rules of `member_core::stall`. It touches no disk
-//! itself, and outlives the threads that do.
+//! The thread that detects stalled disks, using the rules of `member_core::stall`. It does no disk
+//! I/O itself, and outlives the threads that do.
 
 use std::{
     sync::{
@@ -62,7 +62,7 @@ fn text(of: &str, seconds: u64) -> String {
     format!("the disk of the {of} has not answered for {seconds}s")
 }
 
-/// Describes the disks that hang now.
+/// Returns a message for each disk that is stalled.
 pub fn troubles(handle: &StoreHandle) -> impl Iterator<Item = String> {
     [LOG, STORE].into_iter().filter_map(|of| {
         let seconds =

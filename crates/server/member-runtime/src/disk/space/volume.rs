@@ -1,8 +1,9 @@
-//! The file systems below store and log: their free space, and a reserve on each.
+//! Measures the free space on the file systems of the backend and the WAL, and keeps a reserve on
+//! each.
 //!
-//! Deletes and compactions need space before they give any back. The reserve is a file without a name
-//! that is given up when the disk runs full, and goes with the process, so that a start finds room too.
-//! Puts never get its space.
+//! Deletes and compactions need space before they free any. The reserve is an unnamed file that is
+//! released when the disk fills up. It disappears with the process, so a restart also finds free
+//! space. Puts never get to use its space.
 
 use std::{
     fs::{self, File},
@@ -17,11 +18,14 @@ use std::{
 
 use backend::engine::disk_room;
 
-/// The reserve: some large commits, or 200,000 deletes in the log.
+/// The size of the reserve, which is enough for several large commits, or for 200,000 deletes in
+/// the WAL.
 const RESERVE_BYTES: u64 = 32 << 20;
-/// It is first taken from a disk with so much left: a smaller one needs all that it has.
+/// The reserve is first taken only if this much is free, because a smaller disk needs all of its
+/// space.
 const TAKE_ABOVE_BYTES: u64 = 128 << 20;
-/// It is given up when less than this is left, and taken again when that leaves twice as much.
+/// The reserve is released when less than this is free, and taken again when that would leave twice
+/// as much.
 const RELEASE_BELOW_BYTES: u64 = 16 << 20;
 /// The size of one write when the reserve has to be filled with data.
 const FILL_BYTES: u64 = 1 << 20;
@@ -29,13 +33,13 @@ const FILL_BYTES: u64 = 1 << 20;
 /// Free bytes of a file system.
 #[derive(Clone, Copy)]
 pub(super) struct Free {
-    /// Without the reserve, whether that is held or not.
+    /// Excludes the reserve, whether or not it is held.
     pub(super) for_puts: u64,
-    /// With it.
-    pub(super) in_all: u64,
+    /// Includes the reserve.
+    pub(super) total: u64,
 }
 
-/// The file system of the store, and that of the log if it is another one.
+/// The file system of the backend, and that of the WAL if it is a different one.
 pub(super) struct Volumes {
     store: Volume,
     log: Option<Volume>,
@@ -53,10 +57,10 @@ impl Volumes {
         self.log.is_none()
     }
 
-    /// Measures those of store and log, and takes or gives up their reserves.
-    pub(super) fn look(&mut self, is_commit_refused: bool) -> (Free, Free) {
-        let store = self.store.look(is_commit_refused);
-        (store, self.log.as_mut().map_or(store, |log| log.look(false)))
+    /// Returns the free space for the backend and for the WAL, and takes or releases the reserves.
+    pub(super) fn measure(&mut self, is_commit_refused: bool) -> (Free, Free) {
+        let store = self.store.measure(is_commit_refused);
+        (store, self.log.as_mut().map_or(store, |log| log.measure(false)))
     }
 }
 
@@ -71,17 +75,17 @@ enum Reserve {
         _file: File,
     },
     Released,
-    /// The file system has no files without a name, or reserves nothing.
+    /// The file system does not support `O_TMPFILE` or `fallocate`.
     Unsupported,
 }
 
 impl Volume {
-    fn look(&mut self, is_full: bool) -> Free {
+    fn measure(&mut self, is_full: bool) -> Free {
         let Some(free) = disk_room(&self.dir) else {
-            return Free { for_puts: u64::MAX, in_all: u64::MAX };
+            return Free { for_puts: u64::MAX, total: u64::MAX };
         };
         let is_held = matches!(self.reserve, Reserve::Held { .. });
-        let in_all = free.saturating_add(if is_held { RESERVE_BYTES } else { 0 });
+        let total = free.saturating_add(if is_held { RESERVE_BYTES } else { 0 });
         match self.reserve {
             Reserve::Held { .. } if is_full || free < RELEASE_BELOW_BYTES => {
                 self.reserve = Reserve::Released;
@@ -102,10 +106,7 @@ impl Volume {
             _ => {}
         }
         let has_reserve = matches!(self.reserve, Reserve::Held { .. } | Reserve::Released);
-        Free {
-            for_puts: in_all.saturating_sub(if has_reserve { RESERVE_BYTES } else { 0 }),
-            in_all,
-        }
+        Free { for_puts: total.saturating_sub(if has_reserve { RESERVE_BYTES } else { 0 }), total }
     }
 
     fn take(&self) -> Option<Reserve> {

@@ -1,6 +1,7 @@
-//! Renewals on their way to the leader from a member that does not lead: all that wait go together.
+//! Forwards lease renewals from a follower to the leader. All waiting renewals share one request.
 //!
-//! A leader that runs etcd takes one at a time; then some go beside each other.
+//! A leader that runs etcd accepts only one renewal per request, so it gets several requests
+//! concurrently.
 
 use api::ids::{LeaseId, MemberId};
 use executor::JobBatch;
@@ -15,23 +16,23 @@ use crate::{
     status::leadership::time_left,
 };
 
-/// Renewals that go beside each other to a leader that takes one at a time.
+/// The number of concurrent requests to a leader that accepts one renewal per request.
 const SINGLE_AT_ONCE: usize = 16;
-/// Tries that fit into the time of a request.
+/// The number of attempts that fit into the request timeout.
 const TRIES: u32 = 3;
 
-/// Has the leader renew leases. Returns what became of the first ones, as many as go together; `None` when it
-/// must be tried again, perhaps elsewhere.
+/// Renews up to [`RENEWALS_MAX`] of these leases at the leader, and returns their results in order.
+/// Returns `None` if the caller must retry, possibly at another leader.
 pub(super) async fn renew(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let ids = ids[..ids.len().min(RENEWALS_MAX)].to_vec();
-    let (answered, must_send) = ports.forwards.add(ids);
+    let (result, must_send) = ports.forwards.add(ids);
     if must_send {
         ports.tasks.spawn(run(ports.clone()));
     }
-    answered.await.ok().flatten()
+    result.await.ok().flatten()
 }
 
-/// Sends what waits until nothing does.
+/// Sends batches until no renewal is waiting.
 async fn run(ports: Leases) {
     loop {
         let parts = ports.forwards.take();
@@ -39,7 +40,7 @@ async fn run(ports: Leases) {
             return;
         }
         let all: Vec<LeaseId> = parts.iter().flat_map(|part| &part.ids).copied().collect();
-        let renewed = ask(&ports, &all).await.filter(|renewed| renewed.len() == all.len());
+        let renewed = send_batch(&ports, &all).await.filter(|renewed| renewed.len() == all.len());
         let mut rest = renewed.as_deref();
         let mut batch = JobBatch::default();
         for part in parts {
@@ -48,16 +49,16 @@ async fn run(ports: Leases) {
                 rest = Some(others);
                 own.to_vec()
             });
-            batch.add(part.home, (part.answer, own));
+            batch.add(part.home, (part.reply, own));
         }
-        batch.deliver(|(answer, own)| {
-            let _gone = answer.send(own);
+        batch.deliver(|(reply, own)| {
+            let _gone = reply.send(own);
         });
     }
 }
 
-/// Asks the present leader, for as long as it is that.
-async fn ask(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
+/// Sends one batch to the current leader. Gives up if the leader changes.
+async fn send_batch(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let mut leaders = ports.status.progress().watch_leader();
     let leader = MemberId(*leaders.borrow_and_update());
     let leader = ports.status.shared().membership().member(leader).cloned()?;
@@ -65,13 +66,13 @@ async fn ask(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
         return None;
     }
     tokio::select! {
-        renewed = ask_member(ports, &leader, ids) => renewed,
+        renewed = send_to_leader(ports, &leader, ids) => renewed,
         _another = leaders.changed() => None,
         () = ports.status.progress().wait_stopping() => None,
     }
 }
 
-async fn ask_member(ports: &Leases, leader: &Member, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
+async fn send_to_leader(ports: &Leases, leader: &Member, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let limit = ports.status.limits().request_timeout / TRIES;
     let deadline = Instant::now() + limit;
     let (forwards, term) = (&ports.forwards, ports.status.progress().term());

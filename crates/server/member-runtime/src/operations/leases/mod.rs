@@ -1,9 +1,9 @@
-//! Keep-alives ([`renew`]) and times to live (`docs/internals/spec/raft-server.md`, section 11): answered by
-//! the leader from memory, asked of the leader by everybody else, over and over until the request's
-//! time is up.
+//! Lease keep-alives ([`renew`]) and time-to-live requests (`docs/internals/spec/raft-server.md`,
+//! section 11). The leader serves them from memory. Other members forward them to the leader, and
+//! retry until the request times out.
 //!
-//! The leader may be elected and not the primary yet, or be the primary and not lead any more: then
-//! the answer is sought again, wherever the leader is by then.
+//! A leader may not be the primary lessor yet, and a primary lessor may have lost its leadership.
+//! In both cases the request is retried at the current leader.
 
 mod forward;
 mod queue;
@@ -33,7 +33,7 @@ use crate::{
     telemetry::Observers,
 };
 
-/// The port that renews leases and tells their times.
+/// The port that renews leases and reports their remaining time.
 #[derive(Clone)]
 pub struct Leases {
     pub(crate) status: Arc<MemberStatus>,
@@ -61,17 +61,15 @@ impl From<&Handle> for Leases {
     }
 }
 
-/// Pause between two tries to reach the leader.
+/// The pause between two attempts to reach the leader.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// Why this member did not renew leases, or does not know what one has left.
+/// Why this member could not renew a lease or report its remaining time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unanswered {
-    /// There is no such lease.
     NotFound,
-    /// Another member must be asked.
+    /// This member is not the primary lessor, so the request must go to another one.
     NotPrimary,
-    /// It cannot be done now.
     Failed(Failure),
 }
 
@@ -87,7 +85,7 @@ impl From<Failure> for Unanswered {
     }
 }
 
-/// This member does not lead, or does not know that it does: the client has to ask again.
+/// Returns etcd's error for a member that is not the primary lessor. Clients retry after it.
 pub fn not_primary() -> Failure {
     Failure::new(Code::Unknown, "not a primary lessor".into())
 }
@@ -103,7 +101,7 @@ pub async fn time_to_live(
         return match time_to_live_here(ports, request).await {
             Ok(found) => Ok(found),
             Err(Unanswered::NotFound) => Ok(unknown),
-            // Another member leads by now. That the client can act upon.
+            // The leader has changed. Clients know how to handle this error.
             Err(Unanswered::NotPrimary) => Err(Error::LeaderChanged.into()),
             Err(Unanswered::Failed(failure)) => Err(failure),
         };

@@ -1,7 +1,8 @@
-//! The renewals of one stream on their way from request to answer.
+//! The queue of renewals of one keep-alive stream.
 //!
-//! Invariants: each renewal is answered once; answers have the order of the requests, except that a lease
-//! whose end is on its way holds up no other: its answers come when that is decided.
+//! Each renewal gets exactly one response. Responses are sent in request order, with one exception:
+//! a lease whose revocation may be in progress is *undecided*. It does not delay other leases, and
+//! its responses are sent once the outcome is known.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,58 +14,56 @@ use member_core::renewals::Renewed;
 
 use crate::peers::client::lease::RENEWALS_MAX;
 
-/// Renewals that are tried together: as many as go to a leader elsewhere at once.
-const TOGETHER_MAX: usize = RENEWALS_MAX;
-/// Renewals that are taken off a stream before they are tried. Further ones wait in the stream, whose
-/// client has to wait when that is full.
-const WAITING_MAX: usize = 16 * TOGETHER_MAX;
+/// The most renewals in one attempt, which is the most that fit into one forwarded request.
+const BATCH_MAX: usize = RENEWALS_MAX;
+/// The most renewals that are read from a stream ahead of their attempt. Beyond that, flow control
+/// makes the client wait.
+const WAITING_MAX: usize = 16 * BATCH_MAX;
 
-/// See the module.
 #[derive(Default)]
 pub struct Queue {
-    /// Those that were not tried.
+    /// The renewals that have not been attempted yet.
     waiting: VecDeque<LeaseId>,
     /// The leases of the current attempt, each with its number of renewals.
     trying: VecDeque<(LeaseId, usize)>,
-    /// Leases whose end is on its way, likewise.
+    /// The undecided leases, each with its number of renewals.
     undecided: BTreeMap<LeaseId, usize>,
-    answers: VecDeque<LeaseKeepAliveResponse>,
+    responses: VecDeque<LeaseKeepAliveResponse>,
 }
 
 impl Queue {
-    /// Whether no further renewal is to be taken off the stream for now.
+    /// Returns whether reading from the stream must pause.
     pub fn is_full(&self) -> bool {
         self.waiting.len() >= WAITING_MAX
     }
 
-    /// Whether there are renewals that were not tried.
     pub fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// Whether there are leases whose end is on its way.
     pub fn has_undecided(&self) -> bool {
         !self.undecided.is_empty()
     }
 
-    /// Adds a renewal.
     pub fn push(&mut self, id: LeaseId) {
         self.waiting.push_back(id);
     }
 
-    /// Returns the leases to try next: the undecided ones if `is_time`, else the waiting ones.
-    pub fn next(&mut self, is_time: bool) -> Vec<LeaseId> {
-        if is_time {
+    /// Returns the leases for the next attempt: the undecided ones if `retry_undecided` is set, and
+    /// otherwise the waiting ones.
+    pub fn next(&mut self, retry_undecided: bool) -> Vec<LeaseId> {
+        if retry_undecided {
             let again = std::iter::from_fn(|| self.undecided.pop_first());
-            self.trying.extend(again.take(TOGETHER_MAX));
+            self.trying.extend(again.take(BATCH_MAX));
         } else {
-            let count = self.waiting.len().min(TOGETHER_MAX);
+            let count = self.waiting.len().min(BATCH_MAX);
             self.trying.extend(self.waiting.drain(..count).map(|id| (id, 1)));
         }
         self.trying.iter().map(|(id, _)| *id).collect()
     }
 
-    /// Answers what was tried, which may be only the first part of what was to be; the rest comes next.
+    /// Queues the responses of an attempt. If `renewed` covers only the first leases, the rest go
+    /// back to the front of the queue.
     pub fn settle(&mut self, header: ResponseHeader, renewed: &[Renewed]) {
         for ((id, count), renewed) in self.trying.drain(..renewed.len()).zip(renewed) {
             let ttl = match renewed {
@@ -76,16 +75,16 @@ impl Queue {
                 }
             };
             let answer = LeaseKeepAliveResponse { header: Some(header), id: id.0, ttl };
-            self.answers.extend(std::iter::repeat_n(answer, count));
+            self.responses.extend(std::iter::repeat_n(answer, count));
         }
         for (id, count) in self.trying.drain(..).rev() {
             (0..count).for_each(|_| self.waiting.push_front(id));
         }
     }
 
-    /// The next answer.
+    /// Takes the next response.
     pub fn answer(&mut self) -> Option<LeaseKeepAliveResponse> {
-        self.answers.pop_front()
+        self.responses.pop_front()
     }
 }
 
@@ -93,9 +92,9 @@ impl Queue {
 mod tests {
     use super::*;
 
-    /// Tries what is next, of which only `count` are tried; `undecided` tells whose end is on its way.
-    fn turn(queue: &mut Queue, is_time: bool, count: usize, undecided: &[i64]) -> Vec<i64> {
-        let ids = queue.next(is_time);
+    /// Runs one attempt that handles only `count` leases, and returns the IDs in the responses.
+    fn turn(queue: &mut Queue, retry_undecided: bool, count: usize, undecided: &[i64]) -> Vec<i64> {
+        let ids = queue.next(retry_undecided);
         let renewed = ids.iter().take(count).map(|id| match undecided.contains(&id.0) {
             true => Renewed::Undecided,
             false => Renewed::Alive(id.0),
@@ -106,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_whose_end_is_on_its_way_holds_up_no_other() {
+    fn an_undecided_lease_does_not_delay_others() {
         let mut queue = Queue::default();
         [5, 1, 2, 1, 3].into_iter().for_each(|id| queue.push(LeaseId(id)));
         assert_eq!(turn(&mut queue, false, 9, &[1]), [5, 2, 3]);
@@ -130,12 +129,12 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_is_taken_up_to_a_limit() {
+    fn the_queue_and_its_batches_are_bounded() {
         let mut queue = Queue::default();
         while !queue.is_full() {
             queue.push(LeaseId(7));
         }
-        assert_eq!(turn(&mut queue, false, usize::MAX, &[]).len(), TOGETHER_MAX);
+        assert_eq!(turn(&mut queue, false, usize::MAX, &[]).len(), BATCH_MAX);
         assert!(!queue.is_full());
     }
 }

@@ -1,5 +1,5 @@
-//! Renewals, many at a time: a stream of them, or a member that forwards those of its clients, gives
-//! all that it has, and what has to be known about the leader is found out once for all.
+//! Renews leases in batches. A keep-alive stream or a forwarding member passes all of its renewals
+//! at once, so that leadership is confirmed only once for all of them.
 
 use api::{
     error::Error,
@@ -12,11 +12,11 @@ use tokio::time::{Instant, sleep};
 use super::{Leases, RETRY, Renewed, Unanswered, forward, not_primary};
 use crate::common::Failure;
 
-/// Leases that are renewed before other tasks have their turn at the thread.
+/// The number of leases that are renewed before the task yields.
 const STEP: usize = 1024;
 
-/// Renews leases, in this member's memory or the leader's. Returns what became of some of them, the
-/// first ones, at least of one. `permit` is asked before each try.
+/// Renews leases locally or at the leader. Returns the results for a non-empty prefix of `ids`.
+/// `permit` is checked before each attempt.
 pub async fn renew(
     ports: &Leases,
     ids: &[LeaseId],
@@ -26,7 +26,7 @@ pub async fn renew(
         if !ports.reader.ensure_leadership().await {
             return Err(not_primary());
         }
-        // A grant may be committed and not applied yet, or a revocation.
+        // A grant or a revocation may be committed but not applied yet.
         let caught_up = ports.status.catch_up().await;
         if ports.status.limits().slow_keep_alive {
             caught_up?;
@@ -42,7 +42,7 @@ pub async fn renew(
         let leader = ports.status.wait_leader(deadline).await?;
         let permitted = permitted(ids, &permit)?;
         let renewed = if leader.id == ports.status.member() {
-            let _too_much_to_do = ports.status.catch_up().await;
+            let _still_behind = ports.status.catch_up().await;
             renew_here(ports, permitted).await.ok()
         } else {
             forward::renew(ports, permitted).await
@@ -58,8 +58,8 @@ pub async fn renew(
     Err(Error::Timeout.into())
 }
 
-/// Renews leases if nothing has to be waited for: this member leads, has applied everything and needs no
-/// quorum, and callers need not say who they are. Most renewals are such.
+/// The fast path, which most renewals take. It applies if this member leads, has applied all
+/// committed entries, needs no confirmation from a quorum, and authentication is disabled.
 pub fn renew_at_once(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let (progress, now_ms) = (ports.status.progress(), ports.status.clock().now_ms());
     let is_ready = ports.status.leads()
@@ -83,7 +83,7 @@ fn count(ports: &Leases, renewed: &[Renewed]) {
     ports.observers.metrics().leases.renewed.inc_by(alive as u64);
 }
 
-/// Renews one lease in this member's memory, if it is the primary; returns its time to live.
+/// Renews one lease locally, if this member is the primary lessor, and returns its TTL.
 pub async fn renew_one_here(ports: &Leases, id: LeaseId) -> Result<i64, Unanswered> {
     loop {
         match renew_here(ports, &[id]).await?[..] {
@@ -98,7 +98,8 @@ pub async fn renew_one_here(ports: &Leases, id: LeaseId) -> Result<i64, Unanswer
     }
 }
 
-/// Those of the first leases that may be renewed; the refusal if the very first may not.
+/// Returns the longest prefix of `ids` that may be renewed, or the error if the first lease may
+/// not.
 fn permitted(
     ids: &[LeaseId],
     permit: impl Fn(LeaseId) -> Result<(), Failure>,
@@ -113,8 +114,8 @@ fn permitted(
     Ok(ids)
 }
 
-/// Renews leases in this member's memory, if it is the primary and has applied what is committed. Returns
-/// what became of each.
+/// Renews leases locally and returns the result for each. Fails unless this member is the primary
+/// lessor. The caller must have waited until the committed entries are applied.
 pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>, Unanswered> {
     let (renewals, shared, clock) = (&ports.renewals, ports.status.shared(), &ports.status.clock());
     let mut all = Vec::with_capacity(ids.len());
@@ -125,7 +126,7 @@ pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>,
         let begun = all.len();
         let checkpointed = renewals.renew(shared, step, clock.now_ms(), &mut all)?;
         if !checkpointed.is_empty() {
-            // Rare: it is not to make the futures of all renewals larger.
+            // This path is rare, so it is boxed to keep the future of every renewal small.
             Box::pin(clear_checkpoints(ports, &checkpointed)).await?;
             all.truncate(begun);
             renewals.renew(shared, step, clock.now_ms(), &mut all)?;
@@ -142,7 +143,8 @@ pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>,
     Ok(all)
 }
 
-/// A recorded remaining time would count after a change of leader: takes it off the record first.
+/// Clears the checkpoints of leases before their renewal. A new leader would otherwise restore the
+/// shorter remaining time.
 async fn clear_checkpoints(ports: &Leases, ids: &[LeaseId]) -> Result<(), Failure> {
     let cleared = ids.iter().map(|id| LeaseCheckpoint { id: id.0, remaining_ttl: 0 });
     let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints: cleared.collect() });

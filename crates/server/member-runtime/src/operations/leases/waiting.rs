@@ -1,4 +1,4 @@
-//! Renewals that wait for the leader, of all streams of this member.
+//! Collects the renewals of all streams that wait to be forwarded to the leader.
 
 use std::sync::Arc;
 
@@ -10,16 +10,15 @@ use tokio::sync::oneshot;
 
 use crate::peers::client::lease::RENEWALS_MAX;
 
-/// See the module.
 #[derive(Default)]
 pub struct Waiting(Mutex<State>);
 
 #[derive(Default)]
 struct State {
     parts: Vec<Part>,
-    /// Whether somebody sends them.
+    /// Whether a task is sending them.
     sending: bool,
-    /// The leader, in its term, that takes one renewal at a time.
+    /// The leader and term for which renewals must be sent one at a time.
     single: Option<(MemberId, Term)>,
 }
 
@@ -27,25 +26,26 @@ struct State {
 pub(super) struct Part {
     pub(super) ids: Vec<LeaseId>,
     pub(super) home: Option<Arc<ThreadQueue>>,
-    pub(super) answer: oneshot::Sender<Option<Vec<Renewed>>>,
+    pub(super) reply: oneshot::Sender<Option<Vec<Renewed>>>,
 }
 
 impl Waiting {
-    /// Adds renewals. Returns the way of their answer, and whether the caller has to have them sent.
+    /// Adds renewals. Returns the receiver for their results, and whether the caller must start the
+    /// sending task.
     pub(super) fn add(&self, ids: Vec<LeaseId>) -> (oneshot::Receiver<Option<Vec<Renewed>>>, bool) {
-        let (answer, answered) = oneshot::channel();
+        let (reply, result) = oneshot::channel();
         let mut state = self.0.lock();
-        state.parts.push(Part { ids, home: ThreadQueue::current(), answer });
-        (answered, !std::mem::replace(&mut state.sending, true))
+        state.parts.push(Part { ids, home: ThreadQueue::current(), reply });
+        (result, !std::mem::replace(&mut state.sending, true))
     }
 
-    /// Takes parts that go together; none are left when there are none.
+    /// Takes the parts that fit into one request. If there are none, the sending task must exit.
     pub(super) fn take(&self) -> Vec<Part> {
         let mut state = self.0.lock();
-        let mut room = RENEWALS_MAX;
+        let mut capacity = RENEWALS_MAX;
         let fit = state.parts.iter().take_while(|part| {
-            let fits = part.ids.len() <= room;
-            room = room.saturating_sub(part.ids.len());
+            let fits = part.ids.len() <= capacity;
+            capacity = capacity.saturating_sub(part.ids.len());
             fits
         });
         let fit = fit.count();
@@ -53,12 +53,11 @@ impl Waiting {
         state.parts.drain(..fit).collect()
     }
 
-    /// Whether this leader takes one renewal at a time in this term.
+    /// Returns whether this leader accepts only one renewal per request in this term.
     pub(super) fn is_single(&self, leader: MemberId, term: Term) -> bool {
         self.0.lock().single == Some((leader, term))
     }
 
-    /// This leader does.
     pub(super) fn set_single(&self, leader: MemberId, term: Term) {
         self.0.lock().single = Some((leader, term));
     }

@@ -1,5 +1,5 @@
-//! Asks other members about the cluster: its members, their versions, whether a downgrade is under
-//! way. Asked before a member starts, and by the leader that watches the versions.
+//! Queries other members for the member list, their versions and the downgrade status. This is used
+//! before a member starts, and by the leader's version monitor.
 
 use std::time::Duration;
 
@@ -14,14 +14,13 @@ use crate::peers::versions;
 /// The longest list of members that is read.
 const ANSWER_MAX: usize = 4 << 20;
 
-/// The versions that a member tells.
+/// The response of `/version`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Versions {
-    /// Of the server.
     #[serde(rename = "etcdserver")]
     pub server: String,
-    /// Of the cluster, or `not_decided`.
+    /// The cluster version, or `not_decided`.
     #[serde(rename = "etcdcluster")]
     pub cluster: String,
     /// Whether the member runs oxetcd, and `server` is the release that it can be swapped for.
@@ -36,8 +35,8 @@ impl PeerClient {
         self.ask(Ask { method: Method::GET, url, path, headers, body, limit, answer_max }).await
     }
 
-    /// The cluster as the first of these URLs tells it that answers at all; `limit` for each. `None`
-    /// when none does.
+    /// Returns the cluster ID and members from the first URL that gives a valid response. `limit`
+    /// is the timeout for each URL.
     pub async fn cluster_of(
         &self,
         urls: &[String],
@@ -45,7 +44,7 @@ impl PeerClient {
     ) -> Option<(ClusterId, Vec<Member>)> {
         for url in urls {
             match self.get(url, "/members", limit).await {
-                Ok(answer) => match read_members(&answer) {
+                Ok(response) => match read_members(&response) {
                     Some(cluster) => return Some(cluster),
                     None => {
                         tracing::debug!(%url, "invalid response from /members; check that \
@@ -58,11 +57,11 @@ impl PeerClient {
         None
     }
 
-    /// The versions of a member, by the first of its URLs that answers.
+    /// Returns a member's versions from the first of its URLs that responds.
     pub async fn versions(&self, member: &Member, limit: Duration) -> Option<Versions> {
         for url in &member.peer_urls {
             let versions = match self.get(url, "/version", limit).await {
-                Ok(answer) => serde_json::from_slice(&answer.body).map_err(|e| e.to_string()),
+                Ok(response) => serde_json::from_slice(&response.body).map_err(|e| e.to_string()),
                 Err(error) => Err(error.to_string()),
             };
             match versions {
@@ -98,11 +97,11 @@ impl PeerClient {
         (versions.is_reversible || is_etcd().await).then_some(release.minor_only())
     }
 
-    /// Whether a downgrade is under way, as the first of these members tells that answers.
+    /// Returns whether a downgrade is in progress, according to the first member that responds.
     async fn is_downgrading(&self, members: &[Member], limit: Duration) -> bool {
         for url in members.iter().flat_map(|member| &member.peer_urls) {
-            let answer = self.get(url, "/downgrade/enabled", limit).await;
-            match answer.as_ref().map(|answer| &answer.body[..]) {
+            let response = self.get(url, "/downgrade/enabled", limit).await;
+            match response.as_ref().map(|response| &response.body[..]) {
                 Ok(b"true") => return true,
                 Ok(b"false") => return false,
                 _ => tracing::warn!(address = %url, "failed to get downgrade enabled status"),
@@ -111,7 +110,8 @@ impl PeerClient {
         false
     }
 
-    /// Whether a member of this release, `own`, may join the cluster of these members.
+    /// Returns whether the member `own`, which runs this release, may join the cluster of
+    /// `members`.
     pub async fn is_compatible(&self, members: &[Member], own: MemberId, limit: Duration) -> bool {
         let others: Vec<Member> =
             members.iter().filter(|member| member.id != own).cloned().collect();
@@ -125,10 +125,10 @@ impl PeerClient {
     }
 }
 
-/// Reads an answer of `/members`. One without members is none.
-fn read_members(answer: &Answer) -> Option<(ClusterId, Vec<Member>)> {
-    let id = answer.headers.get(CLUSTER_ID)?.to_str().ok()?;
+/// Parses a response of `/members`. An empty list is invalid.
+fn read_members(response: &Answer) -> Option<(ClusterId, Vec<Member>)> {
+    let id = response.headers.get(CLUSTER_ID)?.to_str().ok()?;
     let id = ClusterId(u64::from_str_radix(id, 16).ok()?);
-    let members = membership::members_from_json(&answer.body).ok()?;
+    let members = membership::members_from_json(&response.body).ok()?;
     (!members.is_empty()).then_some((id, members))
 }

@@ -1,4 +1,4 @@
-//! The hash of a member's history, as other members ask for it to find corruption.
+//! Requests the hash of another member's key space, for the corruption checks.
 
 use std::time::Duration;
 
@@ -13,25 +13,24 @@ use super::{Ask, CLUSTER_ID, PeerClient};
 
 const ANSWER_MAX: usize = 64 * 1024;
 
-/// The request, in the JSON of Go's encoder.
+/// The request, in the form that Go's JSON encoder produces.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HashRequest {
-    /// The revision; 0 for the current one.
+    /// 0 means the current revision.
     #[serde(skip_serializing_if = "is_zero")]
     pub revision: i64,
 }
 
-/// The answer, likewise.
+/// The response, in the form that Go's JSON encoder produces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HashAnswer {
     /// Only the revision is filled in.
     pub header: HashHeader,
-    /// The hash.
     #[serde(skip_serializing_if = "is_zero_u32")]
     pub hash: u32,
-    /// The compact revision that it was made with.
+    /// The compact revision at the time of hashing.
     #[serde(skip_serializing_if = "is_zero")]
     pub compact_revision: i64,
     /// The revision up to which history was hashed.
@@ -39,7 +38,6 @@ pub struct HashAnswer {
     pub hash_revision: i64,
 }
 
-/// The header of a [`HashAnswer`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HashHeader {
@@ -56,34 +54,27 @@ fn is_zero_u32(number: &u32) -> bool {
     *number == 0
 }
 
-/// Why a member gave no hash.
+/// Why a member returned no hash.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum HashError {
-    /// It has forgotten that revision.
     #[error("etcdserver: mvcc: required revision has been compacted")]
     Compacted,
-    /// It has not come to that revision yet.
     #[error("etcdserver: mvcc: required revision is a future revision")]
     Future,
-    /// It belongs to another cluster.
     #[error("etcdserver: cluster ID mismatch")]
     OtherCluster,
-    /// Anything else.
     #[error("{0}")]
     Unknown(String),
 }
 
-/// A member's hash, or why there is none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerHash {
-    /// The member.
     pub id: MemberId,
-    /// Its hash, or the reason why there is none.
     pub answer: Result<HashAnswer, HashError>,
 }
 
 impl PeerClient {
-    /// Asks a member, by each of its URLs until one answers; `limit` for each.
+    /// Tries each URL of a member until one returns a hash. `limit` is the timeout for each URL.
     pub async fn hash_kv(
         &self,
         cluster: ClusterId,
@@ -114,7 +105,7 @@ impl PeerClient {
         revision: i64,
         limit: Duration,
     ) -> Result<HashAnswer, HashError> {
-        let body = serde_json::to_vec(&HashRequest { revision }).expect("numbers are JSON");
+        let body = serde_json::to_vec(&HashRequest { revision }).expect("numbers always serialize");
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let id = HeaderValue::from_str(&cluster.to_string()).expect("hex digits are a value");
@@ -133,7 +124,6 @@ impl PeerClient {
     }
 }
 
-/// Decodes a member's response.
 fn read(status: StatusCode, body: &str) -> Result<HashAnswer, HashError> {
     match status {
         StatusCode::OK => serde_json::from_str(body)
@@ -158,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_etcds_json() {
+    fn messages_use_the_json_of_etcd() {
         let answer = HashAnswer {
             header: HashHeader { revision: 5 },
             hash: 7,
@@ -175,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_told_by_their_text() {
+    fn errors_are_recognized_by_their_text() {
         let bad = StatusCode::BAD_REQUEST;
         let compacted = "mvcc: required revision has been compacted\n";
         assert_eq!(read(bad, compacted), Err(HashError::Compacted));

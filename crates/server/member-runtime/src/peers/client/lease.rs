@@ -1,4 +1,4 @@
-//! Keep-alives and times to live, asked of the leader by the members whose clients want them.
+//! The lease requests that a follower forwards to the leader: keep-alive and time to live.
 
 use std::time::Duration;
 
@@ -17,33 +17,32 @@ use thiserror::Error;
 
 use super::{Answer, Ask, PeerClient, PeerError};
 
-/// The longest answer: a lease may have many keys.
+/// The response limit is high because a lease may have many keys.
 const ANSWER_MAX: usize = 100 << 20;
-/// The path for renewals of many leases at once, which members of etcd do not have.
+/// The path for batched renewals, which etcd does not serve.
 pub const RENEWALS: &str = "/oxetcd/leases";
-/// Leases in one such request: with the longest ids they fit into what a member reads.
+/// The most leases in one batch. Even with the longest IDs, they fit into the peer's request size
+/// limit.
 pub(crate) const RENEWALS_MAX: usize = 4096;
-/// Stands in the answer for a lease that must be asked for again.
+/// The TTL that marks a lease whose renewal must be retried.
 const UNDECIDED: i64 = -1;
 
-/// Leases to be renewed.
+/// A batch of leases to renew.
 #[derive(Clone, PartialEq, Message)]
 pub struct ManyRenewals {
     #[prost(int64, repeated, tag = "1")]
-    /// The leases.
     pub ids: Vec<i64>,
 }
 
 /// The results of renewals, in the order of the request.
 #[derive(Clone, PartialEq, Message)]
 pub struct ManyRenewed {
-    /// Times to live, 0 for a lease that is not there.
+    /// The TTLs. 0 means that the lease does not exist.
     #[prost(int64, repeated, tag = "1")]
     ttls: Vec<i64>,
 }
 
 impl ManyRenewed {
-    /// The answer that says this.
     pub fn new(renewed: &[Renewed]) -> ManyRenewed {
         let ttls = renewed.iter().map(|renewed| match renewed {
             Renewed::Alive(ttl) => *ttl,
@@ -63,13 +62,12 @@ impl ManyRenewed {
     }
 }
 
-/// Why the leader did not answer for a lease.
 #[derive(Debug, Error)]
 pub enum LeaseError {
-    /// There is no such lease: this is final.
+    /// The lease does not exist. This is final.
     #[error("lease not found")]
     NotFound,
-    /// Ask again, perhaps somebody else.
+    /// The caller should retry, possibly at another member.
     #[error("{0}")]
     Retry(String),
 }
@@ -81,18 +79,18 @@ impl From<PeerError> for LeaseError {
 }
 
 impl PeerClient {
-    /// Renews a lease at `url`; returns its time to live.
+    /// Renews a lease at `url`, and returns its TTL.
     pub async fn renew(&self, url: &str, id: i64, limit: Duration) -> Result<i64, LeaseError> {
         let request = LeaseKeepAliveRequest { id };
-        let answer = self.post_lease(url, "/leases", &request, limit).await?;
-        let answer: LeaseKeepAliveResponse = decode(&answer)?;
-        match answer.id == id {
-            true => Ok(answer.ttl),
+        let response = self.post_lease(url, "/leases", &request, limit).await?;
+        let response: LeaseKeepAliveResponse = decode(&response)?;
+        match response.id == id {
+            true => Ok(response.ttl),
             false => Err(LeaseError::Retry("lease: renew id mismatch".into())),
         }
     }
 
-    /// Renews leases at `url`; returns what became of each, and `None` where that cannot be asked.
+    /// Renews a batch of leases at `url`. Returns `None` if that member does not support batches.
     pub async fn renew_all(
         &self,
         url: &str,
@@ -100,11 +98,11 @@ impl PeerClient {
         limit: Duration,
     ) -> Result<Option<Vec<Renewed>>, LeaseError> {
         let request = ManyRenewals { ids: ids.iter().map(|id| id.0).collect() };
-        let answer = match self.post_lease(url, RENEWALS, &request, limit).await {
+        let response = match self.post_lease(url, RENEWALS, &request, limit).await {
             Err(LeaseError::NotFound) => return Ok(None),
-            answer => answer?,
+            response => response?,
         };
-        let renewed = decode::<ManyRenewed>(&answer)?.read();
+        let renewed = decode::<ManyRenewed>(&response)?.read();
         match renewed.len() == ids.len() {
             true => Ok(Some(renewed)),
             false => Err(LeaseError::Retry(
@@ -113,7 +111,6 @@ impl PeerClient {
         }
     }
 
-    /// The time to live of a lease, asked at `url`.
     pub async fn time_to_live(
         &self,
         url: &str,
@@ -121,11 +118,11 @@ impl PeerClient {
         limit: Duration,
     ) -> Result<LeaseTimeToLiveResponse, LeaseError> {
         let request = LeaseInternalRequest { lease_time_to_live_request: Some(request) };
-        let answer = self.post_lease(url, "/leases/internal", &request, limit).await?;
-        let answer: LeaseInternalResponse = decode(&answer)?;
-        let answer = answer.lease_time_to_live_response.unwrap_or_default();
-        match answer.id == request.lease_time_to_live_request.map_or(0, |request| request.id) {
-            true => Ok(answer),
+        let response = self.post_lease(url, "/leases/internal", &request, limit).await?;
+        let response: LeaseInternalResponse = decode(&response)?;
+        let response = response.lease_time_to_live_response.unwrap_or_default();
+        match response.id == request.lease_time_to_live_request.map_or(0, |request| request.id) {
+            true => Ok(response),
             false => Err(LeaseError::Retry("lease: TTL id mismatch".into())),
         }
     }
@@ -141,17 +138,18 @@ impl PeerClient {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/protobuf"));
         let (method, body) = (Method::POST, request.encode_to_vec().into());
         let answer_max = ANSWER_MAX;
-        let answer = self.ask(Ask { method, url, path, headers, body, limit, answer_max }).await?;
-        match answer.status {
-            StatusCode::OK => Ok(answer),
+        let response =
+            self.ask(Ask { method, url, path, headers, body, limit, answer_max }).await?;
+        match response.status {
+            StatusCode::OK => Ok(response),
             StatusCode::NOT_FOUND => Err(LeaseError::NotFound),
-            _ => Err(LeaseError::Retry(format!("lease: unknown error({})", answer.text()))),
+            _ => Err(LeaseError::Retry(format!("lease: unknown error({})", response.text()))),
         }
     }
 }
 
-fn decode<M: Message + Default>(answer: &Answer) -> Result<M, LeaseError> {
-    M::decode(answer.body.clone()).map_err(|error| {
+fn decode<M: Message + Default>(response: &Answer) -> Result<M, LeaseError> {
+    M::decode(response.body.clone()).map_err(|error| {
         LeaseError::Retry(format!("lease: failed to decode the response: {error}"))
     })
 }

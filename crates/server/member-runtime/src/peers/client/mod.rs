@@ -1,9 +1,10 @@
-//! Requests to other members over HTTP/1.1 on their peer URLs (`docs/internals/spec/http.md`, section 4):
-//! members, versions, hashes, leases, promotion. Raft messages go through `transport`.
+//! The HTTP/1.1 client for requests to other members' peer URLs (`docs/internals/spec/http.md`,
+//! section 4): members, versions, hashes, leases and promotions. Raft messages go through
+//! `rafthttp` instead.
 //!
-//! A few idle connections per URL are kept, for a follower forwards every keep-alive of its clients.
-//! Nothing is tried twice here, except where a kept connection turns out to be closed before the
-//! request was sent: the callers know what may be repeated.
+//! A few idle connections are kept for each URL, because a follower forwards every keep-alive of
+//! its clients. A request is retried only if a pooled connection was closed before the request was
+//! sent. Other retries are up to the callers, which know what is safe to repeat.
 
 pub mod cluster;
 pub mod hash_kv;
@@ -22,82 +23,65 @@ use rafthttp::{
 use thiserror::Error;
 use tokio::{runtime::Handle, task::JoinSet, time::timeout};
 
-/// The cluster, in requests and answers.
+/// The header with the cluster ID, in requests and responses.
 pub const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
 
-/// Asks other members.
 pub struct PeerClient {
     dial: Arc<dyn Dial>,
-    /// Where connections live: they are kept for others than those that opened them.
+    /// The runtime that owns the connections, because they outlive the task that opened them.
     tasks: Handle,
     pool: Pool<PeerUrl>,
 }
 
 /// A request to one URL of a member.
 pub struct Ask<'a> {
-    /// GET or POST.
     pub method: Method,
     /// The peer URL, such as `http://10.0.0.1:2380`.
     pub url: &'a str,
-    /// The path below it.
     pub path: &'a str,
-    /// Headers beside `Host`.
+    /// The headers other than `Host`.
     pub headers: HeaderMap,
-    /// The body; may be empty.
     pub body: Bytes,
-    /// How long the whole may take.
+    /// The timeout for the whole exchange.
     pub limit: Duration,
-    /// How long an answer may be.
+    /// The maximum length of the response body.
     pub answer_max: usize,
 }
 
 /// A member's HTTP response.
 pub struct Answer {
-    /// The status.
     pub status: StatusCode,
-    /// The headers.
     pub headers: HeaderMap,
-    /// The whole body.
     pub body: Bytes,
 }
 
 impl Answer {
-    /// The body as text, for errors.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 
-/// Why a member was not heard.
 #[derive(Debug, Error)]
 pub enum PeerError {
-    /// The URL is none.
     #[error(transparent)]
     Url(#[from] UrlError),
-    /// The path or a header cannot be sent.
     #[error("{0}")]
     Request(#[from] http::Error),
-    /// The member cannot be reached.
     #[error("{0}")]
     Dial(#[from] std::io::Error),
-    /// It does not speak HTTP, or went away.
     #[error("{0}")]
     Http(#[from] hyper::Error),
-    /// It took too long.
     #[error("context deadline exceeded")]
     Deadline,
-    /// The answer is longer than any member's.
     #[error("the response exceeds the limit of {0} bytes")]
     TooLong(usize),
 }
 
 impl PeerClient {
-    /// Opens connections by `dial`, as tasks of the runtime `tasks`.
     pub fn new(dial: Arc<dyn Dial>, tasks: Handle) -> PeerClient {
         PeerClient { dial, tasks, pool: Pool::default() }
     }
 
-    /// Sends one request and reads the whole answer.
     pub async fn ask(&self, ask: Ask<'_>) -> Result<Answer, PeerError> {
         let limit = ask.limit;
         timeout(limit, self.exchange(ask)).await.unwrap_or(Err(PeerError::Deadline))
@@ -117,8 +101,8 @@ impl PeerClient {
         Ok(Answer { status: head.status, headers: head.headers, body })
     }
 
-    /// Opens a connection whose socket and task belong to `tasks`, not to the caller's thread. Gives up
-    /// when the caller does.
+    /// Opens a connection whose socket and task belong to `tasks` rather than to the caller's
+    /// runtime. Dropping the future cancels the attempt.
     async fn open(&self, url: &PeerUrl) -> Result<Sender, PeerError> {
         let (dial, url) = (self.dial.clone(), url.clone());
         let mut opening = JoinSet::new();

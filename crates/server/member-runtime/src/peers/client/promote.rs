@@ -17,7 +17,7 @@ pub const IN_SYNC: &str = "/members/in-sync/";
 /// The outcome of a promotion that was forwarded to the leader.
 #[derive(Debug)]
 pub enum Promotion {
-    /// Done: the members now.
+    /// The learner was promoted. This is the new member list.
     Done(Vec<Member>),
     /// The learner has caught up, and the follower may propose its promotion.
     InSync,
@@ -25,14 +25,14 @@ pub enum Promotion {
     Unsupported,
     /// No response arrived from this URL.
     Unreachable(String),
-    /// It refused for good.
+    /// The leader rejected the promotion, and a retry would not help.
     Refused(Failure),
-    /// The member does not lead, or has failed for a reason that it does not name.
+    /// The member is not the leader, or failed for an unknown reason.
     Retry(String),
 }
 
 impl PeerClient {
-    /// Asks for the promotion of `id` at `url`, in the name of who sent `token`.
+    /// Asks the member at `url` to promote `id`, with the original caller's `token`.
     pub async fn promote(
         &self,
         url: &str,
@@ -46,7 +46,7 @@ impl PeerClient {
         }
         let path = format!("/members/promote/{}", id.0);
         match self.ask(request(Method::POST, url, &path, headers, limit)).await {
-            Ok(answer) => read(&answer),
+            Ok(response) => read(&response),
             Err(error) => Promotion::Unreachable(error.to_string()),
         }
     }
@@ -55,9 +55,11 @@ impl PeerClient {
     pub async fn check_learner(&self, url: &str, id: MemberId, limit: Duration) -> Promotion {
         let path = format!("{IN_SYNC}{}", id.0);
         match self.ask(request(Method::GET, url, &path, HeaderMap::new(), limit)).await {
-            Ok(answer) if answer.status == StatusCode::NO_CONTENT => Promotion::InSync,
-            Ok(answer) if answer.text().starts_with("404 page not found") => Promotion::Unsupported,
-            Ok(answer) => read(&answer),
+            Ok(response) if response.status == StatusCode::NO_CONTENT => Promotion::InSync,
+            Ok(response) if response.text().starts_with("404 page not found") => {
+                Promotion::Unsupported
+            }
+            Ok(response) => read(&response),
             Err(error) => Promotion::Unreachable(error.to_string()),
         }
     }
@@ -73,12 +75,12 @@ fn request<'a>(
     Ask { method, url, path, headers, body: Default::default(), limit, answer_max: ANSWER_MAX }
 }
 
-/// Decodes the leader's response. Several refusals have the same status.
-fn read(answer: &Answer) -> Promotion {
+/// Decodes the leader's response. Several errors share a status, and differ only in their text.
+fn read(response: &Answer) -> Promotion {
     let refused = |error: Error| Promotion::Refused(error.into());
-    let text = answer.text();
-    match answer.status {
-        StatusCode::OK => match membership::members_from_json(&answer.body) {
+    let text = response.text();
+    match response.status {
+        StatusCode::OK => match membership::members_from_json(&response.body) {
             Ok(members) => Promotion::Done(members),
             Err(error) => Promotion::Retry(error.to_string()),
         },
@@ -98,7 +100,7 @@ fn read(answer: &Answer) -> Promotion {
     }
 }
 
-/// The peer route's error for a member that is no learner.
+/// The peer route's error for a member that is not a learner.
 pub const NOT_LEARNER: &str = "membership: can only promote a learner member";
 
 #[cfg(test)]
@@ -112,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_told_apart() {
+    fn responses_are_classified_by_status_and_text() {
         let Promotion::Done(members) = read_text(200, r#"[{"id":7,"peerURLs":["http://a:1"]}]"#)
         else {
             panic!("a list of members is success")

@@ -1,4 +1,4 @@
-//! Against sockets that answer what they are told to.
+//! Tests of the peer client against servers that send canned responses.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -19,9 +19,9 @@ fn client() -> PeerClient {
     PeerClient::new(Arc::new(dial), Handle::current())
 }
 
-/// A member that answers each request with the same bytes, `per_connection` times on one connection.
-/// Returns its URL and the count of connections.
-async fn member(answer: Vec<u8>, per_connection: usize) -> (String, Arc<AtomicUsize>) {
+/// Starts a server that sends `response` to each request, up to `per_connection` times on one
+/// connection. Returns its URL and a counter of connections.
+async fn member(response: Vec<u8>, per_connection: usize) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let connections = Arc::new(AtomicUsize::new(0));
@@ -29,7 +29,7 @@ async fn member(answer: Vec<u8>, per_connection: usize) -> (String, Arc<AtomicUs
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             count.fetch_add(1, Ordering::Relaxed);
-            let answer = answer.clone();
+            let response = response.clone();
             tokio::spawn(async move {
                 for _ in 0..per_connection {
                     let mut request = Vec::new();
@@ -39,7 +39,7 @@ async fn member(answer: Vec<u8>, per_connection: usize) -> (String, Arc<AtomicUs
                             Err(_) => return,
                         }
                     }
-                    stream.write_all(&answer).await.unwrap();
+                    stream.write_all(&response).await.unwrap();
                 }
             });
         }
@@ -47,7 +47,6 @@ async fn member(answer: Vec<u8>, per_connection: usize) -> (String, Arc<AtomicUs
     (url, connections)
 }
 
-/// An answer with this body.
 fn ok(body: &str) -> Vec<u8> {
     let cluster = "X-Etcd-Cluster-ID: cafe";
     format!("HTTP/1.1 200 OK\r\n{cluster}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
@@ -64,8 +63,8 @@ async fn a_connection_is_used_again() {
     let (url, connections) = member(ok("hello"), usize::MAX).await;
     let client = client();
     for _ in 0..5 {
-        let answer = client.ask(ask(&url, PATIENCE)).await.unwrap();
-        assert_eq!((answer.status, answer.text().as_str()), (StatusCode::OK, "hello"));
+        let response = client.ask(ask(&url, PATIENCE)).await.unwrap();
+        assert_eq!((response.status, response.text().as_str()), (StatusCode::OK, "hello"));
     }
     assert_eq!(connections.load(Ordering::Relaxed), 1);
 }
@@ -91,7 +90,7 @@ async fn a_connection_that_was_closed_is_replaced() {
     let client = client();
     for _ in 0..3 {
         client.ask(ask(&url, PATIENCE)).await.unwrap();
-        // Until this side has noticed.
+        // Wait until the client has noticed the closed connection.
         while !client.pool.servers().is_empty() {
             tokio::task::yield_now().await;
         }
@@ -100,7 +99,7 @@ async fn a_connection_that_was_closed_is_replaced() {
 }
 
 #[tokio::test]
-async fn long_late_or_malformed_answers_are_errors() {
+async fn long_late_or_malformed_responses_are_errors() {
     let client = client();
     let (url, _) = member(ok("more than ten bytes"), 1).await;
     let error = client.ask(ask(&url, PATIENCE)).await.err().unwrap();
@@ -119,7 +118,7 @@ async fn long_late_or_malformed_answers_are_errors() {
 }
 
 #[tokio::test]
-async fn the_first_url_that_answers_tells_the_cluster() {
+async fn the_first_valid_response_gives_the_cluster() {
     let client = client();
     let (broken, _) = member(ok("{}"), 9).await;
     let (empty, _) = member(ok("null\n"), 9).await;
@@ -134,7 +133,7 @@ async fn the_first_url_that_answers_tells_the_cluster() {
 }
 
 #[tokio::test]
-async fn versions_decide_who_may_join() {
+async fn peer_versions_decide_compatibility() {
     let client = client();
     let member_at = |url: &str| Member {
         id: MemberId(7),
@@ -143,15 +142,15 @@ async fn versions_decide_who_may_join() {
     };
     let versions = r#"{"etcdserver":"3.5.30","etcdcluster":"3.5.0"}"#;
     let (url, _) = member(ok(versions), 9).await;
-    let told = client.versions(&member_at(&url), PATIENCE).await.expect("it answers");
-    assert_eq!((told.server.as_str(), told.cluster.as_str()), ("3.5.30", "3.5.0"));
+    let reported = client.versions(&member_at(&url), PATIENCE).await.expect("it answers");
+    assert_eq!((reported.server.as_str(), reported.cluster.as_str()), ("3.5.30", "3.5.0"));
     assert!(client.is_compatible(&[member_at(&url)], MemberId(8), PATIENCE).await);
     assert!(!client.is_compatible(&[member_at(&url)], MemberId(7), PATIENCE).await, "only itself");
     let (url, _) = member(ok(r#"{"etcdcluster":"3.9.0"}"#), 9).await;
     assert!(!client.is_compatible(&[member_at(&url)], MemberId(8), PATIENCE).await);
 }
 
-/// The ends of connections are noticed by the tasks that drive them.
+/// The task that drives a connection notices when it is closed.
 #[tokio::test]
 async fn connections_that_were_closed_are_forgotten() {
     let client = client();
@@ -169,17 +168,17 @@ async fn connections_that_were_closed_are_forgotten() {
 }
 
 #[tokio::test]
-async fn a_member_of_etcd_renews_no_leases_together() {
+async fn batched_renewals_detect_an_etcd_leader() {
     let client = client();
     let ids = [api::ids::LeaseId(7), api::ids::LeaseId(8)];
     let missing = b"HTTP/1.1 404 Not Found\r\nContent-Length: 19\r\n\r\n404 page not found\n";
-    for (answer, told) in [
+    for (response, reported) in [
         (missing.to_vec(), Some(None)),
         (ok("\n\x02\x05\0"), Some(Some(vec![Renewed::Alive(5), Renewed::Gone]))),
-        // Fewer than were asked for.
+        // The response has fewer TTLs than the request had leases.
         (ok("\n\x01\x05"), None),
     ] {
-        let (url, _) = member(answer, 9).await;
-        assert_eq!(client.renew_all(&url, &ids, PATIENCE).await.ok(), told);
+        let (url, _) = member(response, 9).await;
+        assert_eq!(client.renew_all(&url, &ids, PATIENCE).await.ok(), reported);
     }
 }

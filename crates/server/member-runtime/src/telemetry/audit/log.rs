@@ -29,7 +29,6 @@ pub(super) const PROPOSING: &[&str] =
 /// How long a member that starts or stops waits for records to be written.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// See the module.
 pub(super) struct Log {
     pub(super) filter: Filter,
     pub(super) queue: Arc<Queue>,

@@ -1,8 +1,8 @@
-//! The audit log: a line of JSON for each selected call, with who made it, its keys and its outcome
-//! (docs/operate/isolation.md).
+//! The audit log, which has one line of JSON for each selected call, with its client, its keys and
+//! its outcome (docs/operate/isolation.md).
 //!
-//! No request is ever formatted as a whole. A line is built from [`Details`], which cannot hold a value,
-//! a password or a token, and from error texts that are constants.
+//! No request is ever formatted as a whole. A line is built from [`Details`], which cannot hold a
+//! value, a password or a token, and from error texts that are constants.
 
 mod filter;
 mod line;
@@ -53,9 +53,8 @@ const NO_SNAPSHOT: Failure =
 /// Something that a client did outside of the API, such as revealing a secret in the console.
 #[derive(Clone, Copy, Debug)]
 pub struct Event<'a> {
-    /// The client's identity.
     pub client: &'a str,
-    /// What it did.
+    /// The name of the action.
     pub method: &'a str,
     /// The key that it read.
     pub key: &'a [u8],
@@ -63,7 +62,6 @@ pub struct Event<'a> {
     pub revision: i64,
 }
 
-/// The counters of the audit log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stats {
     pub(crate) written: u64,
@@ -227,7 +225,8 @@ impl Audit {
     fn record_call(log: &Log, call: &Record, details: &Details) {
         let is_read = details.is_read
             || details.keys.is_empty() && matches!(call.asked(), Some(Asked::Reads(_)));
-        // Calls that were rejected for want of a log are only counted, so that they cannot fill the queue.
+        // Calls that were rejected because the log is failing are only counted, so that they cannot
+        // fill the queue.
         if call.method() == WATCH
             || !log.filter.has_method(call.method(), is_read)
             || !log.filter.has_client(call.client().name(), call.connection().anonymous().name())

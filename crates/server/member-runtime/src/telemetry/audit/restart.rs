@@ -1,8 +1,8 @@
-//! Carries the knowledge of lost records across a restart.
+//! Carries the number of lost audit records across a restart.
 //!
-//! A member that stops leaves a note in its data directory with the number of records that it could not
-//! write, and the next start removes it. A missing note therefore means that records may be missing: after a
-//! crash, a full disk, a restore, or a run without an audit log.
+//! At shutdown, a member writes a note to its data directory with the number of records that it
+//! could not write, and the next start removes it. A missing note therefore means that records may
+//! be missing: after a crash, a full disk, a restore, or a run without an audit log.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -13,7 +13,6 @@ use std::{
 
 use super::writer::Gap;
 
-/// The file of the note.
 pub(super) struct Note(PathBuf);
 
 impl Note {
@@ -45,7 +44,8 @@ impl Note {
     }
 }
 
-/// Removes the half of a record that a crash has left at the end of the log. Returns whether there was one.
+/// Removes a partial record that a crash has left at the end of the log. Returns whether there was
+/// one.
 pub(super) fn remove_partial_record(log: &Path) -> io::Result<bool> {
     // A link such as /dev/stdout may name a file that other programs write to.
     if !fs::symlink_metadata(log).is_ok_and(|found| found.is_file()) {

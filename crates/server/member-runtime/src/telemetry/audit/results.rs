@@ -1,4 +1,4 @@
-//! Attributes what a write has changed to its sender, for the history of keys and for the audit log.
+//! Attributes the changes of a write to its sender, for the history of keys and for the audit log.
 
 use std::{sync::Arc, time::Duration};
 
@@ -89,7 +89,7 @@ impl Audit {
         });
     }
 
-    /// Records what a write has changed when no call reports it, if the filters select it.
+    /// Records the changes of a write that no call reports, if the filters select it.
     pub(super) fn record_changes(&self, write: &Write, changes: &Changes) {
         let (filtered_as, method) =
             if write.method == EXPIRE { (REVOKE, EXPIRE) } else { (write.method, "Audit/Applied") };

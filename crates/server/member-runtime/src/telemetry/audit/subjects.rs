@@ -104,7 +104,7 @@ pub(super) fn of_v2(path: &[u8], details: &mut Details) -> Vec<KeyUse> {
     vec![key_use("request", &key.into(), &end)]
 }
 
-/// Adds what a request names that is not a put, a deletion or a transaction.
+/// Adds the names in a request other than a put, a deletion or a transaction.
 pub(crate) fn of_other(request: &InternalRaftRequest, details: &mut Details) {
     macro_rules! names {
         ($($request:ident: $($field:ident as $label:literal),+;)*) => {$(

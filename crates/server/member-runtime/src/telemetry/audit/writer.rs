@@ -16,7 +16,7 @@ use parking_lot::{Condvar, Mutex};
 const QUEUE_BYTES_MAX: usize = 16 << 20;
 /// About the most bytes in one write, so that files rotate close to their configured size.
 const WRITE_BYTES: usize = 256 << 10;
-/// The time for which records gather before they are written, and the pause after a failure.
+/// The time for which records are batched before a write, and the pause after a failure.
 const GATHER: Duration = Duration::from_millis(20);
 const RETRY: Duration = Duration::from_millis(250);
 /// The longest time between two calls of the periodic work.
@@ -78,7 +78,6 @@ impl State {
     }
 }
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Queue {
     state: Mutex<State>,
@@ -128,8 +127,8 @@ impl Queue {
         self.is_failing().then(|| self.state.lock().error.clone().unwrap_or_else(slow))
     }
 
-    /// Makes the thread exit once it has written the queue, and waits up to `patience` for the writing.
-    /// Returns what the file lacks.
+    /// Makes the thread exit once it has written the queue, and waits up to `patience` for that.
+    /// Returns the records that are missing from the file.
     pub(super) fn close(&self, patience: Duration) -> Gap {
         let mut state = self.state.lock();
         state.closed = true;

@@ -1,15 +1,16 @@
-//! The writes that this member has proposed and not applied yet, and who sent them.
+//! Tracks the senders of the writes that this member has proposed and not applied yet.
 //!
-//! A write takes effect when it is applied, whether or not its call still waits. Its sender is therefore
-//! registered before the proposal and looked up by the apply thread, so that a client cannot hide a write by
-//! cancelling its call.
+//! A write takes effect when it is applied, whether or not its call still waits. Its sender is
+//! therefore registered before the proposal and looked up by the apply thread, so that a client
+//! cannot hide a write by cancelling its call.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use api::event::Changes;
 use parking_lot::Mutex;
 
-/// The most writes that are remembered. Those that Raft has dropped leave only by being the oldest.
+/// The most writes that are tracked. A write that Raft has dropped is evicted when it becomes the
+/// oldest.
 const WRITES_MAX: usize = 65_536;
 
 /// A write and its sender.

@@ -1,4 +1,5 @@
-//! Renders every series as text, and looks up those that are computed at a scrape.
+//! Renders all metrics in the Prometheus text format, after updating those that are computed at
+//! each scrape.
 
 use std::sync::Arc;
 
@@ -15,7 +16,6 @@ use crate::{
     telemetry::observers::Observers,
 };
 
-/// The sources of the series.
 #[derive(Clone)]
 pub struct Exposition {
     status: Arc<MemberStatus>,
@@ -39,14 +39,13 @@ impl From<&Handle> for Exposition {
     }
 }
 
-/// The text exposition of every series of a member.
 pub fn text(ports: &Exposition) -> Vec<u8> {
     let metrics = ports.observers.metrics();
     metrics.scraping.inc();
     refresh_gauges(ports);
     refresh_state(ports, metrics);
     if ports.observers.v2_stats().is_enabled() {
-        // Without, etcd has nothing to show either.
+        // etcd also leaves these metrics unchanged without `--enable-v2`.
         metrics.v2.refresh(ports.status.shared().v2().counts());
     }
     let mut text = Vec::new();
@@ -54,7 +53,7 @@ pub fn text(ports: &Exposition) -> Vec<u8> {
     families.extend(cluster_metrics(ports));
     let (quotas, audit) = (ports.admission.quotas(), ports.observers.audit().stats());
     families.extend(scraped::usage(&quotas.uses(), quotas.rejections(), audit));
-    TextEncoder::new().encode(&families, &mut text).expect("a vector grows");
+    TextEncoder::new().encode(&families, &mut text).expect("writing to a vector cannot fail");
     text.extend_from_slice(network_metrics(ports).as_bytes());
     text.extend_from_slice(process::text(ports.store.tasks()).as_bytes());
     metrics.scrapes.with_label_values(&["200"]).inc();
@@ -122,12 +121,12 @@ fn cluster_metrics(ports: &Exposition) -> Vec<MetricFamily> {
     scraped::cluster(&ports.oversight.findings(), autopilot, is_learner)
 }
 
-/// The series of the peer network; none for a member without one.
+/// Returns the metrics of the peer transport, or nothing if it is not running.
 fn network_metrics(ports: &Exposition) -> String {
     let Some(stats) = ports.status.network().stats() else { return String::new() };
     let known: Vec<MemberId> = {
         let membership = ports.status.shared().membership();
-        // This one too, as in etcd.
+        // As in etcd, the list includes this member.
         membership.members().map(|member| member.id).collect()
     };
     network::page(ports.status.member(), &known, &stats)

@@ -61,7 +61,7 @@ impl Metrics {
         metrics
     }
 
-    /// Counts one promotion, or why there was none.
+    /// Counts a learner promotion, or the reason why it failed.
     pub fn promoted(&self, failure: Option<&str>) {
         match failure {
             None => self.promotions.inc(),
@@ -69,25 +69,23 @@ impl Metrics {
         }
     }
 
-    /// Returns how many syncs of the log there were, and how many seconds they took in all.
+    /// Returns the number of WAL syncs and their total duration in seconds.
     pub fn log_syncs(&self) -> (u64, f64) {
         (self.wal_fsync.get_sample_count(), self.wal_fsync.get_sample_sum())
     }
 
-    /// Counts one applied entry.
     pub(crate) fn observe_apply(&self, op: &str, success: bool, took: Duration) {
         let labels = ["v3", op, if success { "true" } else { "false" }];
         self.apply_cache.observe(&self.apply, op, success, &labels, took.as_secs_f64());
     }
 
-    /// Counts a request that took so long.
     pub fn observe_request(&self, name: &str, success: bool, took: Duration) {
         let labels = [name, if success { "true" } else { "false" }];
         let duration = &self.requests.duration;
         self.request_cache.observe(duration, name, success, &labels, took.as_secs_f64());
     }
 
-    /// Counts what a write did to keys. Within a transaction deletes are counted by key.
+    /// Counts the puts and deletes of a write. In a transaction, each deleted key counts.
     pub fn changed(&self, request: RequestKind, changes: Option<&Changes>) {
         match request {
             RequestKind::Put => self.puts.inc(),
@@ -109,7 +107,7 @@ impl Metrics {
         }
     }
 
-    /// Notes alarms that were raised or disarmed: each is shown from now on.
+    /// Records alarms that were raised or disarmed, so that each keeps a series from now on.
     pub(crate) fn saw_alarms(&self, alarms: &[AlarmMember]) {
         let mut shown = self.alarms_shown.lock();
         shown.extend(alarms.iter().map(named));
@@ -122,7 +120,6 @@ fn named(alarm: &AlarmMember) -> (String, &'static str) {
 }
 
 impl Leases {
-    /// Counts a grant.
     pub fn grant(&self, ttl: i64) {
         self.granted.inc();
         self.ttl.observe(ttl as f64);
@@ -130,7 +127,6 @@ impl Leases {
 }
 
 impl Requests {
-    /// Counts a range that took so long.
     pub fn observe_range(&self, success: bool, took: Duration) {
         let success = if success { "true" } else { "false" };
         self.range.with_label_values(&[success]).observe(took.as_secs_f64());

@@ -23,7 +23,7 @@ struct Page {
 impl Page {
     fn head(&mut self, name: &str, kind: &str, help: &str) {
         writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}")
-            .expect("a string takes everything");
+            .expect("writing to a string cannot fail");
     }
 
     fn labels(&self, label: Label, member: MemberId) -> String {
@@ -51,10 +51,12 @@ impl Page {
         self.head(name, kind, help);
         for (member, stats) in peers {
             let (labels, value) = (self.labels(label, *member), value(stats));
-            writeln!(self.text, "{name}{{{labels}}} {value}").expect("a string takes everything");
+            writeln!(self.text, "{name}{{{labels}}} {value}")
+                .expect("writing to a string cannot fail");
         }
         if let Some((labels, value)) = more {
-            writeln!(self.text, "{name}{{{labels}}} {value}").expect("a string takes everything");
+            writeln!(self.text, "{name}{{{labels}}} {value}")
+                .expect("writing to a string cannot fail");
         }
     }
 
@@ -73,7 +75,7 @@ impl Page {
             let labels = self.labels(label, *member);
             let HistogramReading { buckets, count, sum_seconds } = read(stats);
             let mut line = |rest: String| {
-                writeln!(self.text, "{name}{rest}").expect("a string takes everything");
+                writeln!(self.text, "{name}{rest}").expect("writing to a string cannot fail");
             };
             for (bound, below) in buckets {
                 line(format!("_bucket{{{labels},le=\"{bound}\"}} {below}"));
@@ -85,7 +87,6 @@ impl Page {
     }
 }
 
-/// Counts never come near the limit.
 fn count(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
@@ -103,7 +104,7 @@ pub(super) fn page(own: MemberId, known: &[MemberId], stats: &Stats) -> String {
     for member in known {
         let labels = page.labels(Label::Both, *member);
         writeln!(page.text, "etcd_network_known_peers{{{labels}}} 1")
-            .expect("a string takes everything");
+            .expect("writing to a string cannot fail");
     }
     links(&mut page, &peers, &all, stats);
     snapshots(&mut page, &peers, stats);

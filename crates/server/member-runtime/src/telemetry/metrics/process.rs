@@ -9,7 +9,7 @@ use std::{
 
 use rustix::process::{Resource, getrlimit};
 
-/// The page of process metrics that etcd's own exporter has, all read at one time.
+/// Metrics in the Prometheus text format.
 #[derive(Default)]
 struct Page(String);
 
@@ -22,7 +22,6 @@ impl Page {
     }
 }
 
-/// The series as text.
 pub(super) fn text(tasks: &tokio::runtime::Handle) -> String {
     let mut page = Page::default();
     descriptors(&mut page);
@@ -53,10 +52,10 @@ fn descriptors(page: &mut Page) {
 
 fn times_and_memory(page: &mut Page) {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The name of the process, in parentheses, may have spaces.
+    // The process name, which is in parentheses, may contain spaces.
     let fields: Vec<&str> =
         stat.rsplit_once(')').map_or(vec![], |(_, rest)| rest.split_whitespace().collect());
-    // Counted from the third field of proc(5), which comes first after the name.
+    // Fields are numbered as in proc(5), where the first one after the name is 3.
     let field = |number: usize| fields.get(number - 3).and_then(|value| value.parse::<f64>().ok());
     let ticks = rustix::param::clock_ticks_per_second() as f64;
     let cpu = field(14).zip(field(15)).map(|(user, system)| (user + system) / ticks);
@@ -90,7 +89,7 @@ fn times_and_memory(page: &mut Page) {
     page.add("go_threads", "gauge", "Operating system threads of the process.", field(20));
 }
 
-/// Bytes of IP in and out of this network namespace, as Go's exporter counts them.
+/// Adds the IP traffic of this network namespace, as Go's exporter does.
 fn network(page: &mut Page) {
     let netstat = fs::read_to_string("/proc/self/net/netstat").unwrap_or_default();
     let mut lines = netstat.lines().filter_map(|line| line.strip_prefix("IpExt:"));
@@ -135,7 +134,7 @@ fn runtime(page: &mut Page, tasks: &tokio::runtime::Handle) {
         page.0,
         "# HELP go_info {help}\n# TYPE go_info gauge\ngo_info{{version=\"{TOOLCHAIN}\"}} 1"
     )
-    .expect("a string takes everything");
+    .expect("writing to a string cannot fail");
     let memory = crate::telemetry::profile::Memory::now();
     let help = "Requested size of all live heap allocations.";
     for name in ["alloc", "heap_alloc", "heap_inuse"] {

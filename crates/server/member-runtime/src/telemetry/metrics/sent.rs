@@ -7,10 +7,10 @@ use prometheus::local::LocalHistogram;
 
 use super::Metrics;
 
-/// Responses that may be missing from the metrics while their client takes no more.
+/// The most responses that can be missing from the metrics while a client is stalled.
 const BATCH_MAX: u32 = 64;
 
-/// The responses with events that one stream has taken and the metrics do not show yet.
+/// The event responses of one stream that have not been added to the metrics yet.
 pub struct SentEvents {
     began: Option<Instant>,
     responses: u32,
@@ -20,7 +20,6 @@ pub struct SentEvents {
 }
 
 impl SentEvents {
-    /// Begins with none.
     pub fn new(metrics: &Metrics) -> SentEvents {
         let (per_response, per_event) = (metrics.sends.events.local(), metrics.sends.event.local());
         SentEvents { began: None, responses: 0, events: 0, per_response, per_event }
@@ -36,8 +35,8 @@ impl SentEvents {
         self.events += events as u64;
     }
 
-    /// Ends the batch, before the stream waits. Its responses share its time equally, which includes
-    /// waits for the client, as in etcd.
+    /// Adds the batch to the metrics, before the stream waits. Its duration is divided equally
+    /// among its responses and, as in etcd, includes time spent waiting for the client.
     pub fn publish(&mut self, metrics: &Metrics) {
         let Some(began) = self.began.take() else { return };
         let seconds = began.elapsed().as_secs_f64();

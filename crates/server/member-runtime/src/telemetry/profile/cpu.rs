@@ -1,10 +1,12 @@
-//! Where the processor's time goes: a timer of processor time (`ITIMER_PROF`) interrupts whatever
-//! runs a hundred times a second of it, and the handler of its signal notes the stack.
+//! The CPU profiler. An `ITIMER_PROF` timer interrupts the running thread 100 times per second of
+//! CPU time, and the signal handler records its stack.
 //!
-//! **Invariants.** The handler allocates nothing and takes no lock: it fills one of a fixed number of
-//! slots that is its own from an atomic exchange until it is full, and drops the sample if none is
-//! free. It stays installed after the first profile: a signal that comes late must not end the
-//! process. One profile is taken at a time.
+//! Invariants:
+//! - The handler neither allocates nor locks. It claims one of a fixed number of slots with an
+//!   atomic exchange, and drops the sample if that slot is in use.
+//! - The handler stays installed after the first profile, because a late signal would otherwise
+//!   kill the process.
+//! - Only one profile is taken at a time.
 
 use std::{
     collections::HashMap,
@@ -23,29 +25,28 @@ use crate::telemetry::profile::{
     symbol,
 };
 
-/// Samples per second of processor time.
+/// Samples per second of CPU time.
 const FREQUENCY: u32 = 100;
-/// Frames of a stack that are kept, from the innermost.
+/// The most frames that are kept of a stack, starting with the innermost.
 const FRAMES_MAX: usize = 96;
 /// Samples that may wait to be counted.
 const SLOTS: usize = 1024;
-/// How often they are.
-const COUNT: Duration = Duration::from_millis(100);
+/// The interval at which the slots are drained.
+const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
 
 const FREE: usize = 0;
 const FILLING: usize = 1;
 const FULL: usize = 2;
 
-/// One sample.
 struct Slot {
     state: AtomicUsize,
     length: AtomicUsize,
-    /// Where the thread was interrupted.
+    /// The address at which the thread was interrupted.
     at: AtomicUsize,
     frames: [AtomicUsize; FRAMES_MAX],
 }
 
-/// What the handler and the profile share.
+/// The state that the signal handler shares with the profiling task.
 struct Shared {
     slots: Vec<Slot>,
     next: AtomicUsize,
@@ -53,23 +54,21 @@ struct Shared {
 }
 
 static SHARED: OnceLock<Shared> = OnceLock::new();
-/// Whether samples are wanted.
+/// Whether the handler records samples.
 static ACTIVE: AtomicBool = AtomicBool::new(false);
 /// Whether a profile is being taken.
 static TAKEN: AtomicBool = AtomicBool::new(false);
 
-/// Another profile is being taken, or the timer cannot be had.
+/// Why a profile could not be taken.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Busy {
-    /// Another one.
+pub(crate) enum ProfileError {
     #[error("cpu profiling already in use")]
-    Taken,
-    /// The operating system refuses.
+    InUse,
     #[error("{0}")]
-    Refused(io::Error),
+    Io(io::Error),
 }
 
-/// Ends a profile, however its future ends.
+/// Stops the profiler when dropped, also if the future is cancelled.
 struct Running;
 
 impl Drop for Running {
@@ -80,41 +79,42 @@ impl Drop for Running {
     }
 }
 
-/// Takes a profile for `length` of time; returns the encoded profile.
-pub(crate) async fn sample(length: Duration) -> Result<Vec<u8>, Busy> {
+/// Profiles the process for `length`, and returns the encoded profile.
+pub(crate) async fn sample(length: Duration) -> Result<Vec<u8>, ProfileError> {
     if TAKEN.swap(true, Ordering::SeqCst) {
-        return Err(Busy::Taken);
+        return Err(ProfileError::InUse);
     }
     let running = Running;
     let shared = SHARED.get_or_init(Shared::new);
     shared.reset();
-    install().map_err(Busy::Refused)?;
-    // The unwinder prepares itself at its first use: that is not to happen in the handler.
+    install().map_err(ProfileError::Io)?;
+    // The unwinder initializes itself on first use, which must not happen in the signal handler.
     backtrace::trace(|_| false);
     ACTIVE.store(true, Ordering::SeqCst);
-    set_timer(1_000_000 / FREQUENCY).map_err(Busy::Refused)?;
+    set_timer(1_000_000 / FREQUENCY).map_err(ProfileError::Io)?;
     let began = Instant::now();
     let mut stacks = HashMap::new();
     while began.elapsed() < length {
-        tokio::time::sleep(COUNT.min(length.saturating_sub(began.elapsed()))).await;
+        tokio::time::sleep(DRAIN_INTERVAL.min(length.saturating_sub(began.elapsed()))).await;
         shared.count(&mut stacks);
     }
     let lost = shared.lost.load(Ordering::Relaxed);
     drop(running);
     let encode = move || encode(&stacks, began.elapsed(), lost);
     let encoded = executor::blocking(encode).await;
-    encoded.map_err(|error| Busy::Refused(io::Error::other(error)))
+    encoded.map_err(|error| ProfileError::Io(io::Error::other(error)))
 }
 
 /// Stops a CPU profile before the process executes another program. The timer would survive `exec` but
 /// the handler would not, so the next `SIGPROF` would kill the new program.
 pub fn stop_before_exec() {
-    // SAFETY: the call takes plain numbers. Ignoring the signal also discards a pending one.
+    // SAFETY: `SIG_IGN` installs no handler, so no code runs in signal context. Ignoring the signal
+    // also discards a pending one.
     unsafe { libc::signal(libc::SIGPROF, libc::SIG_IGN) };
     let _stopped = set_timer(0);
 }
 
-/// A stack: where the thread was interrupted, then its callers.
+/// The number of samples of each stack. A stack starts at the interrupted address.
 type Stacks = HashMap<Vec<usize>, i64>;
 
 impl Shared {
@@ -129,13 +129,13 @@ impl Shared {
         Shared { slots, next: AtomicUsize::new(0), lost: AtomicU64::new(0) }
     }
 
-    /// Forgets what an earlier profile left.
+    /// Discards the samples of an earlier profile.
     fn reset(&self) {
         self.count(&mut Stacks::new());
         self.lost.store(0, Ordering::Relaxed);
     }
 
-    /// Takes the samples that are there.
+    /// Moves the completed samples from the slots to `stacks`.
     fn count(&self, stacks: &mut Stacks) {
         for slot in &self.slots {
             if slot.state.load(Ordering::Acquire) != FULL {
@@ -150,21 +150,21 @@ impl Shared {
     }
 }
 
-/// A stack without the frames of the handler: it begins where the thread was interrupted.
+/// Removes the signal handler's frames, so that the stack starts at the interrupted address.
 fn from_interruption(mut frames: Vec<usize>, at: usize) -> Vec<usize> {
     if let Some(first) = frames.iter().position(|frame| *frame == at) {
         frames.drain(..first);
     } else if at != 0 {
-        // The unwinder got lost in the handler's own frames.
+        // The unwinder could not get past the handler's frames.
         frames = vec![at];
     }
     frames
 }
 
-/// Installs the handler, or does so again.
+/// Installs the signal handler. It may be called repeatedly.
 fn install() -> io::Result<()> {
-    // SAFETY: an all-zero `sigaction` is a valid one; the handler is a function of the right type that
-    // stays for ever, and does only what a signal handler may (see the module's invariants).
+    // SAFETY: an all-zero `sigaction` is valid. The handler has the signature that `SA_SIGINFO`
+    // requires, and neither allocates nor locks (see the module's invariants).
     let installed = unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
         action.sa_sigaction = handler as *const () as usize;
@@ -174,18 +174,18 @@ fn install() -> io::Result<()> {
     if installed == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Has the timer fire each `micros` of processor time; 0 stops it.
+/// Sets the timer's interval in microseconds of CPU time. 0 stops it.
 fn set_timer(micros: u32) -> io::Result<()> {
     let every = libc::timeval { tv_sec: 0, tv_usec: libc::suseconds_t::from(micros) };
     let timer = libc::itimerval { it_interval: every, it_value: every };
-    // SAFETY: the pointer is to a live structure of the right type.
+    // SAFETY: the first pointer refers to a live `itimerval`, and the second may be null.
     match unsafe { libc::setitimer(libc::ITIMER_PROF, &raw const timer, null_mut()) } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
     }
 }
 
-/// Notes the stack of the thread that it interrupts.
+/// Records the stack of the interrupted thread.
 extern "C" fn handler(_signal: c_int, _info: *mut libc::siginfo_t, context: *mut c_void) {
     if !ACTIVE.load(Ordering::SeqCst) {
         return;
@@ -196,12 +196,15 @@ extern "C" fn handler(_signal: c_int, _info: *mut libc::siginfo_t, context: *mut
         shared.lost.fetch_add(1, Ordering::Relaxed);
         return;
     }
-    // SAFETY: where the C library keeps an error of the interrupted thread; it is put back.
+    // SAFETY: `__errno_location` returns a valid pointer to this thread's `errno`. The value is
+    // restored below, because the interrupted code may be about to read it.
     let error = unsafe { *libc::__errno_location() };
     slot.at.store(interrupted_at(context), Ordering::Relaxed);
     let mut length = 0;
-    // SAFETY: the lock that the safe form takes may be held by the interrupted thread. What is called
-    // here only reads tables of the loaded objects, which need no lock to be found.
+    // SAFETY: the unsynchronized form requires that the unwinder is safe to use concurrently. It
+    // only reads the unwind tables of the loaded objects, which it finds without a lock. The
+    // synchronized form could deadlock on a lock that the interrupted thread holds. The `errno`
+    // pointer is valid, as above.
     unsafe {
         backtrace::trace_unsynchronized(|frame| {
             slot.frames[length].store(frame.ip() as usize, Ordering::Relaxed);
@@ -214,7 +217,7 @@ extern "C" fn handler(_signal: c_int, _info: *mut libc::siginfo_t, context: *mut
     slot.state.store(FULL, Ordering::Release);
 }
 
-/// The instruction that the signal came before; 0 where it is not known how to find it.
+/// Returns the address of the interrupted instruction, or 0 on an unsupported architecture.
 fn interrupted_at(context: *mut c_void) -> usize {
     if context.is_null() {
         return 0;
@@ -250,7 +253,7 @@ fn encode(stacks: &Stacks, length: Duration, lost: u64) -> Vec<u8> {
     symbol::add_mappings(&mut profile);
     for (stack, count) in stacks {
         let locate = |(depth, address): (usize, &usize)| {
-            // A caller is somewhere before the address that it is returned to.
+            // A return address points after the call, so step back into the call instruction.
             let address = if depth == 0 { *address } else { address.saturating_sub(1) };
             profile.address(address as u64, symbol::symbols)
         };
@@ -290,7 +293,8 @@ mod tests {
         let profiled = || {
             set_timer(500_000)?;
             stop_before_exec();
-            // SAFETY: zeros are a valid timer, and the pointer is to it.
+            // SAFETY: an all-zero `itimerval` is valid, and the pointer refers to it. The raised
+            // signal is ignored.
             let left = unsafe {
                 libc::raise(libc::SIGPROF);
                 let mut timer: libc::itimerval = std::mem::zeroed();
@@ -300,7 +304,7 @@ mod tests {
             if left == 0 { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) }
         };
         let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-        // SAFETY: the closure only makes system calls.
+        // SAFETY: the closure runs after `fork`, and only makes async-signal-safe system calls.
         unsafe { command.arg("--list").pre_exec(profiled) };
         assert!(command.output().unwrap().status.success());
     }
@@ -311,7 +315,7 @@ mod tests {
         let function = spin_for_the_profile as *const () as usize as u64;
         assert!(symbol::name_of(function).is_some(), "tests have symbols");
         let spinning = std::thread::spawn(|| spin_for_the_profile(&STOP));
-        // On a busy machine the thread may get little of the processor: until it is seen.
+        // On a busy machine the thread may get little CPU time, so retry until it has been sampled.
         let found = loop {
             let bytes = sample(Duration::from_millis(300)).await.unwrap();
             let mut plain = Vec::new();

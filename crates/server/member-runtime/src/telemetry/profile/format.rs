@@ -1,12 +1,12 @@
-//! pprof's message `Profile`, as far as it is needed, and how one is put together. Numbers and types
-//! are the format's; a profile is sent compressed.
+//! The parts of pprof's `Profile` message that are needed, and a builder for it. Field numbers and
+//! types follow pprof's `profile.proto`.
 
 use std::{collections::HashMap, io::Write as _};
 
 use flate2::{Compression, write::GzEncoder};
 use prost::Message;
 
-/// The whole message.
+/// The `Profile` message.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Encoded {
     #[prost(message, repeated, tag = "1")]
@@ -33,7 +33,7 @@ pub(crate) struct Encoded {
     pub(crate) comment: Vec<i64>,
 }
 
-/// What a value counts, and in what.
+/// The kind and unit of a value, as indexes into the string table.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct ValueType {
     #[prost(int64, tag = "1")]
@@ -68,7 +68,6 @@ pub(crate) struct Mapping {
     pub(crate) has_functions: bool,
 }
 
-/// An address of code.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Location {
     #[prost(uint64, tag = "1")]
@@ -81,7 +80,7 @@ pub(crate) struct Location {
     pub(crate) line: Vec<Line>,
 }
 
-/// A line of a function; of several, each is inlined in the next.
+/// A source line. If a location has several, each is inlined into the next.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Line {
     #[prost(uint64, tag = "1")]
@@ -90,7 +89,6 @@ pub(crate) struct Line {
     pub(crate) line: i64,
 }
 
-/// A function.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct Function {
     #[prost(uint64, tag = "1")]
@@ -103,7 +101,7 @@ pub(crate) struct Function {
     pub(crate) filename: i64,
 }
 
-/// A function's name and where its source is; empty what is not known.
+/// A function's name and source position. Unknown fields are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Symbol {
     pub(crate) name: String,
@@ -121,8 +119,8 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// A profile without samples, whose samples have values of these kinds and units. The last of
-    /// them is that of its period.
+    /// Creates an empty profile whose samples have values of these kinds and units. The last one is
+    /// also the type of its period.
     pub(crate) fn new(types: &[(&str, &str)]) -> Profile {
         let mut profile = Profile {
             encoded: Encoded::default(),
@@ -131,7 +129,7 @@ impl Profile {
             addresses: HashMap::new(),
             named: HashMap::new(),
         };
-        // The first text of the table is empty by definition.
+        // The format requires the first string of the table to be empty.
         profile.string("");
         for (kind, unit) in types {
             let value = ValueType { kind: profile.string(kind), unit: profile.string(unit) };
@@ -155,7 +153,6 @@ impl Profile {
         index
     }
 
-    /// A remark that pprof shows.
     pub(crate) fn comment(&mut self, text: &str) {
         let text = self.string(text);
         self.encoded.comment.push(text);
@@ -171,7 +168,8 @@ impl Profile {
         })
     }
 
-    /// The location of an address of code; `symbols` names what is there, inlined functions first.
+    /// Returns the location ID of a code address. `symbols` resolves it, with inlined functions
+    /// first.
     pub(crate) fn address(
         &mut self,
         address: u64,
@@ -194,7 +192,7 @@ impl Profile {
         id
     }
 
-    /// A sample of something that has a name and no address.
+    /// Adds a sample whose only frame has a name but no address.
     pub(crate) fn add_named(&mut self, name: &str, value: Vec<i64>) {
         let id = match self.named.get(name) {
             Some(known) => *known,
@@ -211,10 +209,9 @@ impl Profile {
         self.encoded.sample.push(Sample { location_id: vec![id], value });
     }
 
-    /// The message, compressed.
     pub(crate) fn gzipped(&self) -> Vec<u8> {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-        encoder.write_all(&self.encoded.encode_to_vec()).expect("a vector grows");
-        encoder.finish().expect("a vector grows")
+        encoder.write_all(&self.encoded.encode_to_vec()).expect("writing to a vector cannot fail");
+        encoder.finish().expect("writing to a vector cannot fail")
     }
 }

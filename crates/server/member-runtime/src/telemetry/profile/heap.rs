@@ -1,5 +1,5 @@
-//! Memory by who has it. Allocations are not sampled, so there are no call stacks: the parts that
-//! the allocator, the kernel and the member itself can count.
+//! The heap profile. Allocations are not sampled, so it has no call stacks. It shows the parts of
+//! memory that the allocator, the kernel and the member can measure.
 
 use std::fs;
 
@@ -11,15 +11,13 @@ use crate::telemetry::profile::{
 /// A part of the allocated memory that the program itself can count.
 #[derive(Clone, Copy, Debug)]
 pub struct HeapPart {
-    /// Its name in the profile.
     pub name: &'static str,
-    /// Number of allocations, or of things in them.
+    /// The number of allocations or items.
     pub objects: usize,
-    /// Their size.
     pub bytes: usize,
 }
 
-/// All parts: name, allocations, bytes.
+/// Returns the name, the number of objects and the size of each part.
 fn parts(known: HeapPart) -> [(&'static str, i64, i64); 5] {
     let memory = Memory::now();
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
@@ -35,7 +33,6 @@ fn parts(known: HeapPart) -> [(&'static str, i64, i64); 5] {
     ]
 }
 
-/// The profile.
 pub(crate) fn heap(known: HeapPart) -> Vec<u8> {
     let mut profile = Profile::new(&[
         ("alloc_objects", "count"),

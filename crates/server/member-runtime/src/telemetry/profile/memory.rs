@@ -1,46 +1,43 @@
-//! Memory of the process's own: what is allocated, and what the kernel has in memory for it.
+//! Measures the memory that the process has allocated, and its resident anonymous memory.
 //!
-//! The program's allocator counts what the program asks it for; parts in C (LMDB) have the C library's.
-//! What either keeps of the kernel cannot be asked for: mimalloc does not subtract what it gave back.
-//! So the kernel is asked.
+//! The program's allocator counts Rust allocations, and the C library counts those of LMDB. Neither
+//! can report how much memory it retains, because mimalloc does not subtract what it has returned
+//! to the kernel. That figure therefore comes from `/proc`.
 
 use std::{fs, sync::OnceLock};
 
-/// Counts the bytes that the program's allocator has given out.
+/// Returns the bytes in use according to the program's allocator.
 static COUNT: OnceLock<fn() -> u64> = OnceLock::new();
 
-/// Memory at one time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// Bytes of all allocations, in memory or not.
+    /// The size of all allocations, whether or not they are resident.
     pub in_use: u64,
-    /// Bytes in memory that are the process's own, not of files: allocations, what allocators keep for
-    /// the next ones, stacks.
+    /// Resident anonymous memory: allocations, free memory that the allocators retain, and stacks.
     pub private: u64,
 }
 
 impl Memory {
-    /// Has [`Memory::now`] count by `in_use` what is not the C library's.
+    /// Registers the function that reports the program allocator's bytes in use.
     pub fn count_by(in_use: fn() -> u64) {
         // Every caller in a process has the same allocator.
         let _already = COUNT.set(in_use);
     }
 
-    /// Memory now.
     pub fn now() -> Memory {
         let counted = COUNT.get().map_or(0, |count| count());
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let private = status_bytes(&status, "RssAnon").unwrap_or_default();
-        Memory { in_use: counted + of_the_c_library(), private }
+        Memory { in_use: counted + allocated_by_libc(), private }
     }
 
-    /// Private memory that is no allocation's.
+    /// Returns the resident anonymous memory that no allocation uses.
     pub fn idle(self) -> u64 {
         self.private.saturating_sub(self.in_use)
     }
 }
 
-/// A line of `/proc/self/status` in bytes.
+/// Returns a field of `/proc/self/status`, in bytes.
 pub(crate) fn status_bytes(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
     let kilobytes: u64 = line.trim().strip_suffix(" kB")?.trim().parse().ok()?;
@@ -48,14 +45,14 @@ pub(crate) fn status_bytes(status: &str, name: &str) -> Option<u64> {
 }
 
 #[cfg(target_env = "gnu")]
-fn of_the_c_library() -> u64 {
-    // SAFETY: the call has no arguments and returns plain numbers.
+fn allocated_by_libc() -> u64 {
+    // SAFETY: `mallinfo2` has no preconditions, and returns a struct by value.
     let info = unsafe { libc::mallinfo2() };
     info.uordblks as u64 + info.hblkhd as u64
 }
 
 #[cfg(not(target_env = "gnu"))]
-fn of_the_c_library() -> u64 {
+fn allocated_by_libc() -> u64 {
     0
 }
 
@@ -78,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_counted_for_the_program_is_added_to_what_c_has() {
+    fn rust_and_c_allocations_are_added_up() {
         const COUNTED: u64 = 1 << 50;
         Memory::count_by(|| COUNTED);
         assert!((COUNTED..2 * COUNTED).contains(&Memory::now().in_use));

@@ -1,5 +1,5 @@
-//! Profiles of this process in pprof's format, for `/debug/pprof/` (`--enable-pprof`): what Go's
-//! tools ask of an etcd, answered with what there is of it here.
+//! Profiles of this process in pprof's format, for `/debug/pprof/` (`--enable-pprof`). Go's tools
+//! can read them as they would those of etcd.
 
 mod cpu;
 mod format;

@@ -1,7 +1,7 @@
 //! The pages of `/debug/pprof/`.
 //!
-//! Profiles have pprof's format, with what there is here in the place of what Go's runtime knows:
-//! threads for goroutines, parts of the process for the heap. An execution trace of Go's there is not.
+//! Threads take the place of goroutines, and components of the process take the place of heap call
+//! stacks. Go execution traces are not supported.
 
 use std::{fmt::Write as _, os::unix::ffi::OsStrExt as _, time::Duration};
 
@@ -15,7 +15,7 @@ use crate::telemetry::profile::{
     threads::{list, threads},
 };
 
-/// The profiles, with what they show here.
+/// The profiles and their descriptions in the index.
 const PROFILES: &[(&str, &str)] = &[
     ("allocs", "alias of heap"),
     ("block", "always empty: lock waits are not recorded"),
@@ -28,25 +28,22 @@ const PROFILES: &[(&str, &str)] = &[
     ("threadcreate", "alias of goroutine"),
     ("trace", "not supported: Go execution trace"),
 ];
-/// The length of a profile of processor time when none is asked for, and at most.
+/// The default and the maximum duration of a CPU profile.
 const PROFILE_SECONDS: u64 = 30;
 const PROFILE_SECONDS_MAX: u64 = 3600;
 
-/// An answer.
+/// The response to a `/debug/pprof/` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Page {
-    /// A page for people.
     Html(String),
-    /// Plain text.
     Text(Vec<u8>),
-    /// A profile, to be saved as a file.
+    /// A binary profile, which is served as a download.
     Profile(Vec<u8>),
-    /// An error and its text.
     Refused(StatusCode, String),
 }
 
-/// Answers the page `name`, asked for with `query`. `symbols` has the addresses that `symbol` is to
-/// name, `0x1+0x2`; `known` is what the program can say of its memory.
+/// Returns the page `name`. `symbols` has the addresses for the `symbol` page, in the form
+/// `0x1+0x2`. `known` is the part of the heap that the caller has measured.
 pub async fn page(name: &str, query: &str, symbols: String, known: HeapPart) -> Page {
     let as_text = number(query, "debug").is_some_and(|debug| debug > 0);
     match name {
@@ -83,13 +80,13 @@ pub async fn page(name: &str, query: &str, symbols: String, known: HeapPart) -> 
     }
 }
 
-/// A number that a query asks with.
+/// Returns a numeric query parameter.
 fn number(query: &str, name: &str) -> Option<u64> {
     let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     pairs.find(|(key, _)| *key == name)?.1.parse().ok()
 }
 
-/// The profile of a kind that nothing is recorded for: of locks, and of what waits for them.
+/// Returns an empty contention profile.
 fn empty() -> Vec<u8> {
     Profile::new(&[("contentions", "count"), ("delay", "nanoseconds")]).gzipped()
 }
@@ -100,19 +97,19 @@ fn index() -> String {
     );
     for (name, what) in PROFILES {
         writeln!(page, "<tr><td><a href='{name}'>{name}</a></td><td>{what}</td></tr>")
-            .expect("a string takes everything");
+            .expect("writing to a string cannot fail");
     }
     page + "</table>\n</body>\n</html>\n"
 }
 
-/// Names of addresses, `0x1+0x2`, one a line.
+/// Resolves addresses of the form `0x1+0x2` to function names, one per line.
 fn names(addresses: &str) -> String {
     let mut text = String::from("num_symbols: 1\n");
     for address in addresses.split('+').filter_map(|word| word.trim().strip_prefix("0x")) {
         let found = u64::from_str_radix(address, 16).ok().filter(|address| *address != 0);
         if let Some((address, name)) = found.and_then(|address| Some((address, name_of(address)?)))
         {
-            writeln!(text, "{address:#x} {name}").expect("a string takes everything");
+            writeln!(text, "{address:#x} {name}").expect("writing to a string cannot fail");
         }
     }
     text

@@ -1,17 +1,18 @@
-//! Names of addresses of code, and the mappings that they are in.
+//! Resolves code addresses to function names and memory mappings.
 
 use std::{ffi::c_void, fs};
 
 use crate::telemetry::profile::format::{Mapping, Profile, Symbol};
 
-/// What is at an address, inlined functions first; nothing where the binary has no names.
+/// Returns the functions at an address, inlined ones first. It is empty if the binary has no
+/// symbols.
 pub(crate) fn symbols(address: u64) -> Vec<Symbol> {
     let mut found = Vec::new();
-    // The library takes addresses for those that calls return to, and looks before them.
+    // `backtrace` expects a return address, and subtracts 1 from it.
     backtrace::resolve((address as usize).wrapping_add(1) as *mut c_void, |symbol| {
         let Some(name) = symbol.name() else { return };
         found.push(Symbol {
-            // Without the hash at its end.
+            // The alternate format omits the hash suffix.
             name: format!("{name:#}"),
             file: symbol.filename().map(|file| file.display().to_string()).unwrap_or_default(),
             line: symbol.lineno().unwrap_or(0),
@@ -20,7 +21,7 @@ pub(crate) fn symbols(address: u64) -> Vec<Symbol> {
     found
 }
 
-/// The name of the function that an address is in.
+/// Returns the name of the function that contains an address.
 pub(crate) fn name_of(address: u64) -> Option<String> {
     symbols(address).pop().map(|symbol| symbol.name)
 }
@@ -37,7 +38,8 @@ pub(crate) fn add_mappings(profile: &mut Profile) {
     }
 }
 
-/// A line of `/proc/self/maps`, if it is of code: start-end, rights, offset, device, inode, file.
+/// Parses an executable mapping from `/proc/self/maps`. The fields are start-end, permissions,
+/// offset, device, inode and file.
 fn mapping(line: &str) -> Option<(Mapping, &str)> {
     let mut fields = line.split_ascii_whitespace();
     let (start, end) = fields.next()?.split_once('-')?;
@@ -61,7 +63,7 @@ mod tests {
     fn a_function_of_this_program_has_its_name() {
         let address = symbols as *const () as usize as u64;
         let name = name_of(address).expect("tests have symbols");
-        // With line tables alone there is no path.
+        // With only line tables, the name has no module path.
         assert!(name.ends_with("symbols"), "{name}");
         assert_eq!(name_of(1), None);
     }

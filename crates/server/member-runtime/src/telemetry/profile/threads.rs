@@ -1,4 +1,4 @@
-//! The threads of this process, in the place of Go's goroutines.
+//! Lists the threads of this process, in place of Go's goroutines.
 
 use std::{collections::BTreeMap, fmt::Write as _, fs};
 
@@ -8,9 +8,9 @@ use crate::telemetry::profile::format::Profile;
 struct Thread {
     id: u32,
     name: String,
-    /// `R` runs, `S` waits, `D` waits for a disk.
+    /// `R` for running, `S` for sleeping, or `D` for waiting on a disk.
     state: char,
-    /// What it waits for in the kernel.
+    /// The kernel function in which it waits.
     waits_in: String,
 }
 
@@ -31,7 +31,7 @@ fn all() -> Vec<Thread> {
     threads
 }
 
-/// A profile that counts threads by their names.
+/// Returns a profile that counts the threads by name.
 pub(crate) fn threads(kind: &str) -> Vec<u8> {
     let mut profile = Profile::new(&[(kind, "count")]);
     let mut counts: BTreeMap<String, i64> = BTreeMap::new();
@@ -44,13 +44,13 @@ pub(crate) fn threads(kind: &str) -> Vec<u8> {
     profile.gzipped()
 }
 
-/// The threads as text, one a line.
+/// Lists the threads, one per line.
 pub(crate) fn list(kind: &str) -> String {
     let threads = all();
     let mut text = format!("{kind} profile: total {}\n", threads.len());
     for Thread { id, name, state, waits_in } in threads {
         let waits = if waits_in.is_empty() || waits_in == "0" { "-" } else { &*waits_in };
-        writeln!(text, "{id} [{state}] {name} {waits}").expect("a string takes everything");
+        writeln!(text, "{id} [{state}] {name} {waits}").expect("writing to a string cannot fail");
     }
     text
 }
@@ -65,7 +65,7 @@ mod tests {
         let named = std::thread::Builder::new().name("listed".into());
         let thread = named.spawn(move || ended.recv()).unwrap();
         let listed = || list("goroutine").lines().any(|line| line.contains("] listed "));
-        // A thread gives itself its name when it runs.
+        // A thread sets its name only once it runs.
         while !listed() {
             std::thread::yield_now();
         }

@@ -1,4 +1,4 @@
-//! The attributes of spans: names and values as etcd 3.7 and its gRPC library have them.
+//! Span attributes, with the names and values that etcd 3.7 and its gRPC library use.
 
 use std::net::SocketAddr;
 
@@ -9,7 +9,7 @@ use api::etcdserverpb::{
 
 use crate::telemetry::trace::otlp::{AnyValue, KeyValue, Value};
 
-/// The codes of gRPC by number, as attributes name them.
+/// The names of the gRPC status codes, by number.
 const CODES: [&str; 17] = [
     "OK",
     "CANCELLED",
@@ -29,20 +29,19 @@ const CODES: [&str; 17] = [
     "DATA_LOSS",
     "UNAUTHENTICATED",
 ];
-/// The codes that say that the server failed: unknown, deadline exceeded, unimplemented, internal,
-/// unavailable, data loss.
+/// The codes that indicate a server error: UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL,
+/// UNAVAILABLE and DATA_LOSS.
 const FAULTS: [usize; 6] = [2, 4, 12, 13, 14, 15];
 
 fn pair(key: &str, value: Value) -> KeyValue {
     KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(value) }) }
 }
 
-/// A text.
 pub(crate) fn text(key: &str, value: &str) -> KeyValue {
     pair(key, Value::Text(value.to_owned()))
 }
 
-/// A key of the store, or part of one: what is no UTF-8 in it is replaced.
+/// Creates a string attribute from a key. Invalid UTF-8 is replaced.
 fn bytes(key: &str, value: &[u8]) -> KeyValue {
     pair(key, Value::Text(String::from_utf8_lossy(value).into_owned()))
 }
@@ -59,18 +58,16 @@ fn flag(key: &str, value: bool) -> KeyValue {
     pair(key, Value::Bool(value))
 }
 
-/// Of a gRPC call.
 pub(crate) fn call(method: &str) -> Vec<KeyValue> {
     vec![text("rpc.method", method), text("rpc.system.name", "grpc")]
 }
 
-/// Where a call came in.
+/// Describes the local address on which a call arrived.
 pub(crate) fn server(address: SocketAddr) -> [KeyValue; 2] {
     let host = address.ip().to_canonical().to_string();
     [text("server.address", &host), int("server.port", i64::from(address.port()))]
 }
 
-/// How a call ended.
 pub(crate) fn status(code: usize) -> KeyValue {
     match CODES.get(code) {
         Some(name) => text("rpc.response.status_code", name),
@@ -78,24 +75,20 @@ pub(crate) fn status(code: usize) -> KeyValue {
     }
 }
 
-/// Whether a code is the server's fault.
 pub(crate) fn is_fault(code: usize) -> bool {
     FAULTS.contains(&code)
 }
 
-/// Of an error that a span met.
 pub(crate) fn error(message: &str) -> Vec<KeyValue> {
     vec![text("exception.type", "error"), text("exception.message", message)]
 }
 
-/// Of a range.
 pub fn range(request: &RangeRequest) -> Vec<KeyValue> {
     let mut attributes = range_stream(request);
     attributes.push(flag("keys_only", request.keys_only));
     attributes
 }
 
-/// Of a range that is answered in parts.
 pub fn range_stream(request: &RangeRequest) -> Vec<KeyValue> {
     vec![
         bytes("range_begin", &request.key),
@@ -106,17 +99,15 @@ pub fn range_stream(request: &RangeRequest) -> Vec<KeyValue> {
     ]
 }
 
-/// Of a put.
 pub fn key_only(key: &[u8]) -> Vec<KeyValue> {
     vec![bytes("key", key)]
 }
 
-/// Of a deletion.
 pub fn deletion(request: &DeleteRangeRequest) -> Vec<KeyValue> {
     vec![bytes("range_begin", &request.key), bytes("range_end", &request.range_end)]
 }
 
-/// Of a transaction: its sizes, and its first operations.
+/// Describes a transaction by its sizes and its first operations.
 pub fn transaction(request: &TxnRequest, read_only: bool) -> Vec<KeyValue> {
     let first_compared =
         request.compare.iter().map(|compare: &Compare| &compare.key).find(|key| !key.is_empty());
@@ -149,22 +140,18 @@ pub fn transaction(request: &TxnRequest, read_only: bool) -> Vec<KeyValue> {
     ]
 }
 
-/// Of a compaction.
 pub fn compaction(request: &CompactionRequest) -> Vec<KeyValue> {
     vec![flag("is_physical", request.physical), int("rev", request.revision)]
 }
 
-/// Of a grant.
 pub fn grant(request: &LeaseGrantRequest) -> Vec<KeyValue> {
     vec![int("id", request.id), int("ttl", request.ttl)]
 }
 
-/// Of what is done to a lease.
 pub fn id_only(id: i64) -> Vec<KeyValue> {
     vec![int("id", id)]
 }
 
-/// Of a watcher.
 pub fn watcher(request: &WatchCreateRequest) -> Vec<KeyValue> {
     vec![
         bytes("key", &request.key),

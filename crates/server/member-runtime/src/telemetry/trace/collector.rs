@@ -1,4 +1,4 @@
-//! A collector in the process of a test: what it was sent, in plain words.
+//! An in-process OpenTelemetry collector for tests.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
@@ -15,50 +15,45 @@ use tokio::net::TcpListener;
 
 use crate::telemetry::trace::otlp::{self, KeyValue, SpanKind, Value};
 
-/// A span as it arrived, in plain words.
+/// A span that the collector has received. IDs are in hexadecimal.
 #[derive(Clone, Debug)]
 pub struct Seen {
     /// `service.name` of the process.
     pub service: String,
-    /// Its name.
     pub name: String,
-    /// The id of its trace, in hexadecimal.
     pub trace: String,
-    /// Its own id, in hexadecimal.
     pub id: String,
-    /// The id of the span above it; empty without one.
+    /// Empty for a root span.
     pub parent: String,
-    /// Whether it is of a call that came in.
     pub is_server: bool,
-    /// Its attributes as text.
     pub attributes: BTreeMap<String, String>,
-    /// The names of its events, in their order.
+    /// The names of its events, in order.
     pub events: Vec<String>,
-    /// The text of its status; empty without an error.
+    /// The status message, which is empty unless the span failed.
     pub error: String,
 }
 
-/// A collector on a port of its own.
 #[derive(Debug)]
 pub struct Collector {
     seen: Arc<Mutex<Vec<Seen>>>,
     address: String,
 }
 
-fn words(attributes: &[KeyValue]) -> BTreeMap<String, String> {
-    let word = |pair: &KeyValue| match pair.value.as_ref().and_then(|value| value.value.as_ref()) {
-        Some(Value::Text(text)) => text.clone(),
-        Some(Value::Bool(flag)) => flag.to_string(),
-        Some(Value::Int(number)) => number.to_string(),
-        None => panic!("{} has no value", pair.key),
-    };
-    attributes.iter().map(|pair| (pair.key.clone(), word(pair))).collect()
+fn to_strings(attributes: &[KeyValue]) -> BTreeMap<String, String> {
+    let to_string =
+        |pair: &KeyValue| match pair.value.as_ref().and_then(|value| value.value.as_ref()) {
+            Some(Value::Text(text)) => text.clone(),
+            Some(Value::Bool(flag)) => flag.to_string(),
+            Some(Value::Int(number)) => number.to_string(),
+            None => panic!("{} has no value", pair.key),
+        };
+    attributes.iter().map(|pair| (pair.key.clone(), to_string(pair))).collect()
 }
 
 fn read(message: &[u8]) -> Vec<Seen> {
     let mut seen = Vec::new();
     for process in otlp::Export::decode(message).unwrap().resource_spans {
-        let about = words(&process.resource.unwrap().attributes);
+        let about = to_strings(&process.resource.unwrap().attributes);
         for span in process.scope_spans.into_iter().flat_map(|scope| scope.spans) {
             assert!(span.start_time_unix_nano <= span.end_time_unix_nano);
             seen.push(Seen {
@@ -68,7 +63,7 @@ fn read(message: &[u8]) -> Vec<Seen> {
                 id: hex::encode(&span.span_id),
                 parent: hex::encode(&span.parent_span_id),
                 is_server: span.kind == SpanKind::Server as i32,
-                attributes: words(&span.attributes),
+                attributes: to_strings(&span.attributes),
                 events: span.events.into_iter().map(|event| event.name).collect(),
                 error: span.status.map(|status| status.message).unwrap_or_default(),
             });
@@ -78,7 +73,7 @@ fn read(message: &[u8]) -> Vec<Seen> {
 }
 
 impl Collector {
-    /// Starts one on loopback.
+    /// Starts a collector on a free loopback port.
     pub async fn start() -> Collector {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -115,12 +110,11 @@ impl Collector {
         Collector { seen, address }
     }
 
-    /// The spans that have arrived.
     pub fn seen(&self) -> Vec<Seen> {
         self.seen.lock().clone()
     }
 
-    /// The configuration that sends spans here.
+    /// Returns a configuration that sends spans to this collector.
     pub fn config(&self, sampling_rate: i64) -> TracingConfig {
         let address = self.address.clone();
         TracingConfig { enabled: true, address, sampling_rate, ..TracingConfig::default() }

@@ -1,11 +1,10 @@
-//! The caller's trace: W3C Trace Context, level 1 (`traceparent`, `tracestate`).
+//! Parses the caller's W3C Trace Context (level 1): the `traceparent` and `tracestate` headers.
 
 use http::HeaderMap;
 
 /// The trace context that a caller sends with its call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Parent {
-    /// The trace.
     pub(crate) trace: [u8; 16],
     /// The caller's span; `None` for a trace that begins here.
     pub(crate) span: Option<[u8; 8]>,
@@ -15,14 +14,14 @@ pub(crate) struct Parent {
     pub(crate) state: String,
 }
 
-/// The bits of the flags that version 0 knows.
+/// The flag bits that version 0 defines.
 const KNOWN_FLAGS: u8 = 3;
 const SAMPLED: u8 = 1;
-/// More than this of `tracestate` is not carried.
+/// A longer `tracestate` is dropped.
 const STATE_BYTES_MAX: usize = 512;
 
 impl Parent {
-    /// Reads the headers of a call; one that is not well formed says nothing.
+    /// Returns `None` if `traceparent` is missing or malformed.
     pub(crate) fn read(headers: &HeaderMap) -> Option<Parent> {
         let text = headers.get("traceparent")?.to_str().ok()?;
         let mut parts = text.split('-');
@@ -41,7 +40,7 @@ impl Parent {
     }
 }
 
-/// Exactly `N` bytes of lower-case hexadecimal digits.
+/// Decodes exactly `N` bytes from lower-case hexadecimal.
 fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let digit = |byte: u8| match byte {
         b'0'..=b'9' => Some(byte - b'0'),

@@ -1,6 +1,6 @@
-//! Spans on their way to the collector: gathered for some seconds, sent over one connection of gRPC
-//! without TLS, again after a while if the collector cannot be reached or wants that, and lost after a
-//! minute, or when the collector refuses them for good.
+//! Sends spans to the collector in batches, over one gRPC connection without TLS. A batch is
+//! retried if the collector is unreachable or asks for that. It is dropped after a minute, or after
+//! a permanent error.
 
 use std::time::Duration;
 
@@ -19,30 +19,29 @@ use tokio::{
 use crate::telemetry::trace::{
     Scope, attributes,
     otlp::{Export, InstrumentationScope, Resource, ResourceSpans, ScopeSpans, Span},
-    refusal::{Refused, judge},
+    refusal::{Refused, check_response},
 };
 
-/// How long spans are gathered.
+/// The longest time for which spans are batched.
 const GATHER: Duration = Duration::from_secs(5);
-/// Spans that are sent at once.
 const BATCH_SPANS: usize = 512;
-/// How long one try may take.
-const TRY: Duration = Duration::from_secs(10);
-/// Pause after the first try that failed; twice as long after each further one, up to six times.
+/// The timeout of one attempt.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after the first failed attempt. It doubles after each failure, up to six times this
+/// value.
 const PAUSE: Duration = Duration::from_secs(5);
-/// How long a batch is worth trying.
+/// A batch is dropped after this time.
 const GIVE_UP: Duration = Duration::from_secs(60);
-/// The time for what is left when the member stops.
-const FAREWELL: Duration = Duration::from_secs(3);
+/// The timeout for each remaining batch during shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The name of etcd's gRPC library in traces; dashboards tell spans apart by it.
+/// The scope name of etcd's gRPC library, by which dashboards select spans.
 const GRPC: &str = "go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc";
-/// The method of collectors.
 const PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
 type Spans = mpsc::Receiver<(Scope, Span)>;
 
-/// Sends what comes until the member stops.
+/// Exports spans until the member stops.
 pub(crate) async fn run(mut spans: Spans, mut closing: watch::Receiver<bool>, to: TracingConfig) {
     let mut collector = Collector { to, connection: None };
     loop {
@@ -52,12 +51,12 @@ pub(crate) async fn run(mut spans: Spans, mut closing: watch::Receiver<bool>, to
             _ = closing.wait_for(|closing| *closing) => false,
         };
         if !gathered {
-            // Everything that ended before the stop is in the queue.
+            // Every span that ended before the shutdown is in the queue.
             while let Ok(span) = spans.try_recv() {
                 batch.push(span);
             }
             for part in batch.chunks(BATCH_SPANS) {
-                let sent = timeout(FAREWELL, collector.send(part)).await;
+                let sent = timeout(SHUTDOWN_TIMEOUT, collector.send(part)).await;
                 if !matches!(sent, Ok(Ok(()))) {
                     tracing::warn!(
                         spans = batch.len(),
@@ -69,13 +68,13 @@ pub(crate) async fn run(mut spans: Spans, mut closing: watch::Receiver<bool>, to
             return;
         }
         tokio::select! {
-            () = collector.persist(&batch) => {}
+            () = collector.send_with_retries(&batch) => {}
             _ = closing.wait_for(|closing| *closing) => {}
         }
     }
 }
 
-/// Gathers one batch; whether more may come.
+/// Collects one batch. Returns false if the queue is closed.
 async fn gather(spans: &mut Spans, batch: &mut Vec<(Scope, Span)>) -> bool {
     let Some(first) = spans.recv().await else { return false };
     batch.push(first);
@@ -92,26 +91,25 @@ async fn gather(spans: &mut Spans, batch: &mut Vec<(Scope, Span)>) -> bool {
     true
 }
 
-/// The receiving end.
 struct Collector {
     to: TracingConfig,
     connection: Option<Sender>,
 }
 
 impl Collector {
-    /// Sends a batch, over and over for a minute.
-    async fn persist(&mut self, batch: &[(Scope, Span)]) {
+    /// Sends a batch, and retries for up to [`GIVE_UP`].
+    async fn send_with_retries(&mut self, batch: &[(Scope, Span)]) {
         let end = Instant::now() + GIVE_UP;
         let mut pause = PAUSE;
         loop {
-            let refused = match timeout(TRY, self.send(batch)).await {
+            let refused = match timeout(ATTEMPT_TIMEOUT, self.send(batch)).await {
                 Ok(Ok(())) => return,
                 Ok(Err(refused)) => refused,
-                Err(_) => Refused::unreached(anyhow::anyhow!(
-                    "the trace collector did not respond within {TRY:?}"
+                Err(_) => Refused::unreachable(anyhow::anyhow!(
+                    "the trace collector did not respond within {ATTEMPT_TIMEOUT:?}"
                 )),
             };
-            let wait = refused.again.map(|least| pause.max(least));
+            let wait = refused.retry_after.map(|least| pause.max(least));
             let Some(wait) = wait.filter(|wait| Instant::now() + *wait <= end) else {
                 let (error, address) = (format!("{:#}", refused.error), &self.to.address);
                 tracing::warn!(address, error, spans = batch.len(), "failed to export traces");
@@ -124,9 +122,9 @@ impl Collector {
     }
 
     async fn send(&mut self, batch: &[(Scope, Span)]) -> Result<(), Refused> {
-        let answer = self.exchange(batch).await;
-        let (status, trailers) = answer.map_err(Refused::unreached)?;
-        judge(status, &trailers)
+        let response = self.exchange(batch).await;
+        let (status, trailers) = response.map_err(Refused::unreachable)?;
+        check_response(status, &trailers)
     }
 
     async fn exchange(&mut self, batch: &[(Scope, Span)]) -> Result<(StatusCode, HeaderMap)> {
@@ -146,7 +144,7 @@ impl Collector {
         Ok((head.status, body.trailers().cloned().unwrap_or(head.headers)))
     }
 
-    /// The connection, a new one if the last has ended.
+    /// Returns the connection, and reconnects if it was closed.
     async fn connection(&mut self) -> Result<&mut Sender> {
         if self.connection.as_ref().is_none_or(Sender::is_closed) {
             let socket = tls::connect_tcp(&self.to.address)

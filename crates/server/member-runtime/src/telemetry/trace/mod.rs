@@ -1,10 +1,10 @@
-//! Spans of calls for an OpenTelemetry collector (`--enable-distributed-tracing`), named and attributed
-//! as etcd 3.7 does: one of kind server for each call, below it one for what the call asks of the
-//! member, with its way through raft as events.
+//! OpenTelemetry tracing (`--enable-distributed-tracing`), with the span names and attributes of
+//! etcd 3.7. Each call has a server span with one child for the member's work, whose events show
+//! the steps through Raft.
 //!
-//! A caller's `traceparent` decides whether its calls are recorded; calls without one are sampled.
-//! Only sampled calls have spans, and without tracing none is sampled: then each place
-//! that would begin one looks at a thread-local and goes on.
+//! A caller's `traceparent` decides whether its call is recorded, and calls without one are
+//! sampled. Only recorded calls have spans. For all others, each tracing point costs one task-local
+//! lookup.
 
 mod attributes;
 #[cfg(any(test, feature = "collector"))]
@@ -36,27 +36,23 @@ use context::Parent;
 pub use otlp::KeyValue;
 use otlp::SpanKind;
 
-/// Spans that may wait to be sent; further ones are lost.
+/// The most spans that may wait for export. Further ones are dropped.
 const QUEUE_SPANS: usize = 2048;
-/// Of how many calls without a parent `--distributed-tracing-sampling-rate` says how many are
-/// sampled.
+/// `--distributed-tracing-sampling-rate` is the number of sampled calls out of this many.
 const SAMPLING_PER: f64 = 1_000_000.0;
-/// The flags of a span in the protocol: sampled; whether its parent is elsewhere is known, and that
-/// it is.
+/// The span flags of OTLP.
 const SAMPLED: u32 = 0x001;
 const PARENT_KNOWN: u32 = 0x100;
 const PARENT_REMOTE: u32 = 0x200;
 
-/// Which library, in etcd's terms, made a span.
+/// The instrumentation scope under which etcd would report a span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
-    /// The gRPC server.
     Grpc,
-    /// The member.
     Etcd,
 }
 
-/// Begins the spans of calls; without tracing, none.
+/// Starts spans. It starts none if tracing is disabled.
 #[derive(Debug)]
 pub struct Tracer(Option<Sampling>);
 
@@ -67,16 +63,16 @@ struct Sampling {
     exporter: Exporter,
 }
 
-/// The way to the task that sends spans.
+/// The sending side of the export task's queue.
 #[derive(Clone, Debug)]
 struct Exporter {
     queue: mpsc::Sender<(Scope, otlp::Span)>,
-    /// Set when the member stops: what is queued is sent, then nothing more.
+    /// Set at shutdown, which makes the task send the queued spans and exit.
     closing: Arc<watch::Sender<bool>>,
 }
 
 impl Tracer {
-    /// The tracer that the configuration asks for; starts what sends its spans.
+    /// Creates the tracer, and starts the export task if tracing is enabled.
     pub fn start(config: &TracingConfig) -> Tracer {
         if !config.enabled {
             return Tracer(None);
@@ -95,7 +91,7 @@ impl Tracer {
         Tracer(Some(Sampling { bound: bound(config.sampling_rate), exporter }))
     }
 
-    /// Begins the span of a gRPC call: of the trace that its caller names, or a new one.
+    /// Starts the span of a gRPC call, in the caller's trace or in a new one.
     pub fn call(&self, path: &str, headers: &HeaderMap) -> Option<Span> {
         let sampling = self.0.as_ref()?;
         let parent = match Parent::read(headers) {
@@ -114,7 +110,7 @@ impl Tracer {
         Some(Span::new(Scope::Grpc, sampling.exporter.clone(), begun))
     }
 
-    /// Begins a span of what the member does by itself.
+    /// Starts a root span for work that no client requested.
     pub fn own(&self, name: &str, attributes: Vec<KeyValue>) -> Option<Span> {
         let sampling = self.0.as_ref()?;
         let trace = sampling.new_trace()?;
@@ -122,17 +118,17 @@ impl Tracer {
         Some(Span::new(Scope::Etcd, sampling.exporter.clone(), begun))
     }
 
-    /// Has what is queued sent, for at most a few seconds, and no more after it.
+    /// Exports the queued spans, for a few seconds at most, and stops the export task.
     pub async fn close(&self) {
         let Some(Sampling { exporter, .. }) = &self.0 else { return };
         exporter.closing.send_replace(true);
-        // The receiver goes when everything has been sent, or given up.
+        // The task drops its receiver once it has sent or given up on every span.
         exporter.closing.closed().await;
     }
 }
 
 impl Sampling {
-    /// A trace that begins here, if it is one of those that are sampled.
+    /// Returns a new trace ID, or `None` if the trace is not sampled.
     fn new_trace(&self) -> Option<[u8; 16]> {
         let trace: [u8; 16] = rand::rng().random();
         let low = u64::from_be_bytes(trace[8..].try_into().expect("eight bytes")) >> 1;
@@ -140,7 +136,7 @@ impl Sampling {
     }
 }
 
-/// The bound of trace ids for a rate per million.
+/// Converts a rate per million to the bound on trace IDs.
 fn bound(rate: i64) -> u64 {
     match rate as f64 / SAMPLING_PER {
         rate if rate <= 0.0 => 0,
@@ -176,7 +172,7 @@ fn unix_nanos() -> u64 {
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// A span under way. It ends when the last that holds it is gone.
+/// An open span. It ends when its last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Span(Arc<Live>);
 
@@ -191,7 +187,7 @@ impl Drop for Live {
     fn drop(&mut self) {
         let mut span = std::mem::take(self.span.get_mut());
         span.end_time_unix_nano = unix_nanos();
-        // A full queue loses spans: nothing waits for a collector.
+        // If the queue is full, the span is dropped, so that no request waits for the collector.
         let _lost = self.exporter.queue.try_send((self.scope, span));
     }
 }
@@ -201,7 +197,6 @@ impl Span {
         Span(Arc::new(Live { scope, exporter, span: Mutex::new(span) }))
     }
 
-    /// Begins a span below this one.
     fn child(&self, name: &str, attributes: Vec<KeyValue>) -> Span {
         let parent = self.0.span.lock();
         let mut begun = begin(
@@ -215,12 +210,12 @@ impl Span {
         Span::new(Scope::Etcd, self.0.exporter.clone(), begun)
     }
 
-    /// Notes where a call came in.
+    /// Records the local address on which the call arrived.
     pub fn received_at(&self, address: std::net::SocketAddr) {
         self.0.span.lock().attributes.extend(attributes::server(address));
     }
 
-    /// Notes the code of a call that ends, and, for one that is the server's fault, its text.
+    /// Records the status code of a call, and the message if it is a server error.
     pub fn ended(&self, code: usize, message: Option<&str>) {
         let mut span = self.0.span.lock();
         span.attributes.push(attributes::status(code));
@@ -237,11 +232,11 @@ impl Span {
 }
 
 tokio::task_local! {
-    /// The span of what the task does.
+    /// The current span of the task.
     static CURRENT: Span;
 }
 
-/// The span that the task is in, to be carried to another task.
+/// Returns the current span, so that it can be passed to another task.
 pub fn current() -> Option<Span> {
     CURRENT.try_with(Span::clone).ok()
 }
@@ -251,9 +246,9 @@ pub fn child(name: &str, attributes: impl FnOnce() -> Vec<KeyValue>) -> Option<S
     CURRENT.try_with(|parent| parent.child(name, attributes())).ok()
 }
 
-/// Does `work` in a span, which ends with it if nobody else holds it.
+/// Runs `work` with `span` as the current span.
 ///
-/// The future is as large as `work`: an `async fn` would hold it several times.
+/// This is not an `async fn`, whose future would hold several copies of `work`.
 pub fn within<F: Future>(span: Option<Span>, work: F) -> Either<F, TaskLocalFuture<Span, F>> {
     match span {
         None => Either::Left(work),
@@ -261,12 +256,12 @@ pub fn within<F: Future>(span: Option<Span>, work: F) -> Either<F, TaskLocalFutu
     }
 }
 
-/// Notes something that happened in the current span.
+/// Adds an event to the current span.
 pub fn event(name: &str) {
     let _no_span = CURRENT.try_with(|span| span.event(name, Vec::new()));
 }
 
-/// Notes an error in the current span.
+/// Adds an exception event to the current span.
 pub fn failed(message: &str) {
     let _no_span = CURRENT.try_with(|span| span.event("exception", attributes::error(message)));
 }

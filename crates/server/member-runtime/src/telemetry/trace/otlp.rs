@@ -1,5 +1,5 @@
-//! The messages of the OpenTelemetry protocol that spans are sent in, version 1, as far as they are
-//! needed. Numbers and types are the protocol's.
+//! The parts of the OpenTelemetry protocol (OTLP, version 1) that are needed to export spans. Field
+//! numbers and types follow its `.proto` files.
 
 /// `ExportTraceServiceRequest`.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -8,7 +8,6 @@ pub(crate) struct Export {
     pub(crate) resource_spans: Vec<ResourceSpans>,
 }
 
-/// Spans of one process.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ResourceSpans {
     #[prost(message, optional, tag = "1")]
@@ -17,14 +16,12 @@ pub(crate) struct ResourceSpans {
     pub(crate) scope_spans: Vec<ScopeSpans>,
 }
 
-/// The attributes of the process.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Resource {
     #[prost(message, repeated, tag = "1")]
     pub(crate) attributes: Vec<KeyValue>,
 }
 
-/// Spans of one library.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ScopeSpans {
     #[prost(message, optional, tag = "1")]
@@ -33,7 +30,6 @@ pub(crate) struct ScopeSpans {
     pub(crate) spans: Vec<Span>,
 }
 
-/// A library.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct InstrumentationScope {
     #[prost(string, tag = "1")]
@@ -42,7 +38,6 @@ pub(crate) struct InstrumentationScope {
     pub(crate) version: String,
 }
 
-/// One span.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Span {
     #[prost(bytes = "vec", tag = "1")]
@@ -71,19 +66,14 @@ pub(crate) struct Span {
     pub(crate) flags: u32,
 }
 
-/// Which side of a call a span is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum SpanKind {
-    /// Not said.
     Unspecified = 0,
-    /// Work inside of the process.
     Internal = 1,
-    /// The answering side of a call.
     Server = 2,
 }
 
-/// Something that happened during a span.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Event {
     #[prost(fixed64, tag = "1")]
@@ -97,7 +87,7 @@ pub(crate) struct Event {
 /// The code of [`Status`] for an error.
 pub(crate) const STATUS_ERROR: i32 = 2;
 
-/// How a span ended; 0 where nobody judged.
+/// The outcome of a span. The code 0 means unset.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Status {
     #[prost(string, tag = "2")]
@@ -106,7 +96,6 @@ pub(crate) struct Status {
     pub(crate) code: i32,
 }
 
-/// One attribute.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct KeyValue {
     #[prost(string, tag = "1")]
@@ -115,23 +104,18 @@ pub struct KeyValue {
     pub(crate) value: Option<AnyValue>,
 }
 
-/// A value of an attribute.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct AnyValue {
     #[prost(oneof = "Value", tags = "1, 2, 3")]
     pub(crate) value: Option<Value>,
 }
 
-/// The kinds of values in use.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum Value {
-    /// A text.
     #[prost(string, tag = "1")]
     Text(String),
-    /// Yes or no.
     #[prost(bool, tag = "2")]
     Bool(bool),
-    /// A number.
     #[prost(int64, tag = "3")]
     Int(i64),
 }

@@ -1,5 +1,5 @@
-//! Decides from a collector's answer whether to send spans again, by the OpenTelemetry protocol
-//! (section "Failures"): most refusals are for good, and the spans are lost.
+//! Decides from a collector's response whether to retry an export, according to the section
+//! "Failures" of the OTLP specification. Most errors are permanent.
 
 use std::time::Duration;
 
@@ -7,41 +7,40 @@ use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
 use http::{HeaderMap, StatusCode};
 use prost::Message as _;
 
-/// RESOURCE_EXHAUSTED: worth another try only if the collector says when.
+/// RESOURCE_EXHAUSTED is retried only if the collector gives a delay.
 const EXHAUSTED: u32 = 8;
 /// CANCELLED, DEADLINE_EXCEEDED, ABORTED, OUT_OF_RANGE, UNAVAILABLE, DATA_LOSS.
-const PASSING: [u32; 6] = [1, 4, 10, 11, 14, 15];
+const RETRYABLE: [u32; 6] = [1, 4, 10, 11, 14, 15];
 
-/// Spans that did not arrive.
+/// A failed export.
 #[derive(Debug)]
 pub(crate) struct Refused {
     pub(crate) error: anyhow::Error,
-    /// After which time, at least, they may be sent again; `None` if never.
-    pub(crate) again: Option<Duration>,
+    /// The minimum delay before a retry, or `None` if the error is permanent.
+    pub(crate) retry_after: Option<Duration>,
 }
 
 impl Refused {
-    /// The collector could not be reached, or did not answer.
-    pub(crate) fn unreached(error: anyhow::Error) -> Refused {
-        Refused { error, again: Some(Duration::ZERO) }
+    /// The collector could not be reached, or did not respond.
+    pub(crate) fn unreachable(error: anyhow::Error) -> Refused {
+        Refused { error, retry_after: Some(Duration::ZERO) }
     }
 }
 
-/// Whether an answer means that the spans have arrived.
-pub(crate) fn judge(http: StatusCode, trailers: &HeaderMap) -> Result<(), Refused> {
+pub(crate) fn check_response(http: StatusCode, trailers: &HeaderMap) -> Result<(), Refused> {
     let text = |name: &str| trailers.get(name).and_then(|value| value.to_str().ok());
     let status = text("grpc-status").and_then(|status| status.parse::<u32>().ok());
     if status == Some(0) {
         return Ok(());
     }
-    let again = match status {
-        // Something between the collector and here, in gRPC's reading of HTTP.
+    let retry_after = match status {
+        // The response comes from a proxy. These are the statuses that gRPC maps to UNAVAILABLE.
         None => matches!(http.as_u16(), 429 | 502..=504).then_some(Duration::ZERO),
         Some(status) => {
             let delay = text("grpc-status-details-bin").and_then(delay);
             match status {
                 EXHAUSTED => delay,
-                status if PASSING.contains(&status) => Some(delay.unwrap_or_default()),
+                status if RETRYABLE.contains(&status) => Some(delay.unwrap_or_default()),
                 _ => None,
             }
         }
@@ -49,7 +48,7 @@ pub(crate) fn judge(http: StatusCode, trailers: &HeaderMap) -> Result<(), Refuse
     let status = status.map_or_else(|| "none".to_owned(), |status| status.to_string());
     let message = text("grpc-message").unwrap_or_default();
     let error = anyhow::anyhow!("HTTP {http}, gRPC status {status}: {message}");
-    Err(Refused { error, again })
+    Err(Refused { error, retry_after })
 }
 
 /// The delay in `google.rpc.RetryInfo`, if the details of a status have one.
@@ -98,7 +97,7 @@ struct Delay {
 mod tests {
     use super::*;
 
-    fn again(http: u16, status: Option<u32>, details: Option<&str>) -> Option<Duration> {
+    fn retry_after(http: u16, status: Option<u32>, details: Option<&str>) -> Option<Duration> {
         let mut trailers = HeaderMap::new();
         if let Some(status) = status {
             trailers.insert("grpc-status", status.into());
@@ -106,21 +105,21 @@ mod tests {
         if let Some(details) = details {
             trailers.insert("grpc-status-details-bin", details.parse().unwrap());
         }
-        judge(StatusCode::from_u16(http).unwrap(), &trailers).unwrap_err().again
+        check_response(StatusCode::from_u16(http).unwrap(), &trailers).unwrap_err().retry_after
     }
 
     #[test]
-    fn only_what_passes_is_sent_again() {
-        let passing: Vec<u32> =
-            (1..17).filter(|status| again(200, Some(*status), None).is_some()).collect();
-        assert_eq!(passing, PASSING);
-        let passing: Vec<u16> =
-            (200..600).filter(|http| again(*http, None, None).is_some()).collect();
-        assert_eq!(passing, [429, 502, 503, 504]);
+    fn only_transient_errors_are_retried() {
+        let retryable: Vec<u32> =
+            (1..17).filter(|status| retry_after(200, Some(*status), None).is_some()).collect();
+        assert_eq!(retryable, RETRYABLE);
+        let retryable: Vec<u16> =
+            (200..600).filter(|http| retry_after(*http, None, None).is_some()).collect();
+        assert_eq!(retryable, [429, 502, 503, 504]);
     }
 
     #[test]
-    fn a_collector_that_is_full_says_when() {
+    fn the_delay_in_retry_info_is_used() {
         let retry_delay = Some(Delay { seconds: 7, nanos: 500_000_000 });
         let type_url = "type.googleapis.com/google.rpc.RetryInfo".to_owned();
         let info = Any { type_url, value: RetryInfo { retry_delay }.encode_to_vec() };
@@ -128,9 +127,9 @@ mod tests {
         let details = Status { details: vec![other, info] }.encode_to_vec();
         let details = STANDARD_NO_PAD.encode(details);
         let wanted = Some(Duration::from_millis(7500));
-        assert_eq!(again(200, Some(EXHAUSTED), Some(&details)), wanted);
-        assert_eq!(again(200, Some(14), Some(&details)), wanted);
-        assert_eq!(again(200, Some(3), Some(&details)), None);
-        assert_eq!(again(200, Some(EXHAUSTED), Some("no base64!")), None);
+        assert_eq!(retry_after(200, Some(EXHAUSTED), Some(&details)), wanted);
+        assert_eq!(retry_after(200, Some(14), Some(&details)), wanted);
+        assert_eq!(retry_after(200, Some(3), Some(&details)), None);
+        assert_eq!(retry_after(200, Some(EXHAUSTED), Some("no base64!")), None);
     }
 }

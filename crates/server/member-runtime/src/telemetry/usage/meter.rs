@@ -53,7 +53,6 @@ pub(super) struct Window {
     pub(super) loads: [HashMap<Box<[u8]>, Counts>; 3],
 }
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Meter {
     shards: [Mutex<Shard>; SHARDS],

@@ -1,8 +1,8 @@
-//! Who uses a member and what fills it: recent load, sizes, and the writers of recent
-//! revisions (docs/operate/isolation.md).
+//! Accounts for a member's recent load by client and prefix, the sizes of prefixes, and the writers
+//! of recent revisions (docs/operate/isolation.md).
 //!
-//! [`Usage`] is fed on the request path, [`run`] does the background work, and [`Reports`] builds the
-//! responses of the `Usage` service. All of it uses bounded memory.
+//! [`Usage`] is fed on the request path, [`run`] does the background work, and [`Reports`] builds
+//! the responses of the `Usage` service. All of it uses bounded memory.
 
 mod meter;
 mod monitor;

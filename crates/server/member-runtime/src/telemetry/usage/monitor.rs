@@ -1,5 +1,5 @@
-//! The background work of accounting: it counts sizes, samples them, warns about full quotas, and
-//! forgets leases that have ended.
+//! The background work of accounting: it counts and samples sizes, warns about full quotas, and
+//! drops the owners of expired leases.
 
 use std::{
     collections::BTreeSet,
@@ -30,7 +30,7 @@ const REFINE_INTERVAL: Duration = Duration::from_secs(600);
 const SAMPLE_MS: u64 = 15_000;
 const SAMPLES_MAX: usize = 41;
 const SAMPLED_PREFIXES: usize = 400;
-/// The leases that are looked at under one lock.
+/// The most leases that are examined under one lock.
 pub(super) const LEASES_AT_ONCE: usize = 1000;
 
 /// Runs until it is cancelled.
@@ -122,7 +122,7 @@ fn sample(usage: &Usage, shared: &Shared) {
     samples.push_back(Sample { at_ms, sizes, floor });
 }
 
-/// Forgets the owners of leases that have ended, once they are the majority.
+/// Drops the owners of leases that no longer exist, once those are the majority.
 async fn forget_leases(usage: &Usage, shared: &Shared) {
     let leases = shared.lessor().lock().count();
     if usage.grants.lock().len() <= 2 * leases {

@@ -138,7 +138,8 @@ impl Reports {
         WatchersResponse { header: Some(self.status.header(revision)), watchers, total }
     }
 
-    /// Returns who created these revisions, as far as this member served and remembers them.
+    /// Returns the clients that created these revisions, if this member served the writes and still
+    /// remembers them.
     pub fn writers(&self, revisions: &[i64]) -> WritersResponse {
         let wanted: BTreeSet<_> = revisions.iter().collect();
         let known = self.usage().writers.lock();

@@ -48,7 +48,6 @@ pub(super) fn shortened(name: &[u8]) -> &[u8] {
     &name[..name.len().min(NAME_BYTES_MAX)]
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Sketch(HashMap<Box<[u8]>, (Counts, [u64; 3])>);
 

@@ -1,4 +1,4 @@
-//! What the request path records about clients and prefixes.
+//! The per-client and per-prefix accounting that the request path updates.
 
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},

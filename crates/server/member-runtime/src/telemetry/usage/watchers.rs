@@ -24,7 +24,7 @@ impl WatchStream {
         WatchStream { observers, connection: calls::note(|call| call.connection().clone()), stream }
     }
 
-    /// Notes that `user` asked for a watcher, and why that was denied if it was.
+    /// Records a watch request by `user`, and the error if it was denied.
     pub fn watches(&self, user: &str, range: &KeyRange, denied: Option<Error>) {
         let Some(connection) = &self.connection else { return };
         let (client, usage) = (connection.client_of(user), self.observers.usage());

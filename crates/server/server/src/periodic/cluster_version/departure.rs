@@ -1,15 +1,16 @@
-//! Leaves a data dir for etcd when a member stops during a downgrade: the next program on it is the
-//! older release (docs/start/rollback.md).
+//! Exports the data directory when a member stops during a downgrade, because the older release of
+//! etcd will open it next (docs/start/rollback.md).
 
 use membership::Version;
 use repair::export::{Files, Target};
 
 use member_runtime::{handle::Handle, peers::versions as decide};
 
-/// Follows the cluster version until the member stops; returns the last one that a downgrade led to.
+/// Tracks the cluster version until the member stops, and returns the last one that resulted from a
+/// downgrade.
 ///
-/// The downgrade itself may be over by then: a leader that runs etcd 3.5 ends it without waiting for the
-/// other members to be replaced.
+/// The downgrade itself may be over by then, because a leader that runs etcd 3.5 ends it without
+/// waiting for the other members to be replaced.
 pub(crate) async fn follow(handle: Handle) -> Option<Version> {
     let mut changes = handle.status().events().watch_cluster_version();
     let mut seen = None;
@@ -22,8 +23,8 @@ pub(crate) async fn follow(handle: Handle) -> Option<Version> {
     }
 }
 
-/// Returns the cluster version if it is below this release because of a downgrade: the one under way, or
-/// one that was `seen`.
+/// Returns the cluster version if a downgrade has lowered it below this release. That is the
+/// current downgrade, or an earlier one whose version was `seen`.
 fn destination(handle: &Handle, seen: Option<Version>) -> Option<Version> {
     let membership = handle.shared().membership();
     let cluster = membership.cluster_version()?;
@@ -32,7 +33,7 @@ fn destination(handle: &Handle, seen: Option<Version>) -> Option<Version> {
     (is_lowered && is_older && !membership.is_removed(handle.member())).then_some(cluster)
 }
 
-/// Exports the data dir of a member whose threads have ended, if a downgrade asks for that.
+/// Exports the data directory if a downgrade requires it. The member's threads must have stopped.
 pub(crate) fn export_if_due(handle: &Handle, files: &Files, seen: Option<Version>) {
     let Some(release) = destination(handle, seen) else { return };
     tracing::info!(

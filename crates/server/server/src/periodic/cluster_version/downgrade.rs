@@ -1,4 +1,4 @@
-//! `Maintenance.Downgrade`: whether the cluster can go to an older version, beginning that, ending it.
+//! Implements `Maintenance.Downgrade`, which validates, enables or cancels a downgrade.
 
 use std::sync::Arc;
 
@@ -19,7 +19,6 @@ use member_runtime::{
 use member_runtime::{common::Failure, handle::Handle, status::MemberStatus};
 use member_runtime::{disk::StoreHandle, peers::versions as decide};
 
-/// The port that validates, begins and ends downgrades.
 #[derive(Clone)]
 pub(crate) struct Downgrades {
     status: Arc<MemberStatus>,
@@ -41,12 +40,11 @@ impl From<&Handle> for Downgrades {
     }
 }
 
-/// Answers a request; the header is filled in.
 pub(crate) async fn downgrade(
     ports: &Downgrades,
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse, Failure> {
-    let answered = match DowngradeAction::try_from(request.action) {
+    let result = match DowngradeAction::try_from(request.action) {
         Ok(DowngradeAction::Validate) => validate(ports, &request.version).await,
         Ok(DowngradeAction::Enable) => enable(ports, &request.version).await,
         Ok(DowngradeAction::Cancel) => cancel(ports).await,
@@ -55,11 +53,11 @@ pub(crate) async fn downgrade(
             return Err(Failure::new(Code::Unknown, message));
         }
     };
-    let version = decide::shown(answered?);
+    let version = decide::shown(result?);
     Ok(DowngradeResponse { header: Some(ports.status.header(0)), version })
 }
 
-/// Whether the cluster can go to this version; returns the one it has.
+/// Checks that the cluster can be downgraded to `target`, and returns the current cluster version.
 async fn validate(ports: &Downgrades, target: &str) -> Result<Version, Failure> {
     let target = parse(target)?;
     let current = cluster_version(ports)?;
@@ -116,7 +114,7 @@ async fn raise(ports: &Downgrades, target: Version) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Ends a downgrade. That there is none is no failure to the client.
+/// Cancels a downgrade. The client gets no error if there is none.
 async fn cancel(ports: &Downgrades) -> Result<Version, Failure> {
     let cancelled = async {
         ports.reader.linearizable().await?;
@@ -131,7 +129,7 @@ async fn cancel(ports: &Downgrades) -> Result<Version, Failure> {
     cluster_version(ports)
 }
 
-/// Proposes that a downgrade to this version begins, or that the one under way is over.
+/// Proposes a downgrade to `target`, or with `None` the end of the current one.
 pub(crate) async fn set(ports: &Downgrades, target: Option<Version>) -> Result<(), Failure> {
     let ver = target.map(|target| target.to_string()).unwrap_or_default();
     let downgrade_info_set = Some(DowngradeInfoSetRequest { enabled: target.is_some(), ver });
@@ -151,22 +149,26 @@ fn cluster_version(ports: &Downgrades) -> Result<Version, Failure> {
     version.ok_or_else(|| Error::ClusterVersionUnavailable.into())
 }
 
-/// Judges a target by what the cluster has committed.
+/// Validates a target against the committed state of the cluster.
 async fn check(ports: &Downgrades, target: Version) -> Result<(), Failure> {
     ports.reader.linearizable().await?;
     let current = cluster_version(ports)?;
-    let under_way = ports.status.shared().membership().downgrade().clone();
-    Ok(judge(target, current, &under_way)?)
+    let current_downgrade = ports.status.shared().membership().downgrade().clone();
+    Ok(check_target(target, current, &current_downgrade)?)
 }
 
-fn judge(target: Version, current: Version, under_way: &Downgrade) -> Result<(), Error> {
+fn check_target(
+    target: Version,
+    current: Version,
+    current_downgrade: &Downgrade,
+) -> Result<(), Error> {
     if Some(target) != decide::below(current) {
         return Err(Error::InvalidDowngradeTargetVersion);
     }
-    // Members of oxetcd go on from 3.6 to 3.5 without being replaced in between.
-    let goes_on = target == decide::OLDEST_TARGET
-        && Version::parse(&under_way.target_version) == Some(current);
-    if under_way.enabled && !goes_on {
+    // oxetcd members can continue from 3.6 to 3.5 without being replaced in between.
+    let continues = target == decide::OLDEST_TARGET
+        && Version::parse(&current_downgrade.target_version) == Some(current);
+    if current_downgrade.enabled && !continues {
         return Err(Error::DowngradeInProcess);
     }
     Ok(())
@@ -180,17 +182,20 @@ mod tests {
     fn an_invalid_target_is_reported_before_a_running_downgrade() {
         let v = |text| Version::parse(text).expect("a version");
         let none = Downgrade::default();
-        let under_way = Downgrade { enabled: true, target_version: "3.6.0".into() };
+        let current_downgrade = Downgrade { enabled: true, target_version: "3.6.0".into() };
         let current = v("3.7.0");
-        assert_eq!(judge(v("3.6.0"), current, &none), Ok(()));
+        assert_eq!(check_target(v("3.6.0"), current, &none), Ok(()));
         for target in ["3.7.0", "3.5.0", "3.8.0", "2.6.0"] {
             let refused = Err(Error::InvalidDowngradeTargetVersion);
-            assert_eq!(judge(v(target), current, &none), refused);
-            assert_eq!(judge(v(target), current, &under_way), refused);
+            assert_eq!(check_target(v(target), current, &none), refused);
+            assert_eq!(check_target(v(target), current, &current_downgrade), refused);
         }
-        assert_eq!(judge(v("3.6.0"), current, &under_way), Err(Error::DowngradeInProcess));
-        assert_eq!(judge(v("3.5.0"), v("3.6.0"), &under_way), Ok(()));
+        assert_eq!(
+            check_target(v("3.6.0"), current, &current_downgrade),
+            Err(Error::DowngradeInProcess)
+        );
+        assert_eq!(check_target(v("3.5.0"), v("3.6.0"), &current_downgrade), Ok(()));
         let last = Downgrade { enabled: true, target_version: "3.5.0".into() };
-        assert_eq!(judge(v("3.4.0"), v("3.5.0"), &last), Err(Error::DowngradeInProcess));
+        assert_eq!(check_target(v("3.4.0"), v("3.5.0"), &last), Err(Error::DowngradeInProcess));
     }
 }

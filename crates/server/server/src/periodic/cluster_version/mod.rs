@@ -1,9 +1,9 @@
-//! The version that the cluster agrees on, the version of the storage schema that follows it, and
-//! downgrades (`docs/internals/spec/raft-server.md`, section 10).
+//! Maintains the cluster version and the storage version, and handles downgrades
+//! (`docs/internals/spec/raft-server.md`, section 10).
 //!
-//! `member_runtime::peers::versions` is pure: what the versions of all members mean for the cluster. `monitor` asks the other
-//! members and proposes what was decided; `downgrade` answers the RPC; `storage` keeps the schema's
-//! version in the store; `departure` leaves a data dir for the older release.
+//! The rules are in `member_runtime::peers::versions`. `monitor` queries the members and proposes
+//! changes, `downgrade` implements the RPC, `storage` records the storage version in the backend,
+//! and `departure` exports the data directory for the older release.
 
 pub(crate) mod departure;
 pub(crate) mod downgrade;

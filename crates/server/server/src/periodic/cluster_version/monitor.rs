@@ -1,5 +1,5 @@
-//! The loops that keep versions: the leader decides the cluster version and ends downgrades, every
-//! member takes its store along.
+//! The tasks that maintain versions. The leader sets the cluster version and completes downgrades,
+//! and every member updates its storage version.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use super::{downgrade, storage};
 use member_runtime::handle::Handle;
 use member_runtime::peers::versions as decide;
 
-/// Decides the cluster version at the beginning of a leadership and each `interval` of it, until the
-/// member stops.
+/// While this member leads, updates the cluster version at the start of its term and after each
+/// `interval`.
 pub(crate) async fn watch_cluster(handle: Handle, interval: Duration) {
     let mut first_commit = handle.status().events().watch_first_commit();
     // Raft starts before this task, so the first commit may have happened already.
@@ -71,16 +71,16 @@ async fn set_cluster(handle: &Handle, current: Option<Version>, version: Version
     }
 }
 
-/// The server versions of all members; `None` for each that did not answer, or with nonsense.
+/// Returns the server versions of all members, with `None` for each that gave no valid response.
 async fn servers(handle: &Handle) -> Vec<Option<Version>> {
     let others: Vec<Member> = {
         let membership = handle.shared().membership();
         membership.members().filter(|member| member.id != handle.member()).cloned().collect()
     };
-    let mut asked = JoinSet::new();
+    let mut requests = JoinSet::new();
     for member in others {
         let handle = handle.clone();
-        asked.spawn(async move {
+        requests.spawn(async move {
             let limit = handle.limits().request_timeout;
             let versions = handle.peers().versions(&member, limit).await?;
             let server = Version::parse(&versions.server);
@@ -96,13 +96,13 @@ async fn servers(handle: &Handle) -> Vec<Option<Version>> {
     }
     let held = handle.store().reversible().release(&handle.shared().membership());
     let mut servers = vec![Some(held.unwrap_or_else(decide::server))];
-    while let Some(answer) = asked.join_next().await {
-        servers.push(answer.expect("asking for a version does not panic"));
+    while let Some(version) = requests.join_next().await {
+        servers.push(version.expect("asking for a version does not panic"));
     }
     servers
 }
 
-/// Ends a downgrade that all members have followed, while this member leads.
+/// While this member leads, ends a downgrade once all members run the target version.
 pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
     loop {
         tokio::select! {
@@ -124,8 +124,8 @@ pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
     }
 }
 
-/// Brings the storage version in line with the cluster version: at the start, on every change, and
-/// every `interval`.
+/// Updates the storage version to match the cluster version: at startup, on every change, and after
+/// each `interval`.
 pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
     let mut cluster_version = handle.status().events().watch_cluster_version();
     cluster_version.mark_changed();

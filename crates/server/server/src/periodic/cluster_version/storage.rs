@@ -1,8 +1,9 @@
-//! The version of the storage schema: it follows the cluster version, and stands in the store from
-//! 3.6 on. Members of the cluster that read a snapshot of ours go by it.
+//! The storage version, which follows the cluster version and is recorded in the backend from 3.6
+//! on. Members that receive a snapshot from this one rely on it.
 //!
-//! etcd refuses to lower it while its log holds what the older release cannot read. Ours can be
-//! lowered at once: an export has etcd begin behind those entries, and images carry no log.
+//! etcd refuses to lower it while its WAL has entries that the older release cannot read. Here it
+//! can be lowered at once, because an export makes etcd start after those entries, and snapshots
+//! contain no WAL.
 
 use backend::{Op, schema::meta};
 use membership::Version;
@@ -10,12 +11,12 @@ use membership::Version;
 use member_runtime::{common::Failure, threads::storage_loop};
 use member_runtime::{disk::StoreHandle, peers::versions as decide};
 
-/// The version of a store that has none recorded.
+/// The version of a backend that has none recorded.
 const UNRECORDED: Version = Version { major: 3, minor: 5, patch: 0 };
 /// The first version that is recorded.
 const RECORDED_FROM: Version = Version { major: 3, minor: 6, patch: 0 };
 
-/// The version of the store; `None` as long as nothing is in it. Fails where its row is damaged.
+/// Returns the storage version, or `None` while the backend is empty. Fails if its row is corrupt.
 pub(crate) fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> {
     let view = handle.backend().read()?;
     if let Some(recorded) = meta::read_storage_version(&*view)? {
@@ -74,9 +75,9 @@ pub(crate) fn follow_cluster(
     Ok(Some(target))
 }
 
-/// Returns the write that moves a store towards `target`; `None` when none is due now.
+/// Returns the write that changes the storage version to `target`, if one is possible now.
 fn step(current: Option<Version>, target: Version) -> Option<Op> {
-    // A store without a first entry waits for that.
+    // An empty backend gets its version after the first entry.
     let current = current?;
     if target >= RECORDED_FROM {
         return Some(meta::put_storage_version(&target.to_string()));

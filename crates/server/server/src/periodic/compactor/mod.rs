@@ -1,9 +1,9 @@
-//! Automatic compaction: what `--auto-compaction-mode` and `--auto-compaction-retention` ask for
-//! (`docs/internals/spec/raft-server.md`, section 12).
+//! Automatic compaction, as configured by `--auto-compaction-mode` and
+//! `--auto-compaction-retention` (`docs/internals/spec/raft-server.md`, section 12).
 //!
-//! When and at which revision is decided by two pure clocks, [`Periodic`] and [`ByRevision`], which
-//! are told the time; here they are waited for. Only the leader compacts, through raft; the others
-//! keep count, so that a new leader goes on where the old one was.
+//! [`Periodic`] and [`ByRevision`] decide when to compact and at which revision, without reading a
+//! clock. Only the leader proposes compactions. The other members keep sampling, so that a new
+//! leader can continue the schedule.
 
 mod by_revision;
 mod periodic;
@@ -23,7 +23,6 @@ use by_revision::ByRevision;
 use member_runtime::admission::Proposer;
 use periodic::Periodic;
 
-/// When to compact, and at which revision.
 pub(crate) enum Compactor {
     /// `--auto-compaction-mode=periodic`.
     Periodic(Periodic),
@@ -32,7 +31,7 @@ pub(crate) enum Compactor {
 }
 
 impl Compactor {
-    /// The compactor that a retention asks for; `None` when that is off.
+    /// Returns `None` if automatic compaction is disabled.
     pub(crate) fn new(retention: Retention) -> Option<Compactor> {
         if retention.is_off() {
             return None;
@@ -98,7 +97,7 @@ impl Compactor {
         }
     }
 
-    /// Takes note of the current revision, at the beginning of each wait. Returns how long to wait.
+    /// Samples the current revision, and returns how long to wait.
     fn begin_wait(&mut self, revision: i64) -> Duration {
         Duration::from_millis(match self {
             Compactor::Periodic(periodic) => periodic.begin_wait(revision),
@@ -106,7 +105,7 @@ impl Compactor {
         })
     }
 
-    /// The revision to compact at after a wait, if there is one.
+    /// Returns the revision to compact at, if a compaction is due.
     fn due(&mut self, revision: i64, now_ms: u64) -> Option<i64> {
         match self {
             Compactor::Periodic(periodic) => periodic.due(now_ms),
@@ -114,7 +113,7 @@ impl Compactor {
         }
     }
 
-    /// The revision that [`Compactor::due`] gave is compacted.
+    /// Records that the compaction from [`Compactor::due`] has succeeded.
     fn compacted(&mut self, revision: i64, now_ms: u64) {
         match self {
             Compactor::Periodic(periodic) => periodic.compacted(revision, now_ms),
@@ -156,7 +155,7 @@ pub(crate) async fn run(proposer: Arc<Proposer>, mut compactor: Compactor) {
     }
 }
 
-/// Proposes a compaction; one that has happened already is as good.
+/// Proposes a compaction. It counts as a success if the revision is already compacted.
 async fn compact(proposer: &Proposer, revision: i64) -> Result<(), String> {
     let compaction = Some(CompactionRequest { revision, physical: false });
     match proposer.propose(InternalRaftRequest { compaction, ..Default::default() }).await {
@@ -171,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_retention_of_nothing_makes_no_compactor() {
+    fn a_retention_of_zero_disables_compaction() {
         assert!(Compactor::new(Retention::Periodic(GoDuration::ZERO)).is_none());
         assert!(Compactor::new(Retention::Revisions(0)).is_none());
         let periodic = Compactor::new(Retention::Periodic(GoDuration::from_secs(3600)));

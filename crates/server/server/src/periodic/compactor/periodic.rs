@@ -1,5 +1,5 @@
-//! Compaction by age: samples of the revision, taken ten times per interval, tell what it was one
-//! retention period ago.
+//! Time-based compaction. The revision is sampled ten times per interval, so that its value one
+//! retention period ago is known.
 
 use std::collections::VecDeque;
 
@@ -8,26 +8,23 @@ const INTERVAL_MAX_MS: u64 = 60 * 60 * 1000;
 /// Samples per interval.
 const SAMPLES: u64 = 10;
 
-/// Keeps history of a certain age.
 pub(crate) struct Periodic {
     period_ms: u64,
-    /// Time between two samples.
     sample_ms: u64,
     /// Time between two compactions, after the first.
     interval_ms: u64,
-    /// Time to let pass before the next compaction: the period itself at first.
+    /// The time to wait before the next compaction. For the first one, it is the whole period.
     wanted_ms: u64,
-    /// The last compaction; at first, the beginning.
+    /// The time of the last compaction, or the start time.
     last_ms: u64,
-    /// The revision compacted last; 0 for none.
+    /// The last compacted revision, or 0.
     last: i64,
-    /// The oldest is from one period ago, once there are enough.
+    /// Once the queue is full, its oldest sample is one period old.
     samples: VecDeque<i64>,
     samples_max: usize,
 }
 
 impl Periodic {
-    /// Keeps what is younger than `period_ms`, from `now_ms` on.
     pub(super) fn new(period_ms: u64, now_ms: u64) -> Periodic {
         let interval_ms = period_ms.min(INTERVAL_MAX_MS);
         let sample_ms = (interval_ms / SAMPLES).max(1);
@@ -44,17 +41,15 @@ impl Periodic {
         }
     }
 
-    /// The age of what is kept.
     pub(super) fn period_ms(&self) -> u64 {
         self.period_ms
     }
 
-    /// Time between two samples.
     pub(super) fn sample_ms(&self) -> u64 {
         self.sample_ms
     }
 
-    /// Takes a sample; returns the milliseconds until the next.
+    /// Adds a sample, and returns the milliseconds until the next one.
     pub(super) fn begin_wait(&mut self, revision: i64) -> u64 {
         self.samples.push_back(revision);
         if self.samples.len() > self.samples_max {
@@ -63,7 +58,7 @@ impl Periodic {
         self.sample_ms
     }
 
-    /// The revision to compact at, if the time has come and it is another than the last.
+    /// Returns the revision to compact at, if a compaction is due and the revision has changed.
     pub(super) fn due(&mut self, now_ms: u64) -> Option<i64> {
         let oldest = *self.samples.front()?;
         if now_ms.saturating_sub(self.last_ms) < self.wanted_ms || oldest == self.last {
@@ -73,7 +68,7 @@ impl Periodic {
         Some(oldest)
     }
 
-    /// `revision` was compacted at `now_ms`. Without this, the next sample tries again.
+    /// Records a successful compaction. Without this call, the next sample retries it.
     pub(super) fn compacted(&mut self, revision: i64, now_ms: u64) {
         self.last = revision;
         self.last_ms = now_ms;
@@ -87,8 +82,8 @@ mod tests {
     const MINUTE: u64 = 60 * 1000;
     const HOUR: u64 = 60 * MINUTE;
 
-    /// Runs for `hours`, with the revision rising by 1 per sample; returns when it compacted, in
-    /// samples, and at which revision.
+    /// Simulates `hours`, in which the revision rises by 1 per sample. Returns the sample number
+    /// and the revision of each compaction.
     fn run(period_ms: u64, hours: u64, fails: impl Fn(u64) -> bool) -> Vec<(u64, i64)> {
         let mut compactor = Periodic::new(period_ms, 0);
         let mut done = Vec::new();
@@ -149,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn absurd_periods_keep_their_bounds() {
+    fn extreme_periods_do_not_overflow() {
         let mut none = Periodic::new(0, 0);
         assert_eq!(none.begin_wait(1), 1);
         assert_eq!(none.begin_wait(2), 1);

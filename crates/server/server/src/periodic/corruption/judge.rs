@@ -1,4 +1,4 @@
-//! Finds corrupt members by comparing their hashes. Pure.
+//! Decides from their hashes which members are corrupt. It does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -7,44 +7,37 @@ use mvcc::HashKv;
 
 use member_runtime::peers::client::hash_kv::{HashAnswer, PeerHash};
 
-/// The leader's side of a look at the current revision.
+/// The leader's own hashes in a periodic check.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Own {
-    /// The leader.
     pub(super) id: MemberId,
-    /// Its hash before its peers were asked.
+    /// The hash before the peers were queried.
     pub(super) first: HashKv,
-    /// The own hash after a linearizable read.
+    /// The hash after a linearizable read.
     pub(super) second: HashKv,
-    /// Its revision at the second hash.
+    /// The revision at the second hash.
     pub(super) revision: i64,
 }
 
 /// The result of comparing the hashes of one compaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Compared {
-    /// No difference; `all` if every member could be compared.
-    Equal {
-        /// Whether nobody was skipped.
-        all: bool,
-    },
-    /// Members that differ from a majority; the id 0 alone when there is no majority.
-    Different {
-        /// Whom to raise an alarm for.
-        corrupt: Vec<MemberId>,
-    },
+    /// No hashes differ. `all` is set if no member had to be skipped.
+    Equal { all: bool },
+    /// These members differ from the majority. Without a majority, the list is only the ID 0.
+    Different { corrupt: Vec<MemberId> },
 }
 
-/// Peers whose data differs at the same revision, with history since the same compaction.
+/// Returns the peers whose hash differs although their compact revision is the same.
 pub(super) fn different(own: HashKv, peers: &[PeerHash]) -> Vec<MemberId> {
     let is_different = |answer: &HashAnswer| {
         answer.hash != own.hash && answer.compact_revision == own.compact_revision
     };
-    answers(peers).filter(|(_, answer)| is_different(answer)).map(|(id, _)| id).collect()
+    responses(peers).filter(|(_, answer)| is_different(answer)).map(|(id, _)| id).collect()
 }
 
-/// The first member that cannot be right, the leader itself before its peers. No follower is ahead
-/// of the leader once a linearizable read has passed.
+/// Returns the first inconsistent member, checking the leader before its peers. After a
+/// linearizable read, no follower can be ahead of the leader.
 pub(super) fn now(own: &Own, peers: &[PeerHash]) -> Option<MemberId> {
     let Own { first, second, .. } = own;
     let same =
@@ -57,15 +50,15 @@ pub(super) fn now(own: &Own, peers: &[PeerHash]) -> Option<MemberId> {
             || answer.compact_revision > second.compact_revision
             || (answer.compact_revision == first.compact_revision && answer.hash != first.hash)
     };
-    answers(peers).find(|(_, answer)| is_wrong(answer)).map(|(id, _)| id)
+    responses(peers).find(|(_, answer)| is_wrong(answer)).map(|(id, _)| id)
 }
 
-/// Compares the leader's hash of a compaction with those of its peers. Peers that hashed since
-/// another compaction tell nothing.
+/// Compares the leader's hash of a compaction with those of its peers. Peers with another compact
+/// revision are skipped.
 pub(super) fn compaction(leader: MemberId, own: HashKv, peers: &[PeerHash]) -> Compared {
     let mut by_hash = BTreeMap::from([(own.hash, vec![leader])]);
     let mut compared = 0;
-    for (id, answer) in answers(peers) {
+    for (id, answer) in responses(peers) {
         if answer.compact_revision == own.compact_revision {
             compared += 1;
             by_hash.entry(answer.hash).or_default().push(id);
@@ -79,15 +72,15 @@ pub(super) fn compaction(leader: MemberId, own: HashKv, peers: &[PeerHash]) -> C
     let majority = by_hash.iter().find(|(_, members)| members.len() >= quorum).map(|(h, _)| *h);
     let corrupt = match majority {
         None => vec![MemberId(0)],
-        Some(right) => {
-            let others = by_hash.into_iter().filter(|(hash, _)| *hash != right);
+        Some(majority_hash) => {
+            let others = by_hash.into_iter().filter(|(hash, _)| *hash != majority_hash);
             others.flat_map(|(_, members)| members).collect()
         }
     };
     Compared::Different { corrupt }
 }
 
-fn answers(peers: &[PeerHash]) -> impl Iterator<Item = (MemberId, &HashAnswer)> {
+fn responses(peers: &[PeerHash]) -> impl Iterator<Item = (MemberId, &HashAnswer)> {
     peers.iter().filter_map(|peer| Some((peer.id, peer.answer.as_ref().ok()?)))
 }
 
@@ -102,7 +95,7 @@ mod tests {
         HashKv { hash, compact_revision, revision: 10 }
     }
 
-    /// A member at revision 10 with this hash, made since this compaction.
+    /// Returns the response of a member at revision 10.
     fn peer(id: u64, hash: u32, compact_revision: i64) -> PeerHash {
         let header = HashHeader { revision: 10 };
         let answer = HashAnswer { header, hash, compact_revision, hash_revision: 10 };
@@ -120,18 +113,19 @@ mod tests {
     }
 
     #[test]
-    fn a_look_at_the_current_revision_finds_one() {
+    fn the_periodic_check_finds_the_first_inconsistent_member() {
         let at = |first, second| Own { id: LEADER, first, second, revision: 12 };
         let equal = at(own(7, 3), own(7, 3));
         assert_eq!(now(&equal, &[peer(2, 7, 3), absent(3)]), None);
         assert_eq!(now(&equal, &[peer(2, 7, 3), peer(3, 8, 3)]), Some(MemberId(3)));
-        // The leader's own hash changed without reason.
+        // The leader's hash changed without a write or a compaction.
         assert_eq!(now(&at(own(7, 3), own(8, 3)), &[peer(2, 9, 3)]), Some(LEADER));
-        // It may change by writes and by compactions.
+        // Writes and compactions may change it.
         let written = HashKv { revision: 11, ..own(8, 3) };
         assert_eq!(now(&at(own(7, 3), written), &[peer(2, 7, 3)]), None);
         assert_eq!(now(&at(own(7, 3), own(8, 4)), &[peer(2, 7, 3)]), None);
-        // An older compaction of a follower tells nothing, a newer one cannot be.
+        // A follower with an older compaction cannot be compared, and one with a newer compaction
+        // is corrupt.
         assert_eq!(now(&equal, &[peer(2, 8, 2)]), None);
         assert_eq!(now(&equal, &[peer(2, 7, 4)]), Some(MemberId(2)));
         let mut ahead = peer(2, 7, 3);
@@ -151,7 +145,7 @@ mod tests {
         assert_eq!(judge(&[peer(2, 7, 3), peer(3, 8, 3)]), corrupt(&[3]));
         assert_eq!(judge(&[peer(2, 8, 3), peer(3, 8, 3)]), corrupt(&[1]));
         assert_eq!(judge(&[peer(2, 8, 3), peer(3, 9, 3)]), corrupt(&[0]));
-        // A majority is one of all members, also of those that were skipped.
+        // The majority is counted among all members, including skipped ones.
         assert_eq!(judge(&[peer(2, 8, 3), absent(3)]), corrupt(&[0]));
         let five = [peer(2, 7, 3), peer(3, 7, 3), peer(4, 9, 3), peer(5, 8, 3)];
         assert_eq!(judge(&five), corrupt(&[5, 4]));

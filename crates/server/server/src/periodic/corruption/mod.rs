@@ -1,9 +1,11 @@
-//! Looking for members whose data differs (`docs/internals/spec/raft-server.md`, section 13). What hashes
-//! mean is decided in `judge`; here they are collected, and alarms raised.
+//! Detects members whose data differs (`docs/internals/spec/raft-server.md`, section 13). This
+//! module collects hashes and raises alarms, and `judge` compares the hashes.
 //!
-//! Three looks: once before a member with data serves anybody, against its peers; at intervals by
-//! the leader, at its current revision; at intervals by the leader, at the revisions of the last
-//! compactions, which all members have hashed under the same conditions.
+//! There are three checks:
+//! - A member with data compares itself with its peers before it serves.
+//! - The leader periodically compares all members at its current revision.
+//! - The leader periodically compares the hashes that all members computed during recent
+//!   compactions.
 
 mod judge;
 
@@ -27,8 +29,8 @@ use member_runtime::{
     common::Failure, handle::Handle, peers::client::hash_kv::PeerHash, status::MemberStatus,
 };
 
-/// Compares this member with its peers before it serves anybody (gate InitialCorruptCheck). Peers
-/// that do not answer, or are ahead or behind, are passed over.
+/// Compares this member with its peers before it serves (the gate InitialCorruptCheck). Peers that
+/// do not respond, or that are ahead or behind, are skipped.
 pub(crate) async fn check_initially(handle: &Handle) -> anyhow::Result<()> {
     let own = handle.member();
     let limit = handle.limits().request_timeout;
@@ -57,15 +59,14 @@ pub(crate) async fn check_initially(handle: &Handle) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Compares the members each `period` while this one leads, until it stops
-/// (`--corrupt-check-time`).
+/// While this member leads, compares all members once per `period` (`--corrupt-check-time`).
 pub(crate) async fn check_periodically(handle: Handle, period: Duration) {
     tracing::info!(
         "local-member-id" = %handle.member(), interval = %GoDuration::from(period), "enabled corruption checking"
     );
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    ticks.tick().await; // The first comes at once.
+    ticks.tick().await; // The first tick completes immediately.
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
@@ -80,7 +81,7 @@ pub(crate) async fn check_periodically(handle: Handle, period: Duration) {
     }
 }
 
-/// One look at the current revision: at most one alarm.
+/// Compares the members at the current revision, and raises at most one alarm.
 async fn check_now(handle: &Handle) -> Result<(), Failure> {
     let first = own_hash(handle, 0).await?;
     let peers = peer_hashes(handle, first.revision).await;
@@ -97,8 +98,8 @@ async fn check_now(handle: &Handle) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Compares the hashes of compactions each `period` while this member leads, until it stops (gate
-/// CompactHashCheck, `--compact-hash-check-time`).
+/// While this member leads, compares the hashes of compactions once per `period` (the gate
+/// CompactHashCheck and `--compact-hash-check-time`).
 pub(crate) async fn check_compactions(handle: Handle, period: Duration) {
     // The newest revision at which all members were found equal.
     let mut checked = 0;
@@ -113,7 +114,7 @@ pub(crate) async fn check_compactions(handle: Handle, period: Duration) {
     }
 }
 
-/// Newest first, until one revision is settled: all members are equal there, or somebody is not.
+/// Checks the newest compactions first, and stops at one at which all members agree or one differs.
 async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
     let mut hashes = handle.shared().store().compaction_hashes();
     hashes.sort_by_key(|hash| std::cmp::Reverse(hash.revision));
@@ -149,39 +150,38 @@ async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
     tracing::info!("number-of-hashes-checked" = count, "finished compaction hash check");
 }
 
-/// This member's hash.
 async fn own_hash(handle: &Handle, revision: i64) -> Result<HashKv, Failure> {
     Ok(hash(handle.status(), revision).await?)
 }
 
-/// This member's hash, off the threads that serve connections: it may read everything.
+/// Computes this member's hash on a blocking thread, because it may read the whole key space.
 pub(crate) async fn hash(status: &MemberStatus, revision: i64) -> Result<HashKv, ReadError> {
     let store = status.shared().store().clone();
     let hashed = executor::blocking(move || store.hash_kv(revision)).await;
     hashed.expect("hashing does not panic")
 }
 
-/// The hashes of all other members, in the order of their ids.
+/// Fetches the hashes of all other members, sorted by ID.
 async fn peer_hashes(handle: &Handle, revision: i64) -> Vec<PeerHash> {
     let others: Vec<Member> = {
         let membership = handle.shared().membership();
         let others = membership.members().filter(|member| member.id != handle.member());
         others.filter(|member| !member.peer_urls.is_empty()).cloned().collect()
     };
-    let mut asked = JoinSet::new();
+    let mut requests = JoinSet::new();
     for member in others {
         let handle = handle.clone();
-        asked.spawn(async move {
+        requests.spawn(async move {
             let limit = handle.limits().request_timeout;
             handle.peers().hash_kv(handle.cluster(), &member, revision, limit).await
         });
     }
-    let mut hashes = asked.join_all().await;
+    let mut hashes = requests.join_all().await;
     hashes.sort_by_key(|peer| peer.id);
     hashes
 }
 
-/// Proposes the CORRUPT alarm of a member; of the whole cluster for id 0.
+/// Proposes the CORRUPT alarm for a member, or for the whole cluster if the ID is 0.
 fn raise(handle: &Handle, member: MemberId) {
     let tasks = handle.tasks().clone();
     let handle = handle.clone();

@@ -24,7 +24,8 @@ use crate::{
 };
 
 impl Starter<'_> {
-    /// Has a member without data rejoin a recovered cluster that expects it, or wait for a recovery.
+    /// Starts a member without data normally, rejoins it to a recovered cluster that expects it, or
+    /// waits for a recovery.
     pub(super) async fn start_empty(&self) -> Result<Next> {
         let (own, version) = (Standing::default(), Version::of(&self.local.dir));
         let (urls, others) = self.local.addresses(&own, &[]);

@@ -24,7 +24,7 @@ const CLAIM_LIMIT: Duration = Duration::from_secs(10);
 impl Starter<'_> {
     /// Completes an interrupted swap, and carries out the request of `etcdutl recover`. Returns whether it has
     /// recovered the cluster. After a failure, the member is unchanged.
-    pub(super) async fn obey(&self) -> Result<bool> {
+    pub(super) async fn run_requested_recovery(&self) -> Result<bool> {
         let dir = &self.local.dir;
         let owned = dir.clone();
         let held = Arc::new(executor::blocking(move || owned.hold()).await??);
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_that_outlived_its_command_is_refused() {
+    fn an_expired_recovery_request_is_refused() {
         let order = tempfile::NamedTempFile::new().unwrap();
         check_age(order.path()).unwrap();
         order.as_file().set_modified(std::time::SystemTime::now() - 2 * ORDER_VALID).unwrap();

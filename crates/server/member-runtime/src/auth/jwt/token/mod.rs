@@ -1,8 +1,9 @@
-//! Signed tokens (`--auth-token jwt,...`): who a user is, for how long, and of which auth revision,
-//! signed by the member that checked the password. Nothing is remembered.
+//! JSON Web Tokens (`--auth-token jwt,...`). A token contains a user name, an expiry time and an
+//! auth revision, and is signed by the member that checked the password. Members store nothing
+//! about it.
 //!
-//! A token that was signed at an older auth revision still says who its user is; that it is old is
-//! found by the check of rights. Source: RFC 7519, RFC 7518 section 3, etcd's `auth/jwt.go`.
+//! A token from an older auth revision still identifies its user; the permission check rejects it.
+//! See RFC 7519, RFC 7518 section 3, and etcd's `auth/jwt.go`.
 
 #[cfg(test)]
 mod tests;
@@ -26,38 +27,31 @@ use serde_json::{Map, Value, json};
 
 use crate::auth::jwt::keys::{self, Curve, PublicKey, Signer};
 
-/// How long a token lives when the option `ttl` does not say.
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
-/// The auth revision before the first user: authentication is never on at it.
+/// The auth revision before the first user is added. Authentication is never enabled at this
+/// revision.
 const OLDEST_REVISION: u64 = 1;
-/// The options that mean something.
 const OPTIONS: [&str; 4] = ["sign-method", "pub-key", "priv-key", "ttl"];
 
-/// Why the options do not make a provider of tokens; the texts are etcd's where it has one.
+/// An error in the JWT options. The texts are etcd's, where it has one.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OptionsError {
-    /// An option is malformed, or names no method of signing.
+    /// An option is malformed, or the signing method is unknown.
     #[error("auth: invalid auth options")]
     Options,
-    /// There is no key to sign or verify with.
     #[error("auth: missing key data")]
     MissingKey,
-    /// The two keys are not of one pair.
     #[error("auth: public and private keys don't match")]
     KeyMismatch,
-    /// A file holds no key that the method can use.
     #[error("auth: cannot use {file} for {method}: {reason}")]
     Key {
         /// The option that named the file.
         file: &'static str,
-        /// The method of signing.
         method: &'static str,
-        /// What is wrong with the key.
         reason: String,
     },
 }
 
-/// A method of signing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Method {
     Rs(Hash),
@@ -96,18 +90,19 @@ impl Method {
     }
 }
 
-/// The keys of a method.
 enum Keys {
-    /// One secret signs and verifies.
     Secret(hmac::Key),
-    /// Without a signer tokens can be verified only.
-    Pair { signer: Option<Signer>, public: PublicKey },
+    /// Without a `signer`, tokens can only be verified.
+    Pair {
+        signer: Option<Signer>,
+        public: PublicKey,
+    },
 }
 
-/// Makes and reads tokens.
+/// Signs and verifies tokens.
 pub(crate) struct Jwt {
     method: Method,
-    /// Its name in tokens.
+    /// The method's name in the `alg` header.
     name: &'static str,
     keys: Keys,
     ttl: Duration,
@@ -115,13 +110,13 @@ pub(crate) struct Jwt {
 }
 
 impl Jwt {
-    /// A provider by its options; `read` gives the contents of a file.
+    /// Loads the keys that the options name. `read` returns the contents of a file.
     pub(crate) fn new(
         options: &BTreeMap<String, String>,
         parse_ttl: impl Fn(&str) -> Result<Duration, String>,
         read: impl Fn(&str) -> io::Result<Vec<u8>>,
     ) -> Result<Jwt, OptionsError> {
-        // Why they cannot be used is in the log alone, as with etcd.
+        // As in etcd, the details appear only in the log.
         let unusable = |error: String| {
             tracing::error!(error, "problem loading JWT options");
             OptionsError::Options
@@ -148,27 +143,25 @@ impl Jwt {
         Ok(Jwt { method, name, keys, ttl, random: SystemRandom::new() })
     }
 
-    /// Whether tokens cannot be made here, only verified.
     pub(crate) fn is_verify_only(&self) -> bool {
         matches!(self.keys, Keys::Pair { signer: None, .. })
     }
 
-    /// A token for a user; `now` is the time since the Unix epoch.
+    /// Issues a token. `now` is the time since the Unix epoch.
     ///
     /// # Panics
-    /// When the keys verify only; see [`Jwt::is_verify_only`].
+    /// If there is no private key; see [`Jwt::is_verify_only`].
     pub(crate) fn sign(&self, who: &Identity, now: Duration) -> String {
-        let ends = (now + self.ttl).as_secs();
+        let expires = (now + self.ttl).as_secs();
         let header = json!({ "alg": self.name, "typ": "JWT" });
-        let claims = json!({ "username": who.user, "revision": who.revision, "exp": ends });
+        let claims = json!({ "username": who.user, "revision": who.revision, "exp": expires });
         let encode = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let signed = format!("{}.{}", encode(header), encode(claims));
         let signature = self.signature(signed.as_bytes());
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 
-    /// The user of a token and the auth revision that it was made at; `None` when the token is not
-    /// one of ours, or has ended.
+    /// Returns a token's user and auth revision, or `None` if the token is invalid or has expired.
     pub(crate) fn verify(&self, token: &str, now: Duration) -> Option<Identity> {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
@@ -191,7 +184,7 @@ impl Jwt {
         }
         let user = claims.get("username")?.as_str()?.to_owned();
         let revision = match claims.get("revision")?.as_f64()? {
-            // Older than all others, not nobody's.
+            // Revision 0 would mean an anonymous caller, so use the oldest real revision.
             revision if revision < 0.0 => OLDEST_REVISION,
             revision => revision as u64,
         };
@@ -201,7 +194,9 @@ impl Jwt {
     fn signature(&self, signed: &[u8]) -> Vec<u8> {
         let signer = match &self.keys {
             Keys::Secret(key) => return hmac::sign(key, signed).as_ref().to_vec(),
-            Keys::Pair { signer, .. } => signer.as_ref().expect("the caller asked whether it can"),
+            Keys::Pair { signer, .. } => {
+                signer.as_ref().expect("the caller has checked is_verify_only")
+            }
         };
         match signer {
             Signer::Rsa(key) => {
@@ -228,15 +223,16 @@ impl Jwt {
     }
 }
 
-/// Whether the times of a token let it pass. A time of 0 counts as none; one that is no number makes
-/// the token bad.
+/// Checks the `exp` and `nbf` claims. A time of 0 counts as absent, and a value that is not a
+/// number makes the token invalid.
 fn is_current(claims: &Map<String, Value>, now: f64) -> bool {
     let time = |name: &str| match claims.get(name) {
         None => Some(None),
         Some(value) => value.as_f64().map(|time| Some(time).filter(|time| *time != 0.0)),
     };
-    let (Some(ends), Some(begins)) = (time("exp"), time("nbf")) else { return false };
-    ends.is_none_or(|ends| now < ends.trunc()) && begins.is_none_or(|begins| now >= begins.trunc())
+    let (Some(expires), Some(not_before)) = (time("exp"), time("nbf")) else { return false };
+    expires.is_none_or(|expires| now < expires.trunc())
+        && not_before.is_none_or(|not_before| now >= not_before.trunc())
 }
 
 fn load_keys(
@@ -289,7 +285,7 @@ fn load_keys(
     Ok(Keys::Pair { signer: Some(signer), public })
 }
 
-/// Compared by digest: keys of other lengths are other keys.
+/// Compares two keys by their digests.
 fn same_key(one: &[u8], other: &[u8]) -> bool {
     let of = |key| digest::digest(&digest::SHA256, key);
     of(one).as_ref() == of(other).as_ref()

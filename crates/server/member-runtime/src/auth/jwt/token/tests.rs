@@ -1,9 +1,9 @@
-//! `testdata` holds keys made for these tests, and tokens that real etcd signed with them (3.5.30;
-//! those of EdDSA and HS 3.7.1), good for an hour.
+//! Tests of JSON Web Tokens. `testdata` holds test keys, and tokens with a TTL of one hour that
+//! etcd signed with them (3.7.1 for EdDSA and HS, otherwise 3.5.30).
 
 use super::*;
 
-/// When the tokens of real etcd were good.
+/// A time at which etcd's tokens were valid.
 const THEN: Duration = Duration::from_secs(1_795_253_123);
 
 fn file(name: &str) -> io::Result<Vec<u8>> {
@@ -15,7 +15,7 @@ fn ttl(text: &str) -> Result<Duration, String> {
     seconds.map(Duration::from_secs).ok_or_else(|| "no time".to_owned())
 }
 
-/// A provider by `name=value` words.
+/// Creates a provider from space-separated `name=value` options.
 fn provider(words: &str) -> Result<Jwt, OptionsError> {
     let options = words.split(' ').filter_map(|word| word.split_once('='));
     let options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
@@ -77,14 +77,14 @@ fn tokens_of_real_etcd_are_read() {
 }
 
 #[test]
-fn what_is_not_ours_is_refused() {
+fn altered_and_foreign_tokens_are_rejected() {
     let jwt = provider("sign-method=ES256 priv-key=p256_sec1.pem").unwrap();
     let token = jwt.sign(&who(), THEN);
     for at in 0..token.len() {
         let mut other = token.clone().into_bytes();
         other[at] = if other[at] == b'A' { b'B' } else { b'A' };
         let other = String::from_utf8(other).unwrap();
-        // Bits beyond the last byte of a part are no part of it: decoders differ about them.
+        // Decoders differ on the unused bits in the last character of a part.
         let beyond = at + 1 == token.len() || token.as_bytes()[at + 1] == b'.';
         assert!(beyond || jwt.verify(&other, THEN).is_none(), "{at}");
     }
@@ -95,8 +95,8 @@ fn what_is_not_ours_is_refused() {
     assert_eq!(other_hash.verify(&token, THEN), None);
 }
 
-/// The name of a method in a token decides nothing: a public key is never taken for a secret, and
-/// no signature is no signature.
+/// The `alg` header must not select the algorithm: a public key is never used as an HMAC secret,
+/// and an unsigned token is rejected.
 #[test]
 fn the_tokens_own_method_is_not_trusted() {
     let jwt = provider("sign-method=RS256 priv-key=rsa_pkcs1.pem").unwrap();
@@ -112,7 +112,7 @@ fn the_tokens_own_method_is_not_trusted() {
 }
 
 #[test]
-fn tokens_end() {
+fn tokens_expire() {
     let jwt = provider("sign-method=HS256 priv-key=hs.key ttl=10s").unwrap();
     let token = jwt.sign(&who(), THEN);
     assert!(jwt.verify(&token, THEN + Duration::from_millis(9999)).is_some());
@@ -120,7 +120,7 @@ fn tokens_end() {
 }
 
 #[test]
-fn claims_are_judged_as_etcd_judges_them() {
+fn claims_are_validated_as_in_etcd() {
     let jwt = provider("sign-method=HS256 priv-key=hs.key").unwrap();
     let Keys::Secret(key) = &jwt.keys else { panic!("a secret") };
     let verify = |claims: &str| {
@@ -144,14 +144,14 @@ fn claims_are_judged_as_etcd_judges_them() {
 }
 
 #[test]
-fn keys_come_in_many_forms() {
+fn all_key_encodings_are_accepted() {
     let curves =
         ["sign-method=ES256 priv-key=p256_pkcs8.pem", "sign-method=ES512 priv-key=p521_pkcs8.pem"];
     for words in curves {
         let jwt = provider(words).unwrap();
         assert!(jwt.verify(&jwt.sign(&who(), THEN), THEN).is_some());
     }
-    // A private key may leave its public part out.
+    // A private key may omit its public key.
     let words = "sign-method=ES256 priv-key=p256_nopub.pem";
     assert!(!provider(words).unwrap().is_verify_only());
     let jwt = provider(&format!("{words} pub-key=p256_pub.pem")).unwrap();
@@ -186,9 +186,9 @@ fn bad_options_are_refused() {
     }
 }
 
-/// No part of a broken file is followed out of its bounds.
+/// Parsing a corrupt key must not read out of bounds.
 #[test]
-fn broken_keys_are_refused_in_peace() {
+fn corrupt_keys_do_not_cause_a_panic() {
     for name in ["rsa_pkcs8.pem", "p256_sec1.pem", "p521_pkcs8.pem", "ed_pkcs8.pem", "rsa_cert.pem"]
     {
         let der = keys::first_pem(&file(name).unwrap()).unwrap();
