@@ -19,7 +19,6 @@ const TIME_MAX_MS: u64 = (1 << 48) - 1;
 pub const OUTCOMES: &[&str] =
     &["info-read", "info-refused", "no-plan", "plan-with-segments", "plan-without-segments"];
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     outcome(input);
 }
@@ -54,8 +53,9 @@ fn names(input: &mut Input<'_>) -> Vec<String> {
     let files = match input.below(12) {
         0..=2 => vec![format!("{base}/db"), format!("{base}/info.json")],
         3 => {
-            let proof = format!("{}-{:012x}", input.pick(&["checked", "restored"]), time_ms(input));
-            vec![format!("{base}/{}", input.pick(&["db", "info.json", &proof]))]
+            let verified =
+                format!("{}-{:012x}", input.pick(&["checked", "restored"]), time_ms(input));
+            vec![format!("{base}/{}", input.pick(&["db", "info.json", &verified]))]
         }
         4 => vec![format!("idle/{index:016x}-{time:012x}")],
         5 => {
@@ -125,7 +125,7 @@ fn check_plan(plan: &Plan) {
     }
 }
 
-/// Retention never takes the latest state of the writer's timeline away.
+/// Checks that retention keeps the latest state of the writer's timeline.
 fn check_retention(catalog: &Catalog, names: &[String], own: History, (now_ms, keep): (u64, Keep)) {
     let expired = retention::expired(catalog, own, now_ms, &keep);
     let expired: Vec<String> = expired.iter().map(Object::to_string).collect();

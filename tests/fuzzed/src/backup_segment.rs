@@ -59,7 +59,6 @@ enum Layer {
     Object,
 }
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     outcome(input);
 }

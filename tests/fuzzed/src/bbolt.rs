@@ -1,12 +1,12 @@
-//! The reader of bbolt files, and the import of what it reads: it ends without a panic, and what
-//! the check finds nothing wrong with can be read to its end.
+//! Reading and importing any bbolt file must not panic, and a file that passes the check must be
+//! fully readable.
 //!
-//! The first byte of the input says what is mended: bit 0, magic, version and checksum of the meta pages
-//! (no mutation finds a checksum); bit 1, the ids of pages.
+//! The first byte of the input selects repairs. Bit 0 repairs the magic number, the version and the
+//! checksum of the meta pages, because mutation cannot find a valid checksum. Bit 1 repairs the
+//! page IDs.
 
 use backend::bbolt::Db;
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     let Some((&how, rest)) = input.split_first() else { return };
     let mut file = rest.to_vec();
@@ -43,7 +43,7 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// Whether every entry of every bucket of the root could be read.
+/// Returns whether every entry of every top-level bucket can be read.
 fn read_all(db: &Db<&Vec<u8>>) -> bool {
     let mut names = db.root().cursor();
     loop {
@@ -68,7 +68,7 @@ fn read_all(db: &Db<&Vec<u8>>) -> bool {
                 Err(_) => return false,
             }
         }
-        // What was seen is found.
+        // Seeking to a key that was read must not panic.
         if !last.is_empty() {
             let mut again = bucket.cursor();
             let _ = again.seek(&last);

@@ -1,7 +1,7 @@
-//! What the writer wrote is read back, and the check finds nothing wrong with it.
+//! A file from the bbolt writer must pass the check, and read back with the same content.
 //!
-//! The input is a list of entries, three bytes each: bucket, key length and value length, and how
-//! much longer they are.
+//! The input is a list of entries of three bytes each: the bucket with the scales of the lengths,
+//! the key length, and the value length.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,6 @@ use backend::bbolt::{Db, Writer};
 
 type Content = BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<u8>>>;
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     let mut content = Content::new();
     let mut total = 0;

@@ -31,7 +31,7 @@ const KEY: usize = 3;
 const REVOKED: usize = 4;
 
 /// The handshake runs in one thread and cannot stall, so no timeout should decide its result.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 struct Originals {
     files: [Node; 5],
@@ -96,7 +96,6 @@ fn pem(label: &str, node: &Node) -> Vec<u8> {
     format!("-----BEGIN {label}-----\n{text}\n-----END {label}-----\n").into_bytes()
 }
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     outcome(input);
 }
@@ -159,7 +158,7 @@ fn connect(dir: &Path) -> Result<String, &'static str> {
     let connector = Connector::new(ClientOptions {
         trusted_ca_file: Some(dir.join("server-ca.crt")),
         key_pair: Some((dir.join("client.crt"), dir.join("client.key"))),
-        handshake_timeout: PATIENCE,
+        handshake_timeout: TIMEOUT,
         ..ClientOptions::default()
     });
     let connector = connector.map_err(|_| "client-files-refused")?;
@@ -167,7 +166,7 @@ fn connect(dir: &Path) -> Result<String, &'static str> {
         trusted_ca_file: Some(dir.join("client-ca.crt")),
         client_cert_auth: true,
         crl_file: Some(dir.join("client.crl")),
-        handshake_timeout: PATIENCE,
+        handshake_timeout: TIMEOUT,
         ..ServerOptions::new(dir.join("server.crt"), dir.join("server.key"))
     });
     let acceptor = acceptor.map_err(|_| "server-files-refused")?;

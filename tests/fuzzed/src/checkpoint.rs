@@ -107,7 +107,6 @@ impl Member {
     }
 }
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     outcome(input);
 }

@@ -1,14 +1,12 @@
-//! The configuration: command lines, the environment, the file, URLs and durations end in a
-//! configuration or in an error with a text, never in a panic. What is shown of a configuration's URLs
-//! reads back as the same.
+//! Parsing command lines, environment variables, configuration files, URLs and durations must never
+//! panic. Formatted URLs and durations must parse to the same values again.
 //!
-//! The first byte says which; the rest is text, words separated by newlines.
+//! The first byte selects the parser. The rest is text, with one word on each line.
 
 use std::{ffi::OsString, io::Write};
 
 use config::{GoDuration, Url, UrlsMap, parse, parse_urls};
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     let Some((&how, rest)) = input.split_first() else { return };
     let Ok(text) = std::str::from_utf8(rest) else { return };
@@ -33,7 +31,7 @@ pub fn run(input: &[u8]) {
 
 fn settings(mut words: Vec<OsString>, env: Vec<(OsString, OsString)>) {
     words.insert(0, "etcd".into());
-    // Another file would be read from wherever the input says.
+    // The input must not make the parser read an arbitrary file.
     if words.iter().any(|word| word.to_string_lossy().contains("config-file")) {
         return;
     }

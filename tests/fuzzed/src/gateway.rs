@@ -1,12 +1,11 @@
-//! JSON of the gateway: any text for any message ends in bytes or an error; what it became is written
-//! and read again as the same. Encoded messages of any kind are written without a panic. A stream of
-//! values is cut the same however it arrives.
+//! The gateway's JSON mapping. Decoding any text or encoding any bytes must not panic, and a
+//! decoded message must survive a round trip. A stream must split into the same values regardless
+//! of its chunk sizes.
 //!
-//! Two bytes choose the message and what is done, the rest is the text.
+//! The first two bytes select the message type and the operation. The rest is the data.
 
 use go_text::protojson::{METHODS, Splitter};
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     let [which, how, rest @ ..] = input else { return };
     let method = &METHODS[usize::from(*which) % METHODS.len()];
@@ -36,7 +35,8 @@ pub fn run(input: &[u8]) {
     }
 }
 
-/// The values of a stream, and whether it ended well.
+/// Splits a stream that arrives in chunks of `cut` bytes. Returns its values, and whether it was
+/// valid.
 fn split(bytes: &[u8], cut: usize) -> (Vec<bytes::Bytes>, bool) {
     let (mut splitter, mut values) = (Splitter::default(), Vec::new());
     for piece in bytes.chunks(cut.min(bytes.len().max(1))) {

@@ -19,7 +19,6 @@ mod requests;
 pub mod txn;
 pub mod wal;
 
-/// What runs an input.
 pub type Target = fn(&[u8]);
 
 /// The targets, by the names of their directories in the corpus.

@@ -1,7 +1,8 @@
-//! The codecs of peer streams: bytes of any kind are read without a panic, the same however they are
-//! cut; what an encoder writes is read back as it was.
+//! The codecs of peer streams. Decoding any bytes must not panic, and must give the same result
+//! regardless of the chunk sizes. Encoded messages must decode unchanged.
 //!
-//! The first byte says which: even, raw bytes for both decoders; odd, messages of the input's making.
+//! If the first byte is even, the rest goes to both decoders. If it is odd, the rest describes
+//! messages to encode.
 
 use api::{
     ids::MemberId,
@@ -17,7 +18,6 @@ use rafthttp::codec::{
 const LOCAL: MemberId = MemberId(2);
 const REMOTE: MemberId = MemberId(1);
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     let Some((&how, rest)) = input.split_first() else { return };
     if how % 2 == 0 {
@@ -31,7 +31,7 @@ pub fn run(input: &[u8]) {
     write(&messages, usize::from(how / 2).max(1));
 }
 
-/// What both decoders make of bytes in pieces of `cut`: messages, and whether it ended in an error.
+/// Runs both decoders on chunks of `cut` bytes. Returns their messages, and whether each failed.
 fn read(bytes: &[u8], cut: usize) -> [(Vec<Message>, bool); 2] {
     let mut v2 = MsgAppV2Decoder::new(LOCAL, REMOTE);
     let mut plain = MessageDecoder::with_limit(1 << 20);
@@ -58,7 +58,7 @@ fn drain(
     (messages, false)
 }
 
-/// A message in the making. On this stream only appends and heartbeats of the link travel.
+/// The description of a message. This stream carries only appends and link heartbeats.
 #[derive(Arbitrary, Debug)]
 struct Piece {
     heartbeat: bool,
@@ -75,7 +75,7 @@ impl Piece {
         if self.heartbeat {
             return rafthttp::codec::link_heartbeat();
         }
-        // The short form of the frame is for an append that follows the one before.
+        // An append that continues the previous one uses the short form of the frame.
         let (term, index, log_term) = match *before {
             Some(before) if self.follows => before,
             _ => (u64::from(self.term), u64::from(self.index), u64::from(self.log_term)),

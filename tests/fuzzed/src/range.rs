@@ -1,5 +1,5 @@
-//! Ranges: keys and range ends of any bytes, every order, filter, limit and revision, against the model;
-//! and what a range says of single keys against the definition.
+//! Compares ranges with arbitrary keys, sort orders, filters, limits and revisions with the model,
+//! and `KeyRange::contains` with its definition.
 
 use api::{
     etcdserverpb::{DeleteRangeRequest, InternalRaftRequest, PutRequest, RangeRequest},
@@ -39,7 +39,6 @@ enum End {
     Of(Vec<u8>),
 }
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     let Ok(case) = Case::arbitrary_take_rest(Unstructured::new(input)) else { return };
     let (mut member, mut model) = (Member::new(), Model::new());
@@ -103,7 +102,8 @@ impl Read {
     }
 }
 
-/// No range end: the key alone. `\0`: every key from it on. Otherwise: below the end.
+/// Checks the definition of a range. An empty end selects only the key, `\0` selects all keys from
+/// it on, and any other end is exclusive.
 fn contains_as_defined(request: &RangeRequest) {
     let (key, end) = (&request.key[..], &request.range_end[..]);
     let range = KeyRange::new(request.key.clone(), request.range_end.clone());

@@ -1,4 +1,4 @@
-//! Requests over few keys, made of the bytes of an input.
+//! Builds requests on a few keys from the bytes of an input.
 
 use api::{
     error::Error,
@@ -12,16 +12,16 @@ use api::{
 use apply::{ApplyError, Response};
 use arbitrary::Arbitrary;
 use bytes::Bytes;
-use sim::machine::same_answer;
-use sim::model::{Answer, Model};
+use sim::machine::same_response;
+use sim::model::{Expected, Model};
 
-/// Compares a member's answer with the model's.
+/// Panics if a member's response differs from the model's.
 pub(crate) fn compare(
-    expected: &Result<Answer, Error>,
+    expected: &Result<Expected, Error>,
     got: &Result<Response, ApplyError>,
     request: &InternalRaftRequest,
 ) {
-    assert!(same_answer(expected, got), "{request:?}\nexpected {expected:?}\ngot {got:?}");
+    assert!(same_response(expected, got), "{request:?}\nexpected {expected:?}\ngot {got:?}");
 }
 
 #[derive(Arbitrary, Debug)]
@@ -79,7 +79,7 @@ enum End {
 pub(crate) struct Range {
     span: Span,
     limit: i8,
-    /// From the current one.
+    /// The distance from the current revision.
     back: i8,
     order: u8,
     target: u8,
@@ -227,14 +227,13 @@ fn delete(span: &Span, prev_kv: bool) -> DeleteRangeRequest {
     DeleteRangeRequest { key, range_end, prev_kv }
 }
 
-/// A compaction.
 pub(crate) fn compaction(revision: i64) -> InternalRaftRequest {
     let compaction = Some(CompactionRequest { revision, physical: false });
     InternalRaftRequest { compaction, ..InternalRaftRequest::default() }
 }
 
 impl Request {
-    /// The request, if a service would let it pass.
+    /// Returns the request, if it passes the services' validation.
     pub(crate) fn valid(&self, id: u64, revision: i64) -> Option<InternalRaftRequest> {
         use apply::validate;
         let header = Some(RequestHeader { id, ..RequestHeader::default() });
@@ -249,7 +248,7 @@ impl Request {
             Request::Txn(txn) => {
                 let txn = txn.request(revision, 0);
                 validate::check_txn(&txn, 128).ok()?;
-                // Those are answered beside raft.
+                // Read-only transactions do not go through Raft.
                 if apply::txn::is_read_only(&txn) {
                     return None;
                 }

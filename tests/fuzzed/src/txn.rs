@@ -1,5 +1,5 @@
-//! The state machine against the model: requests of the input's making, compared answer by answer,
-//! with flushes, compaction in steps, and crashes between them.
+//! Applies arbitrary requests to the state machine and to the model, and compares every response.
+//! Flushes, compaction steps and crashes occur between them.
 
 use arbitrary::{Arbitrary, Unstructured};
 use sim::machine::Member;
@@ -7,10 +7,8 @@ use sim::model::Model;
 
 use crate::requests::{self, Step};
 
-/// Steps of one input.
 const STEPS_MAX: usize = 60;
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     let mut source = Unstructured::new(input);
     let (mut member, mut model) = (Member::new(), Model::new());

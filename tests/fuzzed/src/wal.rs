@@ -1,8 +1,8 @@
-//! The reader of logs and of `.snap` files: it ends without a panic. What can be opened for writing can be
-//! written to and opened again.
+//! Reading any WAL segment or `.snap` file must not panic. A WAL that opens for writing must accept
+//! an entry and open again.
 //!
-//! The first byte of the input says what the rest is: 0, a segment as it is; 1, records without frames
-//! (kind, length, data), which get frames and checksums; 2, the content of a `.snap` file.
+//! The first byte selects the meaning of the rest: 0 is a raw segment, 1 is a list of records that
+//! get valid frames and checksums, and 2 is a `.snap` file.
 
 use std::{path::Path, sync::Arc};
 
@@ -14,7 +14,6 @@ use prost::encoding::encode_varint;
 use vfs::{Fs, OpenMode, mem::MemFs};
 use wal::{Options, Wal};
 
-/// Runs an input.
 pub fn run(input: &[u8]) {
     let Some((&how, rest)) = input.split_first() else { return };
     match how % 3 {
@@ -57,7 +56,7 @@ fn exercise(segment: &[u8]) {
     assert!(terms_fall || after.entries.last().map(|entry| entry.index) == Some(index));
 }
 
-/// A segment of the records of the input: a byte of kind, two of length, the data.
+/// Builds a segment from records that each consist of a type byte, a two-byte length, and the data.
 fn framed(mut input: &[u8]) -> Vec<u8> {
     let mut segment = Vec::new();
     let mut crc = 0;

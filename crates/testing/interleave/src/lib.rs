@@ -1,8 +1,8 @@
-//! Runs the product's own hand-overs between threads under seeded schedules of `shuttle`.
+//! Tests the product's handoffs between threads under seeded schedules of `shuttle`.
 //!
-//! A module imports [`Mutex`] and [`Condvar`] from here under `cfg(test)`. Within [`check`], threads may
-//! switch before and after each critical section and at its start. In all other tests, these types behave
-//! like those of `parking_lot`.
+//! A module imports [`Mutex`] and [`Condvar`] from here under `cfg(test)`. Within [`check`],
+//! threads may switch before and after each critical section and at its start. In all other tests,
+//! these types behave like those of `parking_lot`.
 
 #![forbid(unsafe_code)]
 
@@ -55,17 +55,14 @@ pub struct MutexGuard<'a, T>(Option<parking_lot::MutexGuard<'a, T>>);
 const HELD: &str = "a guard holds its lock unless it is waiting";
 
 impl<T> Mutex<T> {
-    /// Creates an unlocked mutex.
     pub fn new(value: T) -> Mutex<T> {
         Mutex(parking_lot::Mutex::new(value))
     }
 
-    /// Waits for the lock.
     pub fn lock(&self) -> MutexGuard<'_, T> {
         MutexGuard(Some(lock(&self.0)))
     }
 
-    /// Takes the lock if it is free.
     pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
         try_lock(&self.0).map(|guard| MutexGuard(Some(guard)))
     }
@@ -116,7 +113,6 @@ pub struct Condvar {
 }
 
 impl Condvar {
-    /// Wakes one waiting thread.
     pub fn notify_one(&self) {
         self.real.notify_one();
         let waiter = self.waiters.lock().pop_front();

@@ -11,7 +11,6 @@
 /// Declares the mutants and their descriptions for `docs/internals/mutants.md`.
 macro_rules! mutants {
     ($($name:ident = $text:literal, $origin:literal, $place:literal, $what:literal;)*) => {
-        /// One defect.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Mutant {
             $(
@@ -21,7 +20,6 @@ macro_rules! mutants {
         }
 
         impl Mutant {
-            /// All mutants.
             pub const ALL: &[Mutant] = &[$(Mutant::$name),*];
 
             /// The name used on the command line.
@@ -39,7 +37,7 @@ macro_rules! mutants {
                 match self { $(Mutant::$name => $place,)* }
             }
 
-            /// What goes wrong.
+            /// A description of the defect.
             pub fn what(self) -> &'static str {
                 match self { $(Mutant::$name => $what,)* }
             }
@@ -216,7 +214,7 @@ pub const fn is_on(_: Mutant) -> bool {
 }
 
 #[cfg(not(feature = "switch"))]
-const _: () = assert!(!is_on(Mutant::IndexAhead), "mutants exist in the simulator alone");
+const _: () = assert!(!is_on(Mutant::IndexAhead), "only the simulator may enable mutants");
 
 #[cfg(test)]
 mod tests {
@@ -225,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_tell_them_apart() {
+    fn names_are_unique() {
         let names: BTreeSet<_> = Mutant::ALL.iter().map(|mutant| mutant.name()).collect();
         assert_eq!(names.len(), Mutant::ALL.len());
         assert!(Mutant::ALL.iter().all(|mutant| !mutant.what().is_empty()));

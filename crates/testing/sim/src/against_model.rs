@@ -1,8 +1,9 @@
-//! One member's state machine against the model: the same requests, everything compared.
+//! Applies the same random requests to one member's state machine and to the model, and compares
+//! the results.
 
 use std::ops::ControlFlow;
 
-use crate::model::{Answer, Model};
+use crate::model::{Expected, Model};
 use api::{
     etcdserverpb::{InternalRaftRequest, RequestHeader},
     event::{Changes, EventKind},
@@ -12,25 +13,22 @@ use apply::Applied;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use crate::{
-    machine::{Member, same_answer},
+    machine::{Member, same_response},
     requests,
     shape::Shape,
 };
 
-/// What one run did.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Report {
-    /// Requests applied.
     pub requests: u64,
-    /// Of those, refused.
+    /// The requests that returned an error.
     pub refused: u64,
-    /// Times the member crashed and was opened again.
     pub crashes: u64,
-    /// The store's last revision.
+    /// The final revision.
     pub revision: i64,
 }
 
-/// Runs `steps` random requests from `seed`. An error tells what differed, and after which step.
+/// Runs `steps` random requests from `seed`. An error names the step and the difference.
 pub fn run(seed: u64, steps: u64) -> Result<Report, String> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut member = Member::new();
@@ -39,15 +37,15 @@ pub fn run(seed: u64, steps: u64) -> Result<Report, String> {
     let auth = seed.is_multiple_of(2);
     let shape = if seed.is_multiple_of(5) { Shape::draw(&mut rng, auth) } else { Shape::small() };
     for step in 0..steps {
-        let told = |what: String| format!("seed {seed}, step {step}: {what}");
+        let at_step = |what: String| format!("seed {seed}, step {step}: {what}");
         let now_ms = step * 10;
         let request = request(&mut rng, &shape, &model, step + 1, auth);
         let expected = model.apply(&request, now_ms);
         let applied = member.apply(&request, now_ms);
-        compare_answers(&expected, &applied).map_err(|what| {
-            told(format!("{what}\nrequest {request:?}\nexpected {expected:?}\ngot {applied:?}"))
+        compare_responses(&expected, &applied).map_err(|what| {
+            at_step(format!("{what}\nrequest {request:?}\nexpected {expected:?}\ngot {applied:?}"))
         })?;
-        compare_changes(&model, applied.changes.as_ref()).map_err(told)?;
+        compare_changes(&model, applied.changes.as_ref()).map_err(at_step)?;
         report.requests += 1;
         report.refused += u64::from(expected.is_err());
         if rng.random_bool(0.05) {
@@ -60,13 +58,13 @@ pub fn run(seed: u64, steps: u64) -> Result<Report, String> {
             member = member.crash(now_ms);
             report.crashes += 1;
         }
-        compare_reads(&mut rng, &shape, &model, &member).map_err(told)?;
+        compare_reads(&mut rng, &shape, &model, &member).map_err(at_step)?;
     }
     report.revision = model.keys().revision();
     Ok(report)
 }
 
-/// A request by somebody; with `auth` users and roles change, too.
+/// Returns a random request. With `auth`, it has a random user, and may change users or roles.
 fn request(
     rng: &mut StdRng,
     shape: &Shape,
@@ -86,18 +84,18 @@ fn request(
     request
 }
 
-fn compare_answers(
-    expected: &Result<Answer, api::error::Error>,
+fn compare_responses(
+    expected: &Result<Expected, api::error::Error>,
     applied: &Applied,
 ) -> Result<(), String> {
-    if same_answer(expected, &applied.result) {
+    if same_response(expected, &applied.result) {
         Ok(())
     } else {
         Err("the answers differ".to_owned())
     }
 }
 
-/// What watchers are told is what the model's last transaction changed.
+/// Checks that the events for watchers are the changes of the model's last transaction.
 fn compare_changes(model: &Model, changes: Option<&Changes>) -> Result<(), String> {
     let Some(changes) = changes else { return Ok(()) };
     if changes.revision != model.keys().revision() {
@@ -111,7 +109,7 @@ fn compare_changes(model: &Model, changes: Option<&Changes>) -> Result<(), Strin
     if same { Ok(()) } else { Err(format!("events {changes:?}, expected {expected:?}")) }
 }
 
-/// Reads at a random revision, leases, history and, now and then, everything.
+/// Compares the revisions and a random range, and occasionally the leases and the whole history.
 fn compare_reads(
     rng: &mut StdRng,
     shape: &Shape,
@@ -159,7 +157,7 @@ fn compare_leases(model: &Model, member: &Member) -> Result<(), String> {
     Ok(())
 }
 
-/// The history that is still there, as a watcher would replay it.
+/// Compares the uncompacted history, as a watcher would replay it.
 fn compare_history(model: &Model, member: &Member) -> Result<(), String> {
     let shared = member.shared();
     let store = shared.store();
@@ -172,7 +170,7 @@ fn compare_history(model: &Model, member: &Member) -> Result<(), String> {
         }
         for changes in &events {
             let expected = model.keys().changes(changes.revision);
-            // Of the compacted revision itself only what still counts is left.
+            // Compaction may have removed superseded changes of the compacted revision itself.
             let whole = changes.revision > model.keys().compacted();
             let same = changes
                 .events
@@ -197,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_state_machine_answers_as_the_model() {
+    fn the_state_machine_responds_like_the_model() {
         for seed in 0..30 {
             let report = run(seed, 400).unwrap_or_else(|what| panic!("{what}"));
             assert!(report.revision > 50 && report.refused > 10, "{report:?}");

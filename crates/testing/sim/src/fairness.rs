@@ -134,8 +134,8 @@ pub fn queuing(seed: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks for one seed that connections which take memory and never return it cannot exceed the budget,
-/// and that the largest response fits again once they have been closed.
+/// Checks for one seed that connections which take memory and never release it cannot exceed the
+/// budget, and that the largest response fits again after they are closed.
 pub fn memory(seed: u64) -> Result<(), String> {
     let mut rng = StdRng::seed_from_u64(seed);
     let limit = rng.random_range(64 << 20..1 << 30);

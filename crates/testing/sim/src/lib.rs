@@ -1,10 +1,11 @@
-//! The simulator: the deterministic layers driven from one seed, checked against the model.
+//! A deterministic simulator. It runs the product's deterministic core from a seed, and checks it
+//! against an independent [`model`].
 //!
-//! [`against_model`] runs one member's state machine on random requests and compares everything that
-//! can be seen of it with [`crate::model::Model`]: answers, history, events, leases, what a crash leaves.
+//! [`against_model`] applies random requests to one state machine, and compares its responses,
+//! history, events and leases with the model, also after crashes.
 //!
-//! [`cluster`] runs whole clusters on a simulated network, disk and clock. What it can see is shown
-//! by the mutants that it catches: `mutant_table`, in builds with the feature `switch`.
+//! [`cluster`] runs whole clusters on a simulated network, disk and clock. With the feature
+//! `switch`, `mutant_table` shows which known bugs these runs catch.
 
 #![forbid(unsafe_code)]
 

@@ -1,8 +1,8 @@
-//! One member's state machine without raft: log, window and store in memory.
+//! One member's state machine without Raft. Its log, window and backend are in memory.
 
 use std::sync::Arc;
 
-use crate::model::{Answer, Model};
+use crate::model::{Expected, Model};
 use api::{
     error::Error,
     etcdserverpb::{InternalRaftRequest, RangeRequest},
@@ -14,18 +14,16 @@ use backend::{Backend, Window, mem::MemBackend};
 use mvcc::{Compaction, RangeQuery, ReadError};
 use prost::Message;
 
-/// The state machine, and what a crash leaves of it.
 pub struct Member {
     machine: StateMachine,
     backend: MemBackend,
     window: Window,
     log: Vec<Entry>,
-    /// Whether a compaction's removals are under way.
+    /// Whether a compaction is still removing revisions.
     compacting: bool,
 }
 
 impl Member {
-    /// One with an empty store.
     pub fn new() -> Member {
         Member::open(MemBackend::new(), Vec::new())
     }
@@ -40,7 +38,7 @@ impl Member {
         Member { machine, backend, window: Window::new(), log, compacting }
     }
 
-    /// Has a request committed and applied.
+    /// Appends a request to the log and applies it.
     pub fn apply(&mut self, request: &InternalRaftRequest, now_ms: u64) -> Applied {
         let index = self.log.len() as u64 + 1;
         let data = request.encode_to_vec().into();
@@ -59,7 +57,7 @@ impl Member {
         applied
     }
 
-    /// Writes what waits to the store.
+    /// Commits the window to the backend.
     pub fn flush(&self) {
         let flushed = self.window.flush(&self.backend);
         if let Some(flushed) = flushed.expect("a store in memory does not fail") {
@@ -79,7 +77,7 @@ impl Member {
         self.compacting = matches!(step, Compaction::More);
     }
 
-    /// What a crash leaves: what was flushed, and the whole log.
+    /// Simulates a crash: reopens the flushed backend, and applies the rest of the log again.
     pub fn crash(self, now_ms: u64) -> Member {
         let log = self.log;
         let mut member = Member::open(self.backend.fork(), log.clone());
@@ -89,12 +87,12 @@ impl Member {
         }
         member
     }
-    /// What readers beside it see.
+    /// Returns the state that readers use.
     pub fn shared(&self) -> Shared {
         self.machine.shared()
     }
 
-    /// Reads a range beside apply. An error tells how it differs from the model's.
+    /// Reads a range, and returns an error if the result differs from the model's.
     pub fn compare_range(&self, model: &Model, request: &RangeRequest) -> Result<(), String> {
         let expected = model.range(request).map_err(|error| error.message());
         let got = self.shared().store().range(&RangeQuery::from(request));
@@ -123,9 +121,9 @@ impl Default for Member {
     }
 }
 
-/// Whether a member's answer is the model's.
-pub fn same_answer(
-    expected: &Result<Answer, Error>,
+/// Returns whether a member's response equals the model's.
+pub fn same_response(
+    expected: &Result<Expected, Error>,
     got: &Result<Response, apply::ApplyError>,
 ) -> bool {
     let revision = |header: &Option<api::etcdserverpb::ResponseHeader>| {
@@ -135,18 +133,18 @@ pub fn same_answer(
         (Err(expected), Err(got)) => {
             expected.message() == got.message() && expected.code() == got.code()
         }
-        (Ok(Answer::Range(expected)), Ok(Response::Range(got))) => expected == got,
-        (Ok(Answer::Put(expected)), Ok(Response::Put(got))) => expected == got,
-        (Ok(Answer::DeleteRange(expected)), Ok(Response::DeleteRange(got))) => expected == got,
-        (Ok(Answer::Txn(expected)), Ok(Response::Txn(got))) => expected == got,
-        (Ok(Answer::Compaction(expected)), Ok(Response::Compaction(got))) => {
+        (Ok(Expected::Range(expected)), Ok(Response::Range(got))) => expected == got,
+        (Ok(Expected::Put(expected)), Ok(Response::Put(got))) => expected == got,
+        (Ok(Expected::DeleteRange(expected)), Ok(Response::DeleteRange(got))) => expected == got,
+        (Ok(Expected::Txn(expected)), Ok(Response::Txn(got))) => expected == got,
+        (Ok(Expected::Compaction(expected)), Ok(Response::Compaction(got))) => {
             *expected == revision(&got.header)
         }
-        (Ok(Answer::LeaseGrant(expected)), Ok(Response::LeaseGrant(got))) => expected == got,
-        (Ok(Answer::LeaseRevoke(expected)), Ok(Response::LeaseRevoke(got))) => {
+        (Ok(Expected::LeaseGrant(expected)), Ok(Response::LeaseGrant(got))) => expected == got,
+        (Ok(Expected::LeaseRevoke(expected)), Ok(Response::LeaseRevoke(got))) => {
             *expected == revision(&got.header)
         }
-        (Ok(Answer::AuthChange(expected)), Ok(Response::AuthChange(got))) => {
+        (Ok(Expected::AuthChange(expected)), Ok(Response::AuthChange(got))) => {
             *expected == revision(got)
         }
         _ => false,

@@ -1,8 +1,8 @@
-//! `sim [--seeds N] [--from SEED] [--every N] [--threads N]`: runs seeds and sums up what they did. A seed
-//! that fails is named, and running it alone shows the same failure again.
+//! `sim [--seeds N] [--from SEED] [--every N] [--threads N]` runs seeds and prints a summary.
+//! Running a failed seed alone reproduces its failure.
 //!
-//! With the feature `switch`: `--mutant NAME` runs them with a mutant, and `--table FILE` looks for
-//! the first seed that catches each of all and writes the table.
+//! With the feature `switch`, `--mutant NAME` runs the seeds with a mutant, and `--table FILE`
+//! finds the first seed that catches each mutant and writes the table.
 
 #![forbid(unsafe_code)]
 
@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use sim::runner::{Seeds, remember_panics, run_many};
 
-/// The allocator of the C library takes a seventh of the time of a seed.
+/// The C library's allocator would take a seventh of the run time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -67,7 +67,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether all seeds ran clean.
+/// Runs the seeds without mutants, and returns whether all passed.
 fn plain(options: &Options) -> Result<bool, String> {
     let failed = |what: &str| println!("FAILED {what}");
     let sums = run_many(options.seeds(), options.threads, failed);
@@ -80,7 +80,7 @@ fn with_mutants(_: &Options) -> Result<bool, String> {
     Err("built without mutants; use `cargo xtask mutants`".to_owned())
 }
 
-/// Whether all mutants that were asked for are caught.
+/// Returns whether all requested mutants are caught.
 #[cfg(feature = "switch")]
 fn with_mutants(options: &Options) -> Result<bool, String> {
     use std::sync::Mutex;
@@ -97,12 +97,13 @@ fn with_mutants(options: &Options) -> Result<bool, String> {
         for _ in 0..options.threads {
             scope.spawn(|| {
                 loop {
-                    let next = queue.lock().expect("nobody panics while holding it").next();
+                    let next =
+                        queue.lock().expect("no thread panics while holding the lock").next();
                     let Some(mutant) = next else { return };
                     let row = mutant_table::hunt(*mutant, options.seeds());
                     let name = mutant.name();
                     match &row.caught {
-                        // Of one mutant everything is told.
+                        // A single mutant gets its full failure message.
                         Some((_, what)) if asked.len() == 1 => println!("{name}: {what}"),
                         Some((_, what)) => {
                             let line = what.lines().next().unwrap_or_default();
@@ -111,12 +112,12 @@ fn with_mutants(options: &Options) -> Result<bool, String> {
                         }
                         None => println!("{name}: NOT CAUGHT by {} seeds", options.seeds),
                     }
-                    rows.lock().expect("nobody panics while holding it").push(row);
+                    rows.lock().expect("no thread panics while holding the lock").push(row);
                 }
             });
         }
     });
-    let mut rows = rows.into_inner().expect("nobody panics while holding it");
+    let mut rows = rows.into_inner().expect("no thread panics while holding the lock");
     rows.sort_by_key(|row| row.mutant);
     if let Some(file) = &options.table {
         std::fs::write(file, mutant_table::table(&rows, options.seeds))

@@ -8,10 +8,8 @@ use crate::{
     verdict::checker,
 };
 
-/// A mutant that was run.
 #[derive(Debug)]
 pub struct Row {
-    /// The mutant.
     pub mutant: Mutant,
     /// The number of seeds that were run until one failed, and the failure message. The number is 0 if the
     /// scripted run failed.

@@ -19,16 +19,16 @@ use rand::{Rng, rngs::StdRng};
 
 use crate::shape::{self, Shape};
 
-/// How deep random transactions nest.
+/// The maximum nesting depth of random transactions.
 const DEPTH_MAX: u32 = 3;
 /// The default of `--max-txn-ops`.
 const TXN_OPS_MAX: usize = 128;
-/// Random lease ids are from 1 to this.
+/// Random lease IDs range from 1 to this.
 const LEASES: i64 = 4;
 /// The first ID of the leases that [`setup`] grants.
 const SETUP_LEASES: i64 = 1 << 40;
 
-/// A request that a service would let pass, with this id, for a store at `revision`.
+/// Returns a request that passes the services' validation, for a key space at `revision`.
 pub fn request(rng: &mut StdRng, shape: &Shape, revision: i64, id: u64) -> InternalRaftRequest {
     let mut request = InternalRaftRequest {
         header: Some(RequestHeader { id, ..RequestHeader::default() }),
@@ -51,7 +51,7 @@ pub fn request(rng: &mut StdRng, shape: &Shape, revision: i64, id: u64) -> Inter
     request
 }
 
-/// Somebody, as of an auth revision near `revision`, most often that one.
+/// Returns a random user and an auth revision, which is usually `revision` and sometimes older.
 pub fn sender(rng: &mut StdRng, shape: &Shape, revision: u64) -> (String, u64) {
     let user = if rng.random_bool(0.25) { String::new() } else { shape.user(rng) };
     let stale = if rng.random_bool(0.2) { rng.random_range(0..3) } else { 0 };
@@ -59,7 +59,8 @@ pub fn sender(rng: &mut StdRng, shape: &Shape, revision: u64) -> (String, u64) {
     (user, revision)
 }
 
-/// A change of users, roles or permissions; authentication is on about half of the time.
+/// Returns a change of users, roles or permissions. Authentication is enabled about half of the
+/// time.
 pub fn auth_change(rng: &mut StdRng, shape: &Shape) -> InternalRaftRequest {
     let mut request = InternalRaftRequest::default();
     let user = shape.user(rng);
@@ -86,8 +87,9 @@ pub fn auth_change(rng: &mut StdRng, shape: &Shape) -> InternalRaftRequest {
         64..67 => request.auth_role_delete = Some(AuthRoleDeleteRequest { role }),
         67..94 => {
             let (key, range_end) = span(rng, shape);
-            // One type for a range: which of several permissions on it a further grant changes hangs on
-            // how etcd sorts them, which the model does not know.
+            // A range always gets the same type. If it had several permissions, the one that a
+            // further grant changes would depend on etcd's sort order, which the model does not
+            // know.
             let perm_type =
                 i32::from(key.iter().chain(&range_end).fold(0, |sum, byte| sum ^ byte) % 3);
             let perm = Some(Permission { perm_type, key, range_end });
@@ -103,7 +105,8 @@ pub fn auth_change(rng: &mut StdRng, shape: &Shape) -> InternalRaftRequest {
     request
 }
 
-/// The requests that fill a new cluster: the crowd, large roles, and leases that expire together.
+/// Returns the requests that fill a new cluster: the crowd, large roles, and leases that expire
+/// together.
 pub fn setup(rng: &mut StdRng, shape: &Shape) -> Vec<InternalRaftRequest> {
     let mut requests = Vec::new();
     let nothing = InternalRaftRequest::default;
@@ -140,7 +143,6 @@ fn put_all(rng: &mut StdRng, keys: &[Bytes]) -> TxnRequest {
     TxnRequest { success: keys.iter().map(put).collect(), ..TxnRequest::default() }
 }
 
-/// A range of any kind.
 pub fn range(rng: &mut StdRng, shape: &Shape, revision: i64) -> RangeRequest {
     let (key, range_end) = span(rng, shape);
     let bound = |rng: &mut StdRng| match rng.random_bool(0.1) {
@@ -173,10 +175,11 @@ fn read_revision(rng: &mut StdRng, revision: i64) -> i64 {
     }
 }
 
-/// A key and a range end: one key, a prefix, a span, or from a key on.
+/// Returns a key and a range end: a single key, a prefix, an interval, or all keys from one on.
 ///
-/// None ends before it starts: whether a user may ask for that hangs on how etcd searches its
-/// permissions, which the model does not know. Package `conformance` compares it with a real etcd.
+/// The end is never before the start. Whether a user may read such a range depends on how etcd
+/// searches its permissions, which the model does not know. The `conformance` package compares that
+/// with etcd.
 pub fn span(rng: &mut StdRng, shape: &Shape) -> (Bytes, Bytes) {
     let start = shape.key(rng);
     let end = match rng.random_range(0..10) {
@@ -195,7 +198,6 @@ pub fn span(rng: &mut StdRng, shape: &Shape) -> (Bytes, Bytes) {
     (start, end)
 }
 
-/// One of the few leases.
 pub fn lease_id(rng: &mut StdRng) -> i64 {
     rng.random_range(1..=LEASES)
 }
@@ -228,7 +230,7 @@ fn lease_grant(rng: &mut StdRng) -> LeaseGrantRequest {
     LeaseGrantRequest { id: lease_id(rng), ttl }
 }
 
-/// A transaction that passes the checks of a service.
+/// Returns a write transaction that passes the services' validation.
 fn valid_txn(rng: &mut StdRng, shape: &Shape, revision: i64) -> TxnRequest {
     loop {
         let txn = txn(rng, shape, revision, DEPTH_MAX);
@@ -280,7 +282,7 @@ fn compare(rng: &mut StdRng, shape: &Shape, revision: i64) -> Compare {
         Some(TargetUnion::Lease(_)) => 4,
         Some(TargetUnion::Version(_)) | None => 0,
     };
-    // Now and then another kind than the target, an unknown target or an unknown result.
+    // Occasionally the target does not match the value, or the target or the result is unknown.
     let target = if rng.random_bool(0.9) { matching } else { rng.random_range(0..6) };
     let result = if rng.random_bool(0.95) { rng.random_range(0..4) } else { 9 };
     Compare { result, target, key, range_end, target_union }

@@ -1,4 +1,4 @@
-//! Runs seeds, one after another or several at a time, and sums up what they did.
+//! Runs seeds on several threads, and adds up their reports.
 
 use std::{
     cell::RefCell,
@@ -18,27 +18,22 @@ use crate::{
     verdict::Failure,
 };
 
-/// Which seeds to run.
 #[derive(Clone, Copy, Debug)]
 pub struct Seeds {
-    /// The first.
     pub from: u64,
-    /// How many.
     pub count: u64,
-    /// How far the next one is. One seed of seven has a backup: from 1 on, every seventh.
+    /// The step between seeds. For example, every seventh seed from 1 has a backup.
     pub every: u64,
 }
 
-/// What many runs did.
+/// The results of many runs.
 #[derive(Debug, Default)]
 pub struct Sums {
-    /// Runs.
     pub seeds: u64,
-    /// Time on the clock.
+    /// The wall-clock time.
     pub took: Duration,
-    /// What all did together.
     pub total: Report,
-    /// Seeds that failed, with what went wrong.
+    /// The failed seeds and their messages.
     pub failures: Vec<(u64, String)>,
 }
 
@@ -47,7 +42,7 @@ impl Sums {
         let total = &mut self.total;
         total.simulated_us += report.simulated_us;
         total.operations += report.operations;
-        total.answered += report.answered;
+        total.completed += report.completed;
         total.events += report.events;
         total.entries += report.entries;
         total.messages += report.messages;
@@ -61,7 +56,6 @@ impl Sums {
         }
     }
 
-    /// The summary for people.
     pub fn summary(&self) -> String {
         let total = &self.total;
         let hours = total.simulated_us as f64 / 3_600e6;
@@ -77,7 +71,7 @@ impl Sums {
                 "checked {} operations ({} answered), {} watched events, {} hashes of stores, \
                  {} restores, {} committed entries, {} messages",
                 total.operations,
-                total.answered,
+                total.completed,
                 total.events,
                 total.hashes,
                 total.restores,
@@ -105,12 +99,13 @@ thread_local! {
     static LAST_PANIC: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Panics end a seed, not the simulator: they are remembered instead of printed.
+/// Installs a hook that saves a panic's message instead of printing it, so that it can be reported
+/// as the failure of its seed.
 pub fn remember_panics() {
     std::panic::set_hook(Box::new(|info| LAST_PANIC.set(info.to_string())));
 }
 
-/// Runs one seed; a member that stopped for a broken invariant is a failure like any other.
+/// Runs one seed. A panic, such as a violated invariant in a member, is a safety failure.
 pub fn run_one(seed: u64) -> Result<Report, String> {
     let outcome = catch_unwind(|| run(seed)).unwrap_or_else(|_| {
         let what = LAST_PANIC.with_borrow(Clone::clone);
@@ -121,7 +116,7 @@ pub fn run_one(seed: u64) -> Result<Report, String> {
     })
 }
 
-/// Runs some seeds on some threads. `failed` is told of each failure at once.
+/// Runs the seeds on `threads` threads, and calls `failed` for each failure as it occurs.
 pub fn run_many(seeds: Seeds, threads: usize, failed: impl Fn(&str) + Sync) -> Sums {
     let began = Instant::now();
     let Seeds { from, count, every } = seeds;
@@ -137,7 +132,7 @@ pub fn run_many(seeds: Seeds, threads: usize, failed: impl Fn(&str) + Sync) -> S
                         return;
                     }
                     let outcome = run_one(seed);
-                    let mut sums = sums.lock().expect("nobody panics while holding it");
+                    let mut sums = sums.lock().expect("no thread panics while holding the lock");
                     sums.seeds += 1;
                     match outcome {
                         Ok(report) => sums.add(report),
@@ -150,7 +145,7 @@ pub fn run_many(seeds: Seeds, threads: usize, failed: impl Fn(&str) + Sync) -> S
             });
         }
     });
-    let mut sums = sums.into_inner().expect("nobody panics while holding it");
+    let mut sums = sums.into_inner().expect("no thread panics while holding the lock");
     sums.took = began.elapsed();
     sums.failures.sort();
     sums

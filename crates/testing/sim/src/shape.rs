@@ -13,7 +13,7 @@ const KEYS: [&[u8]; 9] = [b"\0", b"a", b"aa", b"ab", b"b", b"b\0", b"b\xff", b"c
 /// The most bytes of all keys of a crowd.
 const CROWD_BYTES_MAX: usize = 400 << 10;
 
-/// What the requests of a run are made of.
+/// The keys, values and names from which the requests of a run are drawn.
 #[derive(Clone)]
 pub struct Shape {
     keys: Vec<Bytes>,
@@ -112,7 +112,6 @@ impl Shape {
             + roles.sum::<usize>()
     }
 
-    /// Returns one of the keys.
     pub fn key(&self, rng: &mut StdRng) -> Bytes {
         let from_crowd = !self.crowd.is_empty() && rng.random_bool(0.2);
         let keys = if from_crowd { &self.crowd } else { &self.keys };
@@ -132,12 +131,10 @@ impl Shape {
         value.into()
     }
 
-    /// Returns the name of a user.
     pub fn user(&self, rng: &mut StdRng) -> String {
         self.users.choose(rng).expect("there are users").clone()
     }
 
-    /// Returns the name of a role.
     pub fn role(&self, rng: &mut StdRng) -> String {
         self.roles.choose(rng).expect("there are roles").clone()
     }

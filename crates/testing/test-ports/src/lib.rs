@@ -1,9 +1,9 @@
-//! Ports of 127.0.0.1 for servers that tests and benchmarks start, stop and start again.
+//! Reserves ports on 127.0.0.1 for the servers that tests and benchmarks start and restart.
 //!
-//! A port that was only found free can go to another test, or to an outgoing connection, before its
-//! server listens. A reserved one stays bound by a socket that never listens. Linux then hands it to
-//! nobody, refuses connections to it, and lets in a server that names it and sets `SO_REUSEADDR`, as
-//! those of Go, Rust and Python's `http.server` do.
+//! A port that was merely found free can be taken by another test, or by an outgoing connection,
+//! before its server listens. A reserved port stays bound to a socket that never listens. Linux
+//! then does not assign it automatically, and refuses connections to it. A server can still bind it
+//! explicitly if it sets `SO_REUSEADDR`, as those of Go, Rust and Python's `http.server` do.
 
 #![forbid(unsafe_code)]
 
@@ -15,12 +15,9 @@ use std::{
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 
-/// Reserves a port until this process ends, and returns its address.
+/// Reserves a port until this process exits, and returns its address.
 ///
-/// Each takes a file descriptor, so the limit of open files is raised as far as it goes.
-///
-/// # Errors
-/// The system has no port or descriptor left.
+/// Each reservation takes a file descriptor, so this also raises the limit on open files.
 pub fn reserve() -> io::Result<SocketAddr> {
     raise_open_files()?;
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
@@ -31,10 +28,7 @@ pub fn reserve() -> io::Result<SocketAddr> {
     Ok(address)
 }
 
-/// Raises this process's limit of open files to the most that it may have.
-///
-/// # Errors
-/// The system refuses.
+/// Raises this process's soft limit on open files to its hard limit.
 pub fn raise_open_files() -> io::Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     Ok(setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?)
@@ -62,7 +56,7 @@ mod tests {
 
     /// Without the reservation, dozens of these listeners would get one of the ports.
     #[test]
-    fn a_reserved_port_goes_to_nobody_else() {
+    fn a_reserved_port_is_not_assigned_to_other_sockets() {
         let reserved: HashSet<_> = (0..300).map(|_| reserve().unwrap()).collect();
         assert_eq!(reserved.len(), 300);
         for _ in 0..3_000 {

@@ -1,4 +1,4 @@
-//! Starting a member: from an empty disk, or from what the last life has left
+//! Starts a simulated member from an empty disk or from the files of its previous life
 //! (`docs/internals/spec/storage.md`, section 7).
 
 use std::{
@@ -33,18 +33,17 @@ use wal::{Keep, Wal};
 use super::{
     Checked, checkpoints,
     disk::{Disk, Failing},
-    member::{Happened, Identity, Live, snap_dir, wal_dir},
+    member::{Identity, Live, Output, snap_dir, wal_dir},
     reversible,
     storage::Waiters,
     watching::Watching,
     workers::{Environment, Workers},
 };
 
-/// An election timeout, in ticks of 100 ms.
+/// The election timeout, which is ten ticks of 100 ms.
 pub(super) const ELECTION_MS: u64 = 1_000;
 
 impl Live {
-    /// Starts from a disk: a first start, or a recovery (`docs/internals/spec/storage.md`, section 7).
     pub(super) fn start(identity: Identity, disk: Disk, seed: u64) -> Result<Live, String> {
         Live::boot(identity, disk, seed).map_err(|error| error.to_string())
     }
@@ -130,12 +129,12 @@ impl Live {
                 leader: MemberId(0),
                 leads: false,
                 serves_reads: false,
-                news: Vec::new(),
-                happened: resumed.then_some(Happened::Resumed).into_iter().collect(),
+                feedback: Vec::new(),
+                outputs: resumed.then_some(Output::Resumed).into_iter().collect(),
                 now_ms: 0,
             },
         };
-        workers.env.measure().map_err(|died| died.0)?;
+        workers.env.measure().map_err(|fatal| fatal.0)?;
         let mut consensus =
             Consensus::new(node, snapshots, ELECTION_MS, tuning.one_thread_entries_max);
         if tuning.is_reversible {
@@ -159,8 +158,8 @@ fn open_machine(
         .map_err(|error| error.to_string())
 }
 
-/// The newest snapshot record of the log. A store that does not cover it is replaced by the database
-/// that came with it.
+/// Returns the newest snapshot record of the WAL. If the backend is behind it, the received
+/// database replaces the backend.
 fn newest_snapshot(
     fs: &dyn Fs,
     disk: &mut Disk,
@@ -188,7 +187,7 @@ fn consistent_index(backend: &dyn Backend) -> Checked<RaftIndex> {
     Ok(consistent.unwrap_or_default().0)
 }
 
-/// The members known to the store; before the first entry is applied, those of the snapshot.
+/// Returns the members in the backend, or those of the snapshot if no entry has been applied.
 fn conf_state(machine: &StateMachine, snapshot: &walpb::Snapshot) -> ConfState {
     let shared = machine.shared();
     let membership = shared.membership();

@@ -1,5 +1,5 @@
-//! A bucket that fails: it is slow, stalls, acknowledges objects that it does not keep, corrupts and loses
-//! objects, denies requests, and lists new objects late.
+//! Faulty object storage. It is slow, stalls, acknowledges objects that it does not keep, corrupts
+//! and loses objects, denies requests, and lists new objects late.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,17 +15,17 @@ use backup::{
 use bytes::Bytes;
 use rand::{Rng, rngs::StdRng};
 
-/// How late a listing may show what was stored.
+/// The longest delay until a listing shows a new object.
 pub(super) const LATE_US: u64 = 2_000_000;
 
-/// What goes wrong with a bucket, and how often; of 1000 requests, unless it says otherwise.
+/// The fault rates of a bucket, per 1,000 requests unless stated otherwise.
 #[derive(Clone, Debug)]
-pub(super) struct Troubles {
-    /// Requests that fail, some of them after they were carried out.
+pub(super) struct FaultRates {
+    /// Requests that fail, some of them after they have taken effect.
     fails: u32,
-    /// Requests that are never answered.
+    /// Requests that never get a response.
     hangs: u32,
-    /// Objects that are not kept, whatever the answer says.
+    /// Objects that are acknowledged but not stored.
     lies: u32,
     /// Segments that are corrupted as they are stored.
     corrupts: u32,
@@ -35,17 +35,17 @@ pub(super) struct Troubles {
     locked: u32,
     /// Mean time between losses of an object, in milliseconds.
     pub(super) loses_ms: Option<u64>,
-    /// An answer takes up to so many microseconds.
+    /// The longest delay of a request or a response.
     slowest_us: u64,
 }
 
-impl Troubles {
-    pub(super) fn draw(rng: &mut StdRng) -> Troubles {
+impl FaultRates {
+    pub(super) fn draw(rng: &mut StdRng) -> FaultRates {
         let sometimes = |rng: &mut StdRng, chance: f64, most: u32| match rng.random_bool(chance) {
             true => rng.random_range(0..most),
             false => 0,
         };
-        Troubles {
+        FaultRates {
             fails: sometimes(rng, 0.5, 400),
             hangs: sometimes(rng, 0.3, 100),
             lies: sometimes(rng, 0.4, 200),
@@ -57,12 +57,12 @@ impl Troubles {
         }
     }
 
-    /// Whether something goes wrong this time.
-    fn strike(rng: &mut StdRng, often: u32, faulty: bool) -> bool {
+    /// Draws whether a fault with the rate `often` occurs.
+    fn occurs(rng: &mut StdRng, often: u32, faulty: bool) -> bool {
         rng.random_range(0..1000) < often && faulty
     }
 
-    /// How long a request takes to the bucket, or an answer from it.
+    /// Draws the delay of a request or a response.
     pub(super) fn delay_us(&self, rng: &mut StdRng, faulty: bool) -> u64 {
         rng.random_range(500..if faulty { self.slowest_us } else { 50_000.min(self.slowest_us) })
     }
@@ -81,15 +81,14 @@ struct Object {
     listed_us: u64,
 }
 
-/// The objects.
 #[derive(Default)]
 pub(super) struct Bucket {
     objects: BTreeMap<String, Object>,
-    /// Whether it has lost an object that it once had.
+    /// Whether any stored object has been lost.
     pub(super) has_lost: bool,
     /// The timelines whose key marker it has lost.
     lost_keys: BTreeSet<History>,
-    /// Whether it has ever corrupted a segment, and those that it still has.
+    /// Whether any segment has been corrupted. `corrupt` has those that still exist.
     pub(super) has_corrupted: bool,
     corrupt: BTreeSet<String>,
     pub(super) denied: Option<Denied>,
@@ -104,7 +103,7 @@ impl Bucket {
         self.objects.insert(name, Object { bytes, listed_us: 0 });
     }
 
-    /// Everything that it has, listed or not.
+    /// Returns the names and sizes of all objects, even those that are not listed yet.
     pub(super) fn all(&self) -> impl Iterator<Item = (&str, u64)> {
         self.objects.iter().map(|(name, object)| (&name[..], object.bytes.len() as u64))
     }
@@ -121,7 +120,7 @@ impl Bucket {
         self.has_lost |= self.has_corrupted;
     }
 
-    /// Loses a random object; false if there is none.
+    /// Loses a random object. Returns `false` if there is none.
     pub(super) fn lose(&mut self, rng: &mut StdRng) -> bool {
         let at = rng.random_range(0..self.objects.len().max(1));
         let Some(name) = self.objects.keys().nth(at).cloned() else { return false };
@@ -140,7 +139,7 @@ impl Bucket {
         self.lost_keys.len() > 1
     }
 
-    /// The segments of a chain as one.
+    /// Merges the segments of a chain into one.
     fn merged(&self, history: History, chain: &[Segment]) -> Result<Bytes, PackError> {
         let open = |segment| {
             let found = self.get(&names::Object::Segment(history, segment).to_string());
@@ -150,11 +149,11 @@ impl Bucket {
         pack::merge(chain, open, &mut merged).map(|()| merged.into())
     }
 
-    /// Handles a request; `None` is no response.
-    pub(super) fn answer(
+    /// Handles a request with faults. Returns `None` if there is no response.
+    pub(super) fn respond(
         &mut self,
         work: Work,
-        troubles: &Troubles,
+        fault_rates: &FaultRates,
         now_us: u64,
         faulty: bool,
         rng: &mut StdRng,
@@ -167,29 +166,29 @@ impl Bucket {
         if is_denied {
             return Some(Answer::Failed("access denied".to_owned()));
         }
-        let fails = Troubles::strike(rng, troubles.fails, faulty);
-        let hangs = Troubles::strike(rng, troubles.hangs, faulty);
+        let fails = FaultRates::occurs(rng, fault_rates.fails, faulty);
+        let hangs = FaultRates::occurs(rng, fault_rates.hangs, faulty);
         let failed = || Answer::Failed("internal server error".to_owned());
-        // The other half is carried out all the same.
+        // The other half of these requests take effect anyway.
         if (fails || hangs) && rng.random_bool(0.5) {
             return fails.then(failed);
         }
-        let answer = if let Work::Delete { mut names } = work {
+        let response = if let Work::Delete { mut names } = work {
             let count = names.len();
-            names.retain(|_| !Troubles::strike(rng, troubles.locked, faulty));
+            names.retain(|_| !FaultRates::occurs(rng, fault_rates.locked, faulty));
             let refused = count - names.len();
             self.perform(Work::Delete { names }, now_us, &mut |_, _, _| {});
             Answer::Deleted { refused }
         } else {
             self.perform(work, now_us, &mut |bucket, name, mut bytes| {
-                let late = Troubles::strike(rng, troubles.late, faulty);
+                let late = FaultRates::occurs(rng, fault_rates.late, faulty);
                 let listed_us = now_us + if late { rng.random_range(0..LATE_US) } else { 0 };
-                if Troubles::strike(rng, troubles.lies, faulty)
+                if FaultRates::occurs(rng, fault_rates.lies, faulty)
                     || bucket.objects.contains_key(&name)
                 {
                     return;
                 }
-                if Troubles::strike(rng, troubles.corrupts, faulty) && name.contains("/log/") {
+                if FaultRates::occurs(rng, fault_rates.corrupts, faulty) && name.contains("/log/") {
                     bytes.truncate(bytes.len() - 1);
                     bucket.corrupt.insert(name.clone());
                     bucket.has_corrupted = true;
@@ -200,11 +199,11 @@ impl Bucket {
         match (fails, hangs) {
             (_, true) => None,
             (true, _) => Some(failed()),
-            _ => Some(answer),
+            _ => Some(response),
         }
     }
 
-    /// Carries out a request, storing objects through `store`.
+    /// Handles a request without faults, and stores objects through `store`.
     pub(super) fn perform(
         &mut self,
         work: Work,
@@ -247,7 +246,7 @@ impl Bucket {
                 return Answer::Deleted { refused: 0 };
             }
             Work::Read { .. } | Work::Base { .. } => {
-                unreachable!("sim: the member does that itself")
+                unreachable!("sim: the member handles this work itself")
             }
         };
         store(self, name, bytes);

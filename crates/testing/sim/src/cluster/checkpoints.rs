@@ -1,4 +1,5 @@
-//! Compares every start from a checkpoint of the index with a start from all rows.
+//! Compares every index that is loaded from a checkpoint with one that is rebuilt from the
+//! backend's rows.
 
 use std::sync::Arc;
 
@@ -6,15 +7,14 @@ use backend::Backend;
 use mvcc::{CheckpointDir, CheckpointError, Origin, Store};
 use vfs::mem::MemFs;
 
-/// The folder of checkpoints on their file system.
 pub(super) fn dir(fs: &MemFs) -> CheckpointDir {
     CheckpointDir::new(Arc::new(fs.clone()), "/".into())
 }
 
-/// Checks a store that was just opened, and tells whether that was from a checkpoint.
+/// Checks a key space that was just opened, and returns whether it was loaded from a checkpoint.
 pub(super) fn check(store: &Store, backend: Arc<dyn Backend>) -> Result<bool, String> {
     match store.origin() {
-        // A store that was copied has no files beside it.
+        // A copied backend has no checkpoint files.
         Origin::Rows | Origin::Refused(CheckpointError::File(_)) => Ok(false),
         Origin::Refused(error) => Err(format!("a sealed checkpoint is of no use: {error}")),
         Origin::Checkpoint { .. } => {

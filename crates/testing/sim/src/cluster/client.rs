@@ -1,19 +1,17 @@
-//! What a client knows between two requests, and how far it is with its lock.
+//! The state of a simulated client between requests, including its progress with the lock.
 
-use crate::model::Who;
+use crate::model::Caller;
 use bytes::Bytes;
 
-/// Lockers use leases above this.
+/// Lockers use lease IDs above this.
 pub(super) const LOCK_LEASES: i64 = 1_000;
 
-/// One client.
 #[derive(Default)]
 pub(super) struct Client {
-    /// What it waits for.
-    pub(super) waits: Option<usize>,
-    /// Who it is.
-    pub(super) who: Who,
-    /// What it does, if that is to count under a lock.
+    /// The operation that the client is waiting for.
+    pub(super) pending: Option<usize>,
+    pub(super) caller: Caller,
+    /// Set if the client increments a counter under a lock.
     pub(super) locker: Option<Locker>,
     /// Whether it acts only at the moments when a member changes its view of the cluster.
     pub(super) is_probe: bool,
@@ -25,29 +23,28 @@ impl Client {
     }
 }
 
-/// Below this key are the keys of the lock.
+/// The prefix of the lock's keys.
 pub(super) const LOCK: &[u8] = b"~lock/";
-/// The key that is counted in.
+/// The key of the counter.
 pub(super) const COUNT: &[u8] = b"~count";
 
-/// What a locker does next, with what it has so far.
+/// The next step of a locker. The first number is the create revision of its key.
 #[derive(Clone, Debug, Default)]
 pub(super) enum Step {
     #[default]
     Grant,
     Queue,
-    /// Waits until nobody is before it. The create revision of its key.
+    /// Waits until no older key is in the lock's queue.
     Wait(i64),
-    /// Looks whether its key is still there.
+    /// Checks that its key still exists.
     Check(i64),
-    /// Reads the count.
+    /// Reads the counter.
     Read(i64),
-    /// Works; then writes the count after this one.
+    /// Pauses, and then writes the second number plus one to the counter.
     Write(i64, i64),
     Revoke,
 }
 
-/// The state of a locker.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Locker {
     pub(super) lease: i64,
@@ -55,17 +52,17 @@ pub(super) struct Locker {
 }
 
 impl Locker {
-    /// Its key in the queue of the lock.
+    /// Returns its key in the lock's queue.
     pub(super) fn key(&self) -> Bytes {
         [LOCK, format!("{:08}", self.lease).as_bytes()].concat().into()
     }
 }
 
-/// What must hold in the state that an answer came from.
+/// A condition on the state in which an operation takes effect.
 #[derive(Clone, Debug)]
 pub(super) enum Claim {
-    /// This key has this create revision: its owner holds the lock.
+    /// The key has this create revision, so its owner holds the lock.
     Holds { key: Bytes, created: i64 },
-    /// The count was this before it was written, unless it was deleted meanwhile.
+    /// The counter has this value before the write, unless it has been deleted.
     Counted { before: i64 },
 }

@@ -1,7 +1,8 @@
-//! What outlives a crash: the files of the log, the store, and databases that have arrived.
+//! The state that survives a crash: the WAL, the backend, and the databases received from the
+//! leader.
 //!
-//! The store is the twin in memory or the real engine. Of the engine a crash leaves a copy of its
-//! file as it was after the last commit: commits are synced, and one under way is there or not.
+//! The backend is in memory or in LMDB. A crash of LMDB is simulated by copying its file after the
+//! last commit, which is valid because commits are atomic and synced.
 
 use std::{
     ops::ControlFlow,
@@ -27,18 +28,18 @@ use vfs::{Fs, OpenMode, mem::MemFs};
 
 use super::{member::snap_dir, tuning::Tuning};
 
-/// Address space of a simulated member's engine.
+/// The size of LMDB's memory map.
 const MAP_BYTES: usize = 64 << 20;
 
-/// Where the store is kept.
+/// The storage of a member's backend.
 pub(super) enum Store {
     Memory(MemBackend),
-    /// The directory, and whether values are compressed.
+    /// LMDB's directory, and whether values are compressed.
     Engine(TempDir, bool),
 }
 
 impl Store {
-    /// Opens it. One of the engine is open once at a time.
+    /// Opens the backend. LMDB may only be open once at a time.
     pub(super) fn open(&self) -> Result<Arc<dyn Backend>, String> {
         match self {
             Store::Memory(backend) => Ok(Arc::new(backend.clone())),
@@ -55,9 +56,9 @@ impl Store {
         match self {
             Store::Memory(backend) => Store::Memory(backend.fork()),
             Store::Engine(dir, compress) => {
-                let copy = folder();
-                // With the copy of a defragmentation, if one is under way.
-                for file in std::fs::read_dir(dir.path()).expect("the folder is there").flatten() {
+                let copy = temp_dir();
+                // This includes the copy that a running defragmentation is writing.
+                for file in std::fs::read_dir(dir.path()).expect("the directory exists").flatten() {
                     std::fs::copy(file.path(), copy.path().join(file.file_name()))
                         .expect("the engine's files can be copied");
                 }
@@ -67,31 +68,30 @@ impl Store {
     }
 }
 
-/// What is damaged most often of a log: so much before its end.
+/// Most corruptions of the WAL are within this many bytes of its end.
 const END_BYTES: usize = 1 << 10;
 
 /// The bytes at the start of a row in which a bit is flipped.
 const START_BYTES: usize = 32;
 
-/// The engine's file.
 const FILE: &str = "data.mdb";
 
-/// A new directory, in memory where there is such a file system.
-fn folder() -> TempDir {
+/// Creates a temporary directory, on tmpfs if possible.
+fn temp_dir() -> TempDir {
     let memory = Path::new("/dev/shm");
     let made = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
     made.expect("a temporary directory can be made")
 }
 
-/// The disk of a member.
 pub(super) struct Disk {
     /// The file system of the WAL and of the databases from the leader.
     pub(super) fs: MemFs,
-    /// That of the checkpoints of the index.
+    /// The file system of the index checkpoints.
     pub(super) index: MemFs,
-    /// The store: one commit is there as a whole or not at all.
+    /// The backend, whose commits are atomic.
     pub(super) store: Store,
-    /// The last snapshot of a leader that took the place of the store: the log may have nothing before it.
+    /// The index of the last snapshot from a leader that replaced the backend. The WAL may lack the
+    /// entries before it.
     pub(super) replaced: u64,
     /// Whether the member has last reported that etcd can start from these files.
     pub(super) is_swappable: bool,
@@ -107,12 +107,12 @@ impl Disk {
     /// An empty disk with the backend of a run.
     pub(super) fn new(tuning: &Tuning) -> Disk {
         match tuning.lmdb {
-            true => Disk { store: Store::Engine(folder(), tuning.compress), ..Disk::in_memory() },
+            true => Disk { store: Store::Engine(temp_dir(), tuning.compress), ..Disk::in_memory() },
             false => Disk::in_memory(),
         }
     }
 
-    /// What a power loss leaves or, without a seed, the end of a process.
+    /// Returns the disk after a power loss or, without a seed, after the process was killed.
     pub(super) fn after_crash(self, seed: Option<u64>) -> Disk {
         match seed {
             Some(seed) => self.fork(seed),
@@ -120,7 +120,7 @@ impl Disk {
         }
     }
 
-    /// Copies what a power loss would leave.
+    /// Returns a copy of the disk as a power loss would leave it.
     pub(super) fn fork(&self, seed: u64) -> Disk {
         let index = self.index.crash_clone(seed);
         let (fs, store) = (self.fs.crash_clone(seed), self.store.after_crash());
@@ -138,32 +138,32 @@ impl Disk {
             .expect("memory does not fail");
     }
 
-    /// Turns one bit of the log's files over; false when there is none.
-    pub(super) fn damage_log(&self, dir: &Path, seed: u64) -> bool {
+    /// Flips one bit in the WAL. Returns `false` if the WAL is empty.
+    pub(super) fn corrupt_wal(&self, dir: &Path, seed: u64) -> bool {
         let mut rng = StdRng::seed_from_u64(seed);
         let Ok(names) = self.fs.list(dir) else { return false };
-        // Most often near its end: that is what a start reads and applies.
+        // The end is preferred, because a restart reads and applies it.
         let (any, last) = (rng.random_range(0..names.len().max(1)), names.len().saturating_sub(1));
         let near_end = rng.random_bool(0.7);
         let Some(name) = names.get(if near_end { last } else { any }) else { return false };
         let path = dir.join(name);
         let Ok(content) = self.fs.read(&path) else { return false };
-        // Behind the last record are zeros.
+        // The file is zero-filled after the last record.
         let used = content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         if used == 0 {
             return false;
         }
         let first = if near_end { used.saturating_sub(END_BYTES) } else { 0 };
         let at = rng.random_range(first..used);
-        let turned = content[at] ^ (1 << rng.random_range(0..8));
+        let flipped = content[at] ^ (1 << rng.random_range(0..8));
         let file = self.fs.open(&path, OpenMode::Write).expect("it was just read");
-        file.write_at(&[turned], at as u64).expect("memory can be written");
+        file.write_at(&[flipped], at as u64).expect("memory can be written");
         file.sync_data().expect("memory can be synced");
         true
     }
 
-    /// Turns one bit of a stored value over, in the engine's file; false when there is none.
-    pub(super) fn damage_store(&self, seed: u64) -> bool {
+    /// Flips one bit of a value in LMDB's file. Returns `false` if there is no such value.
+    pub(super) fn corrupt_backend(&self, seed: u64) -> bool {
         let mut rng = StdRng::seed_from_u64(seed);
         let Store::Engine(dir, _) = &self.store else { return false };
         let Ok(backend) = self.store.open() else { return false };
@@ -171,7 +171,7 @@ impl Disk {
         {
             let view = backend.read().expect("a store that was written can be read");
             let scanned = view.scan(Bucket::Key, b"", &mut |_, value| {
-                // A compressed or split value has only its start in one place.
+                // Only the start of a compressed or split value is stored contiguously.
                 values.push(value[..value.len().min(START_BYTES)].to_vec());
                 ControlFlow::Continue(())
             });
@@ -197,7 +197,7 @@ impl Disk {
     }
 }
 
-/// Makes the image of a store as a backup has it.
+/// Returns a snapshot of the backend in the form that a full backup has.
 pub(super) fn image_with_v2(view: &dyn ReadTx) -> Result<Bytes, Error> {
     let mut file = Vec::new();
     Image::plan_with_v2(view)?.write(&mut |chunk| {
@@ -218,7 +218,7 @@ impl Failing {
         Failing { inner, fails: AtomicBool::new(false) }
     }
 
-    /// There is no room for the next commit.
+    /// Makes the next commit fail with a full disk.
     pub(super) fn fill(&self) {
         self.fails.store(true, Ordering::Relaxed);
     }
@@ -230,7 +230,8 @@ impl Backend for Failing {
     }
 
     fn commit(&self, ops: &[Op]) -> Result<(), Error> {
-        // A member outlives a seal that fails: the fault waits for a commit that it does not.
+        // A member survives a failure to seal a checkpoint, so the fault waits for a commit whose
+        // failure is fatal.
         let is_seal = ops.iter().all(|op| op.bucket() == Bucket::Checkpoint);
         if !is_seal && self.fails.swap(false, Ordering::Relaxed) {
             return Err(Error::Engine("No space left on device".into()));

@@ -1,10 +1,10 @@
-//! The record of a run: requests and answers of clients, and the committed log.
+//! The record of a run: the clients' requests and responses, and the committed Raft log.
 
 mod check;
 
 use std::collections::BTreeMap;
 
-pub(super) use crate::model::Who;
+pub(super) use crate::model::Caller;
 use api::{
     etcdserverpb::{InternalRaftRequest, RangeRequest},
     raftpb::Entry,
@@ -15,19 +15,19 @@ use mvcc::RangeAnswer;
 
 use super::{client::Claim, swarm::Swarm};
 
-/// What a client asks for.
-pub(super) enum Asked {
-    /// Something that goes through the log.
+/// The request of an operation.
+pub(super) enum Call {
+    /// A write, which goes through Raft.
     Change(Box<InternalRaftRequest>),
-    /// A read of the latest state.
+    /// A linearizable read.
     Read(RangeRequest),
-    /// A read of whatever the asked member has.
+    /// A serializable read.
     LocalRead(RangeRequest),
-    /// The whole time of a lease again.
+    /// A renewal of this lease.
     Renewal(i64),
 }
 
-/// A renewal, at a member that had applied the log up to `position`.
+/// A renewal at a member that had applied the Raft log up to `position`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Renewal {
     pub(super) lease: i64,
@@ -35,134 +35,132 @@ pub(super) struct Renewal {
     pub(super) position: u64,
 }
 
-/// A lessor's decision that a lease has ended.
+/// A lessor's decision that a lease has expired.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expiry {
     pub(super) lease: i64,
     pub(super) member: u64,
     pub(super) decided_us: u64,
-    /// What the member had applied by then: it knows of no later grant.
+    /// The member's applied index at the decision. It knew of no later grant.
     pub(super) applied: u64,
     /// When the revocation was proposed.
     pub(super) proposed_us: u64,
 }
 
-/// What a client was told.
-pub(super) enum Told {
-    /// The answer to a change.
+/// The response to an operation.
+pub(super) enum Reply {
     Changed(Box<Result<Response, apply::ApplyError>>),
-    /// The answer to a read, by a member that had applied the log up to an index.
-    Read { position: u64, answer: Result<RangeAnswer, String> },
-    /// A lease lives on.
+    /// The result of a read at a member that had applied the Raft log up to `position`.
+    Read {
+        position: u64,
+        response: Result<RangeAnswer, String>,
+    },
     Renewed(Renewal),
-    /// There is no such lease, said by a member that had applied the log up to an index.
-    Gone { lease: i64, position: u64 },
-    /// It will never happen, or the client has given up.
+    /// The lease does not exist at a member that had applied the Raft log up to `position`.
+    Gone {
+        lease: i64,
+        position: u64,
+    },
+    /// The request will never take effect, or the client has given up.
     Refused,
 }
 
-/// One operation of a client.
 pub(super) struct Operation {
-    pub(super) asked: Asked,
-    /// In whose name.
-    who: Who,
+    pub(super) call: Call,
+    caller: Caller,
     pub(super) began_us: u64,
-    /// When the answer came, and what it was; none for one that nobody knows the outcome of.
-    pub(super) ended: Option<(u64, Told)>,
+    /// The time and the content of the response, or `None` if the outcome is unknown.
+    pub(super) ended: Option<(u64, Reply)>,
 }
 
-/// One committed entry.
 struct Committed {
     entry: Entry,
-    /// What it did to the store.
+    /// A checksum of its changes to the backend.
     ops: u32,
     /// When the first member applied it.
     at_us: u64,
 }
 
-/// Everything that was seen of a run.
 #[derive(Default)]
 pub(super) struct History {
     operations: Vec<Operation>,
-    /// So many of them are answered.
-    answered: u64,
+    /// The number of operations that have a response.
+    completed: u64,
     log: Vec<Committed>,
-    /// Changes by the id of their request.
+    /// The index in `operations` of each write, by request ID.
     pub(super) by_id: BTreeMap<u64, usize>,
-    /// Revokes that a lessor asked for, by request id.
+    /// The revocations that a lessor has proposed, by request ID.
     pub(super) expiries: BTreeMap<u64, Expiry>,
-    /// Jumps of clocks: the member, when, and how far in milliseconds.
+    /// The clock jumps: the member, the time, and the distance in milliseconds.
     pub(super) jumps: Vec<(u64, u64, u64)>,
     /// Whether clocks drift.
     drift: bool,
     /// Whether members have a quota.
     has_quota: bool,
-    /// What must hold where an operation was answered.
+    /// The conditions to check for each operation.
     claims: BTreeMap<usize, Vec<Claim>>,
 }
 
 impl History {
-    /// Creates an empty history for a run.
     pub(super) fn new(swarm: &Swarm) -> History {
         History { drift: swarm.drift, has_quota: swarm.quota_bytes.is_some(), ..History::default() }
     }
 
-    pub(super) fn begin(&mut self, asked: Asked, who: Who, began_us: u64) -> usize {
-        self.operations.push(Operation { asked, who, began_us, ended: None });
+    pub(super) fn begin(&mut self, call: Call, caller: Caller, began_us: u64) -> usize {
+        self.operations.push(Operation { call, caller, began_us, ended: None });
         self.operations.len() - 1
     }
 
-    pub(super) fn end(&mut self, operation: usize, ended_us: u64, told: Told) {
+    pub(super) fn end(&mut self, operation: usize, ended_us: u64, reply: Reply) {
         let operation = &mut self.operations[operation];
-        assert!(operation.ended.is_none(), "sim: an operation is answered once");
-        operation.ended = Some((ended_us, told));
-        self.answered += 1;
+        assert!(operation.ended.is_none(), "sim: an operation has one response");
+        operation.ended = Some((ended_us, reply));
+        self.completed += 1;
     }
 
-    pub(super) fn asked(&self, operation: usize) -> &Asked {
-        &self.operations[operation].asked
+    pub(super) fn call(&self, operation: usize) -> &Call {
+        &self.operations[operation].call
     }
 
-    pub(super) fn who(&self, operation: usize) -> &Who {
-        &self.operations[operation].who
+    pub(super) fn caller(&self, operation: usize) -> &Caller {
+        &self.operations[operation].caller
     }
 
-    /// Notes what must hold where an operation is answered.
     pub(super) fn claim(&mut self, operation: usize, claim: Claim) {
         self.claims.entry(operation).or_default().push(claim);
     }
 
-    /// How many operations there were, and how many of them were answered.
+    /// Returns the number of operations, and the number of those that have a response.
     pub(super) fn counts(&self) -> (u64, u64) {
-        (self.operations.len() as u64, self.answered)
+        (self.operations.len() as u64, self.completed)
     }
 
-    /// How many operations there were of each kind.
+    /// Returns the number of operations of each kind.
     pub(super) fn kinds(&self) -> BTreeMap<&'static str, u64> {
         let mut kinds = BTreeMap::new();
         for operation in &self.operations {
-            let kind = match operation.asked {
-                Asked::Change(_) => "changes",
-                Asked::Read(_) => "linearizable reads",
-                Asked::LocalRead(_) => "serializable reads",
-                Asked::Renewal(_) => "renewals of leases",
+            let kind = match operation.call {
+                Call::Change(_) => "changes",
+                Call::Read(_) => "linearizable reads",
+                Call::LocalRead(_) => "serializable reads",
+                Call::Renewal(_) => "renewals of leases",
             };
             *kinds.entry(kind).or_default() += 1;
         }
         kinds
     }
 
-    /// The committed log.
     pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.log.iter().map(|committed| &committed.entry)
     }
 
-    /// How long the committed log is.
+    /// Returns the length of the committed log.
     pub(super) fn committed(&self) -> u64 {
         self.log.len() as u64
     }
 
-    /// A member has applied an entry: all members must apply the same ones, with the same effect.
+    /// Records that a member has applied an entry, and checks that all members apply the same
+    /// entries with the same effects.
     pub(super) fn applied(
         &mut self,
         member: u64,
@@ -198,13 +196,13 @@ impl History {
         term(from) != term(to)
     }
 
-    /// Where a state of this moment must end: the last entry whose change was acknowledged by then, and the
-    /// last one before any that was asked for later.
+    /// Returns the bounds for the index of a state at `at_us`: the last write that was acknowledged
+    /// by then, and the last entry before any write that was requested later.
     pub(super) fn moment(&self, positions: &BTreeMap<usize, u64>, at_us: u64) -> (u64, u64) {
         let (mut least, mut most) = (0, u64::MAX);
         for (at, index) in positions {
             let operation = &self.operations[*at];
-            if !matches!(operation.asked, Asked::Change(_)) {
+            if !matches!(operation.call, Call::Change(_)) {
                 continue;
             }
             if operation.ended.as_ref().is_some_and(|(ended_us, _)| *ended_us <= at_us) {
@@ -224,7 +222,7 @@ fn hash_ops(ops: &[Op]) -> u32 {
     let mut add = |bytes: &[u8]| {
         hash = crc32c::crc32c_append(hash ^ bytes.len() as u32, bytes);
     };
-    // Members cut their v2 stores at different times; they are no part of what must be equal.
+    // Members save their v2 stores at different times, so that bucket may differ.
     for op in ops.iter().filter(|op| op.bucket() != Bucket::V2) {
         match op {
             Op::Put { bucket, key, value } => {

@@ -1,5 +1,5 @@
-//! One simulated member: the parts of `member` on a simulated disk, in the places that the server's
-//! threads have, but one step at a time and in virtual time.
+//! One simulated member. It runs the parts of `member_core` on a simulated disk, one step at a time
+//! and in virtual time, where the server would use threads.
 
 use std::path::PathBuf;
 
@@ -23,30 +23,29 @@ use vfs::fault::{Fault, Operation};
 use super::{
     disk::Disk,
     tuning::Tuning,
-    workers::{Commit, News, Workers},
+    workers::{Commit, Feedback, Workers},
 };
 
-/// So many syncs a snapshot of the leader takes, with the ready after it.
+/// The most syncs that a snapshot from the leader and the following Ready need.
 const SYNCS_MAX: u64 = 5;
 
-/// A message on its way, with the chunks of the database that a `MsgSnap` carries beside it.
+/// A Raft message in transit. A `MsgSnap` also carries the chunks of its database.
 #[derive(Clone)]
-pub(super) struct Letter {
+pub(super) struct Packet {
     pub(super) message: Message,
     pub(super) database: Option<Vec<Bytes>>,
 }
 
-/// Something that has happened in a member and concerns others.
-pub(super) enum Happened {
-    /// To be sent.
-    Send(Vec<Letter>),
-    /// An entry was applied, with these changes of the store.
+/// An event in a member that the rest of the simulation must handle.
+pub(super) enum Output {
+    Send(Vec<Packet>),
+    /// An entry was applied, with these changes to the backend.
     Applied(Entry, Vec<Op>),
     /// Entries were appended to the Raft log.
     Appended(Vec<Entry>),
-    /// A client that waits may have its answer.
-    Answered(RequestResult),
-    /// History up to this revision is to be removed.
+    /// A request has a result for its client.
+    Completed(RequestResult),
+    /// A compaction of this revision was scheduled.
     Compacted(i64),
     /// A snapshot was installed.
     Restored,
@@ -55,17 +54,16 @@ pub(super) enum Happened {
         id: u64,
         index: RaftIndex,
     },
-    /// From now on reads ask nobody.
+    /// Reads no longer need a ReadIndex round.
     ServesReads,
-    /// There was no room for a proposal.
+    /// Raft dropped the proposal with this ID.
     Dropped(u64),
-    /// The lessor of the leader of a term wants these leases revoked.
+    /// The lessor of the leader of this term found these leases expired.
     Expired(Vec<i64>, Term),
-    /// Another leader, or none.
     LeaderChanged(MemberId),
     /// The first entry of a term was applied.
     FirstCommit,
-    /// A leader's disk is stuck: leadership goes elsewhere, or is given up.
+    /// The leader's disk has stalled, so it transfers leadership or steps down.
     HandingOver,
     SteppedDown,
     /// The leader transfers leadership to this member, because of its priority.
@@ -76,7 +74,7 @@ pub(super) enum Happened {
     Unreadable(String),
     /// A write has exceeded the quota.
     OverQuota,
-    /// Something is counted in the report.
+    /// An event that is only counted in the report.
     Counted(&'static str),
     /// This member was removed.
     RemovedSelf,
@@ -84,56 +82,58 @@ pub(super) enum Happened {
     Exit,
 }
 
-impl Happened {
-    /// Whether others know of it at once, even if the member fails in the next moment.
-    pub(super) fn is_told(&self) -> bool {
-        matches!(self, Happened::Send(_) | Happened::Applied(..) | Happened::Answered(_))
+impl Output {
+    /// Returns whether the event is visible to others even if the member fails immediately
+    /// afterwards.
+    pub(super) fn is_visible(&self) -> bool {
+        matches!(self, Output::Send(_) | Output::Applied(..) | Output::Completed(_))
     }
 }
 
-/// The disk failed under the member: it must stop.
+/// A fatal error, such as a disk failure, after which the member must stop.
 #[derive(Debug)]
-pub(super) struct Died(pub(super) String);
+pub(super) struct Fatal(pub(super) String);
 
-impl From<WalError> for Died {
-    fn from(error: WalError) -> Died {
-        Died(error.to_string())
+impl From<WalError> for Fatal {
+    fn from(error: WalError) -> Fatal {
+        Fatal(error.to_string())
     }
 }
 
-impl From<backend::Error> for Died {
-    fn from(error: backend::Error) -> Died {
-        Died(error.to_string())
+impl From<backend::Error> for Fatal {
+    fn from(error: backend::Error) -> Fatal {
+        Fatal(error.to_string())
     }
 }
 
-/// What is left of a member that has stopped in order.
+/// The result of a graceful stop.
 pub(super) struct Ended {
     pub(super) disk: Disk,
-    /// What others know of.
-    pub(super) happened: Vec<Happened>,
-    /// What it has applied.
-    pub(super) applied: Result<RaftIndex, Died>,
+    /// The events that occurred during the stop.
+    pub(super) outputs: Vec<Output>,
+    /// The final applied index.
+    pub(super) applied: Result<RaftIndex, Fatal>,
 }
 
-/// Which cluster a member belongs to.
+/// The IDs and the configuration of a member.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub(super) member: MemberId,
     pub(super) cluster: ClusterId,
-    /// The founding members, with the contexts of their entries; empty for one that joins.
+    /// The founding members, with the contexts of their ConfChange entries. It is empty for a
+    /// member that joins.
     pub(super) founders: Vec<(MemberId, Bytes)>,
     pub(super) tuning: Tuning,
     pub(super) quota_bytes: Option<u64>,
 }
 
-/// A member that runs.
+/// A running member.
 pub(super) struct Live {
     pub(super) consensus: Consensus,
     pub(super) workers: Workers,
-    /// What waits for the one thread of a member that is alone.
+    /// The inputs that wait while the member runs everything inline on one thread.
     pub(super) inputs: Vec<Input>,
-    /// Whether that has more to do before it takes them in.
+    /// Whether that thread has more work before it takes the next inputs.
     pub(super) is_busy: bool,
     pub(super) checkpointer: mvcc::Checkpointer,
 }
@@ -147,17 +147,15 @@ pub(super) fn snap_dir() -> PathBuf {
 }
 
 impl Live {
-    /// The last applied entry.
     pub(super) fn applied(&self) -> RaftIndex {
         self.workers.apply.at().0
     }
 
-    /// The state, for readers.
     pub(super) fn shared(&self) -> Shared {
         self.workers.env.shared.clone()
     }
 
-    /// Whether it takes itself for the leader.
+    /// Returns whether the member considers itself the leader.
     pub(super) fn leads(&self) -> bool {
         self.workers.env.leads
     }
@@ -166,85 +164,85 @@ impl Live {
         self.consensus.node().status().term
     }
 
-    /// Whether the log's disk has work, or the thread that does everything.
+    /// Returns whether the WAL, or the single thread of the inline mode, has work.
     pub(super) fn must_write(&self) -> bool {
         !self.workers.writes.is_empty() || !self.inputs.is_empty() || self.is_busy
     }
 
-    /// Whether the state machine has work.
     pub(super) fn must_apply(&self) -> bool {
         !self.workers.commits.is_empty()
     }
 
-    /// Whether that is a whole store, which takes its time.
+    /// Returns whether the state machine's next job is installing a snapshot, which is slow.
     pub(super) fn must_install(&self) -> bool {
         matches!(self.workers.commits.front(), Some(Commit::Restore { .. }))
     }
 
-    /// Gives consensus something. Where one thread does everything it may have to wait for it.
-    pub(super) fn handle(&mut self, input: Input, now_ms: u64) -> Result<(), Died> {
+    /// Passes an input to `Consensus`. In the inline mode, it is queued until the next `write`.
+    pub(super) fn handle(&mut self, input: Input, now_ms: u64) -> Result<(), Fatal> {
         if self.workers.inline {
             self.inputs.push(input);
             return Ok(());
         }
-        self.tell(input, now_ms);
+        self.pass_input(input, now_ms);
         self.settle(now_ms)
     }
 
-    fn tell(&mut self, input: Input, now_ms: u64) {
+    fn pass_input(&mut self, input: Input, now_ms: u64) {
         match input {
             Input::Tick => match self.consensus.tick(now_ms) {
                 Ticked::Passed | Ticked::Skipped => {}
-                Ticked::HandingOver => self.workers.env.happened.push(Happened::HandingOver),
-                Ticked::Yielding(to) => self.workers.env.happened.push(Happened::Yielding(to)),
-                Ticked::SteppedDown => self.workers.env.happened.push(Happened::SteppedDown),
+                Ticked::HandingOver => self.workers.env.outputs.push(Output::HandingOver),
+                Ticked::Yielding(to) => self.workers.env.outputs.push(Output::Yielding(to)),
+                Ticked::SteppedDown => self.workers.env.outputs.push(Output::SteppedDown),
             },
             input => self.consensus.handle(input, now_ms),
         }
     }
 
-    /// Has everything done that follows from what has happened, unless that waits for the one thread.
-    pub(super) fn settle(&mut self, now_ms: u64) -> Result<(), Died> {
+    /// Runs `Consensus` until it has nothing more to do. In the inline mode, `write` does that
+    /// instead.
+    pub(super) fn settle(&mut self, now_ms: u64) -> Result<(), Fatal> {
         self.workers.env.now_ms = now_ms;
         while !self.workers.inline {
             self.consensus.settle(now_ms, &mut self.workers)?;
-            if self.workers.env.news.is_empty() {
+            if self.workers.env.feedback.is_empty() {
                 break;
             }
-            self.hear(now_ms);
+            self.pass_feedback(now_ms);
         }
         Ok(())
     }
 
-    /// Tells consensus what it has not been told yet.
-    fn hear(&mut self, now_ms: u64) {
-        for news in std::mem::take(&mut self.workers.env.news) {
-            match news {
-                News::Input(input) => self.consensus.handle(input, now_ms),
-                News::SnapshotCreated(snapshot) => self.consensus.snapshot_created(snapshot),
-                News::Recording(recording) => self.consensus.set_recording(recording),
-                News::Flushed(at) => self.consensus.flushed(at, now_ms),
+    /// Passes the pending feedback from the other parts to `Consensus`.
+    fn pass_feedback(&mut self, now_ms: u64) {
+        for feedback in std::mem::take(&mut self.workers.env.feedback) {
+            match feedback {
+                Feedback::Input(input) => self.consensus.handle(input, now_ms),
+                Feedback::SnapshotCreated(snapshot) => self.consensus.snapshot_created(snapshot),
+                Feedback::Recording(recording) => self.consensus.set_recording(recording),
+                Feedback::Flushed(at) => self.consensus.flushed(at, now_ms),
             }
         }
     }
 
-    /// Takes a message from another member. A database that comes with it is stored first.
-    pub(super) fn receive(&mut self, letter: Letter, now_ms: u64) -> Result<(), Died> {
-        if !self.workers.env.admit(&letter)? {
+    /// Receives a message from another member. If it carries a database, that is stored first.
+    pub(super) fn receive(&mut self, packet: Packet, now_ms: u64) -> Result<(), Fatal> {
+        if !self.workers.env.admit(&packet)? {
             return Ok(());
         }
-        self.handle(Input::Message(letter.message), now_ms)
+        self.handle(Input::Message(packet.message), now_ms)
     }
 
-    /// The disk has done all that waits; what became durable is acknowledged. Or the one thread of a
-    /// member that is alone goes on, as far as the next sync.
-    pub(super) fn write(&mut self, now_ms: u64) -> Result<(), Died> {
+    /// Runs the queued WAL jobs, and reports to `Consensus` what is durable. In the inline mode, it
+    /// runs the single thread up to its next sync.
+    pub(super) fn write(&mut self, now_ms: u64) -> Result<(), Fatal> {
         self.workers.env.now_ms = now_ms;
         if !self.is_busy {
             for input in std::mem::take(&mut self.inputs) {
-                self.tell(input, now_ms);
+                self.pass_input(input, now_ms);
             }
-            self.hear(now_ms);
+            self.pass_feedback(now_ms);
         }
         if self.workers.inline {
             self.is_busy = self.consensus.step(now_ms, &mut self.workers)?;
@@ -256,20 +254,20 @@ impl Live {
         self.settle(now_ms)
     }
 
-    /// The state machine does one piece of work.
-    pub(super) fn apply(&mut self, now_ms: u64) -> Result<(), Died> {
+    /// Runs one job of the state machine.
+    pub(super) fn apply(&mut self, now_ms: u64) -> Result<(), Fatal> {
         self.workers.env.now_ms = now_ms;
         self.workers.apply()?;
         self.settle(now_ms)
     }
 
     /// Commits the window.
-    pub(super) fn flush_store(&mut self, now_ms: u64) -> Result<(), Died> {
+    pub(super) fn flush_store(&mut self, now_ms: u64) -> Result<(), Fatal> {
         self.workers.env.flush()?;
         self.settle(now_ms)
     }
 
-    /// What the lessor wants done.
+    /// Ticks the lessor, and reports the leases that have expired.
     pub(super) fn tick_leases(&mut self, now_ms: u64) {
         let mut actions = Vec::new();
         let env = &mut self.workers.env;
@@ -280,51 +278,52 @@ impl Live {
         for action in actions {
             if let LeaseAction::Revoke(ids) = action {
                 let ids = ids.into_iter().map(|id| id.0).collect();
-                env.happened.push(Happened::Expired(ids, term));
+                env.outputs.push(Output::Expired(ids, term));
             }
         }
     }
 
-    /// The `nth` operation of this kind on the log's files fails, from now on.
+    /// Makes the `nth` next operation of this kind on the WAL's files fail.
     pub(super) fn plan_disk_failure(&mut self, operation: Operation, nth: u64, fault: Fault) {
         self.workers.env.faults.fail(operation, nth, fault);
     }
 
-    /// The next commit of the store finds no room.
+    /// Makes the next commit of the backend fail with a full disk.
     pub(super) fn fill_store(&mut self) {
         self.workers.env.backend.fill();
     }
 
-    /// The log is being written when power goes, between any two of the steps that this takes: bytes
-    /// have left the process and were not synced. Returns what has happened until then.
-    pub(super) fn tear(&mut self, seed: Option<u64>, now_ms: u64) -> Vec<Happened> {
+    /// Simulates a power loss during a WAL write, after bytes were written and before they were
+    /// synced. Returns the events up to that point.
+    pub(super) fn tear(&mut self, seed: Option<u64>, now_ms: u64) -> Vec<Output> {
         if self.must_write() {
             let nth = seed.map_or(1, |seed| 1 + seed % SYNCS_MAX);
             self.plan_disk_failure(Operation::Sync, nth, Fault::Error(5));
             let _lost = self.write(now_ms);
         }
-        std::mem::take(&mut self.workers.env.happened)
+        std::mem::take(&mut self.workers.env.outputs)
     }
 
-    /// Stops in order: everything that was given to log and state machine is done, and the store has it.
+    /// Stops gracefully: finishes the queued jobs of the WAL and the state machine, and commits the
+    /// backend.
     pub(super) fn end(self, seed: u64, now_ms: u64) -> Ended {
         let mut workers = self.workers;
         workers.env.now_ms = now_ms;
         let done = workers.finish();
         let applied = workers.apply.at().0;
         let Workers { wal, env, .. } = workers;
-        let closed = wal.close().map_err(|error| Died(error.to_string()));
+        let closed = wal.close().map_err(|error| Fatal(error.to_string()));
         let applied = done.and(closed).map(|()| applied);
-        Ended { disk: env.disk.after_crash(Some(seed)), happened: env.happened, applied }
+        Ended { disk: env.disk.after_crash(Some(seed)), outputs: env.outputs, applied }
     }
 
-    /// What a power loss leaves. Without a seed only the process ends: what it has written stays where
-    /// it is, durable or not.
+    /// Returns the disk after a power loss. Without a seed, only the process is killed, so unsynced
+    /// writes remain in the page cache.
     pub(super) fn crash(self, seed: Option<u64>) -> Disk {
         self.workers.env.disk.after_crash(seed)
     }
 
-    /// What leases have left.
+    /// Describes the remaining TTLs of the leases.
     pub(super) fn describe_leases(&self, now_ms: u64) -> String {
         let lessor = self.workers.env.shared.lessor().lock();
         let left = |id: &api::ids::LeaseId| (id.0, lessor.time_to_live(*id, now_ms));
@@ -332,14 +331,14 @@ impl Live {
         format!("primary {} leases {left:?}", lessor.is_primary())
     }
 
-    /// A hash over all buckets, of the last commit.
+    /// Returns the hash of all buckets as of the last commit.
     pub(super) fn hash(&self) -> u32 {
         backend::hash_all(&*view(&*self.workers.env.backend))
             .expect("a store that was written can be read")
     }
 
-    /// Whether nothing waits for the store and nothing is being removed from it: then its hash is
-    /// that of every member that has applied as much.
+    /// Returns whether the window is empty and no compaction is running. The hash then equals that
+    /// of every member with the same applied index.
     pub(super) fn is_settled(&self) -> bool {
         let Parts { store, window, .. } = self.workers.env.parts();
         window.pending_ops() == 0 && store.compacting().is_none()

@@ -1,9 +1,9 @@
-//! A whole cluster in one thread: real members on a simulated disk, network and clock, all from one
-//! seed. The same seed gives the same run, to the byte.
+//! Simulates a whole cluster on one thread: real members on a simulated disk, network and clock.
+//! The same seed always gives exactly the same run.
 //!
-//! A run has two parts. First clients work while faults are injected; then faults stop, and the
-//! cluster must make progress again (liveness), all members must reach the same state, and
-//! everything that clients were told must agree with the committed log.
+//! A run has two phases. First, clients send requests while faults are injected. Then the faults
+//! stop. The cluster must make progress again, all members must reach the same state, and every
+//! response must agree with the committed Raft log.
 
 mod boot;
 mod bucket;

@@ -1,9 +1,9 @@
-//! Logs that a release before this one wrote: members of today start on them, and apply them to an
-//! empty store.
+//! WALs that an earlier release wrote. Current members start on them, and apply them to an empty
+//! backend.
 //!
-//! They are the files of three members at commit 30cf536, after seven seconds with changes of all
-//! kinds, killed processes and changes of leaders; none has a snapshot. The zeros behind the last record
-//! are left out here.
+//! They come from three members at commit 30cf536, after seven seconds with all kinds of writes,
+//! killed processes and leader changes. None has a snapshot. The files omit the zeros after the
+//! last record.
 
 use std::path::Path;
 
@@ -20,10 +20,10 @@ const NAME: &str = "0000000000000000-0000000000000000.wal";
 /// The segment's length.
 const LENGTH: u64 = 64 << 10;
 
-/// Requests in these logs have ids below this one.
+/// The requests in these WALs have IDs below this.
 pub(super) const NEXT_ID: u64 = 1_000;
 
-/// Puts the log of this member on its empty disk.
+/// Writes the WAL of this member to its empty disk.
 pub(super) fn write_log(member: u64, disk: &Disk) -> std::io::Result<()> {
     let fs = &disk.fs;
     fs.create_dir_all(&wal_dir())?;

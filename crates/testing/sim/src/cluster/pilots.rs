@@ -8,17 +8,18 @@ use member_core::{
     lookout::Lookout,
 };
 
-/// Both times of the policy: shorter than some pauses and partitions, longer than a restart.
-pub(super) const PATIENCE_MS: u64 = 7_000;
+/// Both timeouts of the policy. They are shorter than some pauses and partitions, and longer than a
+/// restart.
+pub(super) const TIMEOUT_MS: u64 = 7_000;
 
-/// The autopilots of a run, and the facts that they are judged by.
+/// The autopilots of a run, and the observations against which their steps are checked.
 #[derive(Default)]
 pub(super) struct Pilots {
     /// By member and life.
     pub(super) leaders: BTreeMap<(u64, u64), (Lookout, Autopilot)>,
-    /// When an answer to a heartbeat last arrived, by sender and receiver.
+    /// When a heartbeat response last arrived, by sender and receiver.
     heard_us: BTreeMap<(u64, u64), u64>,
-    /// The last entry that each member has acknowledged to anybody.
+    /// The last entry that each member has acknowledged to any leader.
     acknowledged: BTreeMap<u64, u64>,
     /// The length of the committed log when each learner was first seen.
     pub(super) joined_at: BTreeMap<u64, u64>,
@@ -26,7 +27,7 @@ pub(super) struct Pilots {
 }
 
 impl Pilots {
-    /// Notes a message that arrives.
+    /// Records a delivered message.
     pub(super) fn delivered(&mut self, message: &Message, now_us: u64) {
         match message.r#type() {
             MessageType::MsgHeartbeatResp => {
@@ -40,8 +41,8 @@ impl Pilots {
         }
     }
 
-    /// Refuses a step that these facts do not bear out.
-    pub(super) fn judge(
+    /// Returns an error if the observations do not justify a step.
+    pub(super) fn check_step(
         &self,
         step: Step,
         leader: u64,
@@ -50,8 +51,8 @@ impl Pilots {
     ) -> Result<(), String> {
         let id = step.member().0;
         let caught_up = |id| self.acknowledged.get(id) >= self.joined_at.get(id).or(Some(&1));
-        // Clocks drift, and each jump adds a look.
-        let lately = |at_us: &u64| now_us - at_us < PATIENCE_MS * 1000 * 2 / 3;
+        // The margin allows for clock drift, and for the extra check that each clock jump causes.
+        let lately = |at_us: &u64| now_us - at_us < TIMEOUT_MS * 1000 * 2 / 3;
         let wrong = match step {
             Step::Promote(_) if caught_up(&id) => return Ok(()),
             Step::Promote(_) => "has not caught up",

@@ -1,4 +1,4 @@
-//! The readers that wait at a member.
+//! The reads and lease renewals that wait at a member for a ReadIndex round.
 
 use api::ids::Term;
 use member_core::{
@@ -8,13 +8,13 @@ use member_core::{
 
 use super::{boot::ELECTION_MS, history::Renewal};
 
-/// As the server has them, but for the election timeouts in the first.
+/// The server's limits, except that its timeout also includes election timeouts.
 const LIMITS: Limits = Limits { timeout_ms: 5_000, retry_ms: 500, hurry_ms: HURRY_MS };
 
-/// Who waits for a round.
-pub(super) enum Waits {
+/// An operation that waits for a round.
+pub(super) enum Waiter {
     Read(usize),
-    /// Whether the leader of a term led when it renewed a lease, or did not find it.
+    /// A renewal whose result is valid only if the member still led in `term`.
     Renewal {
         operation: usize,
         term: Term,
@@ -24,9 +24,9 @@ pub(super) enum Waits {
     },
 }
 
-/// The readers of a member, the time at which their round is looked at next, and its renewals.
+/// The waiting operations of a member, the time of the next step of their round, and its renewals.
 pub(super) struct Readers {
-    pub(super) reads: Reads<Waits>,
+    pub(super) reads: Reads<Waiter>,
     pub(super) due_ms: u64,
     pub(super) renewals: Renewals,
 }

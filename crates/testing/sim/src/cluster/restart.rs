@@ -13,7 +13,7 @@ use raft_node::Input;
 use super::{
     CLUSTER,
     disk::Disk,
-    member::{Died, Happened, Identity, Live},
+    member::{Fatal, Identity, Live, Output},
     tuning::Tuning,
     world::founders,
 };
@@ -25,10 +25,10 @@ const POWER_LOSSES: u64 = 16;
 
 /// Fails if the power loss can destroy an entry that the follower has acknowledged.
 pub fn kill_then_lose_power() -> Result<(), String> {
-    script().map_err(|died| died.0)
+    script().map_err(|fatal| fatal.0)
 }
 
-fn script() -> Result<(), Died> {
+fn script() -> Result<(), Fatal> {
     let mut both = [start(1, Disk::in_memory())?, start(2, Disk::in_memory())?];
     run_until(&mut both, |both| {
         both.iter().any(Live::leads) && both.iter().all(|it| it.applied() == last(it))
@@ -51,13 +51,13 @@ fn script() -> Result<(), Died> {
     run_until(&mut both, |[leader, _]| leader.applied() >= index)?;
     for seed in 0..POWER_LOSSES {
         if last(&start(id, both[1].workers.env.disk.fork(seed))?) < index {
-            return Err(Died(format!("an acknowledged change is lost: entry {index} of {id}")));
+            return Err(Fatal(format!("an acknowledged change is lost: entry {index} of {id}")));
         }
     }
     Ok(())
 }
 
-fn start(id: u64, disk: Disk) -> Result<Live, Died> {
+fn start(id: u64, disk: Disk) -> Result<Live, Fatal> {
     let identity = Identity {
         member: MemberId(id),
         cluster: CLUSTER,
@@ -65,7 +65,7 @@ fn start(id: u64, disk: Disk) -> Result<Live, Died> {
         tuning: Tuning::shipped(),
         quota_bytes: None,
     };
-    Live::start(identity, disk, id).map_err(Died)
+    Live::start(identity, disk, id).map_err(Fatal)
 }
 
 fn last(member: &Live) -> RaftIndex {
@@ -73,23 +73,23 @@ fn last(member: &Live) -> RaftIndex {
 }
 
 /// Lets one member finish its work, and passes its messages to the other. Returns whether there were any.
-fn deliver(from: &mut Live, to: &mut Live) -> Result<bool, Died> {
+fn deliver(from: &mut Live, to: &mut Live) -> Result<bool, Fatal> {
     while from.must_write() || from.must_apply() {
         from.write(0)?;
         from.apply(0)?;
     }
     let mut has_sent = false;
-    for happened in std::mem::take(&mut from.workers.env.happened) {
-        if let Happened::Send(letters) = happened {
+    for output in std::mem::take(&mut from.workers.env.outputs) {
+        if let Output::Send(packets) = output {
             has_sent = true;
-            letters.into_iter().try_for_each(|letter| to.receive(letter, 0))?;
+            packets.into_iter().try_for_each(|packet| to.receive(packet, 0))?;
         }
     }
     Ok(has_sent)
 }
 
 /// Runs both members without faults until a condition holds after a tick.
-fn run_until(both: &mut [Live; 2], is_done: impl Fn(&[Live; 2]) -> bool) -> Result<(), Died> {
+fn run_until(both: &mut [Live; 2], is_done: impl Fn(&[Live; 2]) -> bool) -> Result<(), Fatal> {
     for _ in 0..TICKS_MAX {
         let [one, other] = &mut *both;
         one.handle(Input::Tick, 0)?;
@@ -99,5 +99,5 @@ fn run_until(both: &mut [Live; 2], is_done: impl Fn(&[Live; 2]) -> bool) -> Resu
             return Ok(());
         }
     }
-    Err(Died("the scripted cluster does not recover".to_owned()))
+    Err(Fatal("the scripted cluster does not recover".to_owned()))
 }

@@ -14,8 +14,8 @@ use wal::{Keep, Outline, Wal};
 use super::{
     Checked,
     disk::Disk,
-    member::{Died, Happened, Identity, Live, snap_dir, wal_dir},
-    workers::{Environment, News},
+    member::{Fatal, Identity, Live, Output, snap_dir, wal_dir},
+    workers::{Environment, Feedback},
 };
 
 /// Opens the mirror of a starting member, if the run has reversible members.
@@ -75,8 +75,8 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
 }
 
 impl Live {
-    /// Takes a step of the mirror. Now and then the disk is full for a second.
-    pub(super) fn run_mirror(&mut self, now_ms: u64) -> Result<(), Died> {
+    /// Takes a step of the mirror. The disk is full for one second in every 13.
+    pub(super) fn run_mirror(&mut self, now_ms: u64) -> Result<(), Fatal> {
         let applied = self.applied();
         let env = &mut self.workers.env;
         let Some(mut mirror) = env.mirror.take() else { return Ok(()) };
@@ -96,7 +96,7 @@ impl Live {
         let step = mirror.step(facts, &*backend, &mut host);
         host.flushed?;
         if let Some(Step::Renewed) = step {
-            env.happened.push(Happened::Counted("renewals of etcd's database"));
+            env.outputs.push(Output::Counted("renewals of etcd's database"));
         }
         env.disk.is_swappable = mirror.obstacle().is_none();
         env.mirror = Some(mirror);
@@ -106,13 +106,13 @@ impl Live {
 
 struct Host<'a> {
     env: &'a mut Environment,
-    flushed: Result<(), Died>,
+    flushed: Result<(), Fatal>,
 }
 
 impl Member for Host<'_> {
     fn set_recording(&mut self, recording: Recording) {
         self.env.is_holding = !matches!(recording, Recording::All);
-        self.env.news.push(News::Recording(recording));
+        self.env.feedback.push(Feedback::Recording(recording));
     }
 
     fn flush(&mut self) {
@@ -120,7 +120,7 @@ impl Member for Host<'_> {
     }
 
     fn pace(&mut self, _: &dyn ReadTx, _: u64, _: u64) -> io::Result<()> {
-        self.flushed.as_ref().copied().map_err(|died| io::Error::other(died.0.clone()))
+        self.flushed.as_ref().copied().map_err(|fatal| io::Error::other(fatal.0.clone()))
     }
 
     fn remove_received(&mut self, index: RaftIndex) {

@@ -19,16 +19,16 @@ use raft_node::Input;
 use vfs::Fs;
 
 use super::{
-    member::{Died, Happened, Letter, snap_dir},
-    workers::{Environment, News, Workers},
+    member::{Fatal, Output, Packet, snap_dir},
+    workers::{Environment, Feedback, Workers},
 };
 
 impl Environment {
-    /// Prepares a message for the network. A `MsgSnap` takes the backend with it. If that cannot be read,
-    /// the transfer fails and there is no letter.
-    pub(super) fn letter(&mut self, mut message: Message) -> Result<Option<Letter>, Died> {
+    /// Prepares a message for the network. A `MsgSnap` carries a snapshot of the backend. If the
+    /// backend cannot be read, the transfer fails and this returns `None`.
+    pub(super) fn packet(&mut self, mut message: Message) -> Result<Option<Packet>, Fatal> {
         if received::announced(&message).is_none() {
-            return Ok(Some(Letter { message, database: None }));
+            return Ok(Some(Packet { message, database: None }));
         }
         let (backend, mut flushed) = (self.backend.clone(), Ok(()));
         let outgoing = Outgoing::open(&*backend, self.identity.cluster, || flushed = self.flush());
@@ -44,30 +44,30 @@ impl Environment {
             Ok(chunks)
         });
         match chunks {
-            Ok(chunks) => return Ok(Some(Letter { message, database: Some(chunks) })),
-            Err(error) => self.happened.push(Happened::Unreadable(error.to_string())),
+            Ok(chunks) => return Ok(Some(Packet { message, database: Some(chunks) })),
+            Err(error) => self.outputs.push(Output::Unreadable(error.to_string())),
         }
         let to = MemberId(message.to);
-        self.news.push(News::Input(Input::SnapshotStatus { to, delivered: false }));
+        self.feedback.push(Feedback::Input(Input::SnapshotStatus { to, delivered: false }));
         Ok(None)
     }
 
-    /// Stores the database of a letter, and returns whether Raft may see its message. A planned failure of
-    /// the disk only ends the transfer.
-    pub(super) fn admit(&mut self, letter: &Letter) -> Result<bool, Died> {
+    /// Stores the database that a message carries, and returns whether Raft may see the message. An
+    /// injected disk failure only aborts the transfer.
+    pub(super) fn admit(&mut self, packet: &Packet) -> Result<bool, Fatal> {
         if let (Some(index), Some(chunks)) =
-            (received::announced(&letter.message), &letter.database)
+            (received::announced(&packet.message), &packet.database)
         {
             match self.store_database(index, chunks) {
                 Ok(()) => {}
                 Err(error) if error.raw_os_error().is_some() => {
-                    self.happened.push(Happened::Counted("snapshots that the disk did not take"));
+                    self.outputs.push(Output::Counted("snapshots that the disk did not take"));
                     return Ok(false);
                 }
-                Err(error) => return Err(Died(format!("a snapshot is rejected: {error}"))),
+                Err(error) => return Err(Fatal(format!("a snapshot is rejected: {error}"))),
             }
         }
-        Ok(received::missing(&self.disk.fs, &snap_dir(), &letter.message).is_none())
+        Ok(received::missing(&self.disk.fs, &snap_dir(), &packet.message).is_none())
     }
 
     fn store_database(&self, index: RaftIndex, chunks: &[Bytes]) -> io::Result<()> {
@@ -80,9 +80,9 @@ impl Environment {
 
 impl Workers {
     /// Replaces the backend with a received database. `data` is that of the snapshot's message.
-    pub(super) fn install(&mut self, at: At, data: &[u8]) -> Result<(), Died> {
+    pub(super) fn install(&mut self, at: At, data: &[u8]) -> Result<(), Fatal> {
         let failed =
-            |error: &dyn std::fmt::Display| Died(format!("a snapshot is not installed: {error}"));
+            |error: &dyn std::fmt::Display| Fatal(format!("a snapshot is not installed: {error}"));
         let env = &mut self.env;
         let db = received::open(&env.disk.fs, &received_path(&snap_dir(), at.0));
         let db = db.map_err(|error| failed(&error))?;
@@ -94,7 +94,7 @@ impl Workers {
         }
         env.disk.replaced = at.0.0;
         env.measure()?;
-        env.news.push(News::Flushed(at));
+        env.feedback.push(Feedback::Flushed(at));
         let backend = env.backend.clone();
         let restored = self.apply.restore(at, &*backend, env, || replaced.attachments);
         restored.map_err(|error| failed(&error))

@@ -9,7 +9,7 @@ use mutants::{Mutant, is_on};
 use mvcc::Store;
 
 use super::{
-    member::{Died, Happened, Live, view},
+    member::{Fatal, Live, Output, view},
     tuning::Steps,
 };
 
@@ -28,7 +28,7 @@ pub(super) struct Waiters {
 }
 
 impl Waiters {
-    /// Takes the position of a key space that was just opened or replaced.
+    /// Initializes the position from a key space that was just opened or replaced.
     pub(super) fn opened(&mut self, store: &Store) {
         if store.compacting().is_none() {
             self.finish(store.compact_revision());
@@ -55,13 +55,13 @@ impl Waiters {
 
 impl Live {
     /// Takes the steps of the background work that is under way, and commits the window.
-    pub(super) fn flush(&mut self, steps: Steps, now_ms: u64) -> Result<(), Died> {
+    pub(super) fn flush(&mut self, steps: Steps, now_ms: u64) -> Result<(), Fatal> {
         self.workers.env.next_commit.request(Urgency::Now, now_ms);
         self.run_storage(steps, now_ms)
     }
 
     /// Takes the steps of the background work that is under way, and commits the window if that is due.
-    pub(super) fn run_storage(&mut self, steps: Steps, now_ms: u64) -> Result<(), Died> {
+    pub(super) fn run_storage(&mut self, steps: Steps, now_ms: u64) -> Result<(), Fatal> {
         self.run_mirror(now_ms)?;
         let env = &mut self.workers.env;
         let finished = |backend: &dyn Backend| meta::read_finished_compact(&*backend.read()?);
@@ -71,13 +71,13 @@ impl Live {
             step.filter(|step| step.must_flush).map(|_| finished(&*env.backend)).transpose()?;
         for _ in 0..steps.checkpoint_steps {
             let stepped = self.checkpointer.step(env.shared.store(), u64::MAX);
-            stepped.map_err(|error| Died(error.to_string()))?;
+            stepped.map_err(|error| Fatal(error.to_string()))?;
         }
         if env.waiters.defragments {
             let step = env.backend.defragment(steps.defragment_bytes)?;
             env.waiters.defragments = step != Defragmented::Done;
             if step == Defragmented::Swapped {
-                env.happened.push(Happened::Counted("defragmented copies become the store"));
+                env.outputs.push(Output::Counted("defragmented copies become the store"));
             }
         }
         // This runs once in a short interval, so it commits what would be due before its next turn.
@@ -96,7 +96,7 @@ impl Live {
         }
         let durable = finished(&*env.backend)?;
         if reported > durable {
-            return Err(Died(format!(
+            return Err(Fatal(format!(
                 "compaction {reported:?} is reported before it has finished"
             )));
         }
@@ -106,7 +106,7 @@ impl Live {
             env.waiters.defragments |= revision % 3 == 0;
         }
         match env.waiters.oldest() {
-            Some(awaited) if before != Some(durable) && Some(awaited) <= durable => Err(Died(
+            Some(awaited) if before != Some(durable) && Some(awaited) <= durable => Err(Fatal(
                 format!("a request still waits for compaction {awaited}, which has finished"),
             )),
             _ => Ok(()),
@@ -114,7 +114,7 @@ impl Live {
     }
 
     /// Requests a defragmentation. It commits the window, and starts after the compactions before it.
-    pub(super) fn defragment(&mut self, now_ms: u64) -> Result<(), Died> {
+    pub(super) fn defragment(&mut self, now_ms: u64) -> Result<(), Fatal> {
         if is_on(Mutant::DefragIndex) {
             let (index, term) = self.workers.apply.at();
             let index: [Op; 2] = meta::put_consistent(index, term);
@@ -127,7 +127,7 @@ impl Live {
 
     /// Checks that LMDB's running count equals the size of the rows, and that the quota counts no more than
     /// etcd's file would take. The documented exception is a file whose pages are mostly empty.
-    pub(super) fn check_size(&self) -> Result<(), Died> {
+    pub(super) fn check_size(&self) -> Result<(), Fatal> {
         let backend = &*self.workers.env.backend;
         let (size, view) = (backend.size()?, view(backend));
         let mut rows = 0;
@@ -142,7 +142,7 @@ impl Live {
         if size.logical == rows && counted <= file.max(size.in_use.div_ceil(Size::EXPANSION_MAX)) {
             return Ok(());
         }
-        Err(Died(format!(
+        Err(Fatal(format!(
             "the quota counts {counted} bytes of {size:?}, but the rows have {rows} and etcd's file {file}"
         )))
     }

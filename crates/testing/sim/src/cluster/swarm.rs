@@ -1,80 +1,76 @@
-//! What one run is like: every seed draws its own mix of members, clients, delays and faults, so that
-//! rare combinations come up (swarm testing).
+//! The parameters of a run. Each seed draws its own mix of members, clients, delays and faults, so
+//! that rare combinations occur (swarm testing).
 
 use rand::{Rng, rngs::StdRng};
 
 use super::tuning::Tuning;
 use crate::shape::Shape;
 
-/// The mix of one run.
+/// The parameters of one run. An optional `_ms` field of a fault is the mean time between such
+/// faults, and `None` disables them.
 #[derive(Clone, Debug)]
 pub struct Swarm {
-    /// Founding members.
+    /// The number of founding members.
     pub members: u64,
-    /// Clients that work at the same time.
     pub clients: usize,
     /// How long faults are injected, in simulated milliseconds.
     pub duration_ms: u64,
-    /// Messages take between the first and the second many microseconds.
+    /// The range of message delays.
     pub delay_us: (u64, u64),
-    /// Of 1000 messages, so many are lost.
+    /// Lost messages per 1,000.
     pub loss: u32,
-    /// Of 1000 messages, so many arrive twice (forwarded proposals excepted: their transport, a
-    /// stream, never repeats).
+    /// Duplicated messages per 1,000. Forwarded proposals are never duplicated, because they travel
+    /// on a stream.
     pub duplication: u32,
-    /// A sync takes between the first and the second many microseconds.
+    /// The range of sync durations.
     pub sync_us: (u64, u64),
-    /// Of 1000 syncs, so many take a hundred times as long.
+    /// Syncs per 1,000 that take a hundred times as long.
     pub slow_syncs: u32,
-    /// Mean time between faults of each kind in milliseconds; `None`: this kind does not happen.
+    /// One member loses power or is killed.
     pub crash_ms: Option<u64>,
     /// Every member loses power at once.
     pub blackout_ms: Option<u64>,
-    /// Some links are cut, perhaps one way, and healed later.
+    /// Some links are cut, possibly in one direction, and later restored.
     pub partition_ms: Option<u64>,
-    /// A member stands still.
+    /// A member is paused.
     pub pause_ms: Option<u64>,
-    /// A sync or a write of the log fails.
+    /// A sync or a write of the WAL fails.
     pub disk_failure_ms: Option<u64>,
-    /// There is no room for a write of the log or a commit of the store.
+    /// A WAL write or a backend commit finds the disk full.
     pub full_disk_ms: Option<u64>,
-    /// Bits of a log or a store turn over, or all of a disk is gone; the member is replaced.
-    pub damage_ms: Option<u64>,
-    /// A clock goes ahead at once.
+    /// A bit flips in a WAL or a backend, or a disk is wiped. The member is then replaced.
+    pub corruption_ms: Option<u64>,
+    /// A clock jumps forward.
     pub clock_jump_ms: Option<u64>,
     /// Clocks run up to 5 % fast or slow.
     pub drift: bool,
-    /// Leadership is handed over.
+    /// Leadership is transferred.
     pub transfer_ms: Option<u64>,
     /// A member is added as learner, promoted or removed.
     pub membership_ms: Option<u64>,
-    /// The store is defragmented.
+    /// A backend is defragmented.
     pub defragmentation_ms: Option<u64>,
-    /// A member is stopped in order, a leader most often.
+    /// A member, usually the leader, is stopped gracefully.
     pub stop_ms: Option<u64>,
-    /// The syncs of this member take so many times as long, all of them.
+    /// A member, and the factor by which all its syncs are slower.
     pub slow_disk: Option<(u64, u64)>,
-    /// Whether members begin with the logs of an older release.
+    /// Whether the members start with the WALs of an older release.
     pub older: bool,
-    /// Clients that count under a lock.
+    /// The number of clients that increment a counter under a lock.
     pub lockers: usize,
     /// Whether users, roles and permissions change.
     pub auth: bool,
-    /// Of 1000 votes, so many are followed by a loss of power.
+    /// Votes per 1,000 that are followed by a power loss.
     pub vote_crashes: u32,
-    /// Of 1000 times that an idle state machine gets work, it stalls first so many times.
+    /// How often in 1,000 an idle state machine stalls before it starts new work.
     pub apply_stalls: u32,
     /// The interval at which the operator compacts, in milliseconds.
     pub compaction_ms: Option<u64>,
-    /// The backend quota in bytes.
     pub quota_bytes: Option<u64>,
-    /// The keys, values and names.
     pub shape: Shape,
-    /// The tuning constants of the members.
     pub tuning: Tuning,
 }
 
-/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FaultKind {
     Crash,
@@ -83,7 +79,7 @@ pub(super) enum FaultKind {
     Pause,
     DiskFailure,
     FullDisk,
-    Damage,
+    Corruption,
     ClockJump,
     Transfer,
     Membership,
@@ -100,7 +96,7 @@ impl FaultKind {
         FaultKind::Pause,
         FaultKind::DiskFailure,
         FaultKind::FullDisk,
-        FaultKind::Damage,
+        FaultKind::Corruption,
         FaultKind::ClockJump,
         FaultKind::Transfer,
         FaultKind::Membership,
@@ -110,7 +106,6 @@ impl FaultKind {
 }
 
 impl Swarm {
-    /// Draws a mix.
     pub fn draw(rng: &mut StdRng) -> Swarm {
         let maybe = |rng: &mut StdRng, chance: f64, least: u64, most: u64| {
             rng.random_bool(chance).then(|| rng.random_range(least..most))
@@ -136,7 +131,7 @@ impl Swarm {
             pause_ms: maybe(rng, 0.4, 1_000, 10_000),
             disk_failure_ms: maybe(rng, 0.4, 2_000, 15_000),
             full_disk_ms: maybe(rng, 0.3, 2_000, 15_000),
-            damage_ms: maybe(rng, 0.25, 4_000, 15_000),
+            corruption_ms: maybe(rng, 0.25, 4_000, 15_000),
             clock_jump_ms: maybe(rng, 0.2, 2_000, 15_000),
             drift: rng.random_bool(0.3),
             transfer_ms: maybe(rng, 0.4, 500, 8_000),
@@ -146,7 +141,7 @@ impl Swarm {
             slow_disk: rng
                 .random_bool(0.2)
                 .then(|| (rng.random_range(1..=members), [10, 50, 200][rng.random_range(0..3)])),
-            // They have users.
+            // The old WALs contain users.
             older: members == 3 && auth && rng.random_bool(0.3),
             lockers: if rng.random_bool(0.4) { rng.random_range(2..5) } else { 0 },
             auth,
@@ -170,7 +165,7 @@ impl Swarm {
             FaultKind::Pause => self.pause_ms,
             FaultKind::DiskFailure => self.disk_failure_ms,
             FaultKind::FullDisk => self.full_disk_ms,
-            FaultKind::Damage => self.damage_ms,
+            FaultKind::Corruption => self.corruption_ms,
             FaultKind::ClockJump => self.clock_jump_ms,
             FaultKind::Transfer => self.transfer_ms,
             FaultKind::Membership => self.membership_ms,

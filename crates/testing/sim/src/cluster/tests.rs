@@ -56,7 +56,7 @@ fn backups_are_restored() {
 #[test]
 fn a_corrupt_member_heals() {
     let is_wanted = |_, swarm: &Swarm| {
-        swarm.members == 3 && swarm.damage_ms.is_some() && swarm.membership_ms.is_none()
+        swarm.members == 3 && swarm.corruption_ms.is_some() && swarm.membership_ms.is_none()
     };
     run_until(&["damaged members healed"], seeds(is_wanted));
 }
@@ -92,7 +92,7 @@ fn an_entry_that_a_restarted_member_has_found_and_acknowledged_outlasts_a_power_
 fn the_same_seed_gives_the_same_run() {
     let seed = seeds(|_, swarm| swarm.tuning.lmdb && swarm.quota_bytes.is_some()).next().unwrap();
     let (one, other) = (run_clean(seed), run_clean(seed));
-    assert!(one.entries > 10 && one.answered > 20, "{one:?}");
+    assert!(one.entries > 10 && one.completed > 20, "{one:?}");
     assert_eq!(format!("{one:?}"), format!("{other:?}"));
 }
 

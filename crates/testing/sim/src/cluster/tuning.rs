@@ -68,7 +68,7 @@ impl Tuning {
         }
     }
 
-    /// Draws each constant on its own, from small values and the shipped one.
+    /// Draws each constant independently, from small values and the shipped one.
     pub fn draw(rng: &mut StdRng) -> Tuning {
         let shipped = Tuning::shipped();
         if rng.random_bool(0.1) {

@@ -1,4 +1,4 @@
-//! A client that follows a range, and what it was sent.
+//! A client that watches a range, and the events that it has received.
 
 use api::{etcdserverpb::WatchCreateRequest, mvccpb, range::KeyRange};
 use bytes::Bytes;
@@ -7,18 +7,17 @@ use watch::{
     watcher::{Start, WatcherSpec},
 };
 
-/// What a watcher was sent between two compactions.
+/// The events that a watcher received in one uninterrupted series from revision `first`.
 pub(super) struct Segment {
     pub(super) first: i64,
     pub(super) events: Vec<mvccpb::Event>,
 }
 
-/// One watcher.
 pub(super) struct Watcher {
     pub(super) request: WatchCreateRequest,
-    /// The member it is connected to, that member's life, and its stream there.
+    /// The member that it is connected to, that member's life, and its stream there.
     pub(super) at: Option<(u64, u64, StreamId)>,
-    /// The next revision that it has not been sent, and has not been told to be without events.
+    /// The first revision that no event or progress notification has covered yet.
     pub(super) next: i64,
     pub(super) segments: Vec<Segment>,
 }
@@ -39,7 +38,7 @@ impl Watcher {
         }
     }
 
-    /// A client without a stream asks for history again, from before what it has seen.
+    /// Makes a disconnected watcher start again `back` revisions earlier.
     pub(super) fn begin_again(&mut self, back: i64) {
         let first = (self.next - back).max(1);
         self.segments.push(Segment { first, events: Vec::new() });

@@ -1,4 +1,4 @@
-//! A member's side of its watchers: the hub, and what waits for each stream.
+//! The watch hub of a simulated member, and the queue of each stream.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,9 +11,8 @@ use watch::{
     watcher::WatcherSpec,
 };
 
-/// Deliveries that wait for one watcher; few, so that queues are often full.
+/// The capacity of a stream's queue. It is small, so that queues are often full.
 const QUEUE_MAX: usize = 3;
-/// The hub of a member, and what waits for each of its streams.
 pub(super) struct Watching {
     hub: WatchHub,
     queues: Queues,
@@ -42,12 +41,12 @@ impl Watching {
         Watching { hub: WatchHub::new(revision, budget), queues: Queues::default() }
     }
 
-    /// Apply changed something.
+    /// Notifies the watchers of applied changes.
     pub(super) fn changed(&mut self, changes: &[Changes], store: &Store) {
         self.hub.notify(changes, &history(store), &mut self.queues);
     }
 
-    /// The store was replaced by a later one.
+    /// Reports that a snapshot has replaced the key space.
     pub(super) fn replaced(&mut self, store: &Store) {
         self.hub.lagged(store.revision());
     }
@@ -58,13 +57,13 @@ impl Watching {
         self.hub.create(WatcherKey { stream, watch_id: 0 }, spec);
     }
 
-    /// Ends a stream, with what waits for it.
+    /// Closes a stream and drops its queue.
     pub(super) fn close(&mut self, stream: StreamId) {
         self.hub.close_stream(stream);
         self.queues.0.remove(&stream);
     }
 
-    /// Lets watchers catch up for a moment.
+    /// Runs one round of catch-up for the watchers that are behind.
     pub(super) fn sync(&mut self, store: &Store) -> Result<(), String> {
         if self.hub.needs_sync() {
             let synced = self.hub.sync(&history(store), &mut self.queues);

@@ -27,7 +27,7 @@ use vfs::fault::FaultFs;
 
 use super::{
     disk::{Disk, Failing},
-    member::{Died, Happened, Identity},
+    member::{Fatal, Identity, Output},
     storage::Waiters,
     watching::Watching,
 };
@@ -73,15 +73,15 @@ pub(super) struct Environment {
     /// Whether reads are served without a ReadIndex round.
     pub(super) serves_reads: bool,
     /// The events that have not been passed to `Consensus` yet.
-    pub(super) news: Vec<News>,
-    pub(super) happened: Vec<Happened>,
+    pub(super) feedback: Vec<Feedback>,
+    pub(super) outputs: Vec<Output>,
     /// The member's clock.
     pub(super) now_ms: u64,
 }
 
 /// An event for `Consensus` from another part of the member.
-#[expect(clippy::large_enum_variant, reason = "there are a few of them at a time")]
-pub(super) enum News {
+#[expect(clippy::large_enum_variant, reason = "only a few exist at a time")]
+pub(super) enum Feedback {
     Input(Input),
     SnapshotCreated(Box<Snapshot>),
     Flushed(At),
@@ -108,7 +108,7 @@ impl ApplyHooks for Environment {
 
     fn observe(&mut self, entry: &Entry, _: Option<RequestKind>, applied: &Applied) {
         self.mirror.as_ref().inspect(|mirror| mirror.activity().add_entry(entry.data.len()));
-        self.happened.push(Happened::Applied(entry.clone(), applied.ops.clone()));
+        self.outputs.push(Output::Applied(entry.clone(), applied.ops.clone()));
     }
 
     fn buffer_ops(&mut self, ops: Vec<Op>, at: At) {
@@ -120,24 +120,24 @@ impl ApplyHooks for Environment {
     fn run_effect(&mut self, effect: Effect) {
         match effect {
             Effect::ConfChange(change) => {
-                self.news.push(News::Input(Input::ApplyConfChange { change }));
+                self.feedback.push(Feedback::Input(Input::ApplyConfChange { change }));
             }
             Effect::LeaderElected { term } => {
                 // The leader of this term becomes responsible for lease expiry.
                 if self.leads && self.term == term {
                     self.shared.lessor().lock().promote(term, 1000, self.now_ms);
                 }
-                self.happened.push(Happened::FirstCommit);
+                self.outputs.push(Output::FirstCommit);
             }
             Effect::Compact { revision, physical } => {
                 self.next_commit.request(Urgency::Now, self.now_ms);
                 if physical {
                     self.waiters.wait(revision, false);
                 }
-                self.happened.push(Happened::Compacted(revision));
+                self.outputs.push(Output::Compacted(revision));
             }
-            Effect::RaiseNoSpace => self.happened.push(Happened::OverQuota),
-            Effect::RemovedSelf => self.happened.push(Happened::RemovedSelf),
+            Effect::RaiseNoSpace => self.outputs.push(Output::OverQuota),
+            Effect::RemovedSelf => self.outputs.push(Output::RemovedSelf),
             _ => {}
         }
     }
@@ -147,7 +147,7 @@ impl ApplyHooks for Environment {
     }
 
     fn set_applied(&mut self, index: RaftIndex) {
-        self.news.push(News::Input(Input::Applied { index }));
+        self.feedback.push(Feedback::Input(Input::Applied { index }));
     }
 
     fn notify_watchers(&mut self, changes: Vec<Changes>) {
@@ -155,29 +155,29 @@ impl ApplyHooks for Environment {
     }
 
     fn respond(&mut self, results: impl ExactSizeIterator<Item = RequestResult>) {
-        self.happened.extend(results.map(Happened::Answered));
+        self.outputs.extend(results.map(Output::Completed));
     }
 
     fn create_snapshot(&mut self, at: At) {
-        self.news.push(News::SnapshotCreated(snapshots::cut(&self.shared, at)));
+        self.feedback.push(Feedback::SnapshotCreated(snapshots::cut(&self.shared, at)));
         self.next_commit.request(Urgency::Prompt, self.now_ms);
     }
 
     fn history_replaced(&mut self) {
         self.watching.replaced(self.shared.store());
-        self.happened.push(Happened::Restored);
+        self.outputs.push(Output::Restored);
     }
 }
 
 impl consensus::JobRunner for Workers {
-    type Error = Died;
+    type Error = Fatal;
 
-    fn set_inline(&mut self, inline: bool) -> Result<(), Died> {
+    fn set_inline(&mut self, inline: bool) -> Result<(), Fatal> {
         self.inline = inline;
         if inline {
             let mut persisted = 0;
             self.write(|ready| persisted = ready)?;
-            self.env.news.push(News::Input(Input::Persisted { ready: persisted }));
+            self.env.feedback.push(Feedback::Input(Input::Persisted { ready: persisted }));
             while !self.commits.is_empty() {
                 self.apply()?;
             }
@@ -185,11 +185,11 @@ impl consensus::JobRunner for Workers {
         Ok(())
     }
 
-    fn execute(&mut self, job: Job) -> Result<(), Died> {
+    fn execute(&mut self, job: Job) -> Result<(), Fatal> {
         match job {
             Job::Persist(request) => {
                 if !request.entries.is_empty() {
-                    self.env.happened.push(Happened::Appended(request.entries.to_vec()));
+                    self.env.outputs.push(Output::Appended(request.entries.to_vec()));
                 }
                 self.submit_to_wal(WalJob::Persist(request))?
             }
@@ -214,24 +214,24 @@ impl consensus::JobRunner for Workers {
                 self.submit_to_wal(WalJob::Restore(snapshot, ()))?;
             }
             Job::Send(messages) => {
-                let mut letters = Vec::with_capacity(messages.len());
+                let mut packets = Vec::with_capacity(messages.len());
                 for message in messages {
-                    letters.extend(self.env.letter(message)?);
+                    packets.extend(self.env.packet(message)?);
                 }
-                self.env.happened.push(Happened::Send(letters));
+                self.env.outputs.push(Output::Send(packets));
             }
-            Job::Exit => self.env.happened.push(Happened::Exit),
+            Job::Exit => self.env.outputs.push(Output::Exit),
             Job::Term(term) => self.env.term = term,
             Job::Leader(leader, role) => self.env.leader_changed(leader, role),
             Job::ReadReady(id, index) => {
-                self.env.happened.push(Happened::ReadReady { id, index });
+                self.env.outputs.push(Output::ReadReady { id, index });
             }
-            Job::Dropped(ticket) => self.env.happened.push(Happened::Dropped(ticket)),
+            Job::Dropped(ticket) => self.env.outputs.push(Output::Dropped(ticket)),
             Job::Refused(_, refusal @ Refusal::LogLost) => panic!("{refusal}"),
             Job::Refused(..) => {}
             Job::ServesReads(serves) => {
                 self.env.serves_reads = serves;
-                self.env.happened.extend(serves.then_some(Happened::ServesReads));
+                self.env.outputs.extend(serves.then_some(Output::ServesReads));
             }
         }
         Ok(())
@@ -240,13 +240,13 @@ impl consensus::JobRunner for Workers {
 
 impl Workers {
     /// Queues a WAL job, and runs it immediately in the inline mode.
-    fn submit_to_wal(&mut self, job: WalJob<()>) -> Result<(), Died> {
+    fn submit_to_wal(&mut self, job: WalJob<()>) -> Result<(), Fatal> {
         self.writes.push(job);
         if self.inline { self.write(|_| ()) } else { Ok(()) }
     }
 
     /// Runs all queued WAL jobs, and calls `persisted` after each group commit.
-    pub(super) fn write(&mut self, mut persisted: impl FnMut(u64)) -> Result<(), Died> {
+    pub(super) fn write(&mut self, mut persisted: impl FnMut(u64)) -> Result<(), Fatal> {
         let jobs = std::mem::take(&mut self.writes);
         for job in &jobs {
             if let WalJob::Persist(PersistRequest { hard_state: Some(state), .. }) = job {
@@ -273,7 +273,7 @@ impl Workers {
     }
 
     /// Finishes all work that needs no further input from Raft.
-    pub(super) fn finish(&mut self) -> Result<(), Died> {
+    pub(super) fn finish(&mut self) -> Result<(), Fatal> {
         self.write(|_| ())?;
         while !matches!(self.commits.front(), None | Some(Commit::Restore { ready: false, .. })) {
             self.apply()?;
@@ -282,7 +282,7 @@ impl Workers {
     }
 
     /// Runs the next job of the state machine.
-    pub(super) fn apply(&mut self) -> Result<(), Died> {
+    pub(super) fn apply(&mut self) -> Result<(), Fatal> {
         let is_ready =
             |commit: &mut Commit| !matches!(commit, Commit::Restore { ready: false, .. });
         match self.commits.pop_front_if(is_ready) {
@@ -298,7 +298,7 @@ impl Environment {
     fn leader_changed(&mut self, leader: MemberId, role: Role) {
         self.leads = role == Role::Leader;
         if std::mem::replace(&mut self.leader, leader) != leader {
-            self.happened.push(Happened::LeaderChanged(leader));
+            self.outputs.push(Output::LeaderChanged(leader));
         }
         if !self.leads {
             self.shared.lessor().lock().demote();
@@ -310,14 +310,15 @@ impl Environment {
     }
 
     /// Commits the window to the backend and reports that to `Consensus`.
-    pub(super) fn flush(&mut self) -> Result<(), Died> {
+    pub(super) fn flush(&mut self) -> Result<(), Fatal> {
         let flushed = self.parts().flush()?;
-        self.news.extend(flushed.map(|flushed| News::Flushed((flushed.index, flushed.term))));
+        self.feedback
+            .extend(flushed.map(|flushed| Feedback::Flushed((flushed.index, flushed.term))));
         self.measure()
     }
 
     /// Measures the backend, if there is a quota.
-    pub(super) fn measure(&mut self) -> Result<(), Died> {
+    pub(super) fn measure(&mut self) -> Result<(), Fatal> {
         if self.identity.quota_bytes.is_some() {
             self.counted_bytes = self.backend.size()?.counted();
         }

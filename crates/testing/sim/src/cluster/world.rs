@@ -1,5 +1,5 @@
-//! The state of a run: its members, clients and events that are due. The modules below move it on, and
-//! only they see its fields.
+//! The state of a run: its members, clients and scheduled events. The submodules advance it, and
+//! only they can access its fields.
 
 mod aftermath;
 mod autopilot;
@@ -23,7 +23,7 @@ mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::backup::{Backup, Errand, Incident};
+use self::backup::{Backup, BucketRequest, Incident};
 use ::backup::shipper::Answer;
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -35,38 +35,36 @@ use rand::rngs::StdRng;
 use super::{
     client::Client,
     disk::Disk,
-    history::{History, Who},
-    member::{Identity, Letter, Live},
+    history::{Caller, History},
+    member::{Identity, Live, Packet},
     pilots::Pilots,
     readers::Readers,
     swarm::{FaultKind, Swarm},
     watcher::Watcher,
 };
 
-/// What one run did.
+/// The statistics of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Simulated time.
     pub simulated_us: u64,
-    /// Operations that clients asked for.
     pub operations: u64,
-    /// Of those, answered.
-    pub answered: u64,
-    /// Events that watchers were sent.
+    /// The operations that got a response.
+    pub completed: u64,
+    /// The events that watchers received.
     pub events: u64,
     /// Entries committed.
     pub entries: u64,
     /// Messages delivered.
     pub messages: u64,
-    /// Of the operations, reads, changes and renewals of leases.
+    /// The number of operations of each kind.
     pub kinds: BTreeMap<&'static str, u64>,
-    /// Times that a member's store was compared with others at the same index.
+    /// How often a backend's hash was compared with those of other members.
     pub hashes: u64,
     /// States that were restored from a backup and compared.
     pub restores: u64,
     /// Faults by kind.
     pub faults: BTreeMap<&'static str, u64>,
-    /// A hash of everything that happened: equal for equal seeds.
+    /// A hash of the course of the run, which is equal for equal seeds.
     pub digest: u64,
 }
 
@@ -78,7 +76,7 @@ pub(super) enum Event {
         life: u64,
         task: Task,
     },
-    Deliver(Box<Letter>),
+    Deliver(Box<Packet>),
     Start {
         member: u64,
     },
@@ -101,7 +99,7 @@ pub(super) enum Event {
         member: u64,
         operation: usize,
         request: Box<InternalRaftRequest>,
-        who: Who,
+        caller: Caller,
     },
     Replace {
         member: u64,
@@ -115,7 +113,7 @@ pub(super) enum Event {
         member: u64,
         life: u64,
         number: u64,
-        errand: Box<Errand>,
+        request: Box<BucketRequest>,
     },
     Backup(Incident),
     PowerLoss {
@@ -138,39 +136,38 @@ pub(super) enum Task {
     Reads,
     Revoke { leases: Vec<i64>, term: Term, decided: (u64, u64) },
     Ship,
-    Shipped { number: u64, answer: Box<Answer> },
+    Shipped { number: u64, response: Box<Answer> },
 }
 
-/// A place for a member: its disk, and the member while it runs.
+/// One member across all its lives.
 pub(super) struct Slot {
     pub(super) identity: Identity,
-    /// While the member does not run.
+    /// The disk while the member is not running.
     pub(super) disk: Option<Disk>,
     pub(super) live: Option<Live>,
-    /// Counts starts: events of a former life mean nothing.
+    /// The number of starts. Tasks of an earlier life are ignored.
     pub(super) life: u64,
-    /// It stands still until then.
     pub(super) paused_until_us: u64,
-    /// Its state machine starts no work until then.
+    /// The state machine starts no work until then.
     pub(super) stalled_until_us: u64,
     pub(super) writing: bool,
     pub(super) applying: bool,
-    /// Its monotonic clock is ahead of the world's by so much.
+    /// The offset of its monotonic clock from the simulated time.
     pub(super) clock_ahead_ms: u64,
-    /// Of its clock: a tick takes so many per mille of the nominal time.
+    /// The length of its ticks, in thousandths of the nominal length.
     pub(super) tick_pace: u64,
-    /// Its monotonic clock runs at so many per mille.
+    /// The speed of its monotonic clock, in thousandths.
     pub(super) clock_pace: u64,
     pub(super) readers: Readers,
-    /// What it had applied when it stopped in order.
+    /// The applied index at its last graceful stop.
     pub(super) kept: RaftIndex,
-    /// Its disk was damaged: it may refuse to start or to go on, and is then replaced.
-    pub(super) damaged: bool,
-    /// It was removed from the cluster and has stopped for ever.
+    /// Whether its disk was corrupted. It may then fail to start or stop with an error, and is
+    /// replaced.
+    pub(super) is_corrupt: bool,
+    /// Whether it has stopped permanently.
     pub(super) gone: bool,
 }
 
-/// The world of one run.
 pub(crate) struct World {
     rng: StdRng,
     swarm: Swarm,
@@ -185,20 +182,20 @@ pub(crate) struct World {
     history: History,
     next_id: u64,
     next_lease: i64,
-    /// The revisions at which the store was compacted.
+    /// The revisions of all compactions.
     compactions: BTreeSet<i64>,
-    /// The lease that a lessor has found expired last.
+    /// The lease that most recently expired.
     last_expired: i64,
-    /// When members were changed last.
+    /// When the membership was last changed.
     members_changed_us: u64,
-    /// Hashes of the store by applied index.
+    /// The backend's hash at each applied index.
     hashes: BTreeMap<u64, u32>,
-    /// Members that were ever part of the cluster; new ones get new ids.
+    /// The ID of the next new member. IDs are never reused.
     next_member: u64,
     faulty: bool,
     pilots: Option<Pilots>,
     priorities: Option<Priorities>,
-    /// Clients ask for nothing more.
+    /// Whether clients have stopped sending requests.
     quiet: bool,
     backup: Option<Backup>,
     operator: Operator,
@@ -239,17 +236,15 @@ impl World {
         *self.report.faults.entry(fault).or_default() += 1;
     }
 
-    /// The members that belong to the cluster in the eyes of its most advanced one.
+    /// Returns the membership according to the running member with the highest applied index.
     pub(super) fn members(&self) -> Vec<u64> {
         self.membership(|members| members.members().map(|member| member.id.0).collect())
     }
 
-    /// Whether a member is one of them.
     pub(super) fn is_member(&self, id: u64) -> bool {
         self.membership(|members| members.member(MemberId(id)).is_some())
     }
 
-    /// Those of them that vote.
     pub(super) fn voters(&self) -> Vec<u64> {
         self.membership(|members| members.voters().map(|member| member.id.0).collect())
     }
@@ -264,20 +259,19 @@ impl World {
         self.slots.get_mut(&id).expect("members are never forgotten")
     }
 
-    /// A member's own clock.
+    /// Returns the time on a member's monotonic clock.
     pub(super) fn clock(&self, id: u64) -> u64 {
         let slot = &self.slots[&id];
         self.now_us / 1000 * slot.clock_pace / 1000 + slot.clock_ahead_ms
     }
 
-    /// A new number for a request.
+    /// Returns a new request ID.
     pub(super) fn id(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id
     }
 }
 
-/// A member as the cluster knows it.
 pub(super) fn member_of(id: u64, is_learner: bool) -> Member {
     Member {
         id: MemberId(id),
@@ -301,7 +295,7 @@ struct Priorities {
     yielded_us: BTreeMap<u64, u64>,
 }
 
-/// What the operator remembers.
+/// The state of the simulated operator.
 #[derive(Default)]
 struct Operator {
     has_set_up: bool,

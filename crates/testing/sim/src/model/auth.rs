@@ -1,10 +1,10 @@
-//! Users, roles and permissions: who may do what, once authentication is on.
+//! Users, roles and permissions.
 //!
-//! A request is judged before it is carried out, as a whole, by the rights that its user has then. An
-//! identity that was established before the last change of users or roles is refused.
+//! A request is checked as a whole before it is applied, against the permissions that its user has
+//! at that time. An identity from before the last change of users or roles is rejected.
 //!
-//! Not here: the order in which etcd keeps more than twelve permissions of a role, and what it says of
-//! ranges that end before they start. Both hang on how etcd sorts and searches.
+//! Two cases are not modelled, because they depend on how etcd sorts and searches: the order of
+//! more than twelve permissions in a role, and ranges that end before they start.
 //!
 //! Source: `docs/internals/spec/grpc.md`, section 9.
 
@@ -27,16 +27,14 @@ const ROOT: &str = "root";
 /// The longest name of a user or role, which is the longest key of bbolt.
 const NAME_BYTES_MAX: usize = 32_768;
 
-/// Who asks, and the auth revision as of which that is known; 0 for nobody.
+/// The user who makes a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Who {
-    /// The user's name.
+pub struct Caller {
     pub user: String,
-    /// The auth revision.
+    /// The auth revision at which the user was authenticated, or 0 without a user.
     pub revision: u64,
 }
 
-/// All users and roles.
 #[derive(Clone, Debug)]
 pub struct Auth {
     enabled: bool,
@@ -54,114 +52,114 @@ impl Default for Auth {
 }
 
 impl Auth {
-    /// Grows with every change of what somebody may do.
+    /// Returns the auth revision, which increases with every change of users, roles or permissions.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Whether `who` may read a range.
-    pub fn check_read(&self, who: &Who, key: &Bytes, range_end: &Bytes) -> Result<(), Error> {
-        self.check(who, Type::Read, &KeyRange::new(key.clone(), range_end.clone()))
+    pub fn check_read(&self, caller: &Caller, key: &Bytes, range_end: &Bytes) -> Result<(), Error> {
+        self.check(caller, Type::Read, &KeyRange::new(key.clone(), range_end.clone()))
     }
 
-    /// Judges a request before anything of it happens.
+    /// Checks the permissions for a request before it is applied.
     pub(crate) fn admit(
         &self,
-        who: &Who,
+        caller: &Caller,
         request: &InternalRaftRequest,
         keys: &Keyspace,
     ) -> Result<(), Error> {
         if is_change(request) {
-            return self.check_admin(who);
+            return self.check_admin(caller);
         }
         if let Some(range) = &request.range {
-            self.check_read(who, &range.key, &range.range_end)
+            self.check_read(caller, &range.key, &range.range_end)
         } else if let Some(put) = &request.put {
-            self.check_put(who, put, keys)
+            self.check_put(caller, put, keys)
         } else if let Some(delete) = &request.delete_range {
-            self.check_delete(who, &delete.key, &delete.range_end, delete.prev_kv)
+            self.check_delete(caller, &delete.key, &delete.range_end, delete.prev_kv)
         } else if let Some(txn) = &request.txn {
-            self.check_txn(who, txn, keys)
+            self.check_txn(caller, txn, keys)
         } else if let Some(revoke) = &request.lease_revoke {
-            self.check_lease(who, revoke.id, keys)
+            self.check_lease(caller, revoke.id, keys)
         } else {
             Ok(())
         }
     }
 
-    fn check_txn(&self, who: &Who, txn: &TxnRequest, keys: &Keyspace) -> Result<(), Error> {
+    fn check_txn(&self, caller: &Caller, txn: &TxnRequest, keys: &Keyspace) -> Result<(), Error> {
         for compare in &txn.compare {
-            self.check_read(who, &compare.key, &compare.range_end)?;
+            self.check_read(caller, &compare.key, &compare.range_end)?;
         }
         for RequestOp { request } in txn.success.iter().chain(&txn.failure) {
             match request {
                 Some(Request::RequestRange(range)) => {
-                    self.check_read(who, &range.key, &range.range_end)?;
+                    self.check_read(caller, &range.key, &range.range_end)?;
                 }
-                Some(Request::RequestPut(put)) => self.check_put(who, put, keys)?,
+                Some(Request::RequestPut(put)) => self.check_put(caller, put, keys)?,
                 Some(Request::RequestDeleteRange(delete)) => {
-                    self.check_delete(who, &delete.key, &delete.range_end, delete.prev_kv)?;
+                    self.check_delete(caller, &delete.key, &delete.range_end, delete.prev_kv)?;
                 }
-                Some(Request::RequestTxn(inner)) => self.check_txn(who, inner, keys)?,
+                Some(Request::RequestTxn(inner)) => self.check_txn(caller, inner, keys)?,
                 None => {}
             }
         }
         Ok(())
     }
 
-    /// A key goes with its lease: to attach one is to be able to delete all of them.
-    fn check_put(&self, who: &Who, put: &PutRequest, keys: &Keyspace) -> Result<(), Error> {
+    /// Revoking a lease deletes its keys, so attaching a key to it needs write permission for all
+    /// of them.
+    fn check_put(&self, caller: &Caller, put: &PutRequest, keys: &Keyspace) -> Result<(), Error> {
         let key = KeyRange::Single(put.key.clone());
-        self.check(who, Type::Write, &key)?;
-        self.check_lease(who, put.lease, keys)?;
-        if put.prev_kv { self.check(who, Type::Read, &key) } else { Ok(()) }
+        self.check(caller, Type::Write, &key)?;
+        self.check_lease(caller, put.lease, keys)?;
+        if put.prev_kv { self.check(caller, Type::Read, &key) } else { Ok(()) }
     }
 
     fn check_delete(
         &self,
-        who: &Who,
+        caller: &Caller,
         key: &Bytes,
         range_end: &Bytes,
         shows: bool,
     ) -> Result<(), Error> {
         let range = KeyRange::new(key.clone(), range_end.clone());
-        self.check(who, Type::Write, &range)?;
-        if shows { self.check(who, Type::Read, &range) } else { Ok(()) }
+        self.check(caller, Type::Write, &range)?;
+        if shows { self.check(caller, Type::Read, &range) } else { Ok(()) }
     }
 
-    fn check_lease(&self, who: &Who, lease: i64, keys: &Keyspace) -> Result<(), Error> {
-        if lease == 0 || self.check_admin(who).is_ok() {
+    fn check_lease(&self, caller: &Caller, lease: i64, keys: &Keyspace) -> Result<(), Error> {
+        if lease == 0 || self.check_admin(caller).is_ok() {
             return Ok(());
         }
         let mut attached = keys.attached_to(lease).into_iter();
-        attached.try_for_each(|key| self.check(who, Type::Write, &KeyRange::Single(key)))
+        attached.try_for_each(|key| self.check(caller, Type::Write, &KeyRange::Single(key)))
     }
 
-    fn check_admin(&self, who: &Who) -> Result<(), Error> {
+    fn check_admin(&self, caller: &Caller) -> Result<(), Error> {
         if !self.enabled {
             return Ok(());
         }
-        if who.user.is_empty() {
+        if caller.user.is_empty() {
             return Err(Error::UserEmpty);
         }
-        match self.users.get(&who.user) {
+        match self.users.get(&caller.user) {
             None => Err(Error::UserNotFound),
             Some(roles) if roles.contains(ROOT) => Ok(()),
             Some(_) => Err(Error::PermissionDenied),
         }
     }
 
-    fn check(&self, who: &Who, kind: Type, range: &KeyRange) -> Result<(), Error> {
+    fn check(&self, caller: &Caller, kind: Type, range: &KeyRange) -> Result<(), Error> {
         if !self.enabled {
             return Ok(());
         }
-        if who.revision == 0 {
+        if caller.revision == 0 {
             return Err(Error::UserEmpty);
         }
-        if who.revision < self.revision {
+        if caller.revision < self.revision {
             return Err(Error::AuthOldRevision);
         }
-        let may = self.users.get(&who.user).is_some_and(|roles| self.may(roles, kind, range));
+        let may = self.users.get(&caller.user).is_some_and(|roles| self.may(roles, kind, range));
         if may { Ok(()) } else { Err(Error::PermissionDenied) }
     }
 
@@ -182,7 +180,7 @@ impl Auth {
             .collect();
         let mut at = range.start().clone();
         loop {
-            // As far as one of those reaches that hold this point.
+            // Advance to the furthest end of the permissions that contain `at`.
             let holding = held.iter().filter(|held| held.contains(&at));
             let mut reached = None;
             for held in holding {
@@ -202,7 +200,7 @@ impl Auth {
         }
     }
 
-    /// Carries out a change of users, roles or permissions that was let through.
+    /// Applies a change of users, roles or permissions that has been admitted.
     pub(crate) fn change(&mut self, request: &InternalRaftRequest) -> Result<(), Error> {
         if request.auth_enable.is_some() {
             return self.enable();
@@ -301,7 +299,7 @@ impl Auth {
         Ok(true)
     }
 
-    /// Only the first permission on a key is looked at, as in etcd.
+    /// As in etcd, only the first permission on a key is considered for an update.
     fn grant_permission(&mut self, role: &str, given: Option<&Permission>) -> Result<bool, Error> {
         let given = given.ok_or(Error::PermissionNotGiven)?;
         let (key, end) = (&given.key, &given.range_end);
@@ -336,7 +334,8 @@ fn check_name(name: &str) -> Result<(), Error> {
     if name.len() > NAME_BYTES_MAX { Err(Error::RequestTooLarge) } else { Ok(()) }
 }
 
-/// Whether a request is about users, roles or permissions: an administrator's alone.
+/// Returns whether a request changes users, roles or permissions, which only an administrator may
+/// do.
 pub(crate) fn is_change(request: &InternalRaftRequest) -> bool {
     request.auth_enable.is_some()
         || request.auth_disable.is_some()

@@ -1,9 +1,10 @@
-//! Keys, their versions and what reading them gives.
+//! Keys, their versions, and reads.
 //!
-//! A change belongs to a transaction; all changes of one transaction share its main revision. A
-//! transaction that changes nothing has no revision of its own.
+//! All changes of one transaction share its main revision. A transaction that changes nothing does
+//! not create a revision.
 //!
-//! Kept apart from the two oracles of `checker`: a checker that shares this code would share its bugs.
+//! This code is deliberately separate from the models of the history checker, so that they do not
+//! share bugs.
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
@@ -24,18 +25,17 @@ use crate::model::header;
 /// One change of one key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
-    /// The key-value that was put; of a delete only its key and `mod_revision`.
+    /// The key-value that was put. For a delete, only the key and `mod_revision` are set.
     pub kv: KeyValue,
-    /// Whether the key was deleted.
     pub deleted: bool,
 }
 
 /// All keys with all their versions, and the changes in their order.
 #[derive(Clone, Debug)]
 pub struct Keyspace {
-    /// The last transaction that changed something; 1 before the first.
+    /// The revision of the last write, or 1 before the first.
     revision: i64,
-    /// History before this revision is gone; -1 when none is.
+    /// The revision of the last compaction, or -1.
     compacted: i64,
     /// The versions of each key, oldest first.
     versions: BTreeMap<Bytes, Vec<Change>>,
@@ -50,52 +50,49 @@ impl Default for Keyspace {
 }
 
 impl Keyspace {
-    /// The current revision.
     pub fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// The last compaction; -1 when there was none.
     pub fn compacted(&self) -> i64 {
         self.compacted
     }
 
-    /// The changes of one revision, none if it has not happened.
+    /// Returns the changes of a revision, or none for a future revision.
     pub fn changes(&self, revision: i64) -> &[Change] {
         let at = usize::try_from(revision - 2).ok();
         at.and_then(|at| self.log.get(at)).map_or(&[], |changes| changes)
     }
 
-    /// A key as it is.
     pub fn get(&self, key: &[u8]) -> Option<&KeyValue> {
         self.get_at(key, self.revision)
     }
 
-    /// A key as it was at a revision.
     pub fn get_at(&self, key: &[u8], revision: i64) -> Option<&KeyValue> {
         at_revision(self.versions.get(key)?, revision)
     }
 
-    /// The keys of a range as they were at a revision, in their order.
+    /// Returns the keys of a range at a revision, in order.
     pub fn existing(&self, range: &KeyRange, revision: i64) -> Vec<&KeyValue> {
         let keys = self.versions.range(range.start().clone()..);
         let keys = keys.take_while(|(key, _)| range.contains(key));
         keys.filter_map(|(_, versions)| at_revision(versions, revision)).collect()
     }
 
-    /// The keys that are attached to a lease, in their order.
+    /// Returns the keys that are attached to a lease, in order.
     pub fn attached_to(&self, lease: i64) -> Vec<Bytes> {
         let all = KeyRange::From(Bytes::new());
         let keys = self.existing(&all, self.revision).into_iter();
         keys.filter(|kv| kv.lease == lease).map(|kv| kv.key.clone()).collect()
     }
 
-    /// Whether a range on its own may read this revision; zero and less mean the current one.
+    /// Checks the revision of a range outside a transaction. Zero or less means the current
+    /// revision.
     pub fn check_readable(&self, revision: i64) -> Result<(), Error> {
         if revision <= 0 { Ok(()) } else { self.check_readable_in_txn(revision) }
     }
 
-    /// Whether a range of a transaction may read this revision; only zero means the current one.
+    /// Checks the revision of a range in a transaction. Only zero means the current revision.
     pub fn check_readable_in_txn(&self, revision: i64) -> Result<(), Error> {
         match revision {
             0 => Ok(()),
@@ -105,7 +102,7 @@ impl Keyspace {
         }
     }
 
-    /// Reads a range at a revision that was checked.
+    /// Reads a range whose revision has been checked.
     pub fn range(&self, request: &RangeRequest) -> RangeResponse {
         let at = if request.revision <= 0 { self.revision } else { request.revision };
         let range = KeyRange::new(request.key.clone(), request.range_end.clone());
@@ -120,7 +117,7 @@ impl Keyspace {
         }
         kvs.retain(|kv| passes(request, kv));
         if request.sort_order() == SortOrder::None && !has_filters(request) {
-            // etcd's quirk: one key more than the limit is read before they are ordered.
+            // Like etcd, this reads one key more than the limit before it sorts.
             kvs.truncate(limit(request).saturating_add(1));
         }
         order(request, &mut kvs);
@@ -138,7 +135,7 @@ impl Keyspace {
         response
     }
 
-    /// Forbids looking at history before `revision`.
+    /// Forbids reads before `revision`.
     pub(crate) fn compact(&mut self, revision: i64) -> Result<(), Error> {
         if revision <= self.compacted {
             return Err(Error::Compacted);
@@ -150,25 +147,24 @@ impl Keyspace {
         Ok(())
     }
 
-    /// Begins a transaction.
     pub(crate) fn begin(self) -> Transaction {
         Transaction { keys: self, changes: Vec::new() }
     }
 }
 
-/// A keyspace with the changes of one transaction so far.
+/// A key space with an open transaction.
 pub(crate) struct Transaction {
     keys: Keyspace,
     changes: Vec<Change>,
 }
 
 impl Transaction {
-    /// The transaction's own revision once it has changed something.
+    /// Returns the current revision, which is the transaction's own once it has changed something.
     pub(crate) fn revision(&self) -> i64 {
         self.keys.revision
     }
 
-    /// Ends the transaction: its changes become part of history.
+    /// Commits the transaction.
     pub(crate) fn end(mut self) -> Keyspace {
         if !self.changes.is_empty() {
             self.keys.log.push(self.changes);
@@ -176,12 +172,12 @@ impl Transaction {
         self.keys
     }
 
-    /// Reads in the midst of the transaction: its own changes are seen.
+    /// Reads a range, including the transaction's own changes.
     pub(crate) fn range(&self, request: &RangeRequest) -> RangeResponse {
         self.keys.range(request)
     }
 
-    /// Sets a key. What it refers to exists.
+    /// Puts a key. The request must have passed `Model::check_put`.
     pub(crate) fn put(&mut self, request: &PutRequest) -> PutResponse {
         let before = self.keys.get(&request.key).cloned();
         let old = before.clone().unwrap_or_default();
@@ -199,7 +195,6 @@ impl Transaction {
         PutResponse { header: header(revision), prev_kv }
     }
 
-    /// Deletes what exists of a range.
     pub(crate) fn delete_range(&mut self, request: &DeleteRangeRequest) -> DeleteRangeResponse {
         let range = KeyRange::new(request.key.clone(), request.range_end.clone());
         let existing = self.keys.existing(&range, self.keys.revision);
@@ -225,7 +220,7 @@ impl Transaction {
     }
 }
 
-/// The version of a key at a revision, unless it did not exist then.
+/// Returns the version of a key at a revision, if the key existed then.
 fn at_revision(versions: &[Change], revision: i64) -> Option<&KeyValue> {
     let last = versions.iter().rfind(|change| change.kv.mod_revision <= revision)?;
     if last.deleted { None } else { Some(&last.kv) }
@@ -241,7 +236,7 @@ fn has_filters(request: &RangeRequest) -> bool {
     bounds != [0; 4]
 }
 
-/// Whether a key-value passes the filters: inclusive bounds, zero for none.
+/// Returns whether a key-value passes the filters. Bounds are inclusive, and zero means no bound.
 fn passes(request: &RangeRequest, kv: &KeyValue) -> bool {
     let least = |bound, value| bound == 0 || value >= bound;
     let most = |bound, value| bound == 0 || value <= bound;
@@ -251,7 +246,7 @@ fn passes(request: &RangeRequest, kv: &KeyValue) -> bool {
         && most(request.max_create_revision, kv.create_revision)
 }
 
-/// Sorts; equal ones stay in the order of keys.
+/// Sorts stably, so ties stay in key order.
 fn order(request: &RangeRequest, kvs: &mut [KeyValue]) {
     let ascending = |a: &KeyValue, b: &KeyValue| match request.sort_target() {
         SortTarget::Key => a.key.cmp(&b.key),
@@ -265,7 +260,7 @@ fn order(request: &RangeRequest, kvs: &mut [KeyValue]) {
     kvs.sort_by(|a, b| turned(ascending(a, b)));
 }
 
-/// The most keys that are asked for; zero and less are no limit.
+/// Returns the limit of a request, where zero or less means no limit.
 fn limit(request: &RangeRequest) -> usize {
     if request.limit > 0 { request.limit as usize } else { usize::MAX }
 }

@@ -1,19 +1,18 @@
-//! Leases: how long each one is promised to live, at the least.
+//! Leases, and the time for which each is guaranteed to live.
 //!
-//! The model does not expire leases by itself: a revoke is a request like any other, and
-//! [`Leases::may_expire`] says whether the cluster was allowed to make it.
+//! The model does not expire leases. A revocation is a request like any other, and
+//! [`Leases::may_expire`] checks whether the cluster was allowed to make it.
 
 use std::collections::BTreeMap;
 
 use api::error::Error;
 
-/// The longest time to live that may be asked for, in seconds.
+/// The largest TTL that may be requested, in seconds.
 const TTL_MAX: i64 = 9_000_000_000;
 
-/// All leases that are alive.
 #[derive(Clone, Debug)]
 pub struct Leases {
-    /// The least time to live that is granted, in seconds.
+    /// The smallest TTL that is granted, in seconds.
     ttl_min: i64,
     alive: BTreeMap<i64, Lease>,
 }
@@ -33,17 +32,14 @@ impl Default for Leases {
 }
 
 impl Leases {
-    /// Whether a lease is alive.
     pub fn exists(&self, id: i64) -> bool {
         self.alive.contains_key(&id)
     }
 
-    /// The ids of all leases alive.
     pub fn ids(&self) -> Vec<i64> {
         self.alive.keys().copied().collect()
     }
 
-    /// The time to live that a lease was granted.
     pub fn ttl(&self, id: i64) -> Option<i64> {
         self.alive.get(&id).map(|lease| lease.ttl)
     }
@@ -53,13 +49,13 @@ impl Leases {
         self.alive.get(&id).map(|lease| lease.since_ms)
     }
 
-    /// Notes that a lease was renewed; whether it exists.
+    /// Records a renewal, and returns whether the lease exists.
     pub fn renewed(&mut self, id: i64, now_ms: u64) -> bool {
         let lease = self.alive.get_mut(&id);
         lease.map(|lease| lease.since_ms = lease.since_ms.max(now_ms)).is_some()
     }
 
-    /// Whether its time is over: not before its time to live has passed since the last renewal.
+    /// Returns whether the TTL has passed since the grant or the last renewal.
     pub fn may_expire(&self, id: i64, now_ms: u64) -> bool {
         let lease = self.alive.get(&id);
         lease.is_some_and(|lease| now_ms >= lease.since_ms + lease.ttl.unsigned_abs() * 1000)

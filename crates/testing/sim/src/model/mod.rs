@@ -1,14 +1,17 @@
-//! The API as one small state machine: what every answer has to be, in the plainest code that says
-//! so. It is the oracle of the simulator, the fuzzers and the conformance tests.
+//! A reference model of the API: a small state machine that defines the correct response to every
+//! request. The simulator and the fuzz targets compare the product with it.
 //!
-//! Read [`Model::apply`] first. The model keeps every version of every key for ever; compaction only
-//! forbids looking at them. Nothing is fast and nothing is shared with the product but the messages,
-//! so that a mistake would have to be made twice to go unseen.
+//! This module must not use the product's state crates (`mvcc`, `lease`, `watch`, `auth`, `apply`
+//! and so on), because it is their independent reference: shared code would share their bugs. It
+//! uses only the types of `api`.
 //!
-//! Time is what the caller says it is, in milliseconds. Members, raft and disks do not exist here:
-//! the model is what a client may believe of the cluster as a whole.
+//! Start with [`Model::apply`]. The model favours simplicity over speed. It keeps every version of
+//! every key, and a compaction only forbids reading the older ones. It has no members, Raft or
+//! disks, and describes the cluster as a client sees it. The caller passes in the time, in
+//! milliseconds.
 //!
-//! Source: `docs/internals/spec/grpc.md`, sections 4 (keys), 5 (watch), 6 (leases), 9 (users and roles).
+//! Source: `docs/internals/spec/grpc.md`, sections 4 (keys), 5 (watch), 6 (leases) and 9 (users and
+//! roles).
 
 mod alarm;
 mod auth;
@@ -27,12 +30,12 @@ use api::{
 };
 
 pub use alarm::needs_space;
-pub use auth::{Auth, Who};
+pub use auth::{Auth, Caller};
 pub use keyspace::{Change, Keyspace};
 pub use lease::Leases;
 pub use watch::{Watched, expected_events};
 
-/// The store as its clients know it.
+/// The state of a cluster as its clients see it.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     keys: Keyspace,
@@ -41,9 +44,9 @@ pub struct Model {
     no_space: alarm::NoSpace,
 }
 
-/// What a request is answered with. Headers carry the revision only.
+/// The expected response to a request. Headers contain only the revision.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum Expected {
     Range(RangeResponse),
     Put(PutResponse),
     DeleteRange(DeleteRangeResponse),
@@ -53,66 +56,62 @@ pub enum Answer {
     LeaseGrant(LeaseGrantResponse),
     /// The revision after the revoke.
     LeaseRevoke(i64),
-    /// Users, roles or permissions changed: the revision of the keys.
+    /// The revision of the key space after a change of users, roles or permissions.
     AuthChange(i64),
     /// The model does not know the response.
     Nothing,
 }
 
 impl Model {
-    /// A new, empty store: revision 1, nothing compacted.
+    /// Returns an empty model at revision 1.
     pub fn new() -> Model {
         Model::default()
     }
 
-    /// Carries out one request, as the whole of what it does or, with an error, not at all.
-    /// `now_ms` is when it takes effect.
-    pub fn apply(&mut self, request: &InternalRaftRequest, now_ms: u64) -> Result<Answer, Error> {
+    /// Applies a request atomically at the time `now_ms`. After an error, nothing has changed.
+    pub fn apply(&mut self, request: &InternalRaftRequest, now_ms: u64) -> Result<Expected, Error> {
         self.no_space.admit(request)?;
-        self.auth.admit(&who(request), request, &self.keys)?;
+        self.auth.admit(&caller(request), request, &self.keys)?;
         if auth::is_change(request) {
-            self.auth.change(request).map(|()| Answer::AuthChange(self.keys.revision()))
+            self.auth.change(request).map(|()| Expected::AuthChange(self.keys.revision()))
         } else if let Some(range) = &request.range {
-            self.range(range).map(Answer::Range)
+            self.range(range).map(Expected::Range)
         } else if let Some(put) = &request.put {
-            self.put(put).map(Answer::Put)
+            self.put(put).map(Expected::Put)
         } else if let Some(delete) = &request.delete_range {
-            Ok(Answer::DeleteRange(self.delete_range(delete)))
+            Ok(Expected::DeleteRange(self.delete_range(delete)))
         } else if let Some(txn) = &request.txn {
-            self.txn(txn).map(Answer::Txn)
+            self.txn(txn).map(Expected::Txn)
         } else if let Some(compaction) = &request.compaction {
-            self.compact(compaction).map(Answer::Compaction)
+            self.compact(compaction).map(Expected::Compaction)
         } else if let Some(grant) = &request.lease_grant {
-            self.lease_grant(grant, now_ms).map(Answer::LeaseGrant)
+            self.lease_grant(grant, now_ms).map(Expected::LeaseGrant)
         } else if let Some(revoke) = &request.lease_revoke {
-            self.lease_revoke(revoke).map(Answer::LeaseRevoke)
+            self.lease_revoke(revoke).map(Expected::LeaseRevoke)
         } else {
             request.alarm.iter().for_each(|alarm| self.no_space.change(alarm));
-            Ok(Answer::Nothing)
+            Ok(Expected::Nothing)
         }
     }
 
-    /// The keys and their history.
     pub fn keys(&self) -> &Keyspace {
         &self.keys
     }
 
-    /// Users, roles and permissions.
     pub fn auth(&self) -> &Auth {
         &self.auth
     }
 
-    /// A lease was renewed; whether it exists.
+    /// Records the renewal of a lease, and returns whether the lease exists.
     pub fn renewed(&mut self, lease: i64, now_ms: u64) -> bool {
         self.leases.renewed(lease, now_ms)
     }
 
-    /// The leases.
     pub fn leases(&self) -> &Leases {
         &self.leases
     }
 
-    /// Reads keys as they are, or as they were at a revision.
+    /// Reads keys at the current revision or at a past one.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Error> {
         self.keys.check_readable(request.revision)?;
         Ok(self.keys.range(request))
@@ -126,12 +125,13 @@ impl Model {
         Ok(response)
     }
 
-    /// Begins a transaction: the keys are its own until it ends.
+    /// Begins a transaction, which owns the key space until it ends.
     fn begin(&mut self) -> keyspace::Transaction {
         std::mem::take(&mut self.keys).begin()
     }
 
-    /// What a put names must exist: its lease, and what it wants to keep of the version before.
+    /// Checks that the put's lease exists, and that the key exists if its value or lease is to be
+    /// kept.
     fn check_put(&self, request: &PutRequest, keys: &Keyspace) -> Result<(), Error> {
         if request.lease != 0 && !self.leases.exists(request.lease) {
             return Err(Error::LeaseNotFound);
@@ -175,7 +175,7 @@ impl Model {
         Ok(LeaseGrantResponse { header, id: request.id, ttl, error: String::new() })
     }
 
-    /// Ends a lease and deletes its keys, all at one revision, in the order of keys.
+    /// Removes a lease, and deletes its keys in order at one revision.
     fn lease_revoke(&mut self, request: &LeaseRevokeRequest) -> Result<i64, Error> {
         self.leases.revoke(request.id)?;
         let attached = self.keys.attached_to(request.id);
@@ -188,16 +188,15 @@ impl Model {
     }
 }
 
-/// In whose name a request comes.
-fn who(request: &InternalRaftRequest) -> Who {
+/// Returns the identity in the header of a request.
+fn caller(request: &InternalRaftRequest) -> Caller {
     let header = request.header.as_ref();
-    header.map_or_else(Who::default, |header| Who {
+    header.map_or_else(Caller::default, |header| Caller {
         user: header.username.clone(),
         revision: header.auth_revision,
     })
 }
 
-/// A header as the state machine makes it.
 fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }

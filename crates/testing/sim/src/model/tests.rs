@@ -1,4 +1,4 @@
-//! The model's own examples: each a rule of the API that is easily got wrong.
+//! Tests the model on rules of the API that are easy to get wrong.
 
 use api::{
     error::Error,
@@ -11,7 +11,7 @@ use api::{
     },
 };
 
-use crate::model::{Answer, Model, expected_events};
+use crate::model::{Expected, Model, expected_events};
 
 fn put(key: &str, value: &str) -> PutRequest {
     PutRequest {
@@ -21,11 +21,11 @@ fn put(key: &str, value: &str) -> PutRequest {
     }
 }
 
-fn apply_put(model: &mut Model, request: PutRequest) -> Result<Answer, Error> {
+fn apply_put(model: &mut Model, request: PutRequest) -> Result<Expected, Error> {
     model.apply(&InternalRaftRequest { put: Some(request), ..Default::default() }, 0)
 }
 
-fn apply_txn(model: &mut Model, request: TxnRequest) -> Result<Answer, Error> {
+fn apply_txn(model: &mut Model, request: TxnRequest) -> Result<Expected, Error> {
     model.apply(&InternalRaftRequest { txn: Some(request), ..Default::default() }, 0)
 }
 
@@ -34,9 +34,9 @@ fn all() -> RangeRequest {
 }
 
 fn keys(model: &Model, request: &RangeRequest) -> Vec<String> {
-    let answer = model.range(request).unwrap();
+    let response = model.range(request).unwrap();
     let key = |kv: &api::kv::RawKeyValue| kv.decode().unwrap().key.to_vec();
-    answer.kvs.iter().map(|kv| String::from_utf8(key(kv)).unwrap()).collect()
+    response.kvs.iter().map(|kv| String::from_utf8(key(kv)).unwrap()).collect()
 }
 
 fn op(request: Request) -> RequestOp {
@@ -44,7 +44,7 @@ fn op(request: Request) -> RequestOp {
 }
 
 #[test]
-fn a_delete_of_nothing_has_no_revision() {
+fn deleting_an_absent_key_creates_no_revision() {
     let mut model = Model::new();
     let delete = DeleteRangeRequest { key: "a".into(), ..Default::default() };
     let request = InternalRaftRequest { delete_range: Some(delete), ..Default::default() };
@@ -61,7 +61,7 @@ fn a_delete_of_nothing_has_no_revision() {
 }
 
 #[test]
-fn an_inner_guard_does_not_see_the_outer_put() {
+fn a_nested_comparison_does_not_see_the_outer_put() {
     let mut model = Model::new();
     let guard = Compare {
         result: CompareResult::Equal as i32,
@@ -110,7 +110,7 @@ fn a_limit_reads_one_key_more_before_an_order_without_direction() {
 }
 
 #[test]
-fn compaction_forbids_what_lies_before_it() {
+fn compaction_forbids_reads_of_earlier_revisions() {
     let mut model = Model::new();
     for value in ["1", "2", "3"] {
         apply_put(&mut model, put("a", value)).unwrap();
@@ -120,7 +120,7 @@ fn compaction_forbids_what_lies_before_it() {
         model.apply(&InternalRaftRequest { compaction, ..Default::default() }, 0)
     };
     assert_eq!(compact(5), Err(Error::FutureRev));
-    assert_eq!(compact(3), Ok(Answer::Compaction(4)));
+    assert_eq!(compact(3), Ok(Expected::Compaction(4)));
     assert_eq!(compact(3), Err(Error::Compacted));
     let at = |revision| RangeRequest { revision, ..all() };
     assert_eq!(model.range(&at(2)), Err(Error::Compacted));
@@ -129,11 +129,11 @@ fn compaction_forbids_what_lies_before_it() {
 }
 
 #[test]
-fn a_revoke_deletes_what_is_attached_at_one_revision() {
+fn a_revoke_deletes_the_attached_keys_at_one_revision() {
     let mut model = Model::new();
     let lease_grant = Some(LeaseGrantRequest { id: 7, ttl: 1 });
     let grant = InternalRaftRequest { lease_grant, ..Default::default() };
-    let Ok(Answer::LeaseGrant(granted)) = model.apply(&grant, 1000) else { panic!() };
+    let Ok(Expected::LeaseGrant(granted)) = model.apply(&grant, 1000) else { panic!() };
     assert_eq!(granted.ttl, 2);
     assert_eq!(model.apply(&grant, 1000), Err(Error::LeaseExist));
     for key in ["b", "a", "c"] {
@@ -144,7 +144,7 @@ fn a_revoke_deletes_what_is_attached_at_one_revision() {
     assert!(model.leases().may_expire(7, 3000));
     let lease_revoke = Some(LeaseRevokeRequest { id: 7 });
     let revoke = InternalRaftRequest { lease_revoke, ..Default::default() };
-    assert_eq!(model.apply(&revoke, 0), Ok(Answer::LeaseRevoke(6)));
+    assert_eq!(model.apply(&revoke, 0), Ok(Expected::LeaseRevoke(6)));
     assert_eq!(keys(&model, &all()), ["c"]);
     let gone: Vec<&[u8]> = model.keys().changes(6).iter().map(|c| &c.kv.key[..]).collect();
     assert_eq!(gone, [b"a", b"b"]);
@@ -152,7 +152,7 @@ fn a_revoke_deletes_what_is_attached_at_one_revision() {
 }
 
 #[test]
-fn a_watcher_is_sent_what_was_before_the_transaction() {
+fn an_event_has_the_value_from_before_its_transaction() {
     let mut model = Model::new();
     apply_put(&mut model, put("a", "1")).unwrap();
     let delete = DeleteRangeRequest { key: "a".into(), ..Default::default() };
@@ -165,9 +165,9 @@ fn a_watcher_is_sent_what_was_before_the_transaction() {
         ..WatchCreateRequest::default()
     };
     let events = expected_events(model.keys(), &request, 1, 3);
-    let told: Vec<(bool, bool)> =
+    let kinds: Vec<(bool, bool)> =
         events.iter().map(|event| (event.change.deleted, event.previous.is_some())).collect();
-    assert_eq!(told, [(false, false), (false, false), (true, true)]);
+    assert_eq!(kinds, [(false, false), (false, false), (true, true)]);
     let nothing_put = WatchCreateRequest { filters: vec![0], ..request };
     assert_eq!(expected_events(model.keys(), &nothing_put, 1, 3).len(), 1);
 }

@@ -1,4 +1,5 @@
-//! Transactions: all guards on the state before, then all that could refuse it, then everything.
+//! Transactions run in three phases: evaluate all comparisons on the state before the transaction,
+//! check that every selected operation is valid, and then run them.
 
 use std::cmp::Ordering;
 
@@ -20,7 +21,7 @@ use crate::model::{
     keyspace::{Keyspace, Transaction},
 };
 
-/// A transaction whose guards have been judged.
+/// The operations that the comparisons of a transaction have selected.
 pub(crate) struct Plan<'a> {
     succeeded: bool,
     steps: Vec<Step<'a>>,
@@ -31,8 +32,8 @@ enum Step<'a> {
     Txn(Plan<'a>),
 }
 
-/// Judges the guards of a transaction and of those within its chosen branch, all on the state
-/// before it.
+/// Evaluates the comparisons of a transaction, and of those nested in its selected branch, on the
+/// state before it.
 pub(crate) fn plan<'a>(request: &'a TxnRequest, before: &Keyspace) -> Plan<'a> {
     let succeeded = request.compare.iter().all(|compare| holds(compare, before));
     let branch = if succeeded { &request.success } else { &request.failure };
@@ -43,13 +44,13 @@ pub(crate) fn plan<'a>(request: &'a TxnRequest, before: &Keyspace) -> Plan<'a> {
     Plan { succeeded, steps: branch.iter().map(step).collect() }
 }
 
-/// Whether every operation of a plan can be carried out.
+/// Checks that every operation of a plan is valid.
 pub(crate) fn check(plan: &Plan<'_>, model: &Model) -> Result<(), Error> {
     check_after(plan, model, &mut Vec::new())
 }
 
-/// `deleted` are the ranges that the operations before delete: a put that keeps something of the
-/// version before finds nothing there.
+/// `deleted` has the ranges that earlier operations delete. A put cannot keep the value or the
+/// lease of a key in them.
 fn check_after(plan: &Plan<'_>, model: &Model, deleted: &mut Vec<KeyRange>) -> Result<(), Error> {
     for step in &plan.steps {
         let op = match step {
@@ -79,7 +80,7 @@ fn check_after(plan: &Plan<'_>, model: &Model, deleted: &mut Vec<KeyRange>) -> R
     Ok(())
 }
 
-/// Carries out a plan, operation by operation; each sees what those before it did.
+/// Runs the operations in order. Each sees the changes of the earlier ones.
 pub(crate) fn run(plan: &Plan<'_>, keys: &mut Transaction) -> TxnResponse {
     let mut responses = Vec::new();
     for step in &plan.steps {
@@ -89,7 +90,7 @@ pub(crate) fn run(plan: &Plan<'_>, keys: &mut Transaction) -> TxnResponse {
         };
         responses.push(ResponseOp { response });
     }
-    // Only the outermost answer has a revision in its header.
+    // Only the outermost response has a revision in its header.
     let header = Some(ResponseHeader::default());
     TxnResponse { header, succeeded: plan.succeeded, responses }
 }
@@ -105,8 +106,8 @@ fn run_op(request: &Request, keys: &mut Transaction) -> Option<Response> {
     }
 }
 
-/// A guard holds when it holds for every key of its range. Where there is none, its numbers are
-/// zero, and a guard of its value fails.
+/// A comparison succeeds if it holds for every key in its range. If there is no key, the numbers
+/// count as zero, and a comparison of the value fails.
 fn holds(compare: &Compare, before: &Keyspace) -> bool {
     let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
     let keys = before.existing(&range, before.revision());
@@ -128,7 +129,7 @@ fn holds_for(compare: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-/// How what is stored compares with what is given; nothing given is zero, or empty.
+/// Compares the stored field with the given one. A missing operand counts as zero or empty.
 fn order_of(compare: &Compare, kv: &KeyValue) -> Ordering {
     let union = compare.target_union.clone();
     let number = |stored: i64, given: Option<i64>| stored.cmp(&given.unwrap_or(0));

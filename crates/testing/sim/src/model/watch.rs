@@ -1,4 +1,4 @@
-//! What a watcher has to be sent.
+//! The events that a watcher must receive.
 
 use api::{
     etcdserverpb::{WatchCreateRequest, watch_create_request::FilterType},
@@ -9,18 +9,16 @@ use bytes::Bytes;
 
 use crate::model::keyspace::{Change, Keyspace};
 
-/// One event as a watcher has to receive it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Watched {
-    /// The change.
     pub change: Change,
-    /// What was there before the change's transaction, if the watcher asked for it and it had not
-    /// been compacted: then it may be missing.
+    /// The key-value before the transaction, if the watcher asked for it. The product may omit it
+    /// if it has been compacted.
     pub previous: Option<KeyValue>,
 }
 
-/// The events of the revisions from `first` to `last` that a watcher must receive: all of them,
-/// once, in this order.
+/// Returns the events of the revisions `first` to `last` that a watcher must receive, each exactly
+/// once and in this order.
 pub fn expected_events(
     keys: &Keyspace,
     request: &WatchCreateRequest,
@@ -51,7 +49,7 @@ pub fn expected_events(
     events
 }
 
-/// The range of a watcher: an empty key is the smallest one.
+/// Returns the range of a watcher. An empty key stands for the smallest key.
 fn watched_range(request: &WatchCreateRequest) -> KeyRange {
     let smallest = Bytes::from_static(&[0]);
     let key = if request.key.is_empty() { smallest } else { request.key.clone() };

@@ -1,9 +1,9 @@
-//! Checks that the answers to clients agree with the committed log.
+//! Checks that the responses to clients agree with the committed Raft log.
 //!
-//! The committed log is the witness of linearizability (Herlihy and Wing 1990): it orders all writes,
-//! and every read says how much of the log it had seen. It remains to check that each answer is the
-//! model's at that point, and that the order respects time: what ended before something else began
-//! comes before it. Such a history is strictly linearizable, and no search is needed.
+//! The log is a witness of linearizability (Herlihy and Wing 1990): it orders all writes, and each
+//! read records how much of it had been applied. So no search is needed. It is enough to check that
+//! each response equals the model's at that position, and that an operation which ended before
+//! another began also precedes it in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,41 +11,41 @@ use crate::model::Model;
 use api::{error::Error, etcdserverpb::InternalRaftRequest, raftpb::EntryType};
 use prost::Message;
 
-use super::{Asked, Committed, Expiry, History, Told};
+use super::{Call, Committed, Expiry, History, Reply};
 use crate::cluster::client::{COUNT, Claim};
 
-/// Clocks of members that drift run up to 5 % fast or slow: leases may end so much early, in per mille.
+/// Drifting clocks run up to 5% fast or slow, so a lease may expire this many thousandths of its
+/// TTL early.
 const DRIFT: u64 = 60;
 
-/// What a replay of the log has met so far.
+/// The state of a replay of the log.
 #[derive(Default)]
 struct Seen {
-    /// The ids of requests.
+    /// The IDs of the applied requests.
     ids: BTreeSet<u64>,
-    /// Where each lease was granted last.
+    /// The index of the last grant of each lease.
     grants: BTreeMap<i64, u64>,
 }
 
 impl History {
-    /// Checks everything that clients were told against the committed log.
-    /// Returns the model after all of it, and where each operation stands in the log.
+    /// Checks all responses against the committed log. Returns the final model, and each
+    /// operation's position in the log.
     pub(in crate::cluster) fn check(&self) -> Result<(Model, BTreeMap<usize, u64>), String> {
-        let (model, positions) = self.check_answers()?;
+        let (model, positions) = self.check_responses()?;
         self.check_order(&positions)?;
         Ok((model, positions))
     }
 
-    /// Replays the log on the model. Returns it, and the place in the log of each operation that was
-    /// answered and has one.
-    fn check_answers(&self) -> Result<(Model, BTreeMap<usize, u64>), String> {
+    /// Replays the log on the model, and compares the responses with it.
+    fn check_responses(&self) -> Result<(Model, BTreeMap<usize, u64>), String> {
         let mut positions = BTreeMap::new();
         let mut reads: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
         for (at, operation) in self.operations.iter().enumerate() {
             match &operation.ended {
-                Some((_, Told::Read { position, .. } | Told::Gone { position, .. })) => {
+                Some((_, Reply::Read { position, .. } | Reply::Gone { position, .. })) => {
                     reads.entry(*position).or_default().push(at);
                 }
-                Some((_, Told::Renewed(renewal))) => {
+                Some((_, Reply::Renewed(renewal))) => {
                     reads.entry(renewal.position).or_default().push(at);
                 }
                 _ => {}
@@ -104,8 +104,8 @@ impl History {
         if let Some(before) = positions.insert(at, index) {
             return Err(format!("one operation took effect at entry {before} and at {index}"));
         }
-        let Some((_, told)) = &self.operations[at].ended else { return Ok(()) };
-        let Told::Changed(got) = told else {
+        let Some((_, reply)) = &self.operations[at].ended else { return Ok(()) };
+        let Reply::Changed(got) = reply else {
             return Err(format!("request {id} was refused and yet applied"));
         };
         // A write that exceeds the quota of the responding member takes effect, as in etcd.
@@ -113,13 +113,13 @@ impl History {
             && expected.is_ok()
             && crate::model::needs_space(&request)
             && got.as_ref().as_ref().is_err_and(|error| error.is(Error::NoSpace));
-        if !is_over_quota && !crate::machine::same_answer(&expected, got) {
+        if !is_over_quota && !crate::machine::same_response(&expected, got) {
             return Err(format!("answer to entry {index}: expected {expected:?}, got {got:?}"));
         }
         Ok(())
     }
 
-    /// No lease ends early by the clock of the member that decided it.
+    /// Checks that a lease did not expire early by the clock of the member that decided it.
     fn check_expiry(
         &self,
         Expiry { lease, member, decided_us, applied, proposed_us }: Expiry,
@@ -133,8 +133,7 @@ impl History {
         // A lease that was granted after the decision must itself have expired before the proposal.
         let is_new = grants.get(&lease).is_some_and(|granted| *granted > applied);
         let decided_us = if is_new { proposed_us } else { decided_us };
-        let jumped =
-            |(who, at_us, _): &&(u64, u64, u64)| *who == member && at_us / 1000 >= since_ms;
+        let jumped = |(id, at_us, _): &&(u64, u64, u64)| *id == member && at_us / 1000 >= since_ms;
         let jumps: u64 = self.jumps.iter().filter(jumped).map(|(.., ms)| ms).sum();
         let drift = if self.drift { DRIFT } else { 0 };
         let slack_ms = ttl.unsigned_abs() * drift + jumps + 5;
@@ -147,11 +146,11 @@ impl History {
         ))
     }
 
-    /// Whatever was acknowledged is in the log.
+    /// Checks that every acknowledged write is in the log.
     fn check_acknowledged(&self, positions: &BTreeMap<usize, u64>) -> Result<(), String> {
         for (at, operation) in self.operations.iter().enumerate() {
-            if let (Asked::Change(request), Some((_, Told::Changed(_)))) =
-                (&operation.asked, &operation.ended)
+            if let (Call::Change(request), Some((_, Reply::Changed(_)))) =
+                (&operation.call, &operation.ended)
                 && !positions.contains_key(&at)
             {
                 return Err(format!("an acknowledged change is lost: {request:?}"));
@@ -162,22 +161,22 @@ impl History {
 
     fn check_read(&self, at: usize, model: &mut Model) -> Result<(), String> {
         let operation = &self.operations[at];
-        if let Some((_, Told::Renewed(renewal))) = &operation.ended {
+        if let Some((_, Reply::Renewed(renewal))) = &operation.ended {
             return match model.renewed(renewal.lease, renewal.at_us / 1000) {
                 true => Ok(()),
                 false => Err(format!("a lease that is not there was renewed: {renewal:?}")),
             };
         }
-        if let Some((_, Told::Gone { lease, position })) = &operation.ended {
+        if let Some((_, Reply::Gone { lease, position })) = &operation.ended {
             return match model.leases().exists(*lease) {
                 false => Ok(()),
                 true => Err(format!("lease {lease} was said to be gone at entry {position}")),
             };
         }
-        let (Asked::Read(request) | Asked::LocalRead(request)) = &operation.asked else {
+        let (Call::Read(request) | Call::LocalRead(request)) = &operation.call else {
             return Err("a change was answered as a read".to_owned());
         };
-        let Some((_, Told::Read { position, answer })) = &operation.ended else { return Ok(()) };
+        let Some((_, Reply::Read { position, response })) = &operation.ended else { return Ok(()) };
         if let Some(Claim::Holds { key, created }) =
             self.claims.get(&at).and_then(|claims| claims.first())
             && model.keys().get(key).is_none_or(|kv| kv.create_revision != *created)
@@ -187,9 +186,9 @@ impl History {
             ));
         }
         let (key, end) = (&request.key, &request.range_end);
-        let permitted = model.auth().check_read(&operation.who, key, end);
+        let permitted = model.auth().check_read(&operation.caller, key, end);
         let expected = permitted.and_then(|()| model.range(request));
-        let same = match (&expected, answer) {
+        let same = match (&expected, response) {
             (Ok(expected), Ok(got)) => {
                 expected.kvs == got.kvs
                     && expected.count == got.count
@@ -202,19 +201,22 @@ impl History {
         if same {
             return Ok(());
         }
-        Err(format!("read {request:?} at entry {position}: expected {expected:?}, got {answer:?}"))
+        Err(format!(
+            "read {request:?} at entry {position}: expected {expected:?}, got {response:?}"
+        ))
     }
 
-    /// What ended before something else began stands before it in the log. A read may stand at the
-    /// same place.
+    /// Checks that an operation which ended before another began precedes it in the log. A read may
+    /// have the same position.
     fn check_order(&self, positions: &BTreeMap<usize, u64>) -> Result<(), String> {
         let mut ends: Vec<(u64, u64)> = Vec::new();
         let mut begins: Vec<(u64, usize)> = Vec::new();
         for (at, operation) in self.operations.iter().enumerate() {
-            // A renewal stands where it was asked for; that a lease is gone is read.
-            match (&operation.asked, &operation.ended) {
-                (Asked::Renewal(_), Some((_, Told::Gone { .. }))) => {}
-                (Asked::LocalRead(_) | Asked::Renewal(_), _) => continue,
+            // A successful renewal is not ordered by the log, but a response that the lease is
+            // missing counts as a read.
+            match (&operation.call, &operation.ended) {
+                (Call::Renewal(_), Some((_, Reply::Gone { .. }))) => {}
+                (Call::LocalRead(_) | Call::Renewal(_), _) => continue,
                 _ => {}
             }
             let Some(position) = positions.get(&at) else { continue };
@@ -232,7 +234,7 @@ impl History {
                 floor = floor.max(position);
             }
             let position = positions[&at];
-            let is_read = !matches!(self.operations[at].asked, Asked::Change(_));
+            let is_read = !matches!(self.operations[at].call, Call::Change(_));
             let in_order = if is_read { position >= floor } else { position > floor };
             if !in_order {
                 return Err(format!(
@@ -245,16 +247,16 @@ impl History {
     }
 }
 
-/// Whether a count is written over the one that it was made of.
+/// Checks that a locker's write replaces the counter value that it has read.
 fn check_claim(claim: &Claim, model: &Model, committed: &Committed) -> Result<(), String> {
     let Claim::Counted { before } = claim else { return Ok(()) };
     let Ok(request) = InternalRaftRequest::decode(committed.entry.data.clone()) else {
         return Ok(());
     };
-    // Only if its guards let it through.
+    // The claim applies only if the transaction's comparisons succeed.
     let mut after = model.clone();
     let written = after.apply(&request, 0);
-    let succeeded = matches!(&written, Ok(crate::model::Answer::Txn(txn)) if txn.succeeded);
+    let succeeded = matches!(&written, Ok(crate::model::Expected::Txn(txn)) if txn.succeeded);
     let count = model.keys().get(COUNT).map(|kv| kv.value.clone());
     let Some(count) = count.filter(|_| succeeded) else { return Ok(()) };
     if count[..] == *before.to_string().as_bytes() {

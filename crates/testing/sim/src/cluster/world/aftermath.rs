@@ -1,8 +1,9 @@
-//! What follows a loss of quorum: concurrent recoveries, twins, fencing and automatic rejoining.
+//! Simulates what follows a loss of quorum: concurrent recoveries, twins, fencing and automatic
+//! rejoining.
 //!
-//! Copies of the disks that a run has left behind are put into hosts, some of which are down or return empty.
-//! Operators who do not know of each other run recoveries while the network splits, hosts lose power and
-//! clients write. Hosts decide by the rules of the `repair` crate, in the order in which the server applies
+//! Copies of a run's disks are put into hosts, some of which are down or return empty. Operators
+//! run recoveries without coordination while the network splits, hosts lose power and clients
+//! write. Hosts decide by the rules of the `repair` crate, in the order in which the server applies
 //! them. Time passes in rounds of one Raft tick.
 //!
 //! **Invariants**
@@ -32,7 +33,7 @@ use super::World;
 use crate::cluster::{
     CLUSTER,
     disk::Disk,
-    member::{Happened, Letter},
+    member::{Output, Packet},
 };
 
 /// The rounds in which faults occur and operators act.
@@ -50,8 +51,8 @@ struct Aftermath {
     rng: StdRng,
     round: u64,
     hosts: Vec<Host>,
-    /// Messages on their way, each with its sender and the sender's cluster.
-    letters: Vec<(usize, u64, Letter)>,
+    /// Messages in transit, each with its sender and the sender's cluster.
+    packets: Vec<(usize, u64, Packet)>,
     /// For each cluster, the payloads of all entries that its state contains, in order.
     logs: BTreeMap<u64, Vec<Bytes>>,
     /// The payloads that a quorum has committed.
@@ -67,7 +68,7 @@ struct Aftermath {
 }
 
 impl World {
-    /// Runs the aftermath on these copies of the members' disks. It changes nothing of the run.
+    /// Runs the aftermath on copies of the members' disks, without affecting the main run.
     pub(super) fn run_aftermath(
         &mut self,
         mut left: Vec<(Standing, Disk)>,
@@ -84,8 +85,8 @@ impl World {
                 && knows_all(one)
                 && current.iter().any(|peer| Some(peer) == one.own())
         });
-        let hosts = left.into_iter().map(|(standing, disk)| {
-            let mut host = Host::new(self.slots[&standing.member].identity.clone(), standing, disk);
+        let hosts = left.into_iter().map(|(report, disk)| {
+            let mut host = Host::new(self.slots[&report.member].identity.clone(), report, disk);
             if rng.random_bool(0.5) {
                 host.down_until = rng.random_range(20..FAULTY_ROUNDS);
                 if rng.random_bool(0.3) {
@@ -101,7 +102,7 @@ impl World {
             rng,
             round: 0,
             hosts,
-            letters: Vec::new(),
+            packets: Vec::new(),
             acknowledged: committed.iter().cloned().collect(),
             logs: BTreeMap::from([(CLUSTER.0, committed)]),
             last_commit: BTreeMap::new(),
@@ -188,20 +189,20 @@ impl Aftermath {
     fn feed(&mut self, host: usize, input: Input) -> Result<(), String> {
         let now_ms = self.round * 100;
         let Process::Running(live) = &mut self.hosts[host].process else { return Ok(()) };
-        live.handle(input, now_ms).map_err(|died| died.0)?;
+        live.handle(input, now_ms).map_err(|fatal| fatal.0)?;
         self.drain(host)
     }
 
     fn drain(&mut self, host: usize) -> Result<(), String> {
         let (cluster, member) = self.hosts[host].ids();
-        for happened in self.hosts[host].work(self.round * 100).map_err(|died| died.0)? {
-            match happened {
-                Happened::Send(letters) => {
-                    self.letters.extend(letters.into_iter().map(|letter| (host, cluster, letter)))
+        for output in self.hosts[host].work(self.round * 100).map_err(|fatal| fatal.0)? {
+            match output {
+                Output::Send(packets) => {
+                    self.packets.extend(packets.into_iter().map(|packet| (host, cluster, packet)))
                 }
-                Happened::Applied(entry, _) => self.applied(cluster, entry)?,
-                Happened::Restored => drop(self.had_data.insert((cluster, member))),
-                Happened::RemovedSelf => self.hosts[host].down_until = u64::MAX,
+                Output::Applied(entry, _) => self.applied(cluster, entry)?,
+                Output::Restored => drop(self.had_data.insert((cluster, member))),
+                Output::RemovedSelf => self.hosts[host].down_until = u64::MAX,
                 _ => {}
             }
         }
@@ -228,8 +229,8 @@ impl Aftermath {
     }
 
     fn deliver(&mut self) -> Result<(), String> {
-        for (from, cluster, letter) in std::mem::take(&mut self.letters) {
-            let (member, is_snapshot) = (letter.message.to, letter.database.is_some());
+        for (from, cluster, packet) in std::mem::take(&mut self.packets) {
+            let (member, is_snapshot) = (packet.message.to, packet.database.is_some());
             let to = self
                 .hosts
                 .iter()
@@ -238,7 +239,7 @@ impl Aftermath {
             if let Some(to) = to
                 && let Process::Running(live) = &mut self.hosts[to].process
             {
-                live.receive(letter, self.round * 100).map_err(|died| died.0)?;
+                live.receive(packet, self.round * 100).map_err(|fatal| fatal.0)?;
                 self.drain(to)?;
             }
             if is_snapshot && self.hosts[from].ids().0 == cluster {
@@ -290,7 +291,7 @@ impl Aftermath {
         Ok(())
     }
 
-    /// Says what remains to be done after the faults.
+    /// Returns the reason why the hosts have not settled yet, if there is one.
     fn unsettled(&self) -> Option<String> {
         let hosts = || self.hosts.iter().filter(|host| host.down_until != u64::MAX);
         if hosts().any(|host| host.down_until > self.round || host.is_busy()) {

@@ -1,8 +1,8 @@
-//! The autopilot in one seed of eight: every leader runs `member_core::autopilot` under the seed's faults.
+//! Runs `member_core::autopilot` on every leader, in one seed of eight.
 //!
-//! The operator of these seeds adds learners, some of which never start, and loses machines for good.
-//! It removes none of those: the run ends well only if the autopilot does. Each step is also judged
-//! against what the world knows and the leader does not.
+//! In these seeds, the operator adds learners, some of which never start, and loses machines
+//! permanently. It removes none of them, so the run passes only if the autopilot does. Each step is
+//! also checked against facts that the simulator knows and the leader does not.
 
 use api::{oxetcdpb::replication::State, raftpb::ConfChange};
 use member_core::{
@@ -16,27 +16,29 @@ use rand::Rng;
 use super::{Event, World, member_of};
 use crate::cluster::{
     boot::ELECTION_MS,
-    pilots::{PATIENCE_MS, Pilots},
+    pilots::{Pilots, TIMEOUT_MS},
     swarm::FaultKind,
 };
 
-/// One seed of so many has it.
+/// One seed in this many has the autopilot.
 const SEEDS: u64 = 8;
 
-/// Faults that upset a quorum are so many times rarer, and one comes with every other step instead.
+/// Faults that disturb a quorum are this many times rarer. Instead, every other step of the
+/// autopilot is accompanied by a fault.
 const CALMER: u64 = 5;
-/// Time between two acts of the operator.
+/// The interval between the operator's actions.
 const OPERATOR_US: u64 = 2_000_000;
 
 impl World {
-    /// Turns the autopilot on if the seed is one of its.
+    /// Enables the autopilot if this seed has it.
     pub(super) fn draw_autopilot(&mut self, seed: u64) {
         if seed % SEEDS == 4 {
             self.pilots = Some(Pilots::default());
             self.after(0, Event::Look);
-            // It waits for seconds of calm: at their full rate, faults would end before it acts.
+            // The autopilot waits for several stable seconds, which it would not get at the full
+            // fault rate.
             let swarm = &mut self.swarm;
-            let upsets = [
+            let intervals = [
                 &mut swarm.crash_ms,
                 &mut swarm.blackout_ms,
                 &mut swarm.partition_ms,
@@ -46,15 +48,15 @@ impl World {
                 &mut swarm.transfer_ms,
                 &mut swarm.stop_ms,
             ];
-            upsets.into_iter().flatten().for_each(|mean_ms| *mean_ms *= CALMER);
+            intervals.into_iter().flatten().for_each(|mean_ms| *mean_ms *= CALMER);
         }
     }
 
-    /// Lets everybody who leads take a look, and the operator act.
+    /// Runs the autopilot of every leader, and lets the operator act.
     pub(super) fn look(&mut self) -> Result<(), String> {
         self.after(LOOK_MS * 1000, Event::Look);
         for member in self.slots.keys().copied().collect::<Vec<_>>() {
-            self.steer(member)?;
+            self.run_autopilot(member)?;
         }
         let now_us = self.now_us;
         let Some(pilots) = self.pilots.as_mut().filter(|it| it.operator_us <= now_us) else {
@@ -64,15 +66,15 @@ impl World {
         self.operate()
     }
 
-    fn steer(&mut self, member: u64) -> Result<(), String> {
+    fn run_autopilot(&mut self, member: u64) -> Result<(), String> {
         let (now_ms, slot) = (self.clock(member), &self.slots[&member]);
         let live =
             slot.live.as_ref().filter(|it| it.leads() && slot.paused_until_us <= self.now_us);
         let (Some(live), Some(pilots)) = (live, &mut self.pilots) else { return Ok(()) };
         let new = || (Lookout::new(ELECTION_MS), Autopilot::default());
-        let (lookout, pilot) = pilots.leaders.entry((member, slot.life)).or_insert_with(new);
+        let (monitor, pilot) = pilots.leaders.entry((member, slot.life)).or_insert_with(new);
         let (status, peers) = (live.consensus.node().status(), live.consensus.node().peers());
-        // Simulated members publish no names: each has one from its first start.
+        // Simulated members do not publish names, so each counts as started from its first start.
         let published = |it: &Member| match self.slots.get(&it.id.0) {
             Some(slot) if slot.life > 0 => member_of(it.id.0, it.is_learner),
             _ => Member { name: String::new(), ..it.clone() },
@@ -81,11 +83,11 @@ impl World {
         let members =
             Membership::from_members(known.cluster_id(), 1, known.members().map(published));
         drop(known);
-        let view = lookout.look(&status, &peers, &members, now_ms);
+        let view = monitor.look(&status, &peers, &members, now_ms);
         let policy = Policy {
             enabled: true,
-            dead_after_ms: PATIENCE_MS,
-            start_within_ms: PATIENCE_MS,
+            dead_after_ms: TIMEOUT_MS,
+            start_within_ms: TIMEOUT_MS,
             permanent_learners: String::new(),
         };
         let step = pilot.step(&view, &policy);
@@ -94,12 +96,13 @@ impl World {
             pilots.joined_at.entry(*learner).or_insert(status.positions.committed.0);
         }
         let Some(step) = step else {
-            self.tempt(&view);
+            self.pause_follower(&view);
             return Ok(());
         };
-        pilots.judge(step, member, &learners, self.now_us)?;
-        // Damage at another member is a second loss, which two voters would not survive.
-        if self.is_replacing() && matches!(step, Step::RemoveDead(id) if !self.slots[&id.0].damaged)
+        pilots.check_step(step, member, &learners, self.now_us)?;
+        // Corruption of another member is a second loss, which two voters would not survive.
+        if self.is_replacing()
+            && matches!(step, Step::RemoveDead(id) if !self.slots[&id.0].is_corrupt)
         {
             return Ok(());
         }
@@ -120,9 +123,9 @@ impl World {
         self.feed(member, Input::ChangeAsLeader { change, term, members_at })
     }
 
-    /// Pauses a follower shortly before a learner is ready, for more or less than the autopilot waits.
-    /// Faults at random hardly ever meet that moment.
-    fn tempt(&mut self, view: &[Standing]) {
+    /// Pauses a follower shortly before a learner is ready, for more or less than the autopilot's
+    /// timeout. Random faults almost never hit that moment.
+    fn pause_follower(&mut self, view: &[Standing]) {
         let halfway = STABLE_MS / 2 - LOOK_MS..STABLE_MS / 2;
         let is_due = view.iter().any(|it| it.member.is_learner && halfway.contains(&it.stable_ms));
         let follower = view.iter().find(|it| !it.member.is_learner && it.state == State::InSync);
@@ -130,18 +133,19 @@ impl World {
             follower.filter(|_| is_due && self.faulty && self.rng.random_bool(0.7))
         {
             self.count("autopilot: voters paused beside a learner");
-            let length_ms = self.rng.random_range(PATIENCE_MS / 2..PATIENCE_MS * 3 / 2);
+            let length_ms = self.rng.random_range(TIMEOUT_MS / 2..TIMEOUT_MS * 3 / 2);
             self.slot(follower.member.id.0).paused_until_us = self.now_us + length_ms * 1000;
         }
     }
 
-    /// Loses a machine while nothing else has happened to the members, or adds a learner.
+    /// Loses a machine if the membership has not changed yet, or adds a learner.
     fn operate(&mut self) -> Result<(), String> {
         let Some(leader) = self.leader().filter(|_| !self.is_replacing()) else { return Ok(()) };
         let voters = self.voters();
         let untouched = self.members_changed_us == 0 && voters.len() >= 3;
-        // Damage and changes by hand wait for a replacement: seeds that have them get fewer losses.
-        let crowded = self.swarm.damage_ms.or(self.swarm.membership_ms).is_some();
+        // Corruption and manual changes wait for a replacement, so seeds that have them get fewer
+        // losses.
+        let crowded = self.swarm.corruption_ms.or(self.swarm.membership_ms).is_some();
         let chance = if crowded { 0.05 } else { 0.3 };
         if self.faulty && untouched && self.rng.random_bool(chance) {
             self.count("autopilot: machines lost for good");
@@ -166,13 +170,14 @@ impl World {
         self.propose_change(leader, change)
     }
 
-    /// Says whether a member that will never run may still be one: nobody else changes members then.
+    /// Returns whether a permanently stopped member may still be in the membership. Only the
+    /// autopilot changes the membership then.
     pub(super) fn waits_for_autopilot(&self) -> bool {
         let lingers = |id: &u64| self.leader().is_none_or(|leader| !self.is_removed(leader, *id));
         self.pilots.is_some() && self.slots.iter().any(|(id, slot)| slot.gone && lingers(id))
     }
 
-    /// Says whether the autopilot, if there is one, has promoted every learner.
+    /// Returns whether the autopilot, if there is one, has promoted every learner.
     pub(super) fn autopilot_is_done(&self) -> bool {
         self.pilots.is_none() || self.members() == self.voters()
     }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use ::backup::{
     names::{Base, History, Object},
-    shipper::{Answer, Event as Told, LogState, Settings, Shipper, Status, Work},
+    shipper::{Answer, Event as ShipperEvent, LogState, Settings, Shipper, Status, Work},
 };
 use api::ids::RaftIndex;
 use backend::schema;
@@ -26,28 +26,28 @@ use self::{promises::Promises, twin::Twin};
 use super::{Event, Task, World};
 use crate::cluster::{
     CLUSTER,
-    bucket::{Bucket, Denied, LATE_US, Troubles},
+    bucket::{Bucket, Denied, FaultRates, LATE_US},
     disk::image_with_v2,
-    member::{Died, Live, view, wal_dir},
+    member::{Fatal, Live, view, wal_dir},
 };
 
-/// The wall clock at the beginning, in unix milliseconds.
+/// The wall-clock time at the start of a run, in Unix milliseconds.
 pub(super) const EPOCH_MS: u64 = 1_700_000_000_000;
-/// How often a shipper hears of the log.
+/// How often a shipper is given the state of the Raft log.
 const SHIP_US: u64 = 100_000;
-/// One seed of so many has a backup: it costs time.
+/// One seed in this many has a backup, because it slows the run down.
 const SEEDS: u64 = 7;
 
-/// The backup of a run.
 pub(super) struct Backup {
     pub(super) rng: StdRng,
-    pub(super) troubles: Troubles,
+    pub(super) fault_rates: FaultRates,
     pub(super) bucket: Bucket,
     pub(super) settings: Settings,
     pub(super) shippers: BTreeMap<u64, Shipper>,
-    /// Whether a gap has a reason that is not the bucket's: nobody who led had the entries any more.
+    /// Whether a gap is excused because no leader still had the entries.
     pub(super) may_have_gap: bool,
-    /// Whether a member's clock has ever jumped; and the member whose clock is wrong now, with the error.
+    /// Whether any member's clock has jumped. `wrong_clock` is the member whose clock is currently
+    /// wrong, with its offset.
     pub(super) clock_jumped: bool,
     wrong_clock: Option<(u64, i64)>,
     /// Whether the bucket reports its time, which a directory does not.
@@ -58,15 +58,15 @@ pub(super) struct Backup {
     promises: Promises,
 }
 
-/// Something on its way to the bucket.
-pub(in crate::cluster) enum Errand {
+/// A request in transit to the bucket.
+pub(in crate::cluster) enum BucketRequest {
     Plain(Work),
-    /// Both objects of a base.
+    /// The upload of both objects of a full backup.
     Base(History, Base, Bytes),
 }
 
 impl Backup {
-    /// What this seed has.
+    /// Draws the backup of a seed, if it has one.
     pub(super) fn draw(seed: u64) -> Option<Backup> {
         if seed % SEEDS != 1 {
             return None;
@@ -100,19 +100,19 @@ impl Backup {
             },
             ..defaults
         };
-        let troubles = Troubles::draw(&mut rng);
+        let fault_rates = FaultRates::draw(&mut rng);
         let mut bucket = Bucket::default();
         let mut promises = Promises::default();
         if rng.random_bool(0.4) {
             let mut earlier_life = Twin::draw(&settings, &mut rng);
-            earlier_life.live_and_die(&mut bucket, &mut rng);
+            earlier_life.run_earlier_life(&mut bucket, &mut rng);
             promises.rivals.extend(earlier_life.timelines);
         }
         Some(Backup {
             twin: rng.random_bool(0.25).then(|| Twin::draw(&settings, &mut rng)),
             has_clock: rng.random_bool(0.6),
             rng,
-            troubles,
+            fault_rates,
             bucket,
             settings,
             shippers: BTreeMap::new(),
@@ -126,7 +126,7 @@ impl Backup {
 }
 
 impl World {
-    /// A member has started: its shipper knows nothing.
+    /// Creates the shipper of a member that has just started.
     pub(super) fn begin_shipping(&mut self, member: u64) {
         let Some(backup) = &mut self.backup else { return };
         let recorded = backup.recorded.get(&member).copied();
@@ -141,22 +141,22 @@ impl World {
         self.schedule(SHIP_US, member, Task::Ship);
     }
 
-    /// Ten times a second.
+    /// Ticks a member's shipper, and checks its status.
     pub(super) fn ship(&mut self, member: u64) -> Result<(), String> {
         self.schedule(SHIP_US, member, Task::Ship);
         let (time_ms, now_ms) = (self.wall_ms(member), self.clock(member));
         let Some(live) = &self.slots[&member].live else { return Ok(()) };
         let state = live.log_state(time_ms);
-        // Damage in a store would be in its hash.
-        if !self.slots[&member].damaged
+        // The hash of a corrupt backend would be wrong.
+        if !self.slots[&member].is_corrupt
             && self.backup.as_mut().is_some_and(|backup| backup.rng.random_bool(0.02))
             && let Ok(hash) = live.shared().store().hash_kv(0)
         {
-            // A member goes on while it computes one.
+            // A real member continues to apply entries while it computes the hash.
             let index = RaftIndex(state.applied.0 + u64::from(hash.hash % 8));
-            self.tell_shipper(member, Told::Hash { index, hash })?;
+            self.notify_shipper(member, ShipperEvent::Hash { index, hash })?;
         }
-        self.tell_shipper(member, Told::Log(state))?;
+        self.notify_shipper(member, ShipperEvent::Log(state))?;
         self.confirm_idle(member, &state)?;
         let Some(backup) = &mut self.backup else { return Ok(()) };
         let status = backup.shippers[&member].status();
@@ -164,16 +164,24 @@ impl World {
         backup.check_status(member, &status, state.committed, now_ms)
     }
 
-    /// Tells a shipper something, and sees to what it asks for.
-    pub(super) fn tell_shipper(&mut self, member: u64, told: Told) -> Result<(), String> {
+    /// Passes an event to a shipper, and executes the requests that result.
+    pub(super) fn notify_shipper(
+        &mut self,
+        member: u64,
+        event: ShipperEvent,
+    ) -> Result<(), String> {
         let (now_ms, life) = (self.clock(member), self.slots[&member].life);
         let Some(backup) = &mut self.backup else { return Ok(()) };
         let Some(shipper) = backup.shippers.get_mut(&member) else { return Ok(()) };
         let mut requests = Vec::new();
-        if backup.has_clock && matches!(told, Told::Done { .. }) {
-            shipper.handle(Told::StorageTime(EPOCH_MS + self.now_us / 1000), now_ms, &mut requests);
+        if backup.has_clock && matches!(event, ShipperEvent::Done { .. }) {
+            shipper.handle(
+                ShipperEvent::StorageTime(EPOCH_MS + self.now_us / 1000),
+                now_ms,
+                &mut requests,
+            );
         }
-        shipper.handle(told, now_ms, &mut requests);
+        shipper.handle(event, now_ms, &mut requests);
         let hold = shipper.hold();
         if hold.is_none() {
             backup.may_have_gap = true;
@@ -184,9 +192,9 @@ impl World {
             let number = request.number;
             match request.work {
                 Work::Read { from, to, bytes_max } => {
-                    let answer = self.read_log(member, (from, to), bytes_max)?;
-                    let answer = Box::new(answer);
-                    self.schedule(1_000, member, Task::Shipped { number, answer });
+                    let response = self.read_log(member, (from, to), bytes_max)?;
+                    let response = Box::new(response);
+                    self.schedule(1_000, member, Task::Shipped { number, response });
                 }
                 Work::Base { history, clock_ahead_ms } => {
                     let time_ms = self.wall_ms(member).saturating_add_signed(-clock_ahead_ms);
@@ -200,35 +208,40 @@ impl World {
                     if let Some(backup) = &mut self.backup {
                         backup.promises.taken_us.insert((history, base), self.now_us);
                     }
-                    self.errand(member, life, number, Errand::Base(history, base, image));
+                    self.send_to_bucket(
+                        member,
+                        life,
+                        number,
+                        BucketRequest::Base(history, base, image),
+                    );
                 }
                 work => {
                     if let (Work::Delete { names }, Some(backup)) = (&work, &self.backup) {
                         backup.check_deletion(names, self.now_us)?;
                     }
-                    self.errand(member, life, number, Errand::Plain(work));
+                    self.send_to_bucket(member, life, number, BucketRequest::Plain(work));
                 }
             }
         }
         Ok(())
     }
 
-    fn errand(&mut self, member: u64, life: u64, number: u64, errand: Errand) {
+    fn send_to_bucket(&mut self, member: u64, life: u64, number: u64, request: BucketRequest) {
         let faulty = self.faulty;
         let Some(backup) = &mut self.backup else { return };
-        let delay = backup.troubles.delay_us(&mut backup.rng, faulty);
-        self.after(delay, Event::Bucket { member, life, number, errand: Box::new(errand) });
+        let delay = backup.fault_rates.delay_us(&mut backup.rng, faulty);
+        self.after(delay, Event::Bucket { member, life, number, request: Box::new(request) });
     }
 
-    /// A request has reached the bucket, whatever has become of the member since.
-    pub(super) fn bucket(&mut self, member: u64, life: u64, number: u64, errand: Errand) {
+    /// Handles a request that has reached the bucket, even if its member has stopped since.
+    pub(super) fn bucket(&mut self, member: u64, life: u64, number: u64, request: BucketRequest) {
         let (now_us, faulty) = (self.now_us, self.faulty);
-        let Some(Backup { rng, troubles, bucket, .. }) = &mut self.backup else { return };
+        let Some(Backup { rng, fault_rates, bucket, .. }) = &mut self.backup else { return };
         let may_read = !faulty || bucket.denied != Some(Denied::Reads);
-        let mut ask = |work| bucket.answer(work, troubles, now_us, faulty, rng);
-        let answer = match errand {
-            Errand::Plain(work) => ask(work),
-            Errand::Base(history, base, bytes) => {
+        let mut ask = |work| bucket.respond(work, fault_rates, now_us, faulty, rng);
+        let response = match request {
+            BucketRequest::Plain(work) => ask(work),
+            BucketRequest::Base(history, base, bytes) => {
                 let name = Object::Image(history, base).to_string();
                 match ask(Work::Store { name, bytes }) {
                     Some(Answer::Done) if !may_read => {
@@ -246,14 +259,15 @@ impl World {
                 }
             }
         };
-        let delay = troubles.delay_us(rng, faulty);
-        if let Some(answer) = answer {
-            let task = Task::Shipped { number, answer: Box::new(answer) };
+        let delay = fault_rates.delay_us(rng, faulty);
+        if let Some(response) = response {
+            let task = Task::Shipped { number, response: Box::new(response) };
             self.after(delay, Event::Task { member, life, task });
         }
     }
 
-    /// Committed entries of a member's own log. One that is not there any more must be in the bucket.
+    /// Reads committed entries from a member's WAL. An entry may be missing only if it is in the
+    /// backup.
     fn read_log(
         &mut self,
         member: u64,
@@ -265,13 +279,13 @@ impl World {
         let replaced = live.workers.env.disk.replaced;
         let fs = std::sync::Arc::new(live.workers.env.disk.fs.clone());
         let mut follower = Follower::new(fs, &wal_dir(), from);
-        let is_damaged = self.slots[&member].damaged;
+        let is_corrupt = self.slots[&member].is_corrupt;
         let Some(backup) = &mut self.backup else { return Ok(Answer::Gone) };
         match follower.read(applied, to, bytes_max) {
             Ok(Followed::Entries(entries)) => Ok(Answer::Entries(entries)),
             Ok(Followed::Gone) => {
                 let never_had = from.0 <= replaced;
-                if never_had || is_damaged {
+                if never_had || is_corrupt {
                     backup.may_have_gap = true;
                 }
                 // A comparison may ask for a purged entry if it ends another cluster's timeline, or a segment
@@ -289,12 +303,12 @@ impl World {
                     "the log of member {member} let go of entry {from}, which no backup has"
                 ))
             }
-            Err(error) if is_damaged => Ok(Answer::Failed(error.to_string())),
+            Err(error) if is_corrupt => Ok(Answer::Failed(error.to_string())),
             Err(error) => Err(format!("the log of member {member} cannot be followed: {error}")),
         }
     }
 
-    /// How the backup is in the eyes of the leader.
+    /// Returns the status of the leader's shipper.
     pub(super) fn backup_status(&self) -> Option<Status> {
         let backup = self.backup.as_ref()?;
         Some(backup.shippers.get(&self.leader()?)?.status())
@@ -302,7 +316,6 @@ impl World {
 }
 
 impl Live {
-    /// How the log is.
     fn log_state(&self, time_ms: u64) -> LogState {
         let status = self.consensus.node().status();
         let positions = status.positions;
@@ -330,8 +343,8 @@ impl Live {
         }
     }
 
-    /// An image of the store as it is.
-    fn make_base(&mut self, time_ms: u64, now_ms: u64) -> Result<(Base, Bytes), Died> {
+    /// Takes a full backup of the backend.
+    fn make_base(&mut self, time_ms: u64, now_ms: u64) -> Result<(Base, Bytes), Fatal> {
         self.flush_store(now_ms)?;
         let backend = self.workers.env.backend.clone();
         let view = view(&*backend);

@@ -1,5 +1,5 @@
-//! Clients: each asks one member one thing at a time, waits for the answer, and after a while gives
-//! up without knowing what became of it.
+//! The simulated clients. Each sends one request at a time to a random member. After a timeout, it
+//! gives up without knowing the outcome.
 
 use api::{
     etcdserverpb::{InternalRaftRequest, LeaseRevokeRequest, RequestHeader},
@@ -15,22 +15,22 @@ use super::{Event, World};
 use crate::{
     cluster::{
         client::{Client, LOCK_LEASES},
-        history::{Asked, Expiry, Told, Who},
-        readers::Waits,
+        history::{Call, Caller, Expiry, Reply},
+        readers::Waiter,
     },
     requests,
 };
 
-/// A client waits no longer than one of these. Who waits long for a member that does not answer asks
-/// nobody else meanwhile, and nobody sees what the others do.
-const PATIENCE_US: [u64; 4] = [100_000, 400_000, 1_500_000, 5_000_000];
-/// Leases are short, so that they end within a run.
+/// The possible timeouts of a request. Most are short, because a client that waits for an
+/// unresponsive member does not exercise the others.
+const TIMEOUTS_US: [u64; 4] = [100_000, 400_000, 1_500_000, 5_000_000];
+/// TTLs are short, so that leases expire within a run.
 const TTL_MAX: i64 = 8;
 
 impl World {
-    /// A client that waits for nothing asks for something.
+    /// Lets an idle client send its next request.
     pub(super) fn client_acts(&mut self, client: usize) -> Result<(), String> {
-        if self.clients[client].waits.is_some() || self.quiet {
+        if self.clients[client].pending.is_some() || self.quiet {
             return Ok(());
         }
         let running = self.reachable();
@@ -42,7 +42,7 @@ impl World {
         if self.clients[client].locker.is_some() {
             return self.locker_acts(client, member);
         }
-        self.ask_anything(client, member, &running)
+        self.send_random(client, member, &running)
     }
 
     /// The members that clients use. During the faults, these include former and future members.
@@ -52,44 +52,44 @@ impl World {
     }
 
     fn free_probe(&self) -> Option<usize> {
-        let is_free = |client: &Client| client.is_probe && client.waits.is_none();
+        let is_free = |client: &Client| client.is_probe && client.pending.is_none();
         self.clients.iter().position(is_free).filter(|_| !self.quiet)
     }
 
-    /// Sends a request to a member that has just applied a change of members.
+    /// Sends a request to a member that has just applied a membership change.
     pub(super) fn probe(&mut self, member: u64) -> Result<(), String> {
         let running = self.reachable();
         match self.free_probe().filter(|_| running.contains(&member)) {
-            Some(client) => self.ask_anything(client, member, &running),
+            Some(client) => self.send_random(client, member, &running),
             None => Ok(()),
         }
     }
 
-    fn ask_anything(&mut self, client: usize, member: u64, running: &[u64]) -> Result<(), String> {
+    fn send_random(&mut self, client: usize, member: u64, running: &[u64]) -> Result<(), String> {
         self.log_in(client, member);
         let revision = self.live(member).map_or(1, |live| live.shared().store().revision());
-        let who = self.clients[client].who.clone();
+        let caller = self.clients[client].caller.clone();
         let kind = self.rng.random_range(0..100);
         if kind < 55 {
             let request = self.random_change(revision);
-            self.ask_change(client, member, request, who).map(|_| ())
+            self.begin_change(client, member, request, caller).map(|_| ())
         } else if kind < 75 {
             let request = requests::range(&mut self.rng, &self.swarm.shape, revision);
-            let operation = self.begin(client, Asked::Read(request), who);
-            self.pass(member, Waits::Read(operation))
+            let operation = self.begin(client, Call::Read(request), caller);
+            self.await_round(member, Waiter::Read(operation))
         } else if kind < 85 {
             let request = requests::range(&mut self.rng, &self.swarm.shape, revision);
-            let operation = self.begin(client, Asked::LocalRead(request), who);
-            self.answer_read(member, operation)
+            let operation = self.begin(client, Call::LocalRead(request), caller);
+            self.serve_read(member, operation)
         } else {
             let lease = self.lease_to_renew();
-            let operation = self.begin(client, Asked::Renewal(lease), who);
+            let operation = self.begin(client, Call::Renewal(lease), caller);
             let leaders: Vec<u64> = running.iter().copied().filter(|id| self.leads(*id)).collect();
             if leaders.is_empty() {
-                self.end(operation, Told::Refused);
+                self.end(operation, Reply::Refused);
                 return Ok(());
             }
-            // Most often the one that was replaced and does not know it yet.
+            // Prefer a deposed leader that does not know it yet.
             let term = |id: &u64| self.live(*id).map(|live| live.term());
             let oldest = leaders.iter().copied().min_by_key(term).unwrap_or(leaders[0]);
             let any = leaders[self.rng.random_range(0..leaders.len())];
@@ -98,19 +98,19 @@ impl World {
         }
     }
 
-    /// Somebody has waited for the moment at which this member serves reads.
+    /// Sends a read at the moment when a member starts serving reads without ReadIndex rounds.
     pub(super) fn read_at_once(&mut self, member: u64) -> Result<(), String> {
         let Some(client) = self.free_probe() else { return Ok(()) };
         let revision = self.live(member).map_or(1, |l| l.shared().store().revision());
         let request = requests::range(&mut self.rng, &self.swarm.shape, revision);
-        let who = self.clients[client].who.clone();
-        let operation = self.begin(client, Asked::Read(request), who);
-        self.pass(member, Waits::Read(operation))
+        let caller = self.clients[client].caller.clone();
+        let operation = self.begin(client, Call::Read(request), caller);
+        self.await_round(member, Waiter::Read(operation))
     }
 
-    /// A lease that clients grant and revoke, or one of those that lockers trust in.
+    /// Returns one of the leases that ordinary clients or lockers use.
     fn lease_to_renew(&mut self) -> i64 {
-        // One whose end is on its way, or has just come.
+        // This lease is about to be revoked, or has just been.
         if self.rng.random_bool(0.2) {
             return self.last_expired;
         }
@@ -121,7 +121,8 @@ impl World {
         requests::lease_id(&mut self.rng)
     }
 
-    /// With authentication in the mix clients are somebody, and seldom look whether they still are.
+    /// In runs with authentication, sometimes gives a client a new identity. Otherwise it keeps its
+    /// old one, which may be outdated.
     fn log_in(&mut self, client: usize, member: u64) {
         if !self.swarm.auth || self.rng.random_bool(0.7) {
             return;
@@ -129,7 +130,7 @@ impl World {
         let Some(live) = self.live(member) else { return };
         let revision = live.shared().auth().revision();
         let (user, revision) = requests::sender(&mut self.rng, &self.swarm.shape, revision);
-        self.clients[client].who = Who { user, revision };
+        self.clients[client].caller = Caller { user, revision };
     }
 
     fn random_change(&mut self, revision: i64) -> InternalRaftRequest {
@@ -145,24 +146,24 @@ impl World {
         request
     }
 
-    pub(super) fn begin(&mut self, client: usize, asked: Asked, who: Who) -> usize {
-        let operation = self.history.begin(asked, who, self.now_us);
-        self.clients[client].waits = Some(operation);
-        let patience = PATIENCE_US[self.rng.random_range(0..PATIENCE_US.len())];
-        self.after(patience, Event::GiveUp { client, operation });
+    pub(super) fn begin(&mut self, client: usize, call: Call, caller: Caller) -> usize {
+        let operation = self.history.begin(call, caller, self.now_us);
+        self.clients[client].pending = Some(operation);
+        let timeout_us = TIMEOUTS_US[self.rng.random_range(0..TIMEOUTS_US.len())];
+        self.after(timeout_us, Event::GiveUp { client, operation });
         operation
     }
 
-    /// Asks for a change in somebody's name; returns the operation.
-    pub(super) fn ask_change(
+    /// Sends a write as the given user, and returns its operation.
+    pub(super) fn begin_change(
         &mut self,
         client: usize,
         member: u64,
         request: InternalRaftRequest,
-        who: Who,
+        caller: Caller,
     ) -> Result<usize, String> {
-        let operation = self.begin(client, Asked::Change(Box::new(request.clone())), who.clone());
-        self.send_change(member, operation, request, who)?;
+        let operation = self.begin(client, Call::Change(Box::new(request.clone())), caller.clone());
+        self.send_change(member, operation, request, caller)?;
         Ok(operation)
     }
 
@@ -171,10 +172,10 @@ impl World {
         member: u64,
         operation: usize,
         mut request: InternalRaftRequest,
-        who: Who,
+        caller: Caller,
     ) -> Result<(), String> {
         let id = self.id();
-        let Who { user: username, revision: auth_revision } = who;
+        let Caller { user: username, revision: auth_revision } = caller;
         request.header = Some(RequestHeader { id, username, auth_revision });
         self.history.by_id.insert(id, operation);
         let Some(live) = &mut self.slot(member).live else { return Ok(()) };
@@ -183,8 +184,8 @@ impl World {
         self.feed(member, Input::Propose { ticket: id, data })
     }
 
-    /// The lessor of the leader of `term` has found these leases expired, at `decided_us`
-    /// and with this much of the log applied.
+    /// Proposes the revocation of leases that the leader of `term` found expired at `decided_us`,
+    /// when it had applied the Raft log up to `applied`.
     pub(super) fn revoke(
         &mut self,
         member: u64,
@@ -196,8 +197,9 @@ impl World {
             let id = self.id();
             let expiry = Expiry { lease, member, decided_us, applied, proposed_us: self.now_us };
             self.history.expiries.insert(id, expiry);
-            // The server may have too much to do: the lessor asks again. A fault like others, though
-            // drawn always: seven in a row would keep a lease for a minute.
+            // An overloaded server skips a revocation, and the lessor retries it. The number is
+            // always drawn, but applies only during the faults, because seven skips in a row would
+            // keep a lease for a minute.
             if self.rng.random_bool(0.1) && self.faulty {
                 self.count("expired leases put off");
                 continue;
@@ -220,31 +222,34 @@ impl World {
         Ok(())
     }
 
-    /// An operation is answered, unless its client has given up.
-    pub(super) fn end(&mut self, operation: usize, told: Told) {
-        let client = self.clients.iter().position(|client| client.waits == Some(operation));
+    /// Delivers the response to an operation, unless its client has given up.
+    pub(super) fn end(&mut self, operation: usize, reply: Reply) {
+        let client = self.clients.iter().position(|client| client.pending == Some(operation));
         let Some(client) = client else { return };
-        self.clients[client].waits = None;
-        self.locker_told(client, operation, &told);
-        self.history.end(operation, self.now_us, told);
+        self.clients[client].pending = None;
+        self.advance_locker(client, operation, &reply);
+        self.history.end(operation, self.now_us, reply);
         self.next(client);
     }
 
     pub(super) fn client_gives_up(&mut self, client: usize, operation: usize) {
-        if self.clients[client].waits != Some(operation) {
+        if self.clients[client].pending != Some(operation) {
             return;
         }
         let again = is_on(Mutant::TxnRetried) && !self.quiet;
-        if let (true, Asked::Change(request)) = (again, self.history.asked(operation)) {
-            let (request, who) = ((**request).clone(), self.history.who(operation).clone());
+        if let (true, Call::Change(request)) = (again, self.history.call(operation)) {
+            let (request, caller) = ((**request).clone(), self.history.caller(operation).clone());
             let members: Vec<u64> = self.slots.keys().copied().collect();
             let member = members[self.rng.random_range(0..members.len())];
-            self.after(PATIENCE_US[3], Event::GiveUp { client, operation });
-            self.after(1_000, Event::Again { member, operation, request: Box::new(request), who });
+            self.after(TIMEOUTS_US[3], Event::GiveUp { client, operation });
+            self.after(
+                1_000,
+                Event::Again { member, operation, request: Box::new(request), caller },
+            );
             return;
         }
-        self.clients[client].waits = None;
-        self.locker_told(client, operation, &Told::Refused);
+        self.clients[client].pending = None;
+        self.advance_locker(client, operation, &Reply::Refused);
         self.next(client);
     }
 

@@ -1,4 +1,4 @@
-//! The faults that are injected, each at random times.
+//! Injects faults at random times.
 
 use api::ids::MemberId;
 use raft_node::Input;
@@ -7,19 +7,18 @@ use vfs::fault::{Fault, Operation};
 
 use super::{Event, World, reconfiguration::removal};
 use crate::cluster::{
-    member::{Died, Ended, wal_dir},
+    member::{Ended, Fatal, wal_dir},
     swarm::FaultKind,
 };
 
-/// The operating system's number of a failed operation on a disk.
 const EIO: i32 = 5;
 
-/// A change of members has taken effect or was lost after this long.
+/// After this long, a membership change has taken effect or is lost.
 const CHANGE_US: u64 = 20_000_000;
 
-/// Whether a member's death is one that was planned.
-pub(super) fn is_planned(died: &Died) -> bool {
-    ["os error 5)", "Input/output", "No space left"].iter().any(|text| died.0.contains(text))
+/// Returns whether an injected disk fault caused the error.
+pub(super) fn is_planned(fatal: &Fatal) -> bool {
+    ["os error 5)", "Input/output", "No space left"].iter().any(|text| fatal.0.contains(text))
 }
 
 impl World {
@@ -46,7 +45,7 @@ impl World {
         }
         let victim = running[self.rng.random_range(0..running.len())];
         match kind {
-            FaultKind::Damage | FaultKind::Membership if self.waits_for_autopilot() => {}
+            FaultKind::Corruption | FaultKind::Membership if self.waits_for_autopilot() => {}
             FaultKind::Crash => {
                 self.count("losses of power and killed processes");
                 let mid_write = self.rng.random();
@@ -62,7 +61,7 @@ impl World {
             FaultKind::Partition => self.partition(),
             FaultKind::Pause => {
                 self.count("pauses");
-                // A leader that stands still is replaced and does not know it.
+                // A paused leader is replaced without noticing it.
                 let leader = self.leader().filter(|_| self.rng.random_bool(0.5));
                 let victim = leader.unwrap_or(victim);
                 let longest = if self.rng.random_bool(0.3) { 15_000_000 } else { 5_000_000 };
@@ -81,7 +80,7 @@ impl World {
                 }
             }
             FaultKind::FullDisk => self.fill_disk(victim),
-            FaultKind::Damage => self.damage(victim)?,
+            FaultKind::Corruption => self.corrupt(victim)?,
             FaultKind::ClockJump => {
                 self.count("clock jumps");
                 let ms = self.rng.random_range(10..5_000);
@@ -110,8 +109,8 @@ impl World {
         Ok(())
     }
 
-    /// There is no room for the next write of the log, of which a part may get through, or for the
-    /// next commit of the store.
+    /// Makes the next WAL write, which may partly succeed, or the next backend commit fail with a
+    /// full disk.
     fn fill_disk(&mut self, victim: u64) {
         self.count("full disks");
         let (store, bytes) = (self.rng.random(), self.rng.random_range(0..200));
@@ -122,10 +121,10 @@ impl World {
         }
     }
 
-    /// A member loses power, and its disk a bit or all there is. Only where the others can go on
-    /// without it, and one at a time.
-    fn damage(&mut self, victim: u64) -> Result<(), String> {
-        // An operator waits for the end of one change before the next.
+    /// Crashes a member, and flips a bit on its disk or wipes the disk. This affects one member at
+    /// a time, and only if the others keep a quorum.
+    fn corrupt(&mut self, victim: u64) -> Result<(), String> {
+        // An operator finishes one membership change before starting the next.
         let changed = self.members_changed_us;
         let busy = self.is_replacing() || (changed > 0 && self.now_us < changed + CHANGE_US);
         let mut voters = self.voters();
@@ -140,21 +139,26 @@ impl World {
         let Some(disk) = &slot.disk else { return Ok(()) };
         let (kind, done) = match kind {
             0 => ("wiped disks", true),
-            1 | 2 if real => ("bits turned over in stores", disk.damage_store(seed)),
-            _ => ("bits turned over in logs", disk.damage_log(&wal_dir(), seed)),
+            1 | 2 if real => ("bits turned over in stores", disk.corrupt_backend(seed)),
+            _ => ("bits turned over in logs", disk.corrupt_wal(&wal_dir(), seed)),
         };
         if !done {
             return Ok(());
         }
-        slot.damaged = true;
+        slot.is_corrupt = true;
         self.count(kind);
-        if kind == "wiped disks" { self.found_damage(victim, "nothing is left") } else { Ok(()) }
+        if kind == "wiped disks" {
+            self.found_corruption(victim, "nothing is left")
+        } else {
+            Ok(())
+        }
     }
 
-    /// A member has found its disk damaged: it stops, and an operator replaces it.
-    pub(super) fn found_damage(&mut self, member: u64, what: &str) -> Result<(), String> {
+    /// Stops a member that has detected corruption, and schedules its replacement. It is a failure
+    /// if its disk is intact.
+    pub(super) fn found_corruption(&mut self, member: u64, what: &str) -> Result<(), String> {
         let slot = self.slot(member);
-        if !slot.damaged {
+        if !slot.is_corrupt {
             return Err(format!("member {member}: {what}"));
         }
         (slot.live, slot.disk) = (None, None);
@@ -164,13 +168,13 @@ impl World {
         Ok(())
     }
 
-    /// Whether a member is damaged and still one.
+    /// Returns whether a corrupt member has not been removed yet.
     pub(super) fn is_replacing(&self) -> bool {
-        self.slots.values().any(|slot| slot.damaged && !slot.gone)
+        self.slots.values().any(|slot| slot.is_corrupt && !slot.gone)
     }
 
-    /// Removes a member that will not come back, over and over until that is done. Another one is
-    /// added as any other is.
+    /// Heals or removes a corrupt member, and retries until that has succeeded. A new member is
+    /// added later by the ordinary membership changes.
     pub(super) fn replace(&mut self, member: u64) -> Result<(), String> {
         if self.heal(member)? {
             return Ok(());
@@ -186,9 +190,9 @@ impl World {
         self.propose_change(leader, removal(member))
     }
 
-    /// A member loses power, or only its process ends, and it comes back after a while. Now and then
-    /// power goes soon after a process was killed: what that one had not synced must not have become
-    /// a foundation of the next.
+    /// Cuts a member's power or kills its process, and restarts it later. A kill is sometimes
+    /// followed by a power loss, to check that the restarted member does not rely on unsynced
+    /// writes.
     pub(super) fn crash(&mut self, member: u64, mid_write: bool) -> Result<(), String> {
         let killed = self.rng.random_bool(0.3);
         let off_us = self.end_life(member, mid_write, killed)?;
@@ -199,7 +203,7 @@ impl World {
         Ok(())
     }
 
-    /// Power goes soon after a process was killed, or before a leader has saved its term.
+    /// Cuts a member's power, for example soon after a kill or before a leader has saved its term.
     pub(super) fn lose_power(&mut self, member: u64) -> Result<(), String> {
         if !self.faulty {
             return Ok(());
@@ -210,7 +214,7 @@ impl World {
         self.end_life(member, false, false).map(|_| ())
     }
 
-    /// Ends a life; returns when the next one begins.
+    /// Stops a member abruptly, and returns the delay until its restart.
     fn end_life(&mut self, member: u64, mid_write: bool, killed: bool) -> Result<u64, String> {
         let seed = (!killed).then(|| self.rng.random());
         let longest = if self.rng.random_bool(0.3) { 100_000 } else { 4_000_000 };
@@ -220,8 +224,8 @@ impl World {
         }
         let now_ms = self.clock(member);
         if let Some(live) = self.slot(member).live.as_mut().filter(|_| mid_write) {
-            let happened = live.tear(seed, now_ms);
-            self.told(member, happened)?;
+            let outputs = live.tear(seed, now_ms);
+            self.handle_visible_outputs(member, outputs)?;
         }
         let slot = self.slot(member);
         let Some(live) = slot.live.take() else { return Ok(off_us) };
@@ -232,37 +236,39 @@ impl World {
         Ok(off_us)
     }
 
-    /// A member is asked to stop, a leader most often: that hands over first, and does not wait for long.
+    /// Begins a graceful stop, usually of the leader, which first transfers leadership and waits
+    /// briefly.
     fn stop(&mut self, victim: u64) -> Result<(), String> {
         let leader = self.leader().filter(|_| self.rng.random_bool(0.7));
         let (member, voters) = (leader.unwrap_or(victim), self.voters());
-        let heirs: Vec<u64> = voters.into_iter().filter(|id| *id != member).collect();
-        let heir = heirs.get(self.rng.random_range(0..heirs.len().max(1))).copied();
-        if let (Some(_), Some(heir)) = (leader, heir) {
-            self.feed(member, Input::TransferLeader(MemberId(heir)))?;
+        let others: Vec<u64> = voters.into_iter().filter(|id| *id != member).collect();
+        let transferee = others.get(self.rng.random_range(0..others.len().max(1))).copied();
+        if let (Some(_), Some(transferee)) = (leader, transferee) {
+            self.feed(member, Input::TransferLeader(MemberId(transferee)))?;
         }
         let (delay, life) = (self.rng.random_range(1_000..1_100_000), self.slots[&member].life);
         self.after(delay, Event::End { member, life });
         Ok(())
     }
 
-    /// It ends: whatever it has applied is in its store, and power may go after that.
-    pub(super) fn end_in_order(&mut self, member: u64, life: u64) -> Result<(), String> {
-        if !self.faulty || !self.lives(member, life) || self.slots[&member].damaged {
+    /// Completes a graceful stop. The backend must keep every applied entry, even after a power
+    /// loss.
+    pub(super) fn stop_gracefully(&mut self, member: u64, life: u64) -> Result<(), String> {
+        if !self.faulty || !self.lives(member, life) || self.slots[&member].is_corrupt {
             return Ok(());
         }
         self.count("members stopped in order");
         let (now_ms, seed) = (self.clock(member), self.rng.random());
         let off_us = self.rng.random_range(1_000..2_000_000);
         let Some(live) = self.slot(member).live.take() else { return Ok(()) };
-        let Ended { disk, happened, applied } = live.end(seed, now_ms);
-        self.told(member, happened)?;
+        let Ended { disk, outputs, applied } = live.end(seed, now_ms);
+        self.handle_visible_outputs(member, outputs)?;
         let slot = self.slot(member);
         slot.disk = Some(disk);
         match applied {
             Ok(applied) => slot.kept = applied,
-            Err(died) if is_planned(&died) => {}
-            Err(died) => return self.found_damage(member, &died.0),
+            Err(fatal) if is_planned(&fatal) => {}
+            Err(fatal) => return self.found_corruption(member, &fatal.0),
         }
         slot.paused_until_us = 0;
         self.disconnect_clients(member);
@@ -270,7 +276,8 @@ impl World {
         Ok(())
     }
 
-    /// Cuts links: one member off, two halves, some links one way.
+    /// Cuts links: it isolates one member, splits the cluster in two, or cuts random links in one
+    /// direction.
     fn partition(&mut self) {
         self.count("partitions");
         let ids: Vec<u64> = self.slots.keys().copied().collect();
@@ -302,7 +309,7 @@ impl World {
         self.live(member).is_some_and(|live| live.leads())
     }
 
-    /// A removed member stops for good.
+    /// Stops a member permanently.
     pub(super) fn stop_removed(&mut self, member: u64) {
         let slot = self.slot(member);
         slot.live = None;

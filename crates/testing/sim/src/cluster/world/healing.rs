@@ -9,14 +9,16 @@ use crate::cluster::CLUSTER;
 
 /// The pause between two requests.
 const ASK_US: u64 = 400_000;
-/// The chance that a voter crashes just before one. A healing is short: other faults seldom meet it.
+/// The chance that a voter crashes just before a request. Healing is short, so other faults rarely
+/// coincide with it.
 const CRASH_CHANCE: f64 = 0.15;
 
 impl World {
     /// Takes the next step for a corrupt member. Returns false where an operator has to remove it: in the
     /// runs without healing, and when it still cannot heal after the faults have ended.
     pub(super) fn heal(&mut self, member: u64) -> Result<bool, String> {
-        // Not drawn: seeds keep their mix.
+        // This is derived from another parameter, so that it does not change the random draws of a
+        // seed.
         if self.swarm.duration_ms.is_multiple_of(3) {
             return Ok(false);
         }
@@ -66,22 +68,24 @@ impl World {
     fn ask_leader(&self, member: u64) -> Option<(u64, Step, Vec<u64>)> {
         let leader = self.leader()?;
         let live = self.live(leader)?;
-        let answers = |id| self.are_connected(leader, id);
+        let responds = |id| self.are_connected(leader, id);
         let (node, members) = (live.consensus.node(), live.shared().membership().clone());
-        let sound = node.peers().into_iter().filter(|peer| answers(peer.id.0));
+        let sound = node.peers().into_iter().filter(|peer| responds(peer.id.0));
         let view = View {
             leader: MemberId(leader),
             members: &members,
             commit: node.status().positions.committed.0,
             sound: sound.map(|peer| (peer.id, peer.matched.0)).collect(),
-            is_running: answers(member),
+            is_running: responds(member),
         };
         let urls = member_of(member, false).peer_urls;
         let request = Request { cluster: CLUSTER.0, member, urls, dry_run: false };
-        // The server reads linearizably first: a leader that has not applied the member's addition is mute.
+        // The server does a linearizable read first, so a leader that has not applied the member's
+        // addition does not respond.
         let is_known =
             members.member(MemberId(member)).is_some() || members.is_removed(MemberId(member));
         let voters = members.conf_state().voters;
-        (is_known && answers(leader)).then(|| (leader, healing::next_step(&view, &request), voters))
+        (is_known && responds(leader))
+            .then(|| (leader, healing::next_step(&view, &request), voters))
     }
 }

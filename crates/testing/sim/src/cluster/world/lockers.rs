@@ -1,7 +1,9 @@
-//! Clients that count under a lock: a lease, a key of the lock with it, and work that the key guards
-//! (etcd's recipe of a lock; Jepsen's report on etcd 3.4.3 says what goes wrong without the guards).
+//! Clients that increment a counter under a lock, following etcd's lock recipe: a lease, a key with
+//! that lease, and writes that are conditional on the key. Jepsen's report on etcd 3.4.3 describes
+//! the failures without that condition.
 //!
-//! Checked: who believes to hold the lock has a key there at that moment, and no count is lost.
+//! The checks are that a client's key exists at the moment when it acquires the lock, and that no
+//! increment is lost.
 
 use api::etcdserverpb::{
     Compare, InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
@@ -15,12 +17,12 @@ use rand::Rng;
 use super::{Event, World};
 use crate::cluster::{
     client::{COUNT, Claim, LOCK, Locker, Step},
-    history::{Asked, Told, Who},
-    readers::Waits,
+    history::{Call, Caller, Reply},
+    readers::Waiter,
 };
 
 impl World {
-    /// A locker that waits for nothing does its next step.
+    /// Sends the next request of an idle locker.
     pub(super) fn locker_acts(&mut self, client: usize, member: u64) -> Result<(), String> {
         let Some(locker) = &mut self.clients[client].locker else { return Ok(()) };
         if let Step::Grant = locker.step {
@@ -77,7 +79,7 @@ impl World {
             }
             Step::Revoke => request.lease_revoke = Some(LeaseRevokeRequest { id: lease }),
         }
-        let operation = self.ask_change(client, member, request, Who::default())?;
+        let operation = self.begin_change(client, member, request, Caller::default())?;
         if let Step::Write(_, before) = locker.step {
             self.history.claim(operation, Claim::Counted { before });
         }
@@ -90,12 +92,12 @@ impl World {
         member: u64,
         range: RangeRequest,
     ) -> Result<(), String> {
-        let operation = self.begin(client, Asked::Read(range), Who::default());
-        self.pass(member, Waits::Read(operation))
+        let operation = self.begin(client, Call::Read(range), Caller::default());
+        self.await_round(member, Waiter::Read(operation))
     }
 
-    /// What a locker does after an answer. It begins anew after anything that it did not hope for.
-    pub(super) fn locker_told(&mut self, client: usize, operation: usize, told: &Told) {
+    /// Advances a locker after a response. It starts over after any unexpected response.
+    pub(super) fn advance_locker(&mut self, client: usize, operation: usize, reply: &Reply) {
         let Some(locker) = self.clients[client].locker.clone() else { return };
         let key = locker.key();
         let mut claim = None;
@@ -103,34 +105,34 @@ impl World {
             claim = Some(Claim::Holds { key: key.clone(), created });
             Step::Read(created)
         };
-        let step = match (&locker.step, told) {
-            (Step::Grant, Told::Changed(answer)) if answer.is_ok() => Step::Queue,
-            (Step::Queue, Told::Changed(answer)) => match &**answer {
+        let step = match (&locker.step, reply) {
+            (Step::Grant, Reply::Changed(response)) if response.is_ok() => Step::Queue,
+            (Step::Queue, Reply::Changed(response)) => match &**response {
                 Ok(Response::Put(put)) => {
                     Step::Wait(put.header.as_ref().map_or(0, |header| header.revision))
                 }
                 _ => Step::Grant,
             },
-            (Step::Wait(created), Told::Read { answer: Ok(answer), .. }) => {
-                match (answer.kvs.is_empty(), is_on(Mutant::LockNotChecked)) {
+            (Step::Wait(created), Reply::Read { response: Ok(response), .. }) => {
+                match (response.kvs.is_empty(), is_on(Mutant::LockNotChecked)) {
                     (false, _) => Step::Wait(*created),
                     (true, false) => Step::Check(*created),
                     (true, true) => acquire(*created),
                 }
             }
-            (Step::Check(created), Told::Read { answer: Ok(answer), .. }) => {
-                let own = answer.kvs.first().and_then(|kv| kv.decode().ok());
+            (Step::Check(created), Reply::Read { response: Ok(response), .. }) => {
+                let own = response.kvs.first().and_then(|kv| kv.decode().ok());
                 match own.is_some_and(|own| own.create_revision == *created) {
                     true => acquire(*created),
                     false => Step::Grant,
                 }
             }
-            (Step::Read(created), Told::Read { answer: Ok(answer), .. }) => {
-                let count = answer.kvs.first().and_then(|kv| kv.decode().ok());
+            (Step::Read(created), Reply::Read { response: Ok(response), .. }) => {
+                let count = response.kvs.first().and_then(|kv| kv.decode().ok());
                 let count = count.and_then(|kv| String::from_utf8(kv.value.to_vec()).ok());
                 Step::Write(*created, count.and_then(|text| text.parse().ok()).unwrap_or(0))
             }
-            (Step::Write(..), Told::Changed(_)) => Step::Revoke,
+            (Step::Write(..), Reply::Changed(_)) => Step::Revoke,
             _ => Step::Grant,
         };
         let works = matches!(step, Step::Write(..));

@@ -1,22 +1,22 @@
-//! Messages between members: delayed, lost, doubled, overtaken, and cut off.
+//! The simulated network, which delays, loses, duplicates and reorders messages, and cuts links.
 
 use api::{ids::MemberId, raftpb::MessageType};
 use rand::Rng;
 
 use super::{Event, World};
-use crate::cluster::member::Letter;
+use crate::cluster::member::Packet;
 
 impl World {
-    pub(super) fn send(&mut self, from: u64, letter: Letter) {
-        let to = letter.message.to;
-        let is_snapshot = letter.database.is_some();
+    pub(super) fn send(&mut self, from: u64, packet: Packet) {
+        let to = packet.message.to;
+        let is_snapshot = packet.database.is_some();
         let lossy = self.faulty && self.rng.random_range(0..1000) < self.swarm.loss;
         if lossy {
             self.count("messages lost");
         }
         let lost = lossy || self.cut.contains(&(from, to)) || !self.slots.contains_key(&to);
         if is_snapshot {
-            // The answer that it has arrived may be lost.
+            // The acknowledgement of a snapshot may be lost.
             let unheard = self.faulty && self.rng.random_bool(0.2);
             let (took, delivered) = (self.delay(), !lost && !unheard);
             self.count("snapshots sent");
@@ -25,16 +25,16 @@ impl World {
         if lost {
             return;
         }
-        let is_proposal = letter.message.r#type == MessageType::MsgProp as i32;
+        let is_proposal = packet.message.r#type == MessageType::MsgProp as i32;
         let twice =
             self.faulty && !is_proposal && self.rng.random_range(0..1000) < self.swarm.duplication;
         if twice {
             self.count("messages doubled");
             let delay = self.delay();
-            self.after(delay, Event::Deliver(Box::new(letter.clone())));
+            self.after(delay, Event::Deliver(Box::new(packet.clone())));
         }
         let delay = self.delay();
-        self.after(delay, Event::Deliver(Box::new(letter)));
+        self.after(delay, Event::Deliver(Box::new(packet)));
     }
 
     pub(super) fn delay(&mut self) -> u64 {
@@ -43,21 +43,21 @@ impl World {
         self.rng.random_range(least..most)
     }
 
-    pub(super) fn deliver(&mut self, letter: Letter) -> Result<(), String> {
-        let (from, to) = (letter.message.from, letter.message.to);
+    pub(super) fn deliver(&mut self, packet: Packet) -> Result<(), String> {
+        let (from, to) = (packet.message.from, packet.message.to);
         if self.cut.contains(&(from, to)) || self.is_removed(to, from) {
             return Ok(());
         }
         self.report.messages += 1;
         if let Some(pilots) = &mut self.pilots {
-            pilots.delivered(&letter.message, self.now_us);
+            pilots.delivered(&packet.message, self.now_us);
         }
         self.mix(from << 32 | to);
         let now_ms = self.clock(to);
-        self.attempt(to, |live| live.receive(letter, now_ms))
+        self.attempt(to, |live| live.receive(packet, now_ms))
     }
 
-    /// Whether a member knows that another one was removed: it does not listen to it any more.
+    /// Returns whether `member` knows that `other` was removed, and therefore ignores its messages.
     pub(super) fn is_removed(&self, member: u64, other: u64) -> bool {
         let live = self.live(member);
         live.is_some_and(|live| live.workers.env.shared.membership().is_removed(MemberId(other)))

@@ -1,5 +1,5 @@
-//! The operator fills a new cluster, compacts it periodically, and frees space after a NOSPACE alarm.
-//! Nobody waits for the responses, but the model applies these requests like all others.
+//! The operator fills a new cluster, compacts it periodically, and frees space after a NOSPACE
+//! alarm. It does not wait for the responses, but the model applies these requests like all others.
 
 use api::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, DeleteRangeRequest, InternalRaftRequest,

@@ -21,7 +21,7 @@ impl World {
         self.priorities.as_ref().map_or(0, |it| of(it) as i32 - 1)
     }
 
-    /// Tells a member its priority and its health, as the server does before each tick.
+    /// Sets a member's priority and health, as the server does before each tick.
     pub(super) fn report_priority(&mut self, member: u64) {
         if self.priorities.is_none() {
             return;
@@ -32,7 +32,7 @@ impl World {
         let slot = self.slot(member);
         if let Some(live) = &mut slot.live {
             live.consensus.set_priority(priority);
-            live.consensus.set_health(!slot.damaged, |id| connected.contains(&id.0));
+            live.consensus.set_health(!slot.is_corrupt, |id| connected.contains(&id.0));
         }
     }
 
@@ -57,7 +57,7 @@ impl World {
         {
             return true;
         }
-        let intact = self.voters().into_iter().filter(|voter| !self.slots[voter].damaged);
+        let intact = self.voters().into_iter().filter(|voter| !self.slots[voter].is_corrupt);
         let highest = intact.map(|voter| self.priority(voter)).max();
         self.leader().map(|leader| self.priority(leader)) >= highest
     }

@@ -1,7 +1,7 @@
-//! Linearizable reads and renewals of leases, as the server answers them.
+//! Linearizable reads and lease renewals, as the server handles them.
 //!
-//! A member without others serves its readers at once, any other one by rounds (`member_core::reads`). A
-//! leader renews a lease by `member_core::renewals`.
+//! A single member serves reads immediately, and any other uses ReadIndex rounds
+//! (`member_core::reads`). A leader renews leases with `member_core::renewals`.
 
 use api::ids::LeaseId;
 use member_core::{
@@ -13,22 +13,22 @@ use raft_node::Input;
 
 use super::{Task, World};
 use crate::cluster::{
-    history::{Asked, Renewal, Told, Who},
-    readers::Waits,
+    history::{Call, Caller, Renewal, Reply},
+    readers::Waiter,
 };
 
 impl World {
-    /// Waits for a round that begins after this call.
-    pub(super) fn pass(&mut self, member: u64, waits: Waits) -> Result<(), String> {
+    /// Queues an operation for the next ReadIndex round.
+    pub(super) fn await_round(&mut self, member: u64, waiter: Waiter) -> Result<(), String> {
         let live = self.slot(member).live.as_ref();
         let alone = live.is_some_and(|live| live.workers.env.serves_reads);
         if alone {
-            return self.answer_reader(member, waits, true);
+            return self.complete_waiter(member, waiter, true);
         }
-        if self.slot(member).readers.reads.join(waits) { self.run_rounds(member) } else { Ok(()) }
+        if self.slot(member).readers.reads.join(waiter) { self.run_rounds(member) } else { Ok(()) }
     }
 
-    /// Does what the rounds of a member ask for, until they wait for something.
+    /// Advances a member's ReadIndex rounds until they have to wait.
     pub(super) fn run_rounds(&mut self, member: u64) -> Result<(), String> {
         loop {
             let now_ms = self.now_us / 1000;
@@ -51,7 +51,7 @@ impl World {
                 }
                 Step::Ended(readers, outcome) => {
                     for reader in readers {
-                        self.answer_reader(member, reader, outcome.is_ok())?;
+                        self.complete_waiter(member, reader, outcome.is_ok())?;
                     }
                 }
                 Step::Idle => return Ok(()),
@@ -59,26 +59,26 @@ impl World {
         }
     }
 
-    /// Something has happened that a round may wait for.
-    pub(super) fn tell_reads(
+    /// Passes an event to a member's ReadIndex rounds, and advances them.
+    pub(super) fn notify_reads(
         &mut self,
         member: u64,
-        tell: impl FnOnce(&mut Reads<Waits>),
+        notify: impl FnOnce(&mut Reads<Waiter>),
     ) -> Result<(), String> {
-        tell(&mut self.slot(member).readers.reads);
+        notify(&mut self.slot(member).readers.reads);
         self.run_rounds(member)
     }
 
-    /// The round that somebody has waited for is over.
-    fn answer_reader(&mut self, member: u64, reader: Waits, served: bool) -> Result<(), String> {
+    /// Completes an operation whose round has finished.
+    fn complete_waiter(&mut self, member: u64, reader: Waiter, served: bool) -> Result<(), String> {
         let Some(live) = self.live(member) else { return Ok(()) };
         let (operation, led, asked_ms, renewal, renewed) = match reader {
-            Waits::Read(operation) if served => return self.answer_read(member, operation),
-            Waits::Read(operation) => {
-                self.end(operation, Told::Refused);
+            Waiter::Read(operation) if served => return self.serve_read(member, operation),
+            Waiter::Read(operation) => {
+                self.end(operation, Reply::Refused);
                 return Ok(());
             }
-            Waits::Renewal { operation, term, asked_ms, renewal, renewed } => {
+            Waiter::Renewal { operation, term, asked_ms, renewal, renewed } => {
                 (operation, live.leads() && live.term() == term, asked_ms, renewal, renewed)
             }
         };
@@ -95,19 +95,19 @@ impl World {
         Ok(())
     }
 
-    /// Renews a lease at a member that takes itself for the leader.
+    /// Renews a lease at a member that considers itself the leader.
     pub(super) fn renew(&mut self, member: u64, operation: usize) -> Result<(), String> {
         let (at_us, now_ms) = (self.now_us, self.clock(member));
-        let Asked::Renewal(lease) = *self.history.asked(operation) else { return Ok(()) };
+        let Call::Renewal(lease) = *self.history.call(operation) else { return Ok(()) };
         let slot = &self.slots[&member];
         let Some(live) = &slot.live else { return Ok(()) };
         let (shared, term) = (live.shared(), live.term());
         let renewal = Renewal { lease, at_us, position: live.applied().0 };
         let mut all = Vec::new();
-        // Checkpoints are off.
+        // Lease checkpoints are disabled.
         let Ok(_) = slot.readers.renewals.renew(&shared, &[LeaseId(lease)], now_ms, &mut all)
         else {
-            self.end(operation, Told::Refused);
+            self.end(operation, Reply::Refused);
             return Ok(());
         };
         let renewed = all[0];
@@ -115,50 +115,49 @@ impl World {
             Proof::Given => self.renewed(operation, renewal, renewed),
             Proof::Quorum => {
                 let asked_ms = now_ms;
-                let waits = Waits::Renewal { operation, term, asked_ms, renewal, renewed };
-                return self.pass(member, waits);
+                let waiter = Waiter::Renewal { operation, term, asked_ms, renewal, renewed };
+                return self.await_round(member, waiter);
             }
         }
         Ok(())
     }
 
     fn renewed(&mut self, operation: usize, renewal: Renewal, renewed: Renewed) {
-        let told = match renewed {
-            Renewed::Alive(_) => Told::Renewed(renewal),
-            Renewed::Gone => Told::Gone { lease: renewal.lease, position: renewal.position },
-            Renewed::Undecided => Told::Refused,
+        let reply = match renewed {
+            Renewed::Alive(_) => Reply::Renewed(renewal),
+            Renewed::Gone => Reply::Gone { lease: renewal.lease, position: renewal.position },
+            Renewed::Undecided => Reply::Refused,
         };
-        self.end(operation, told);
+        self.end(operation, reply);
     }
 
-    /// Reads from a member's store, as it is now.
-    pub(super) fn answer_read(&mut self, member: u64, operation: usize) -> Result<(), String> {
-        let (Asked::Read(request) | Asked::LocalRead(request)) = self.history.asked(operation)
-        else {
+    /// Serves a read from the member's current state.
+    pub(super) fn serve_read(&mut self, member: u64, operation: usize) -> Result<(), String> {
+        let (Call::Read(request) | Call::LocalRead(request)) = self.history.call(operation) else {
             return Ok(());
         };
-        let (request, who) = (request.clone(), self.history.who(operation).clone());
+        let (request, caller) = (request.clone(), self.history.caller(operation).clone());
         let Some(live) = &self.slot(member).live else { return Ok(()) };
         let position = live.applied().0;
         let shared = live.shared();
         let permitted = {
-            let Who { user, revision } = who;
-            let (auth, who) = (shared.auth(), auth::Identity { user, revision });
-            apply::Permit { auth: &auth, lessor: shared.lessor(), who: &who }.range(&request)
+            let Caller { user, revision } = caller;
+            let (auth, caller) = (shared.auth(), auth::Identity { user, revision });
+            apply::Permit { auth: &auth, lessor: shared.lessor(), who: &caller }.range(&request)
         };
-        let answer = match permitted {
+        let response = match permitted {
             Err(refusal) => Err(refusal.message.to_string()),
             Ok(()) => match shared.store().range(&RangeQuery::from(&request)) {
-                Ok(answer) => Ok(answer),
+                Ok(response) => Ok(response),
                 Err(mvcc::ReadError::Compacted) => Err(text(api::error::Error::Compacted)),
                 Err(mvcc::ReadError::Future) => Err(text(api::error::Error::FutureRev)),
                 Err(mvcc::ReadError::Storage(error)) => {
-                    self.end(operation, Told::Refused);
-                    return self.found_damage(member, &error.to_string());
+                    self.end(operation, Reply::Refused);
+                    return self.found_corruption(member, &error.to_string());
                 }
             },
         };
-        self.end(operation, Told::Read { position, answer });
+        self.end(operation, Reply::Read { position, response });
         Ok(())
     }
 }

@@ -170,7 +170,7 @@ impl World {
         let committed = live.consensus.node().positions().committed.0;
         if let Some(index) = self.operator.last_change.get(&member)
             && committed < *index
-            && !slot.damaged
+            && !slot.is_corrupt
         {
             return Err(format!("member {member} has forgotten the membership change at {index}"));
         }

@@ -1,7 +1,8 @@
-//! Recoveries from the disks as the faults of a run have left them.
+//! Runs quorum recoveries on the disks that the faults of a run have left.
 //!
-//! When the faults end, all disks are copied as a power loss would leave them. Two operators each find some of
-//! the copies and recover, which checks what a plan promises. The copies then go through the `aftermath`.
+//! When the faults end, all disks are copied as a power loss would leave them. Two operators each
+//! find some of the copies and recover from them, and the promises of their plans are checked. The
+//! copies then go through the `aftermath`.
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
@@ -27,13 +28,13 @@ use super::{Slot, World, restore::same_keys};
 use crate::cluster::{
     CLUSTER,
     disk::{Disk, Store, image_with_v2},
-    member::{Died, Identity, Live, snap_dir, view, wal_dir},
+    member::{Fatal, Identity, Live, snap_dir, view, wal_dir},
     tuning::Tuning,
 };
 
-/// One seed of so many has recoveries.
+/// One seed in this many has recoveries.
 const SEEDS: u64 = 3;
-/// A member without others has committed an entry after so many ticks.
+/// A single member must commit an entry within this many ticks.
 const TICKS_MAX: u64 = 100;
 
 fn failed(error: impl std::fmt::Display) -> String {
@@ -41,7 +42,7 @@ fn failed(error: impl std::fmt::Display) -> String {
 }
 
 impl World {
-    /// Recovers twice. Draws from a generator of its own, and changes nothing of the run.
+    /// Runs two recoveries. They use a separate random generator, and do not affect the main run.
     pub(super) fn try_recoveries(&mut self, seed: u64) -> Result<(), String> {
         if !seed.is_multiple_of(SEEDS) {
             return Ok(());
@@ -54,7 +55,7 @@ impl World {
         let mut clusters = BTreeSet::from([CLUSTER.0]);
         for part in [0.4, 0.9] {
             let found = left.iter().filter(|_| rng.random_bool(part));
-            let found: Vec<Standing> = found.map(|(standing, _)| standing.clone()).collect();
+            let found: Vec<Standing> = found.map(|(report, _)| report.clone()).collect();
             let from =
                 found.choose(&mut rng).map(|one| one.member).filter(|_| rng.random_bool(0.3));
             let wishes = Wishes { from, force: true, ..Wishes::default() };
@@ -81,7 +82,7 @@ impl World {
         self.run_aftermath(left, rng)
     }
 
-    /// Carries out a plan, and returns the standing of the new member after it has led and lost power.
+    /// Executes a plan, and returns the report of the new member after it has led and lost power.
     fn recover_from(&self, plan: &Plan, old: &Disk, seed: u64) -> Result<Standing, String> {
         let (log, disk) = refound_copy(&plan.order, old, &self.swarm.tuning)?;
         let Store::Memory(copy) = &disk.store else { unreachable!("the copy is in memory") };
@@ -94,11 +95,12 @@ impl World {
             ..self.slots[&plan.order.survivor.id].identity.clone()
         };
         let mut live = Live::start(identity, disk.after_crash(Some(seed)), seed).map_err(failed)?;
-        commit_an_entry(&mut live).map_err(|died| failed(died.0))?;
-        standing(&live.crash(Some(seed)))
+        commit_an_entry(&mut live).map_err(|fatal| failed(fatal.0))?;
+        read_report(&live.crash(Some(seed)))
     }
 
-    /// Compares the plan with what the old cluster has committed, and the new store with the model.
+    /// Compares the plan with the entries that the old cluster committed, and the new backend with
+    /// the model.
     fn check_loss(&self, plan: &Plan, log: &Log, store: MemBackend) -> Result<(), String> {
         let entries = entries_of(log)?;
         let kept: Vec<&Entry> =
@@ -115,7 +117,7 @@ impl World {
             |e: &&Entry| e.r#type == EntryType::EntryNormal as i32 && !e.data.is_empty();
         for entry in kept.into_iter().filter(is_request) {
             let request = InternalRaftRequest::decode(entry.data.clone()).map_err(failed)?;
-            let _answer = model.apply(&request, 0);
+            let _response = model.apply(&request, 0);
         }
         same_keys(&model, model.keys().revision(), store)
     }
@@ -126,7 +128,7 @@ pub(super) fn entries_of(log: &Log) -> Result<Vec<Entry>, String> {
     log.entries(log.first).collect::<Result<_, _>>().map_err(failed)
 }
 
-/// Carries out an order on a copy of a disk. Returns the old Raft log and the new disk.
+/// Executes a recovery order on a copy of a disk. Returns the old Raft log and the new disk.
 pub(super) fn refound_copy<'a>(
     order: &Order,
     old: &'a Disk,
@@ -147,32 +149,32 @@ pub(super) fn refound_copy<'a>(
     Ok((log, disk))
 }
 
-/// Returns what a loss of power would leave of a member, if that is the data dir of one.
+/// Returns a member's report and disk after a power loss, if the disk has a valid data directory.
 fn remains(slot: &Slot, seed: u64) -> Result<Option<(Standing, Disk)>, String> {
     let running = slot.live.as_ref().map(|live| &live.workers.env.disk);
     let Some(mut disk) = slot.disk.as_ref().or(running).map(|disk| disk.fork(seed)) else {
         return Ok(None);
     };
-    if disk.has_received() && !slot.damaged {
-        // The operator is told to start it once.
+    if disk.has_received() && !slot.is_corrupt {
+        // The real command tells the operator to start the member once.
         disk = Live::start(slot.identity.clone(), disk, seed).map_err(failed)?.crash(None);
     }
-    match standing(&disk) {
-        Ok(Standing { fault: Some(fault), member, .. }) if !slot.damaged => {
+    match read_report(&disk) {
+        Ok(Standing { fault: Some(fault), member, .. }) if !slot.is_corrupt => {
             Err(failed(format!("intact member {member} is reported as corrupt: {fault}")))
         }
-        Err(_) if slot.damaged || slot.life == 0 => Ok(None),
-        standing => Ok(Some((standing?, disk))),
+        Err(_) if slot.is_corrupt || slot.life == 0 => Ok(None),
+        report => Ok(Some((report?, disk))),
     }
 }
 
-pub(super) fn standing(disk: &Disk) -> Result<Standing, String> {
-    let (mut standing, log) = Standing::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
-    standing.read_store(disk.store.open()?, log.as_ref()).map_err(failed)?;
-    Ok(standing)
+pub(super) fn read_report(disk: &Disk) -> Result<Standing, String> {
+    let (mut report, log) = Standing::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
+    report.read_store(disk.store.open()?, log.as_ref()).map_err(failed)?;
+    Ok(report)
 }
 
-fn commit_an_entry(live: &mut Live) -> Result<(), Died> {
+fn commit_an_entry(live: &mut Live) -> Result<(), Fatal> {
     let before = live.applied();
     for now_ms in (0..TICKS_MAX).map(|tick| tick * 100) {
         live.handle(Input::Tick, now_ms)?;
@@ -186,5 +188,5 @@ fn commit_an_entry(live: &mut Live) -> Result<(), Died> {
             return Ok(());
         }
     }
-    Err(Died("the new cluster commits nothing".to_owned()))
+    Err(Fatal("the new cluster commits nothing".to_owned()))
 }

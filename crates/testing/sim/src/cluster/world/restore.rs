@@ -17,7 +17,7 @@ use ::backup::{
     replay::{self, Progress, Replay, ReplayError, Rules},
     revisions::{self, Earlier},
     segment::{Segment, TOLERANCE_MS},
-    shipper::{Doing, Event as Told, LogState},
+    shipper::{Doing, Event as ShipperEvent, LogState},
 };
 use api::{
     ids::{LeaseId, RaftIndex, Term},
@@ -46,23 +46,26 @@ const TRIES: usize = 4;
 type Restored = (Progress, MemBackend);
 
 impl World {
-    /// Tells a member's shipper that entries are being appended.
+    /// Reports to a member's shipper that entries are being appended.
     pub(super) fn record_append(&mut self, member: u64, entries: &[Entry]) -> Result<(), String> {
         if self.backup.is_none() {
             return Ok(());
         }
         let mut appends = Appends::default();
         appends.record(entries, self.wall_ms(member));
-        self.tell_shipper(member, Told::Appended(appends.take()))
+        self.notify_shipper(member, ShipperEvent::Appended(appends.take()))
     }
 
-    /// Tells a leader's shipper that the cluster is idle, if a quorum would confirm that.
+    /// Reports to a leader's shipper that the cluster is idle, if a quorum would confirm that.
     pub(super) fn confirm_idle(&mut self, member: u64, state: &LogState) -> Result<(), String> {
         if !state.leads || self.leader() != Some(member) || self.history.committed() != state.last.0
         {
             return Ok(());
         }
-        self.tell_shipper(member, Told::Idle(Idle { index: state.last, time_ms: state.time_ms }))
+        self.notify_shipper(
+            member,
+            ShipperEvent::Idle(Idle { index: state.last, time_ms: state.time_ms }),
+        )
     }
 
     /// Runs until the backup has every committed entry.

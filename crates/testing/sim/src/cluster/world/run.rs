@@ -1,4 +1,4 @@
-//! The course of one run: work under faults, recovery, and the checks at its end.
+//! The phases of a run: requests under faults, recovery, and the final checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,13 +19,13 @@ use crate::cluster::{
 };
 use crate::verdict::Failure;
 
-/// After the last fault the cluster may take so long to be well again.
+/// The cluster must recover within this time after the faults stop.
 const RECOVERY_US: u64 = 60_000_000;
-/// What is under way when clients stop has ended after this long.
+/// The time for requests in flight to finish after the clients stop.
 const QUIET_US: u64 = 10_000_000;
-/// Watchers have taken all there is after this long.
-const TOLD_US: u64 = 3_000_000;
-/// Everything that waits is in the store after so many flushes.
+/// The time for watchers to receive all remaining events.
+const DELIVERY_US: u64 = 3_000_000;
+/// The most flushes that a backend may need to commit everything and finish its compactions.
 const FLUSHES_MAX: usize = 10_000;
 /// The number of clients that act when a member changes its view of the cluster.
 const PROBES: usize = 3;
@@ -46,7 +46,7 @@ pub fn run(seed: u64) -> Result<Report, Failure> {
     world.plan_incidents();
     world.draw_autopilot(seed);
     world.draw_priorities(seed);
-    world.work()?;
+    world.run_with_faults()?;
     world.try_recoveries(seed)?;
     world.finish()
 }
@@ -70,10 +70,10 @@ impl World {
     }
 
     fn into_report(self, events: u64) -> Report {
-        let (operations, answered) = self.history.counts();
+        let (operations, completed) = self.history.counts();
         let (kinds, entries) = (self.history.kinds(), self.history.committed());
         let simulated_us = self.now_us;
-        Report { simulated_us, operations, answered, events, entries, kinds, ..self.report }
+        Report { simulated_us, operations, completed, events, entries, kinds, ..self.report }
     }
 
     pub(super) fn new(rng: StdRng, swarm: Swarm) -> World {
@@ -148,15 +148,15 @@ impl World {
             clock_pace: drift,
             readers: Readers::default(),
             kept: RaftIndex(0),
-            damaged: false,
+            is_corrupt: false,
             gone: false,
         };
         self.slots.insert(id, slot);
         self.after(1, Event::Start { member: id });
     }
 
-    /// The faulty part.
-    fn work(&mut self) -> Result<(), String> {
+    /// Runs the phase with faults.
+    fn run_with_faults(&mut self) -> Result<(), String> {
         let end = self.swarm.duration_ms * 1000;
         while self.now_us < end {
             self.step()?;
@@ -164,7 +164,7 @@ impl World {
         Ok(())
     }
 
-    /// Faults stop; all must be well soon.
+    /// Stops the faults, and checks that the cluster makes progress again.
     fn recover(&mut self) -> Result<(), Failure> {
         self.faulty = false;
         self.cut.clear();
@@ -172,30 +172,30 @@ impl World {
         for id in ids {
             let slot = self.slot(id);
             slot.paused_until_us = 0;
-            let (runs, gone, damaged) = (slot.live.is_some(), slot.gone, slot.damaged);
+            let (runs, gone, is_corrupt) = (slot.live.is_some(), slot.gone, slot.is_corrupt);
             if !runs && !gone && slot.disk.is_some() {
                 self.after(1, Event::Start { member: id });
             }
-            if damaged && runs {
-                // Whoever looks through its store finds what nobody has read so far.
-                self.found_damage(id, "found by a scrub")?;
+            if is_corrupt && runs {
+                // A scrub finds the corruption that no request has read yet.
+                self.found_corruption(id, "found by a scrub")?;
             }
         }
         let deadline = self.now_us + RECOVERY_US;
         let settled = self.now_us + RECOVERY_US / 4;
-        let answered = self.history.counts().1;
+        let completed = self.history.counts().1;
         while self.now_us < deadline {
             self.step()?;
-            let worked = self.history.counts().1 > answered + 20;
+            let worked = self.history.counts().1 > completed + 20;
             if self.now_us > settled && worked {
-                return self.quieten();
+                return self.drain();
             }
         }
         Err(Failure::Liveness(format!("the cluster does not recover: {}", self.describe())))
     }
 
-    /// Nobody asks for anything more; everything that is under way ends.
-    fn quieten(&mut self) -> Result<(), Failure> {
+    /// Stops the clients, and waits until all leases have expired and the members have converged.
+    fn drain(&mut self) -> Result<(), Failure> {
         self.quiet = true;
         let deadline = self.now_us + RECOVERY_US;
         let mut settled = self.now_us + QUIET_US;
@@ -206,29 +206,30 @@ impl World {
                 continue;
             }
             let ended = self.leases() == 0;
-            if self.is_even() && ended && all_ended {
+            if self.has_converged() && ended && all_ended {
                 return Ok(self.check_hashes()?);
             }
-            // Watchers are told of the last end of a lease, too.
+            // Another round lets the watchers receive the deletions of the last lease.
             all_ended = ended;
-            settled = self.now_us + TOLD_US;
+            settled = self.now_us + DELIVERY_US;
         }
-        let what = match self.is_even() {
+        let what = match self.has_converged() {
             true => format!("{} leases are forgotten", self.leases()),
             false => "the members do not become even".to_owned(),
         };
         Err(Failure::Liveness(format!("{what}: {}", self.describe())))
     }
 
-    /// The leases that are alive: all are short, and nobody renews them any more.
+    /// Returns the number of remaining leases. All have short TTLs, and no client renews them any
+    /// more.
     fn leases(&self) -> usize {
         let members = self.members();
         let live = members.iter().filter_map(|id| self.live(*id));
         live.map(|live| live.shared().lessor().lock().count()).max().unwrap_or(0)
     }
 
-    /// Whether all members run and have applied the same.
-    fn is_even(&self) -> bool {
+    /// Returns whether all members are running and have applied the whole committed log.
+    fn has_converged(&self) -> bool {
         let committed = self.history.committed();
         let members = self.members();
         !members.is_empty()
@@ -244,7 +245,7 @@ impl World {
         for id in self.members() {
             let now_ms = self.clock(id);
             if let Some(live) = &mut self.slot(id).live {
-                // Removals of a compaction reach members at different times.
+                // Members finish a compaction at different times.
                 let mut flushes = 0;
                 while !live.is_settled() {
                     flushes += 1;
@@ -252,7 +253,7 @@ impl World {
                         return Err(format!("the store of member {id} is never even with its log"));
                     }
                     live.flush(Steps::LARGE, now_ms)
-                        .map_err(|died| format!("member {id}: {}", died.0))?;
+                        .map_err(|fatal| format!("member {id}: {}", fatal.0))?;
                 }
                 if let Some(awaited) = live.workers.env.waiters.oldest() {
                     return Err(format!(
@@ -271,9 +272,9 @@ impl World {
     }
 
     pub(super) fn describe(&self) -> String {
-        let (asked, answered) = self.history.counts();
+        let (asked, completed) = self.history.counts();
         let mut text = format!(
-            "committed {}, asked {asked}, answered {answered}, members {:?}",
+            "committed {}, asked {asked}, answered {completed}, members {:?}",
             self.history.committed(),
             self.members()
         );

@@ -1,8 +1,8 @@
-//! One event after another: what each does to its member, and what follows.
+//! The event loop, which runs each event and handles the resulting output of its member.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use ::backup::shipper::Event as Told;
+use ::backup::shipper::Event as ShipperEvent;
 use api::{error::Error, ids::MemberId, raftpb::EntryType};
 use member_core::reads::Reads;
 use raft_node::Input;
@@ -11,22 +11,23 @@ use rand::Rng;
 use super::{Event, Task, World, faults::is_planned};
 use crate::cluster::{
     history,
-    member::{Died, Happened, Live},
+    member::{Fatal, Live, Output},
 };
 
-/// A raft tick.
+/// The interval between Raft ticks.
 const TICK_US: u64 = 100_000;
-/// How often the storage of a member works, and commits if that is due.
+/// How often a member runs its storage work, and commits if that is due.
 const FLUSH_US: u64 = 100_000;
-/// How often leases are looked after.
+/// How often the lessor is ticked.
 const LEASES_US: u64 = 500_000;
-/// So much longer takes a save of a term that power forestalls: others hear of it first.
+/// The extra duration of a sync of the term that a power loss will interrupt, so that peers learn
+/// of the term first.
 const UNSAVED_US: u64 = 400_000;
 /// The longest stall of a state machine.
 const STALL_US_MAX: u64 = 400_000;
 
 impl World {
-    /// The next event.
+    /// Runs the next event.
     pub(super) fn step(&mut self) -> Result<(), String> {
         let Some(((at, sequence), event)) = self.events.pop_first() else {
             return Err("nothing is due any more".to_owned());
@@ -44,13 +45,13 @@ impl World {
                     self.run_task(member, task)?;
                 }
             }
-            Event::Deliver(letter) => self.deliver(*letter)?,
+            Event::Deliver(packet) => self.deliver(*packet)?,
             Event::SnapshotStatus { from, to, delivered } => {
                 let to = MemberId(to);
                 self.feed(from, Input::SnapshotStatus { to, delivered })?;
             }
-            Event::Again { member, operation, request, who } => {
-                self.send_change(member, operation, *request, who)?;
+            Event::Again { member, operation, request, caller } => {
+                self.send_change(member, operation, *request, caller)?;
             }
             Event::Replace { member } => self.replace(member)?,
             Event::Client(client) => self.client_acts(client)?,
@@ -62,9 +63,9 @@ impl World {
             Event::Exit { member } => self.stop_removed(member),
             Event::Heal => self.cut.clear(),
             Event::PowerLoss { member } => self.lose_power(member)?,
-            Event::End { member, life } => self.end_in_order(member, life)?,
-            Event::Bucket { member, life, number, errand } => {
-                self.bucket(member, life, number, *errand);
+            Event::End { member, life } => self.stop_gracefully(member, life)?,
+            Event::Bucket { member, life, number, request } => {
+                self.bucket(member, life, number, *request);
             }
             Event::Backup(incident) => self.incident(incident)?,
         }
@@ -103,25 +104,25 @@ impl World {
             Task::Reads => self.run_rounds(member),
             Task::Revoke { leases, term, decided } => self.revoke(member, leases, term, decided),
             Task::Ship => self.ship(member),
-            Task::Shipped { number, answer } => {
-                self.tell_shipper(member, Told::Done { number, answer: *answer })
+            Task::Shipped { number, response } => {
+                self.notify_shipper(member, ShipperEvent::Done { number, answer: *response })
             }
         }
     }
 
-    /// A member that stands still does so until this time.
+    /// Returns the time until which an event must wait because its member is paused.
     pub(super) fn postponed(&self, event: &Event) -> Option<u64> {
         let member = match event {
             Event::Task { member, .. } => member,
             Event::SnapshotStatus { from, .. } => from,
-            Event::Deliver(letter) => &letter.message.to,
+            Event::Deliver(packet) => &packet.message.to,
             _ => return None,
         };
         let until = self.slots.get(member)?.paused_until_us;
         (until > self.now_us).then_some(until)
     }
 
-    /// The digest takes in what happened.
+    /// Adds a value to the digest of the run.
     pub(super) fn mix(&mut self, value: u64) {
         self.report.digest =
             (self.report.digest.rotate_left(5) ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -137,21 +138,21 @@ impl World {
         let slot = self.slot(member);
         let Some(disk) = slot.disk.take() else { return Ok(()) };
         match Live::start(slot.identity.clone(), disk, seed) {
-            Ok(live) if live.applied() < slot.kept && !slot.damaged => {
+            Ok(live) if live.applied() < slot.kept && !slot.is_corrupt => {
                 let (applied, kept) = (live.applied(), slot.kept);
                 return Err(format!(
                     "member {member} stopped in order at entry {kept} and starts at {applied}"
                 ));
             }
             Ok(live) => slot.live = Some(live),
-            Err(what) if slot.damaged => return self.found_damage(member, &what),
+            Err(what) if slot.is_corrupt => return self.found_corruption(member, &what),
             Err(what) => return Err(format!("member {member} cannot start: {what}")),
         }
         self.check_change_is_kept(member)?;
         let slot = self.slot(member);
         slot.life += 1;
-        if slot.damaged && !self.faulty {
-            return self.found_damage(member, "found by a scrub");
+        if slot.is_corrupt && !self.faulty {
+            return self.found_corruption(member, "found by a scrub");
         }
         let slot = self.slot(member);
         (slot.writing, slot.applying, slot.tick_pace) = (false, false, pace);
@@ -163,13 +164,13 @@ impl World {
         self.with(member, |_| ())
     }
 
-    /// Gives a member an input, if it runs.
+    /// Passes an input to a member, if it is running.
     pub(super) fn feed(&mut self, member: u64, input: Input) -> Result<(), String> {
         let now_ms = self.clock(member);
         self.attempt(member, |live| live.handle(input, now_ms))
     }
 
-    /// Does something with a member, if it runs, and then what follows from it.
+    /// Calls `act` on a running member, and handles its output.
     pub(super) fn with(&mut self, member: u64, act: impl FnOnce(&mut Live)) -> Result<(), String> {
         self.attempt(member, |live| {
             act(live);
@@ -177,53 +178,57 @@ impl World {
         })
     }
 
-    /// As `with`, of something that may find the disk failing: then the member stops.
+    /// Like `with`, but `act` may fail, which stops the member.
     pub(super) fn attempt(
         &mut self,
         member: u64,
-        act: impl FnOnce(&mut Live) -> Result<(), Died>,
+        act: impl FnOnce(&mut Live) -> Result<(), Fatal>,
     ) -> Result<(), String> {
         let slot = self.slot(member);
         let Some(live) = &mut slot.live else { return Ok(()) };
-        let outcome = match slot.damaged {
+        let outcome = match slot.is_corrupt {
             false => act(live),
-            // A member that meets damage where it cannot go on without the data ends its process.
+            // A member panics if it needs data that is corrupt.
             true => catch_unwind(AssertUnwindSafe(|| act(live)))
-                .unwrap_or_else(|_| Err(Died("stopped by damage".to_owned()))),
+                .unwrap_or_else(|_| Err(Fatal("stopped by damage".to_owned()))),
         };
-        let happened = std::mem::take(&mut live.workers.env.happened);
-        if let Err(died) = outcome {
-            self.told(member, happened)?;
-            return match is_planned(&died) {
+        let outputs = std::mem::take(&mut live.workers.env.outputs);
+        if let Err(fatal) = outcome {
+            self.handle_visible_outputs(member, outputs)?;
+            return match is_planned(&fatal) {
                 true => self.crash(member, false),
-                false => self.found_damage(member, &died.0),
+                false => self.found_corruption(member, &fatal.0),
             };
         }
-        for happened in happened {
-            self.happened(member, happened)?;
+        for output in outputs {
+            self.handle_output(member, output)?;
         }
-        self.set_to_work(member);
+        self.schedule_jobs(member);
         Ok(())
     }
 
-    /// Of what happened in a member that has ended since, others know this.
-    pub(super) fn told(&mut self, member: u64, happened: Vec<Happened>) -> Result<(), String> {
-        let told = happened.into_iter().filter(Happened::is_told);
-        told.into_iter().try_for_each(|told| self.happened(member, told))
+    /// Handles the output of a member that has since stopped, as far as others have seen it.
+    pub(super) fn handle_visible_outputs(
+        &mut self,
+        member: u64,
+        outputs: Vec<Output>,
+    ) -> Result<(), String> {
+        let mut visible = outputs.into_iter().filter(Output::is_visible);
+        visible.try_for_each(|output| self.handle_output(member, output))
     }
 
-    /// Now and then a member's whole store is compared with that of others at the same index.
+    /// Occasionally compares the hash of a member's backend with those of others at the same index.
     pub(super) fn compare_hashes(&mut self, member: u64) -> Result<(), String> {
-        let looks = self.rng.random_bool(0.1);
+        let is_sampled = self.rng.random_bool(0.1);
         let slot = &self.slots[&member];
-        let Some(live) = slot.live.as_ref().filter(|live| looks && live.is_settled()) else {
+        let Some(live) = slot.live.as_ref().filter(|live| is_sampled && live.is_settled()) else {
             return Ok(());
         };
-        if slot.damaged {
+        if slot.is_corrupt {
             return Ok(());
         }
         if self.swarm.tuning.lmdb {
-            live.check_size().map_err(|died| format!("member {member}: {}", died.0))?;
+            live.check_size().map_err(|fatal| format!("member {member}: {}", fatal.0))?;
         }
         let (index, hash) = (live.applied().0, live.hash());
         let known = *self.hashes.entry(index).or_insert(hash);
@@ -234,14 +239,14 @@ impl World {
         Err(format!("member {member} differs from others after entry {index}"))
     }
 
-    /// Plans the disk's and the state machine's next work.
-    pub(super) fn set_to_work(&mut self, member: u64) {
+    /// Schedules the next jobs of the WAL and the state machine.
+    pub(super) fn schedule_jobs(&mut self, member: u64) {
         let (least, most) = self.swarm.sync_us;
         let mut sync_us = self.rng.random_range(least..most);
         let slow = self.rng.random_range(0..1000) < self.swarm.slow_syncs && self.faulty;
         let is_slow_disk = |(slow, _): &(u64, u64)| *slow == member && self.faulty;
         let slow_disk = self.swarm.slow_disk.filter(is_slow_disk);
-        // One or the other: both together would outlast the run.
+        // Only one factor applies, because both together would outlast the run.
         sync_us *= slow_disk.map_or(if slow { 100 } else { 1 }, |(_, times)| times);
         let mut apply_us = self.rng.random_range(1..500);
         let stalls = self.faulty && self.rng.random_range(0..1000) < self.swarm.apply_stalls;
@@ -250,7 +255,7 @@ impl World {
         let slot = self.slot(member);
         let Some(live) = &slot.live else { return };
         let write = live.must_write() && !slot.writing;
-        // Only who needs no other vote leads before its term is saved.
+        // Only a member that needs no other vote can lead before its term is saved.
         let unsaved = write && live.leads() && live.term().0 > live.workers.vote.0;
         let apply = live.must_apply() && !slot.applying;
         slot.writing |= write;
@@ -291,14 +296,14 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn happened(&mut self, member: u64, happened: Happened) -> Result<(), String> {
-        match happened {
-            Happened::Send(letters) => {
-                for letter in letters {
-                    self.send(member, letter);
+    pub(super) fn handle_output(&mut self, member: u64, output: Output) -> Result<(), String> {
+        match output {
+            Output::Send(packets) => {
+                for packet in packets {
+                    self.send(member, packet);
                 }
             }
-            Happened::Applied(entry, ops) => {
+            Output::Applied(entry, ops) => {
                 self.mix(entry.index);
                 if entry.r#type == EntryType::EntryConfChange as i32 {
                     self.after(0, Event::Probe { member });
@@ -306,30 +311,30 @@ impl World {
                 }
                 self.history.applied(member, entry, &ops, self.now_us)?;
             }
-            Happened::Appended(entries) => {
+            Output::Appended(entries) => {
                 if entries.iter().any(|entry| entry.r#type() == EntryType::EntryConfChange) {
                     self.change_appended(member);
                 }
                 self.record_append(member, &entries)?;
             }
-            Happened::Answered((id, result)) => {
-                self.respond(member, id, history::Told::Changed(Box::new(result)))
+            Output::Completed((id, result)) => {
+                self.respond(member, id, history::Reply::Changed(Box::new(result)))
             }
-            Happened::Compacted(revision) => {
+            Output::Compacted(revision) => {
                 self.compactions.insert(revision);
             }
-            Happened::Restored => self.count("snapshots installed"),
-            Happened::ReadReady { id, index } => {
-                self.tell_reads(member, |reads| reads.confirmed(id, index))?;
+            Output::Restored => self.count("snapshots installed"),
+            Output::ReadReady { id, index } => {
+                self.notify_reads(member, |reads| reads.confirmed(id, index))?;
             }
-            Happened::LeaderChanged(leader) => {
-                self.tell_reads(member, |reads| reads.leader_changed(leader))?;
+            Output::LeaderChanged(leader) => {
+                self.notify_reads(member, |reads| reads.leader_changed(leader))?;
             }
-            Happened::FirstCommit => self.tell_reads(member, Reads::first_commit)?,
-            Happened::ServesReads => self.read_at_once(member)?,
-            Happened::Dropped(id) => self.respond(member, id, history::Told::Refused),
-            Happened::Expired(leases, term) => {
-                // The server looks first whether it leads, which may take a while.
+            Output::FirstCommit => self.notify_reads(member, Reads::first_commit)?,
+            Output::ServesReads => self.read_at_once(member)?,
+            Output::Dropped(id) => self.respond(member, id, history::Reply::Refused),
+            Output::Expired(leases, term) => {
+                // The server first confirms its leadership, which can be slow.
                 let slow = self.rng.random_bool(0.2);
                 let delay = self.rng.random_range(0..if slow { 3_000_000 } else { 5_000 });
                 let decided = (self.now_us, self.live(member).map_or(0, |live| live.applied().0));
@@ -339,36 +344,36 @@ impl World {
                     self.update_at_once(member)?;
                 }
             }
-            Happened::HandingOver => self.count("leaders with a stuck disk hand over"),
-            Happened::Yielding(to) => self.check_yield(member, to.0)?,
-            Happened::SteppedDown => self.count("leaders with a stuck disk step down"),
-            Happened::Resumed => self.count("starts from a checkpoint of the index"),
-            Happened::Counted(what) => self.count(what),
-            Happened::OverQuota => self.raise_no_space(member)?,
-            Happened::Unreadable(_) if self.slots[&member].damaged => {
+            Output::HandingOver => self.count("leaders with a stuck disk hand over"),
+            Output::Yielding(to) => self.check_yield(member, to.0)?,
+            Output::SteppedDown => self.count("leaders with a stuck disk step down"),
+            Output::Resumed => self.count("starts from a checkpoint of the index"),
+            Output::Counted(what) => self.count(what),
+            Output::OverQuota => self.raise_no_space(member)?,
+            Output::Unreadable(_) if self.slots[&member].is_corrupt => {
                 self.count("snapshots of a corrupt backend that are not sent");
             }
-            Happened::Unreadable(why) => {
+            Output::Unreadable(why) => {
                 return Err(format!("member {member} cannot read its intact backend: {why}"));
             }
-            Happened::RemovedSelf => self.report_removal(member, None),
-            Happened::Exit => self.after(0, Event::Exit { member }),
+            Output::RemovedSelf => self.report_removal(member, None),
+            Output::Exit => self.after(0, Event::Exit { member }),
         }
         Ok(())
     }
 
     /// Responds to the client of request `id`, if it is waiting at this member.
-    fn respond(&mut self, member: u64, id: u64, reply: history::Told) {
+    fn respond(&mut self, member: u64, id: u64, reply: history::Reply) {
         let slot = self.slot(member);
         let Some(live) = &mut slot.live else { return };
-        let is_corrupt = match &reply {
-            history::Told::Changed(result) => {
+        let reports_corruption = match &reply {
+            history::Reply::Changed(result) => {
                 matches!(&**result, Err(error) if error.is(Error::Corrupt))
             }
             _ => false,
         };
         // A corrupt member may return this error. The client then does not know the outcome.
-        let is_unknown = slot.damaged && is_corrupt;
+        let is_unknown = slot.is_corrupt && reports_corruption;
         if live.workers.env.waiting.remove(&id)
             && !is_unknown
             && let Some(operation) = self.history.by_id.get(&id).copied()

@@ -1,9 +1,10 @@
-//! Watchers: clients that follow a range through crashes, moves to other members and compactions, and
-//! write down what they are sent.
+//! Watchers that follow a range through crashes, reconnections and compactions, and record their
+//! events.
 //!
-//! Checked of each (etcd's watch guarantees): it is sent every event of its range, once, in order, a
-//! transaction as a whole, and after a break the rest; nothing at or below a progress notification
-//! comes after it. Only a compaction may take events away, and says so.
+//! Each is checked against etcd's watch guarantees. It receives every event of its range exactly
+//! once and in order, with each transaction complete, and resumes after a disconnection. No event
+//! at or below a progress notification follows it. Only a compaction may drop events, and the
+//! watcher is then notified.
 
 use std::collections::BTreeSet;
 
@@ -27,14 +28,14 @@ use crate::{
     requests,
 };
 
-/// How often a member lets watchers catch up and they take what waits.
+/// The typical interval at which watchers catch up and read their queues.
 const TURN_US: u64 = 20_000;
 
 impl World {
     pub(super) fn add_watchers(&mut self) {
         for _ in 0..self.rng.random_range(0..5) {
             let read = requests::range(&mut self.rng, &self.swarm.shape, 1);
-            // Often in the future.
+            // The start revision is often in the future.
             let latest = if self.rng.random() { 20 } else { 300 };
             let first = self.rng.random_range(1..latest);
             let range = KeyRange::new(read.key.clone(), read.range_end.clone());
@@ -58,12 +59,12 @@ impl World {
         }
     }
 
-    /// Watchers of a member take what waits for them; those without a member look for one.
+    /// Lets the watchers of a member read their queues, and disconnected watchers connect to it.
     pub(super) fn watch_turn(&mut self, member: u64) -> Result<(), String> {
         let life = self.slots[&member].life;
         let may_connect = self.faulty || self.is_member(member);
         for at in 0..self.watchers.len() {
-            let appetite = self.rng.random_range(0..4);
+            let batch = self.rng.random_range(0..4);
             let leaves = self.faulty && self.rng.random_bool(0.002);
             let connects = may_connect && self.rng.random_bool(0.3);
             let ticks = self.rng.random_bool(0.05);
@@ -80,7 +81,7 @@ impl World {
             let stream = StreamId(at as u64);
             let Environment { watching, shared, .. } = &mut live.workers.env;
             if let Err(what) = watching.sync(shared.store()) {
-                return self.found_damage(member, &what);
+                return self.found_corruption(member, &what);
             }
             match watcher.at {
                 Some((on, its_life, stream)) if on == member && its_life == life => {
@@ -90,7 +91,7 @@ impl World {
                     if asks {
                         watching.progress(stream, shared.store());
                     }
-                    for delivery in watching.take(stream, appetite) {
+                    for delivery in watching.take(stream, batch) {
                         watcher.receive(delivery)?;
                     }
                     if leaves || !may_connect || watcher.at.is_none() {
@@ -121,7 +122,8 @@ impl World {
         self.schedule(pause, member, Task::Watch);
     }
 
-    /// Whether every watcher has been sent all there is.
+    /// Checks that every watcher has received exactly the expected events, and returns their
+    /// number.
     pub(super) fn check_watchers(&self, keys: &Keyspace) -> Result<u64, String> {
         let mut checked = 0;
         for (at, watcher) in self.watchers.iter().enumerate() {
@@ -133,14 +135,14 @@ impl World {
                 };
                 let mut expected = expected_events(keys, &watcher.request, segment.first, last);
                 if expected.len() > segment.events.len() {
-                    // What superseded a change may be of a kind that the watcher does not want.
+                    // The change that superseded another may be one that the watcher filters out.
                     let all = WatchCreateRequest { filters: Vec::new(), ..watcher.request.clone() };
                     expected = expected_events(keys, &all, segment.first, last);
                     let unwanted = &watcher.request.filters;
                     without_superseded(&mut expected, &self.compactions, unwanted, &segment.events);
                 }
                 let mut pairs = expected.iter().zip(&segment.events);
-                let wrong = pairs.position(|(expected, event)| !tells(event, expected));
+                let wrong = pairs.position(|(expected, event)| !is_expected(event, expected));
                 let counts = (expected.len(), segment.events.len());
                 let short = (counts.0 != counts.1).then(|| counts.0.min(counts.1));
                 if let Some(wrong) = wrong.or(short) {
@@ -162,8 +164,8 @@ impl World {
     }
 }
 
-/// Whether an event is the one that was to be sent.
-fn tells(event: &mvccpb::Event, expected: &Watched) -> bool {
+/// Returns whether a received event matches the expected one.
+fn is_expected(event: &mvccpb::Event, expected: &Watched) -> bool {
     let deleted = event.r#type == EventType::Delete as i32;
     let previous = expected.previous.as_ref().map(|kv| kv.to_raw());
     deleted == expected.change.deleted
@@ -171,11 +173,11 @@ fn tells(event: &mvccpb::Event, expected: &Watched) -> bool {
         && (event.prev_kv.is_none() || event.prev_kv == previous)
 }
 
-/// Takes out what is `unwanted` (the numbers of filters), and what its own transaction superseded, at
-/// a revision of one of the `compactions`, and what was not sent. A
-/// compaction at a revision leaves of each key its last change there: the delete after a put, or the put
-/// after a delete. It removes the others piece by piece, so some may have been sent; and a watcher
-/// that was sent everything before may come later.
+/// Removes from `expected` the events that the filters in `unwanted` exclude, and the unsent events
+/// that their own transaction superseded at a compacted revision.
+///
+/// A compaction keeps only the last change of each key at its revision, such as the delete after a
+/// put. It removes the others in batches, so a watcher may have received some of them.
 fn without_superseded(
     expected: &mut Vec<Watched>,
     compactions: &BTreeSet<i64>,
@@ -197,7 +199,7 @@ fn without_superseded(
         if unwanted.contains(&(filter as i32)) {
             return false;
         }
-        let stays = !superseded || sent.peek().is_some_and(|event| tells(event, watched));
+        let stays = !superseded || sent.peek().is_some_and(|event| is_expected(event, watched));
         if stays {
             sent.next();
         }
@@ -226,8 +228,9 @@ mod tests {
     }
 
     #[test]
-    fn only_what_its_transaction_superseded_may_be_missing() {
-        // At a revision that is compacted: "a" deleted and put, "b" put and deleted; later "a" twice again.
+    fn only_changes_superseded_within_their_transaction_may_be_missing() {
+        // At a compacted revision, "a" is deleted and put, and "b" is put and deleted. Later, "a"
+        // is deleted and put again.
         let all = [
             change(b"a", 3, true),
             change(b"b", 3, false),
@@ -240,7 +243,8 @@ mod tests {
             let sent: Vec<_> = kept.iter().map(|at| event(&all[*at])).collect();
             let mut expected = all.to_vec();
             without_superseded(&mut expected, &BTreeSet::from([2, 3]), unwanted, &sent);
-            let same = expected.iter().zip(&sent).all(|(expected, event)| tells(event, expected));
+            let same =
+                expected.iter().zip(&sent).all(|(expected, event)| is_expected(event, expected));
             same && expected.len() == sent.len()
         };
         assert!(may_be(&[], &[0, 1, 2, 3, 4, 5]));

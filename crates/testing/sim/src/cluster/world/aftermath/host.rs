@@ -1,4 +1,4 @@
-//! A machine with one peer address and at most one data dir.
+//! A simulated machine with one peer address and at most one data directory.
 
 use ::repair::{
     fence::Fence,
@@ -10,7 +10,7 @@ use api::ids::{ClusterId, MemberId};
 
 use crate::cluster::{
     disk::Disk,
-    member::{Died, Happened, Identity, Live},
+    member::{Fatal, Identity, Live, Output},
 };
 
 /// What a host's process is doing.
@@ -110,8 +110,8 @@ impl Host {
         }
     }
 
-    /// Lets a running member write and apply all that waits, and returns what has happened.
-    pub(super) fn work(&mut self, now_ms: u64) -> Result<Vec<Happened>, Died> {
+    /// Runs all pending WAL and apply jobs of a running member, and returns its events.
+    pub(super) fn work(&mut self, now_ms: u64) -> Result<Vec<Output>, Fatal> {
         let Process::Running(live) = &mut self.process else { return Ok(Vec::new()) };
         while live.must_write() || live.must_apply() {
             if live.must_write() {
@@ -121,10 +121,10 @@ impl Host {
                 live.apply(now_ms)?;
             }
         }
-        Ok(std::mem::take(&mut live.workers.env.happened))
+        Ok(std::mem::take(&mut live.workers.env.outputs))
     }
 
-    /// Returns what it responds on its peer port.
+    /// Returns the report that the host serves on its peer port.
     pub(super) fn report(&self) -> Standing {
         let Some(live) = self.live() else { return self.standby.clone() };
         let (status, (cluster, member)) = (live.consensus.node().status(), self.ids());

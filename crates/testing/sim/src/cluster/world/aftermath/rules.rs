@@ -1,4 +1,5 @@
-//! What operators and hosts do: the simulator's counterpart of `etcdutl recover` and the server's `self_heal`.
+//! The actions of operators and hosts. This is the simulator's counterpart of `etcdutl recover` and
+//! of the server's self-healing.
 
 use ::repair::{
     fence::{self, Claim, Fence},
@@ -24,7 +25,7 @@ use crate::cluster::{
     CLUSTER,
     disk::Disk,
     member::{Live, wal_dir},
-    world::recovery::{entries_of, refound_copy, standing},
+    world::recovery::{entries_of, read_report, refound_copy},
 };
 
 impl Aftermath {
@@ -67,7 +68,7 @@ impl Aftermath {
             unreachable!("only a running member stops")
         };
         let disk = live.crash(None);
-        host.standby = Standing { activity, ..host.add_origin(standing(&disk)?) };
+        host.standby = Standing { activity, ..host.add_origin(read_report(&disk)?) };
         Ok(disk)
     }
 
@@ -185,7 +186,7 @@ impl Aftermath {
         let kept = before.chain(entries_of(&log)?.into_iter().map(|entry| entry.data));
         self.logs.insert(order.new_cluster, kept.chain([Bytes::new()]).collect());
         self.had_data.insert((order.new_cluster, order.new_member));
-        let report = standing(&new)?;
+        let report = read_report(&new)?;
         self.hosts[host].become_member(order.new_cluster, order.new_member, new);
         self.hosts[host].standby = report;
         Ok(())
@@ -248,7 +249,7 @@ impl Aftermath {
                 own.become_member(target.by, heir, Disk::in_memory());
                 (own.origin, own.standby.members) = (target.recoveries.clone(), members);
             }
-            Some(answer) => self.hosts[host].has_refused = answer == Answer::Gone,
+            Some(response) => self.hosts[host].has_refused = response == Answer::Gone,
             None => {}
         }
         Ok(())
@@ -283,7 +284,7 @@ impl Aftermath {
             }
         };
         match step {
-            Step::Answer(answer) => Ok(Some(answer)),
+            Step::Answer(response) => Ok(Some(response)),
             Step::Propose(mut change) => {
                 self.requests += 1;
                 change.id = self.requests;

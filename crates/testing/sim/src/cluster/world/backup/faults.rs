@@ -7,14 +7,14 @@ use crate::cluster::bucket::Denied;
 
 pub(super) const YEAR_MS: i64 = 365 * 24 * 3_600_000;
 
-/// Something that happens to the backup.
+/// A scheduled event of the backup.
 #[derive(Clone, Copy)]
 pub(in crate::cluster) enum Incident {
     /// The storage loses an object.
     Loss,
     /// The next lasting fault begins.
     Fault,
-    /// It ends.
+    /// The current fault ends.
     Over,
     /// A member restarts during an outage.
     Restart,
@@ -26,7 +26,7 @@ impl World {
     /// Plans the first incidents of a run.
     pub(in crate::cluster) fn plan_incidents(&mut self) {
         let Some(backup) = &mut self.backup else { return };
-        let loss = backup.troubles.loses_ms.map(|mean_ms| (mean_ms * 1000, Incident::Loss));
+        let loss = backup.fault_rates.loses_ms.map(|mean_ms| (mean_ms * 1000, Incident::Loss));
         let fault = (backup.rng.random_range(0..8_000_000), Incident::Fault);
         let fault = Some(fault).filter(|_| backup.rng.random_bool(0.6));
         let twin = backup.twin.as_ref().map(|twin| (twin.start_us, Incident::Twin));
@@ -45,7 +45,7 @@ impl World {
         let pause_us = rng.random_range(500_000..10_000_000);
         match incident {
             Incident::Loss => {
-                let mean_ms = backup.troubles.loses_ms.unwrap_or(1);
+                let mean_ms = backup.fault_rates.loses_ms.unwrap_or(1);
                 let delay_us = rng.random_range(mean_ms * 100..mean_ms * 2000);
                 if backup.bucket.lose(rng) {
                     self.count("objects lost by the bucket");

@@ -21,7 +21,7 @@ use super::{Backup, EPOCH_MS, World, faults::YEAR_MS};
 /// The time in which the problems clear once the faults are over.
 const CLEAR_US: u64 = 60_000_000;
 
-/// What the checks remember.
+/// The state of the checks.
 #[derive(Default)]
 pub(in crate::cluster) struct Promises {
     /// The timelines of other clusters with the same ID.

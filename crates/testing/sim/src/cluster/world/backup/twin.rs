@@ -5,7 +5,7 @@
 
 use ::backup::{
     names::{Base, History, Object},
-    shipper::{Answer, Event as Told, LogState, Settings, Shipper, Work},
+    shipper::{Answer, Event as ShipperEvent, LogState, Settings, Shipper, Work},
 };
 use api::{
     ids::{RaftIndex, Term},
@@ -43,14 +43,15 @@ impl Twin {
     }
 
     /// Runs for a few seconds, ten days before the simulated cluster starts.
-    pub(super) fn live_and_die(&mut self, bucket: &mut Bucket, rng: &mut StdRng) {
+    pub(super) fn run_earlier_life(&mut self, bucket: &mut Bucket, rng: &mut StdRng) {
         for turn in 1..rng.random_range(3..30) {
             let now_ms = turn * TURN_US / 1000;
             self.act(bucket, EPOCH_MS - 10 * 86_400_000 + now_ms, now_ms);
         }
     }
 
-    /// Commits an entry, and does what the shipper asks for. Returns the names that it deleted.
+    /// Commits an entry, and executes the shipper's requests. Returns the names of the deleted
+    /// objects.
     fn act(&mut self, bucket: &mut Bucket, time_ms: u64, now_ms: u64) -> Vec<String> {
         self.last += 1;
         let (term, last, revision) = (self.term, RaftIndex(self.last), self.last as i64);
@@ -66,12 +67,12 @@ impl Twin {
             ..LogState::default()
         };
         let (mut requests, mut deleted) = (Vec::new(), Vec::new());
-        self.shipper.handle(Told::Log(state), now_ms, &mut requests);
+        self.shipper.handle(ShipperEvent::Log(state), now_ms, &mut requests);
         while let Some(request) = requests.pop() {
             if let Work::Delete { names } = &request.work {
                 deleted.extend_from_slice(names);
             }
-            let answer = match request.work {
+            let response = match request.work {
                 Work::Read { from, to, .. } => {
                     // A twin must not have the same Raft log as an earlier life.
                     let data = Bytes::from(self.start_us.to_string());
@@ -89,7 +90,7 @@ impl Twin {
                     bucket.put(name, bytes);
                 }),
             };
-            let done = Told::Done { number: request.number, answer };
+            let done = ShipperEvent::Done { number: request.number, answer: response };
             self.shipper.handle(done, now_ms, &mut requests);
         }
         let timeline = self.shipper.status().history;
