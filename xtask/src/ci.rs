@@ -1,4 +1,4 @@
-//! What a machine checks besides running tests.
+//! `ci` and `codegen`: the checks of CI other than tests.
 
 use anyhow::Result;
 
@@ -8,7 +8,7 @@ use crate::{
     tidy,
 };
 
-/// Format, lint, tidy, generated code.
+/// Checks formatting, lints, the bans, `tidy` and the generated code.
 pub(crate) fn run() -> Result<()> {
     sh(command("cargo").args(["fmt", "--all", "--check"]))?;
     sh(command("cargo").args(["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))?;
@@ -17,8 +17,8 @@ pub(crate) fn run() -> Result<()> {
     codegen(true)
 }
 
-/// Writes or checks the generated protocol code. The generator has a workspace of its own; its
-/// target folder lies in the project's.
+/// Writes or checks the generated protocol code. The generator has its own workspace, and builds
+/// into this project's target directory.
 pub(crate) fn codegen(check: bool) -> Result<()> {
     let mut generate = command("cargo");
     generate.args(["run", "--quiet", "--manifest-path", "tools/codegen/Cargo.toml"]);

@@ -1,4 +1,4 @@
-//! COMPAT.md and its pages must name living tests, and every method of the protocol must have a row.
+//! Checks that the tests which COMPAT.md names exist, and that every RPC has a row there.
 
 use std::fs;
 
@@ -6,8 +6,8 @@ use anyhow::{Context, Result};
 
 use crate::shell::root;
 
-/// Checks the rows of COMPAT.md and of the proxies' page: a test named as `path::test_name` must exist; every rpc of the
-/// proto files must be named.
+/// Checks the references of the form `path::test_name` in COMPAT.md and the proxy's page, and the
+/// RPCs of the proto files.
 pub(crate) fn check(findings: &mut Vec<String>) -> Result<()> {
     let read =
         |page: &str| fs::read_to_string(root().join(page)).with_context(|| format!("read {page}"));
@@ -31,7 +31,7 @@ pub(crate) fn check(findings: &mut Vec<String>) -> Result<()> {
     Ok(())
 }
 
-/// The `[file.rs::test]` references of the table rows, in backquotes.
+/// Returns the file and the test of each reference in backticks in a table row.
 fn references(text: &str) -> Vec<(String, String)> {
     let rows = text.lines().filter(|line| line.starts_with('|'));
     let quoted = rows.flat_map(|row| row.split('`').skip(1).step_by(2));
@@ -44,7 +44,7 @@ fn references(text: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Every method as `Service.Method`.
+/// Returns every RPC as `Service.Method`.
 fn methods() -> Result<Vec<String>> {
     let mut methods = Vec::new();
     for file in ["etcdserverpb", "v3lockpb", "v3electionpb", "health"] {

@@ -1,7 +1,8 @@
-//! `image` and `dist`: the files of a release, made of one binary for each architecture.
+//! `image` and `dist`: builds the files of a release from one binary for each architecture.
 //!
-//! Each file is laid out in a folder and packed by the tool that owns its format (GNU tar, dpkg-deb,
-//! rpmbuild). Times, owners, modes and order are fixed, so the same binaries give the same bytes.
+//! The content of each file is laid out in a directory and packed by the standard tool for its
+//! format (GNU tar, dpkg-deb, rpmbuild). Times, owners, modes and order are fixed, so the same
+//! binaries give identical files.
 
 mod binary;
 pub(crate) mod check;
@@ -17,13 +18,13 @@ use anyhow::{Context, Result};
 
 use release::{Options, Release};
 
-/// Makes the images.
+/// Builds only the images.
 pub(crate) fn images(args: &[String]) -> Result<()> {
     let release = Release::new(Options::parse(args)?)?;
     checksums(&release, image::archives(&release)?)
 }
 
-/// Makes every file of a release.
+/// Builds every file of a release.
 pub(crate) fn all(args: &[String]) -> Result<()> {
     let release = Release::new(Options::parse(args)?)?;
     let mut files = image::archives(&release)?;

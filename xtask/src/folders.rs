@@ -1,4 +1,5 @@
-//! The dependency rule of ARCHITECTURE.md: a crate uses only its own folder and earlier ones.
+//! The dependency rule of ARCHITECTURE.md: a crate uses only crates of its own directory and of
+//! earlier ones.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +8,7 @@ use serde_json::Value;
 
 use crate::shell::{capture, command, root};
 
-/// The folders of the workspace, in the order in which they may depend on each other.
+/// The directories of the workspace. Each may depend on those before it.
 const ORDER: &[&str] = &[
     "crates/api",
     "crates/compat",
@@ -81,11 +82,11 @@ impl Crate {
     }
 
     pub(crate) fn is_deterministic(&self) -> bool {
-        DETERMINISTIC.iter().any(|folder| self.path.starts_with(folder))
+        DETERMINISTIC.iter().any(|dir| self.path.starts_with(dir))
     }
 
     fn position(&self) -> Option<usize> {
-        ORDER.iter().position(|folder| self.path.starts_with(folder))
+        ORDER.iter().position(|dir| self.path.starts_with(dir))
     }
 
     /// Returns the reason why this crate may not use a dependency, if there is one.

@@ -1,4 +1,4 @@
-//! oxetcd beside a real etcd: the real etcdctl, other languages' clients, the differential run.
+//! `interop`: tests oxetcd with a real etcd, the real etcdctl, and the clients of other languages.
 
 mod ctl;
 mod go;
@@ -20,13 +20,14 @@ use {
     server::Server,
 };
 
-/// Operations of the differential run here; `--ops 50000` is run by hand and before releases.
+/// The number of operations in the differential test. Before a release, it is run manually with
+/// `--ops 50000`.
 const DIFFERENTIAL_OPS: &str = "6000";
-/// Calls of users with random rights here; `--calls 100000` is run by hand.
-const RIGHTS_CALLS: &str = "8000";
+/// The number of calls by users with random permissions. It is run manually with `--calls 100000`.
+const PERMISSION_CALLS: &str = "8000";
 
-/// Runs everything, or only the named parts, with a release build or the binary that `OXETCD_BIN`
-/// names; the first difference is an error.
+/// Runs the named parts, or all, on a release build or on `OXETCD_BIN`. It stops at the first part
+/// that fails.
 pub(crate) fn run(parts: &[String]) -> Result<()> {
     let wanted = |part: &str| parts.is_empty() || parts.iter().any(|wanted| wanted == part);
     let peers = Peers::fetch()?;
@@ -50,12 +51,12 @@ pub(crate) fn run(parts: &[String]) -> Result<()> {
         compare_servers(&peers, &oxetcd, "differential", &["--ops", DIFFERENTIAL_OPS])?;
     }
     if wanted("rights") {
-        compare_servers(&peers, &oxetcd, "rights", &["--calls", RIGHTS_CALLS])?;
+        compare_servers(&peers, &oxetcd, "rights", &["--calls", PERMISSION_CALLS])?;
     }
     if wanted("way-back") {
         rollback::run(&peers.etcd_35.join("etcd"), &oxetcd)?;
     }
-    // Not part of everything: it needs PostgreSQL.
+    // This runs only if it is named, because it needs PostgreSQL.
     if parts.iter().any(|part| part == "patroni") {
         patroni::run(&oxetcd)?;
     }
@@ -76,7 +77,8 @@ fn with_growing_pauses(compare: impl Fn(Duration) -> Result<()>) -> Result<()> {
     compare(Duration::from_secs(8))
 }
 
-/// The Python, Node, Rust and Go clients against a member, Go's against clusters and proxies too.
+/// Runs the Python, Node, Rust and Go clients against a member. The Go client also tests a cluster
+/// and a proxy.
 fn clients(peers: &Peers, oxetcd: &Path) -> Result<()> {
     let server = Server::start(oxetcd, &["server"])?;
     for (script, client) in [
@@ -135,7 +137,8 @@ fn compare_all(script: Script, ours: &Side<'_>, theirs: &Side<'_>) -> Result<Com
     Ok(compared)
 }
 
-/// The same commands through our etcdctl and the real one, against oxetcd, what users see compared.
+/// Runs the same commands with our etcdctl and the real one against oxetcd, and compares the
+/// output.
 fn ctl(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     let (first, second) =
         (Server::start(oxetcd, &["server"])?, Server::start(oxetcd, &["server"])?);
@@ -149,7 +152,7 @@ fn ctl(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Commands of the v2 store through our etcdctl and the real one, each against an etcd 3.4.
+/// Runs v2 commands with our etcdctl and the real one, each against its own etcd 3.4.
 fn ctl_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     let (etcd, real) = (peers.etcd_34.join("etcd"), peers.etcd_34.join("etcdctl"));
     for tls in [false, true] {
@@ -169,7 +172,7 @@ fn ctl_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Commands of the v2 store through the real etcdctl against oxetcd and etcd 3.4.
+/// Runs v2 commands with the real etcdctl against oxetcd and etcd 3.4.
 fn server_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
     let real = peers.etcd_34.join("etcdctl");
     let first = Server::start(oxetcd, &["server", "--enable-v2"])?;
@@ -188,8 +191,8 @@ fn server_v2(peers: &Peers, oxetcd: &Path, pause: Duration) -> Result<()> {
         .context("the recorded v2 responses, compared with etcd 3.4")
 }
 
-/// The same random requests against oxetcd and etcd 3.5, every answer compared, by one of the programs
-/// of package `conformance`.
+/// Runs a program of the `conformance` package, which sends the same random requests to oxetcd and
+/// etcd 3.5 and compares every response.
 fn compare_servers(peers: &Peers, oxetcd: &Path, program: &str, options: &[&str]) -> Result<()> {
     let mut compare = test_program(program)?;
     compare.args(options).args(["--seed", "1"]);

@@ -1,5 +1,5 @@
-//! What interop talks to: real etcd releases and clients of other languages, through the ordinary
-//! package clients, into `target/peers`. Nothing is installed into the system but what apt must.
+//! Fetches the programs that `interop` needs into `target/peers`: etcd releases and the clients of
+//! other languages. Only protoc is installed system-wide.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::shell::{capture, command, root, run};
 
-/// Where the peers are.
+/// The paths of the fetched programs.
 #[derive(Debug)]
 pub(crate) struct Peers {
     /// `etcd` and `etcdctl` of 3.4.
@@ -31,7 +31,7 @@ pub(crate) fn etcd_35() -> Result<PathBuf> {
 }
 
 impl Peers {
-    /// Fetches what is missing; an error names what could not be had.
+    /// Fetches the programs that are missing.
     pub(crate) fn fetch() -> Result<Peers> {
         let base = root().join("target/peers");
         Ok(Peers {
@@ -59,8 +59,8 @@ fn etcd(release: &str, suite: &str) -> Result<PathBuf> {
 /// Downloads and unpacks etcd's packages. apt uses the system's keys, but keeps its source list and
 /// its state in `work`.
 fn download(suite: &str, work: &Path, bin: &Path) -> Result<()> {
-    for folder in ["lists/partial", "cache/archives/partial", "deb", "tree"] {
-        fs::create_dir_all(work.join(folder)).context("create a work folder")?;
+    for dir in ["lists/partial", "cache/archives/partial", "deb", "tree"] {
+        fs::create_dir_all(work.join(dir)).context("create a work folder")?;
     }
     let sources = work.join("suite.sources");
     fs::write(&sources, suite_sources(suite)?).context("write the source list")?;
@@ -92,7 +92,7 @@ fn download(suite: &str, work: &Path, bin: &Path) -> Result<()> {
     fs::remove_dir_all(work).context("remove the work folder")
 }
 
-/// The machine's main archive with another suite.
+/// Returns the machine's main apt source with its suite replaced.
 fn suite_sources(suite: &str) -> Result<String> {
     let deb822 = Path::new("/etc/apt/sources.list.d/debian.sources");
     if let Ok(text) = fs::read_to_string(deb822) {

@@ -1,4 +1,4 @@
-//! Running commands: printed, checked, in the root of the project.
+//! Builds and runs commands in the root of the project.
 
 use std::{
     path::{Path, PathBuf},
@@ -8,12 +8,11 @@ use std::{
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-/// The root of the project.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is in the root").to_owned()
 }
 
-/// A command that runs in the root.
+/// Returns a command that runs in the root of the project.
 pub(crate) fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
@@ -53,7 +52,7 @@ pub(crate) fn oxetcd_under_test() -> Result<PathBuf> {
     }
 }
 
-/// Prints and runs a command; an error unless it succeeds.
+/// Prints and runs a command, and returns an error unless it succeeds.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     println!("$ {}", display(command));
     let status = command.status().with_context(|| format!("start {}", display(command)))?;

@@ -4,9 +4,9 @@ use anyhow::Result;
 
 use crate::shell::{command, root, run as sh};
 
-/// Runs seeds; `--release` is for cargo (the profile `sim`, in which a panic ends its seed alone), all
-/// else for the simulator. It has its switches for mutants, all off, so that one build serves both
-/// tasks.
+/// Runs the simulator with `args`. `--release` selects the profile `sim`, in which a panic fails
+/// only its own seed. That build includes the mutants, switched off, so that `mutants` can reuse
+/// it.
 pub(crate) fn run(args: &[String]) -> Result<()> {
     let mut cargo = command("cargo");
     cargo.args(["run", "--quiet", "-p", "sim"]);
@@ -17,7 +17,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     sh(&mut cargo)
 }
 
-/// Runs seeds with each mutant until one fails. With all of them the table is written, too.
+/// Runs seeds with each mutant until one fails. Without `--mutant`, it also writes the table.
 pub(crate) fn mutants(args: &[String]) -> Result<()> {
     let mut cargo = command("cargo");
     cargo.args(["run", "--quiet", "-p", "sim", "--profile", "sim", "--features", "switch", "--"]);

@@ -1,4 +1,4 @@
-//! Checks of the tree that no compiler makes.
+//! `tidy`: checks of the source tree that the compiler does not make.
 
 use std::{
     fs,
@@ -42,17 +42,17 @@ pub(crate) fn run() -> Result<()> {
     bail!("{} findings", findings.len())
 }
 
-/// Every Rust source of the project, generated ones left out.
+/// Returns every Rust source file of the project, except generated ones.
 fn sources(root: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    let mut folders =
+    let mut dirs =
         vec![root.join("crates"), root.join("xtask"), root.join("tests"), root.join("tools")];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).with_context(|| format!("list {folder:?}"))? {
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(&dir).with_context(|| format!("list {dir:?}"))? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             if path.is_dir() && name != "target" && name != "generated" && name != "node_modules" {
-                folders.push(path);
+                dirs.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 files.push(path);
             }
@@ -66,7 +66,7 @@ fn source(name: &str, text: &str, findings: &mut Vec<String>) {
     if !text.starts_with("//!") {
         findings.push(format!("{name}: opens without a module doc"));
     }
-    // Spelled in halves so that this file does not find itself.
+    // The escapes keep this file from matching itself.
     for mark in ["TO\u{44}O", "FIX\u{4d}E", "XX\u{58}"] {
         if text.contains(mark) {
             findings.push(format!("{name}: has a mark {mark}"));

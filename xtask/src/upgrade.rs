@@ -1,4 +1,4 @@
-//! `upgrade`: clusters of an earlier release that this one replaces member by member.
+//! `upgrade`: tests a rolling upgrade from an earlier release.
 
 use std::{fs, path::PathBuf};
 
@@ -9,9 +9,9 @@ use crate::shell::{command, oxetcd_under_test, root, run as sh};
 /// The earlier release, unless another commit is named.
 const EARLIER: &str = "30cf536";
 
-/// Builds both releases and replaces the one by the other in a cluster and in a member on its own.
-/// `options` may begin with a commit; all else is for the program `upgrade`. `OXETCD_BIN` may name a
-/// binary of this release.
+/// Builds both releases, and upgrades a cluster of three and a single member. `options` may start
+/// with a commit, and the rest go to the program `upgrade`. `OXETCD_BIN` may name a binary of this
+/// release.
 pub(crate) fn run(options: &[String]) -> Result<()> {
     let (commit, options) = match options.split_first() {
         Some((commit, options)) if !commit.starts_with('-') => (commit.as_str(), options),
@@ -28,7 +28,7 @@ pub(crate) fn run(options: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// The binary of a commit, built in a work tree that then goes.
+/// Builds a commit in a temporary worktree, and returns the path of its binary.
 fn earlier(commit: &str) -> Result<PathBuf> {
     let place = root().join("target/earlier").join(commit);
     let binary = place.join("oxetcd");

@@ -1,4 +1,4 @@
-//! The binary that is packed: its architecture and whether it is static, read from its ELF headers.
+//! The binary of a release. Its architecture and linkage are read from its ELF headers.
 
 use std::{
     fs,
@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 
 use crate::shell::{capture, command};
 
-/// A processor architecture, under the names that the formats have for it.
+/// A CPU architecture, with its names in the package formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Arch {
     /// The name in Go, images and Debian.
@@ -25,7 +25,6 @@ pub(super) const ARCHES: [Arch; 2] = [
     Arch { name: "arm64", cpu: "aarch64", elf_machine: 183 },
 ];
 
-/// A built oxetcd.
 pub(super) struct Binary {
     pub(super) path: PathBuf,
     pub(super) arch: Arch,
@@ -40,7 +39,7 @@ impl Binary {
         Binary::open(Path::new(capture(&mut build)?.trim()))
     }
 
-    /// Takes a binary that is built already.
+    /// Inspects an existing binary.
     pub(super) fn open(path: &Path) -> Result<Binary> {
         let bytes = fs::read(path).with_context(|| format!("read {}", path.display()))?;
         let (arch, is_static) = inspect(&bytes)
@@ -83,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_tell_the_architecture_and_the_linking() {
+    fn the_architecture_and_linkage_are_read_from_the_headers() {
         assert_eq!(inspect(&elf(62, 3)), Some((ARCHES[0], false)));
         assert_eq!(inspect(&elf(183, 1)), Some((ARCHES[1], true)));
     }

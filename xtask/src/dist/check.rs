@@ -1,7 +1,7 @@
-//! `dist-check`: installs the files of a release in every way, by the scripts of `tests/install`.
+//! `dist-check`: tests every installation method of a release with the scripts in `tests/install`.
 //!
-//! Each script has mounts, processes and a network of its own. It can use etcd's usual ports and
-//! paths, reaches nothing outside, and leaves no process behind.
+//! Each script runs in its own mount, PID and network namespaces. It can use etcd's usual ports and
+//! paths, cannot reach the outside, and leaves no process behind.
 
 use std::{fs, path::PathBuf, time::Instant};
 
@@ -16,7 +16,7 @@ use crate::{
 const PARTS: &[&str] =
     &["reproducible", "image", "deb", "rpm", "chart", "kubespray", "bitnami", "manual"];
 
-/// The time after which a script counts as hanging; each takes less than a minute.
+/// The timeout of a script. Each normally takes less than a minute.
 const PART_SECONDS_MAX: &str = "600";
 
 /// Runs the parts that are named, or all.
@@ -78,7 +78,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Packs a binary as a trial release; returns its folder.
+/// Packs a binary as a trial release, and returns its directory.
 fn trial(binary: &str) -> Result<PathBuf> {
     let out = root().join("target/dist-trial");
     if out.exists() {

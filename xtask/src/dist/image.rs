@@ -1,5 +1,5 @@
-//! Images as OCI archives, made without a container engine: one for each architecture, and one
-//! that holds them all.
+//! Builds OCI image archives without a container engine: one for each architecture, and one
+//! multi-architecture image.
 
 use std::{fs, path::PathBuf};
 
@@ -13,11 +13,11 @@ use super::{
 };
 use crate::shell::{capture, command};
 
-/// The most that a node has to pull: the size that the project promises for its image.
+/// The documented limit on the compressed size of the image.
 const LAYER_BYTES_MAX: u64 = 16_000_000;
 
-/// Mozilla's root certificates, as the package ca-certificates has them. The bundle in `/etc/ssl`
-/// would bring the private authorities of the building machine along.
+/// Mozilla's root certificates, from the package ca-certificates. The bundle in `/etc/ssl` would
+/// include the build machine's private CAs.
 const ROOTS: &str = "/usr/share/ca-certificates/mozilla";
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
@@ -25,7 +25,6 @@ const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 
-/// Writes the archives.
 pub(super) fn archives(release: &Release) -> Result<Vec<PathBuf>> {
     let all = Tree::new(release)?;
     let (mut files, mut manifests) = (Vec::new(), Vec::new());
@@ -46,7 +45,7 @@ pub(super) fn archives(release: &Release) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Writes layer, configuration and manifest; returns the descriptor of the manifest.
+/// Writes the layer, the configuration and the manifest, and returns the manifest's descriptor.
 fn image(release: &Release, binary: &Binary, layout: &Tree) -> Result<Value> {
     let scratch = Tree::new(release)?;
     let packed = scratch.place("layer")?;
@@ -59,7 +58,8 @@ fn image(release: &Release, binary: &Binary, layout: &Tree) -> Result<Value> {
     let layer = blob(layout, LAYER, fs::read(&packed)?)?;
     let created =
         capture(command("date").args(["-u", &format!("-d@{}", release.time), "+%FT%TZ"]))?;
-    // Like etcd's image it has no entry point: `run IMAGE etcdctl version` names the program.
+    // Like etcd's image, this has no entry point, so `run IMAGE etcdctl version` selects the
+    // program.
     let config = json!({
         "architecture": arch,
         "os": "linux",
@@ -79,7 +79,7 @@ fn image(release: &Release, binary: &Binary, layout: &Tree) -> Result<Value> {
         "history": [{ "created": created.trim(), "created_by": "cargo xtask image" }],
     });
     let config = blob(layout, CONFIG, config.to_string())?;
-    // Docker's own store reads this file in place of the index.
+    // Docker's own image store reads this file instead of the index.
     let docker = json!([
         { "Config": path_of(&config), "RepoTags": [release.image], "Layers": [path_of(&layer)] }
     ]);
@@ -91,7 +91,7 @@ fn image(release: &Release, binary: &Binary, layout: &Tree) -> Result<Value> {
     Ok(descriptor)
 }
 
-/// Lays out the one layer. Links are hard, as `docker cp` copies a symbolic link as a link.
+/// Lays out the only layer. It uses hard links, because `docker cp` does not follow symbolic links.
 fn file_system<'r>(release: &'r Release, binary: &Binary) -> Result<Tree<'r>> {
     let tree = Tree::new(release)?;
     tree.tools("usr/local/bin", &binary.path)?;
@@ -106,10 +106,10 @@ fn file_system<'r>(release: &'r Release, binary: &Binary) -> Result<Tree<'r>> {
     tree.write("etc/group", TEXT, "root:x:0:\nnonroot:x:65532:\n")?;
     tree.copy("usr/share/doc/oxetcd/LICENSE", TEXT, "LICENSE")?;
     tree.notices("usr/share/doc/oxetcd")?;
-    tree.folder("root", 0o700)?;
-    tree.folder("tmp", 0o1777)?;
-    tree.folder("var/etcd", PROGRAM)?;
-    tree.folder("var/lib/etcd", PROGRAM)?;
+    tree.dir("root", 0o700)?;
+    tree.dir("tmp", 0o1777)?;
+    tree.dir("var/etcd", PROGRAM)?;
+    tree.dir("var/lib/etcd", PROGRAM)?;
     Ok(tree)
 }
 
@@ -122,7 +122,7 @@ fn root_certificates() -> Result<String> {
     Ok(texts.concat())
 }
 
-/// Stores bytes under their digest; returns their descriptor.
+/// Stores bytes under their digest, and returns their descriptor.
 fn blob(layout: &Tree, media_type: &str, bytes: impl AsRef<[u8]>) -> Result<Value> {
     layout.write("blob", TEXT, &bytes)?;
     let unnamed = layout.place("blob")?;

@@ -11,11 +11,11 @@ use super::{
 };
 use crate::shell::{capture, command, root};
 
-/// Writes the archive, with the names that etcd's has.
+/// Writes the release archive, with the same file names as etcd's.
 pub(super) fn archive(release: &Release, binary: &Binary) -> Result<PathBuf> {
     let name = format!("etcd-v{}-linux-{}", release.etcd, binary.arch.name);
     let tree = Tree::new(release)?;
-    // Scripts extract `etcdctl` alone, which tar cannot do with a link of either kind.
+    // Some scripts extract only `etcdctl`, which fails if it is a link.
     for tool in ["etcd", "etcdctl", "etcdutl"] {
         tree.copy(&format!("{name}/{tool}"), PROGRAM, &binary.path)?;
     }
@@ -28,7 +28,7 @@ pub(super) fn archive(release: &Release, binary: &Binary) -> Result<PathBuf> {
     Ok(file)
 }
 
-/// Lays out the files that both packages install; `units` is the folder of systemd's units.
+/// Lays out the files that both packages install. `units` is the directory of systemd's units.
 fn installed<'r>(release: &'r Release, binary: &Binary, units: &str) -> Result<Tree<'r>> {
     let tree = Tree::new(release)?;
     tree.tools("usr/bin", &binary.path)?;
@@ -40,7 +40,7 @@ fn installed<'r>(release: &'r Release, binary: &Binary, units: &str) -> Result<T
     Ok(tree)
 }
 
-/// Writes the package for Debian and its kin.
+/// Writes the package for Debian and its derivatives.
 pub(super) fn deb(release: &Release, binary: &Binary) -> Result<PathBuf> {
     let tree = installed(release, binary, "lib/systemd/system")?;
     let control = include_str!("../../../packaging/deb/control")
@@ -61,7 +61,7 @@ pub(super) fn deb(release: &Release, binary: &Binary) -> Result<PathBuf> {
     Ok(file)
 }
 
-/// Writes the package for Fedora and its kin.
+/// Writes the package for Fedora and its derivatives.
 pub(super) fn rpm(release: &Release, binary: &Binary) -> Result<PathBuf> {
     let tree = installed(release, binary, "usr/lib/systemd/system")?;
     let scratch = Tree::new(release)?;

@@ -10,14 +10,11 @@ use super::{
 };
 use crate::shell::{capture, command, root};
 
-/// The version of oxetcd.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The repository of images unless another is given. No registry can serve a stranger's image
-/// under this name.
+/// The default image repository. No public registry can serve an image under this name.
 pub(super) const REPOSITORY: &str = "localhost/oxetcd";
 
-/// The command line.
 #[derive(Debug, Default)]
 pub(super) struct Options {
     binaries: Vec<PathBuf>,
@@ -73,19 +70,20 @@ fn repository(name: &str) -> Result<String> {
     Ok(name.to_owned())
 }
 
-/// A release in the making.
+/// The inputs of a release.
 pub(super) struct Release {
     /// One binary for each architecture.
     pub(super) binaries: Vec<Binary>,
-    /// The folder of the results.
+    /// The output directory.
     pub(super) out: PathBuf,
     /// The version of etcd that the binaries report.
     pub(super) etcd: &'static str,
     /// The name of the image, by kubeadm's rule: `REPOSITORY/etcd:VERSION-REVISION`.
     pub(super) image: String,
-    /// The time of every file, in seconds of Unix: `SOURCE_DATE_EPOCH`, or that of the commit.
+    /// The Unix time of every file: `SOURCE_DATE_EPOCH`, or else the time of the commit.
     pub(super) time: u64,
-    /// Whether the files are for tests: of any binary, of any size, compressed in haste.
+    /// Whether the files are only for tests. Any binary and size is then accepted, and compression
+    /// is fast.
     pub(super) trial: bool,
     /// The third-party licence notices.
     pub(super) notices: String,
@@ -124,13 +122,13 @@ impl Release {
         })
     }
 
-    /// The level of gzip.
+    /// Returns the gzip level.
     pub(super) fn compression(&self) -> u8 {
         if self.trial { 1 } else { 9 }
     }
 }
 
-/// Reads the version from the source: a binary of another architecture cannot be asked.
+/// Reads the version from the source, because a binary of another architecture cannot be run.
 fn etcd_version() -> &'static str {
     let source = include_str!("../../../crates/api/src/version.rs");
     let line = source.lines().find(|line| line.starts_with("pub const SERVER:"));

@@ -1,4 +1,4 @@
-//! A temporary folder that is filled and packed, with nothing in it of the machine or the moment.
+//! A temporary directory that is filled and packed reproducibly.
 
 use std::{
     fs::{self, Permissions},
@@ -12,12 +12,11 @@ use tempfile::TempDir;
 use super::{notices, release::Release};
 use crate::shell::{capture, command, root};
 
-/// The mode of programs and folders.
+/// The mode of programs and directories.
 pub(super) const PROGRAM: u32 = 0o755;
 /// The mode of other files.
 pub(super) const TEXT: u32 = 0o644;
 
-/// See the module.
 pub(super) struct Tree<'r> {
     top: TempDir,
     release: &'r Release,
@@ -34,8 +33,8 @@ impl<'r> Tree<'r> {
         self.top.path()
     }
 
-    /// Makes a folder and those above it.
-    pub(super) fn folder(&self, name: &str, mode: u32) -> Result<()> {
+    /// Creates a directory and its parents.
+    pub(super) fn dir(&self, name: &str, mode: u32) -> Result<()> {
         let path = self.place(name)?;
         if !path.exists() {
             fs::create_dir(&path).with_context(|| format!("create {name}"))?;
@@ -44,10 +43,10 @@ impl<'r> Tree<'r> {
         Ok(())
     }
 
-    /// Makes the folders above a file, and returns its path.
+    /// Creates the parent directories of a file, and returns its path.
     pub(super) fn place(&self, name: &str) -> Result<PathBuf> {
-        if let Some((above, _)) = name.rsplit_once('/') {
-            self.folder(above, PROGRAM)?;
+        if let Some((parent, _)) = name.rsplit_once('/') {
+            self.dir(parent, PROGRAM)?;
         }
         Ok(self.path().join(name))
     }
@@ -58,24 +57,24 @@ impl<'r> Tree<'r> {
         Ok(fs::set_permissions(&path, Permissions::from_mode(mode))?)
     }
 
-    /// Copies a file in; a relative path starts at the root of the project.
+    /// Copies a file into the tree. A relative path starts at the root of the project.
     pub(super) fn copy(&self, name: &str, mode: u32, from: impl AsRef<Path>) -> Result<()> {
         let from = root().join(from);
         self.write(name, mode, fs::read(&from).with_context(|| format!("read {}", from.display()))?)
     }
 
-    /// Gives a file a second name, by a hard link.
+    /// Creates a hard link.
     pub(super) fn link(&self, name: &str, to: &str) -> Result<()> {
         fs::hard_link(self.path().join(to), self.place(name)?)
             .with_context(|| format!("link {name}"))
     }
 
-    /// Puts the binary into a folder once, under the names of the three tools and its own.
-    pub(super) fn tools(&self, folder: &str, binary: &Path) -> Result<()> {
-        let etcd = format!("{folder}/etcd");
+    /// Installs the binary once, with links for `etcd`, `etcdctl`, `etcdutl` and `oxetcd`.
+    pub(super) fn tools(&self, dir: &str, binary: &Path) -> Result<()> {
+        let etcd = format!("{dir}/etcd");
         self.copy(&etcd, PROGRAM, binary)?;
         let names = ["etcdctl", "etcdutl", "oxetcd"];
-        names.iter().try_for_each(|name| self.link(&format!("{folder}/{name}"), &etcd))
+        names.iter().try_for_each(|name| self.link(&format!("{dir}/{name}"), &etcd))
     }
 
     /// Puts the third-party licence notices into a directory.
@@ -94,13 +93,13 @@ impl<'r> Tree<'r> {
         capture(tar.arg("-C").arg(self.path()).args(names)).map(drop)
     }
 
-    /// Packs everything as a compressed tar file; returns the SHA-256 before compression.
+    /// Packs everything as a compressed tar file, and returns the SHA-256 before compression.
     pub(super) fn tar_gz(&self, to: &Path) -> Result<String> {
         let scratch = Tree::new(self.release)?;
         let plain = scratch.place("tar")?;
         self.tar(&plain)?;
         let sum = sha256(&plain)?;
-        // libdeflate packs 3 % better than gzip, which the image needs for its limit.
+        // libdeflate compresses 3% better than gzip, which keeps the image within its limit.
         let level = if self.release.trial { "-1" } else { "-12" };
         capture(command("libdeflate-gzip").arg(level).arg(&plain))?;
         fs::rename(scratch.place("tar.gz")?, to)?;

@@ -1,19 +1,18 @@
-//! Runs the commands of a transcript of `tests/conformance/transcripts` twice and compares what a
-//! user sees: through our etcdctl and the real one, each against a server of its own, or through the
-//! real one against our server and the real one.
+//! Runs the etcdctl commands of a transcript in `tests/conformance/transcripts` twice, and compares
+//! their output and exit codes. It compares either our etcdctl with the real one, or oxetcd with etcd.
 //!
-//! Lines of the transcript:
+//! A transcript has these kinds of lines:
 //!
-//! - `reason NAME: TEXT` says why two releases differ; `reason NAME, exit too: TEXT` where their
-//!   exit codes do as well; where the reason is `help`, the shape of the page must be the same;
-//! - `stdin: TEXT` and `env: NAME=VALUE ...` are for the command that follows (`\n` is a line end);
-//! - `differs NAME: COMMAND` must differ between the tools, for that reason, and
-//!   `servers-differ NAME: COMMAND` between the servers; any other command must not;
-//! - `only 3.5: COMMAND` is skipped with etcdctl 3.4;
-//! - `bare: COMMAND` is run without `--endpoints`;
-//! - `async: COMMAND` is started and left alone until `join`, which interrupts it if it still runs.
+//! - `reason NAME: TEXT` explains a known difference. With `reason NAME, exit too: TEXT`, the exit
+//!   codes may differ too. For the reason `help`, the pages must still have the same structure.
+//! - `stdin: TEXT` and `env: NAME=VALUE ...` apply to the next command. `\n` is a newline.
+//! - `differs NAME: COMMAND` must differ between the tools, and `servers-differ NAME: COMMAND`
+//!   between the servers. Any other command must not differ.
+//! - `only 3.5: COMMAND` is skipped with etcdctl 3.4.
+//! - `bare: COMMAND` runs without `--endpoints`.
+//! - `async: COMMAND` runs in the background until `join`, which stops it if necessary.
 //!
-//! `{TMP}` in a command is a folder, `{PORT}` the server's port.
+//! In a command, `{TMP}` is a temporary directory and `{PORT}` is the server's port.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,18 +31,16 @@ use crate::shell::{command, root};
 /// A transcript and how it is run.
 #[derive(Clone, Copy)]
 pub(super) struct Script {
-    /// The file's name.
     pub(super) file: &'static str,
-    /// What `ETCDCTL_API` is set to, if to anything.
+    /// The value of `ETCDCTL_API`.
     pub(super) api: Option<&'static str>,
-    /// Whether one tool talks to two servers, not two tools to servers of one kind.
+    /// Whether two servers are compared instead of two tools.
     pub(super) servers: bool,
     /// Whether the tool is etcdctl 3.4.
     pub(super) is_old: bool,
     /// Removes what may differ from a line of output.
     pub(super) normalise: fn(&str) -> String,
-    /// How long a command in the background is left alone after it started, and after the last command that it
-    /// should notice.
+    /// The wait after a background command has started, and again before it is stopped.
     pub(super) pause: Duration,
 }
 
@@ -61,25 +58,23 @@ impl Script {
     }
 }
 
-/// One tool and what it talks to.
+/// A tool and its server.
 pub(super) struct Side<'a> {
-    /// The program.
     pub(super) program: &'a Path,
-    /// Words before those of the transcript.
+    /// The arguments before those of the transcript.
     pub(super) first: &'a [&'a str],
-    /// Its server.
     pub(super) server: &'a Server,
 }
 
-/// What a user sees of a command.
+/// The normalised output of a command.
 #[derive(Debug, PartialEq, Eq)]
-struct Seen {
+struct Output {
     stdout: String,
     stderr: String,
     code: Option<i32>,
 }
 
-/// One command of the transcript with what belongs to it.
+/// One command of a transcript, with its input and its marks.
 #[derive(Default)]
 struct Step {
     line: String,
@@ -91,13 +86,13 @@ struct Step {
     background: bool,
 }
 
-/// How many commands were run, and how many of them differed as they should.
+/// The number of commands that ran, and of those that differed as expected.
 pub(super) struct Compared {
     pub(super) commands: usize,
     pub(super) differing: usize,
 }
 
-/// Runs the transcript; wrong differences are an error.
+/// Runs a transcript, and fails if the differences are not the listed ones.
 pub(super) fn compare(script: Script, ours: &Side<'_>, theirs: &Side<'_>) -> Result<Compared> {
     let path = root().join("tests/conformance/transcripts").join(script.file);
     let text = fs::read_to_string(&path).with_context(|| format!("read {path:?}"))?;
@@ -116,7 +111,7 @@ pub(super) fn compare(script: Script, ours: &Side<'_>, theirs: &Side<'_>) -> Res
             std::thread::sleep(script.pause);
             continue;
         } else {
-            // Together: some commands take seconds.
+            // Both run concurrently, because some commands take seconds.
             let (first, second) = (start(ours)?, start(theirs)?);
             (step, first.finish()?, second.finish()?)
         };
@@ -132,15 +127,15 @@ pub(super) fn compare(script: Script, ours: &Side<'_>, theirs: &Side<'_>) -> Res
     Ok(compared)
 }
 
-/// The transcript: its reasons, with whether exit codes may differ too, and its commands.
+/// The commands of a transcript, and for each reason whether the exit codes may differ too.
 struct Transcript {
     reasons: BTreeMap<String, bool>,
     steps: Vec<Step>,
 }
 
 impl Transcript {
-    /// What is wrong about two outcomes of a command.
-    fn fault(&self, step: &Step, first: &Seen, second: &Seen) -> Option<&'static str> {
+    /// Returns why the two outputs of a command are not as expected, if they are not.
+    fn fault(&self, step: &Step, first: &Output, second: &Output) -> Option<&'static str> {
         let Some(reason) = &step.reason else {
             return (first != second).then_some("a difference");
         };
@@ -156,7 +151,8 @@ impl Transcript {
         (is_page && !(same_page() && first.stderr == second.stderr)).then_some("another shape")
     }
 
-    /// Reads a transcript; differences between servers count if `servers`, else those of tools.
+    /// Parses a transcript. With `servers`, it uses the `servers-differ` marks instead of
+    /// `differs`.
     fn read(text: &str, servers: bool) -> Result<Transcript> {
         let mut transcript = Transcript { reasons: BTreeMap::new(), steps: Vec::new() };
         let mut step = Step::default();
@@ -191,7 +187,7 @@ impl Transcript {
 }
 
 impl Step {
-    /// Reads a command; the reasons that it names.
+    /// Parses a command, and returns the reasons that it names.
     fn read(&mut self, mut line: &str, servers: bool) -> Result<Vec<String>> {
         let mut reasons = Vec::new();
         for (mark, counts) in [("differs ", !servers), ("servers-differ ", servers)] {
@@ -218,18 +214,17 @@ impl Step {
     }
 }
 
-/// A command that runs.
 struct Running {
     child: Child,
-    /// The folder that `{TMP}` stands for.
-    folder: PathBuf,
+    /// The directory that `{TMP}` stands for.
+    dir: PathBuf,
     normalise: fn(&str) -> String,
 }
 
 impl Running {
     fn start(script: Script, side: &Side<'_>, step: &Step) -> Result<Running> {
         let port = side.server.port;
-        let folder = side.server.dir.clone();
+        let dir = side.server.dir.clone();
         let mut tool = command(side.program);
         tool.args(side.first);
         tool.envs(script.api.map(|api| ("ETCDCTL_API", api)));
@@ -241,30 +236,30 @@ impl Running {
                 .args(side.server.etcdctl_flags());
         }
         let place = |word: String| {
-            word.replace("{PORT}", &port.to_string()).replace("{TMP}", &folder.to_string_lossy())
+            word.replace("{PORT}", &port.to_string()).replace("{TMP}", &dir.to_string_lossy())
         };
         tool.args(words(&step.line).into_iter().map(place));
         tool.envs(step.environment.iter().map(|(name, value)| (name, value)));
         tool.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = tool.spawn().context("start the tool")?;
         let mut pipe = child.stdin.take().context("stdin is piped")?;
-        // A tool that reads nothing may have ended by now.
+        // The tool may already have exited without reading its input.
         let _ = pipe.write_all(step.stdin.as_bytes());
         if step.background {
-            // Its input stays open.
+            // A background command keeps its input open.
             child.stdin = Some(pipe);
         }
-        Ok(Running { child, folder, normalise: script.normalise })
+        Ok(Running { child, dir, normalise: script.normalise })
     }
 
-    fn finish(self) -> Result<Seen> {
+    fn finish(self) -> Result<Output> {
         let output = self.child.wait_with_output().context("wait for the tool")?;
-        let folder = self.folder.to_string_lossy().into_owned();
+        let dir = self.dir.to_string_lossy().into_owned();
         let text = |bytes: &[u8]| {
-            let text = String::from_utf8_lossy(bytes).replace(&folder, "TMP");
+            let text = String::from_utf8_lossy(bytes).replace(&dir, "TMP");
             text.lines().map(self.normalise).collect::<Vec<_>>().join("\n")
         };
-        Ok(Seen {
+        Ok(Output {
             stdout: text(&output.stdout),
             stderr: text(&output.stderr),
             code: output.status.code(),
@@ -273,12 +268,12 @@ impl Running {
 
     /// Stops a background command if it is still running. It uses SIGTERM, because a shell without
     /// job control makes its background commands ignore SIGINT.
-    fn interrupt(mut self) -> Result<Seen> {
+    fn interrupt(mut self) -> Result<Output> {
         if self.child.try_wait().context("look at the tool")?.is_none() {
             let id = self.child.id().to_string();
             crate::shell::capture(command("kill").args(["-TERM", &id]))?;
         }
-        // The end of its input must not come before the signal does.
+        // The tool must see the signal before the end of its input.
         let input = self.child.stdin.take();
         let seen = self.finish();
         drop(input);
@@ -286,7 +281,7 @@ impl Running {
     }
 }
 
-/// Words of a command line; single quotes keep blanks, `\xNN` is not interpreted.
+/// Splits a command line into words. Single quotes preserve spaces, and there are no escapes.
 fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word = String::new();
@@ -313,7 +308,7 @@ fn words(line: &str) -> Vec<String> {
     words
 }
 
-/// A page of help without its descriptions.
+/// Returns a help page without its descriptions.
 fn shape(page: &str) -> Vec<&str> {
     let mut out = Vec::new();
     let mut heading = "";
@@ -336,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_have_shapes() {
+    fn the_shape_of_a_help_page_omits_descriptions() {
         let page = "NAME:\n   x set - sets\n\nDESCRIPTION:\n   Long.\n\n   $ x\n\nOPTIONS:\n   \
                     --ttl value  how long\n   -p  no - yes\n";
         let expected =

@@ -1,4 +1,4 @@
-//! The Go client of etcd: the program of `tests/clients/go`.
+//! Runs `tests/clients/go`, which uses etcd's Go client.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use crate::shell::{capture, command, root, run as sh};
 /// The oldest minor release of Go that builds the client library.
 const GO_MINOR: u32 = 26;
 
-/// Runs the checks against one member, three, one with TLS, and through both proxies.
+/// Runs the checks against one member, through a gRPC proxy, against three members, and with TLS.
 pub(super) fn run(oxetcd: &Path) -> Result<()> {
     let program = build()?;
     let one = Server::start(oxetcd, &["server"])?;

@@ -3,7 +3,7 @@
 /// Normalises a line for the comparison of two servers. It masks IDs, ports, versions, sizes, indexes
 /// and times, and the known differences between etcd 3.7 and 3.5.
 pub(super) fn for_servers(line: &str) -> String {
-    // Version, sizes, term and indexes of a status; ids and ports everywhere.
+    // Drop the lines of a status that have the version, sizes, term and indexes.
     let status = ["dbSize", "raftIndex", "raftTerm", "raft_term", "storageVersion", "Version"];
     if status.iter().any(|name| line.trim_start().trim_start_matches('"').starts_with(name)) {
         return String::new();
@@ -12,7 +12,7 @@ pub(super) fn for_servers(line: &str) -> String {
     let sized = |part: &str| part.ends_with(" kB") || part.ends_with(" MB");
     let parts: Vec<_> = line.split(", ").map(|p| if sized(p) { "SIZE" } else { p }).collect();
     let line = &parts.join(", ");
-    // Members new in 3.7 (hash_revision, downgradeInfo, ...) are unknown to the old etcdctl.
+    // Fields that are new in 3.7, such as hash_revision, need no masking: the old etcdctl omits them.
     let mut out = String::new();
     let mut token = String::new();
     for c in line.chars().chain(['\n']) {
@@ -36,7 +36,7 @@ pub(super) fn for_tools(line: &str) -> String {
         return log;
     }
     if let Some(members) = line.strip_prefix("ETCD_INITIAL_CLUSTER=\"") {
-        // In the order of ids.
+        // The members are listed in the order of their random IDs.
         let mut members: Vec<_> = members.trim_end_matches('"').split(',').collect();
         members.sort_unstable();
         return normalise_tokens(&format!("ETCD_INITIAL_CLUSTER={}", members.join(",")));
@@ -57,7 +57,7 @@ fn normalise_tokens(line: &str) -> String {
         let number = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_digit());
         match number && VARYING.contains(&name.to_lowercase().as_str()) {
             true => out.push('N'),
-            // Versions are what some commands are about.
+            // Versions are kept, because some commands exist to print them.
             false if token.matches('.').count() == 2 => out.push_str(&token),
             false => out.push_str(&normalise_token(&token)),
         }
@@ -69,14 +69,14 @@ fn normalise_tokens(line: &str) -> String {
             out.push(c);
         }
     }
-    // Headers name the leader since 3.8: older tools leave it out.
+    // Headers have the leader's ID since 3.8, and older tools omit it.
     sizes(&out).replace(",\"leader_id\":ID", "")
 }
 
-/// Names whose numbers vary from member to member.
+/// The fields whose values vary from member to member.
 const VARYING: [&str; 4] = ["dbsize", "dbsizeinuse", "raftindex", "raftappliedindex"];
 
-/// `20 kB` becomes `SIZE`.
+/// Replaces sizes such as `20 kB` with `SIZE`.
 fn sizes(line: &str) -> String {
     let parts = line.split_inclusive([',', '│', ' ']);
     let mut out: Vec<String> = Vec::new();
@@ -92,7 +92,7 @@ fn sizes(line: &str) -> String {
     out.concat()
 }
 
-/// A line of the log with what identifies its event.
+/// Reduces a JSON log line to the fields that identify its event.
 fn log_line(line: &str) -> Option<String> {
     let json: serde_json::Value = serde_json::from_str(line).ok()?;
     json.get("ts")?;
@@ -101,7 +101,7 @@ fn log_line(line: &str) -> Option<String> {
     Some(format!("LOG {}", texts.collect::<Vec<_>>().join(" ")))
 }
 
-/// A row of a table with its padding taken out: widths follow the longest id.
+/// Removes the padding from a table row, because column widths depend on the longest ID.
 fn without_padding(line: &str) -> String {
     if !line.starts_with(['+', '|', '┌', '│', '├', '└']) {
         return line.to_owned();
@@ -115,7 +115,7 @@ fn without_padding(line: &str) -> String {
     out
 }
 
-/// A JSON line with the text values of all members of one name taken out.
+/// Empties the string value of every JSON field called `name`.
 fn without_value(line: &str, name: &str) -> String {
     let member = format!("\"{name}\":\"");
     let mut parts = line.split(&member);
@@ -127,7 +127,7 @@ fn without_value(line: &str, name: &str) -> String {
     out
 }
 
-/// An id, a port, a duration or a version becomes its kind; anything else stays.
+/// Replaces an ID, a port, a duration or a version with a placeholder.
 fn normalise_token(token: &str) -> String {
     let digits = token.bytes().filter(u8::is_ascii_digit).count();
     let hex = token.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_ids_and_ports_become_their_kind() {
+    fn times_ids_and_ports_are_masked() {
         for (line, expected) in [
             ("took = 976.514µs", "took = TIME"),
             ("took = 4.1ms", "took = TIME"),

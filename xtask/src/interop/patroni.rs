@@ -7,8 +7,8 @@ use anyhow::{Context, Result, ensure};
 
 use crate::shell::{command, run as sh};
 
-/// Runs both. `PATRONI_PYTHON` names an interpreter with the packages `patroni[etcd3]` and
-/// `psycopg2-binary`, if it is not `python3`.
+/// Runs the test for both APIs. `PATRONI_PYTHON` names an interpreter with the packages
+/// `patroni[etcd3]` and `psycopg2-binary`. The default is `python3`.
 pub(crate) fn run(oxetcd: &Path) -> Result<()> {
     let python = std::env::var("PATRONI_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let imports = command(&python).args(["-c", "import patroni.dcs.etcd3, psycopg2"]).status();

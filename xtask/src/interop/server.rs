@@ -1,4 +1,4 @@
-//! A member as a child process on free loopback ports, with a data dir of its own.
+//! Runs a member as a child process, on free loopback ports and with a temporary data directory.
 
 use std::{
     fs::{self, File},
@@ -11,40 +11,39 @@ use anyhow::{Context, Result, bail};
 
 use crate::shell::{command, root};
 
-/// A running member; ended and cleaned up when dropped.
+/// A running member or proxy. Dropping it kills the process and removes its directory.
 pub(crate) struct Server {
     child: Child,
     /// The directory of its data and log, which is removed with it.
     pub(crate) dir: PathBuf,
     /// The client port on 127.0.0.1.
     pub(crate) port: u16,
-    /// Whether clients speak TLS, and show certificates.
+    /// Whether clients must use TLS with a certificate.
     tls: bool,
 }
 
-/// A file of certificates as kubeadm makes them.
+/// Returns the path of a certificate or key like those that kubeadm creates.
 fn testdata(name: &str) -> String {
     root().join("crates/net/tls/testdata").join(name).display().to_string()
 }
 
-/// What a member says when it serves.
+/// The log line of a member that is ready.
 const READY: &str = "ready to serve client requests";
 
-/// The ports of a member.
 #[derive(Clone, Copy)]
-struct Place {
+struct Ports {
     port: u16,
     peer: u16,
 }
 
-impl Place {
-    fn free() -> Result<Place> {
-        Ok(Place { port: free_port()?, peer: free_port()? })
+impl Ports {
+    fn free() -> Result<Ports> {
+        Ok(Ports { port: free_port()?, peer: free_port()? })
     }
 }
 
-/// The folder of the process on this port.
-fn folder(port: u16) -> PathBuf {
+/// Returns the directory of the process on this port.
+fn dir_of(port: u16) -> PathBuf {
     root().join(format!("target/interop-{}-{port}", std::process::id()))
 }
 
@@ -54,17 +53,17 @@ impl Server {
         Server::start_as(program, first, false)
     }
 
-    /// Starts it with or without TLS.
+    /// Like [`Server::start`], optionally with mutual TLS on the client port.
     pub(crate) fn start_as(program: &Path, first: &[&str], tls: bool) -> Result<Server> {
-        let server = Server::spawn(program, first, tls, &[Place::free()?], 0)?;
+        let server = Server::spawn(program, first, tls, &[Ports::free()?], 0)?;
         server.wait_ready(READY)?;
         Ok(server)
     }
 
     /// Starts a cluster of three members.
     pub(crate) fn start_three(program: &Path, first: &[&str]) -> Result<Vec<Server>> {
-        let places = [Place::free()?, Place::free()?, Place::free()?];
-        let start = |at| Server::spawn(program, first, false, &places, at);
+        let ports = [Ports::free()?, Ports::free()?, Ports::free()?];
+        let start = |at| Server::spawn(program, first, false, &ports, at);
         let members: Vec<Server> = (0..3).map(start).collect::<Result<_>>()?;
         for member in &members {
             member.wait_ready(READY)?;
@@ -72,13 +71,13 @@ impl Server {
         Ok(members)
     }
 
-    /// Starts a proxy in front of this member: `grpc-proxy` of `program`.
+    /// Starts `program grpc-proxy` in front of this member.
     pub(crate) fn proxied(&self, program: &Path) -> Result<Server> {
         let port = free_port()?;
         let address = format!("127.0.0.1:{port}");
         let mut proxy = command(program);
         proxy.args(["grpc-proxy", "start", "--endpoints", &self.endpoint()]);
-        // Without an address to advertise, members are told as they are.
+        // Without an address to advertise, the proxy returns the real member list.
         proxy.args(["--listen-addr", &address, "--advertise-client-url="]);
         let proxy = Server::run(proxy, program, port, false)?;
         proxy.wait_ready("started gRPC proxy")?;
@@ -89,10 +88,10 @@ impl Server {
         program: &Path,
         first: &[&str],
         tls: bool,
-        places: &[Place],
+        ports: &[Ports],
         at: usize,
     ) -> Result<Server> {
-        let Place { port, peer } = places[at];
+        let Ports { port, peer } = ports[at];
         let scheme = if tls { "https" } else { "http" };
         let client_url = format!("{scheme}://127.0.0.1:{port}");
         let peer_url = format!("http://127.0.0.1:{peer}");
@@ -100,13 +99,13 @@ impl Server {
             0 => "default".to_owned(),
             at => format!("member{at}"),
         };
-        let cluster: Vec<String> = places
+        let cluster: Vec<String> = ports
             .iter()
             .enumerate()
-            .map(|(at, place)| format!("{}=http://127.0.0.1:{}", name(at), place.peer))
+            .map(|(at, ports)| format!("{}=http://127.0.0.1:{}", name(at), ports.peer))
             .collect();
         let mut member = command(program);
-        member.args(first).arg("--data-dir").arg(folder(port).join("data"));
+        member.args(first).arg("--data-dir").arg(dir_of(port).join("data"));
         member.args(["--name", &name(at)]);
         member.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);
         member.args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url]);
@@ -120,7 +119,7 @@ impl Server {
     }
 
     fn run(mut member: Command, program: &Path, port: u16, tls: bool) -> Result<Server> {
-        let dir = folder(port);
+        let dir = dir_of(port);
         fs::create_dir_all(&dir).context("create a folder for the member")?;
         let log = File::create(dir.join("log")).context("create the log file")?;
         member.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
@@ -128,18 +127,17 @@ impl Server {
         Ok(Server { child, dir, port, tls })
     }
 
-    /// The client endpoint.
     pub(crate) fn endpoint(&self) -> String {
         let scheme = if self.tls { "https" } else { "http" };
         format!("{scheme}://127.0.0.1:{}", self.port)
     }
 
-    /// What etcdctl needs to be let in.
+    /// Returns the TLS flags for etcdctl.
     pub(crate) fn etcdctl_flags(&self) -> Vec<String> {
         self.file_flags(["--cacert", "--cert", "--key"])
     }
 
-    /// The same with the names that flags have for the v2 store.
+    /// Returns the TLS flags for etcdctl's v2 mode.
     pub(crate) fn v2_flags(&self) -> Vec<String> {
         self.file_flags(["--ca-file", "--cert-file", "--key-file"])
     }

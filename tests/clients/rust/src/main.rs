@@ -1,4 +1,4 @@
-//! The Rust `etcd-client` crate against one member. Usage: rust-client ENDPOINT.
+//! Tests the Rust `etcd-client` crate against one member. Usage: `rust-client ENDPOINT`.
 
 #![forbid(unsafe_code)]
 
@@ -52,9 +52,9 @@ async fn transactions(client: &mut Client) -> Checked {
 async fn leases(client: &mut Client) -> Checked {
     let lease = client.lease_grant(1000, None).await?.id();
     client.put("/rs/l", "leased", Some(PutOptions::new().with_lease(lease))).await?;
-    let (mut keeper, mut answers) = client.lease_keep_alive(lease).await?;
+    let (mut keeper, mut responses) = client.lease_keep_alive(lease).await?;
     keeper.keep_alive().await?;
-    assert_eq!(answers.message().await?.expect("an answer").ttl(), 1000);
+    assert_eq!(responses.message().await?.expect("a response").ttl(), 1000);
     client.lease_revoke(lease).await?;
     assert!(client.get("/rs/l", None).await?.kvs().is_empty());
     Ok(())
@@ -69,7 +69,7 @@ async fn watches(client: &mut Client) -> Checked {
     let mut seen = Vec::new();
     while seen.len() < 21 {
         let next = tokio::time::timeout(Duration::from_secs(120), stream.message()).await??;
-        seen.extend(next.expect("the stream goes on").events().iter().map(|e| e.event_type()));
+        seen.extend(next.expect("the stream is open").events().iter().map(|e| e.event_type()));
     }
     assert_eq!(seen.iter().filter(|kind| **kind == EventType::Put).count(), 20);
     assert_eq!(seen.last(), Some(&EventType::Delete));

@@ -1,5 +1,5 @@
-//! The least gRPC server that the load generator accepts. It makes one read and one write for each
-//! call. Its HTTP/2 frames (RFC 9113) are constants, because a library would add to the floor.
+//! The smallest gRPC server that the load generator accepts. It makes one read and one write for
+//! each call. Its HTTP/2 frames (RFC 9113) are constants, because a library would add to the floor.
 
 use std::{
     io::{self, BufReader, Read as _, Write as _},
