@@ -20,16 +20,16 @@ use crate::{
     },
     auth::Authenticator,
     backup::view::Backup,
-    common::Inbox,
+    common::{
+        Inbox, NodeEvent,
+        node_event::{self, Inspection},
+    },
     disk::StoreHandle,
     operations::leases::waiting::Waiting,
     peers::client::PeerClient,
     status::{MemberStatus, Oversight, Progress},
     telemetry::Observers,
-    threads::{
-        Backlog, NodeEvent, WatchCommand,
-        events::{self, Inspection},
-    },
+    threads::{Backlog, WatchCommand},
 };
 
 /// Gives access to all parts of a running member. It is cheap to clone.
@@ -136,7 +136,7 @@ impl Handle {
 
     /// Asks the node thread for the current Raft state.
     pub async fn inspect_raft(&self) -> Option<Inspection> {
-        events::inspect(&self.inner.node_inbox).await
+        node_event::inspect(&self.inner.node_inbox).await
     }
 
     /// Advances Raft's election timer by this many ticks, as if that time had passed.

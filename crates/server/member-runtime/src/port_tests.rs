@@ -17,10 +17,9 @@ use tokio::{runtime, sync::Semaphore};
 use crate::{
     admission::{Proposer, Reader, checks::Admission, limits::Limits},
     auth::{Authenticator, Caller},
-    common::{Failure, Inbox},
+    common::{Failure, Inbox, NodeEvent},
     disk::{
-        StoreHandle, StoreParts,
-        corrupt_rows::Damaged,
+        CompactionProgress, Damaged, StoreHandle, StoreParts,
         space::{Room, keeper},
     },
     operations::{
@@ -31,7 +30,6 @@ use crate::{
     peers::client::PeerClient,
     status::{MemberStatus, Oversight, Progress},
     telemetry::Observers,
-    threads::{CompactionProgress, NodeEvent},
 };
 
 fn ports(change: impl FnOnce(&mut Limits)) -> (Arc<Proposer>, Arc<Observers>) {

@@ -32,9 +32,9 @@ use crate::{
         limits::{APPLY_READ_BYTES, APPLY_READ_KEYS, Limits},
     },
     auth, backup,
-    common::Inbox,
+    common::{Inbox, NodeEvent},
     disk::{
-        StoreHandle, StoreParts, corrupt_rows,
+        self, CompactionProgress, Damaged, StoreHandle, StoreParts,
         reversible::{self, Reversible},
         space::{Room, stalls},
     },
@@ -43,7 +43,7 @@ use crate::{
     status::{MemberStatus, Progress},
     telemetry::Observers,
     threads::{
-        CompactionProgress, NodeEvent, NodeLoop, WatchCommand, Worker, Workers,
+        NodeLoop, WatchCommand, Worker, Workers,
         apply_loop::{self, ApplyLoop, Outputs},
         checkpoint_loop, mirror_loop,
         storage_loop::{self, StorageEvent},
@@ -145,7 +145,7 @@ impl Threads {
             handle.set_backup(backup);
         }
         start_network(handle, options, &parts.remotes, &parts.founders);
-        storage_loop::measure(handle.store(), true);
+        disk::measure(handle.store(), true);
         let Parts { member, mut machine, wal, recovered, recorded, members, .. } = parts;
         machine.defer_reads_above(APPLY_READ_KEYS, APPLY_READ_BYTES);
         let at = (recovered.applied, Term(recovered.hard_state.term));
@@ -265,7 +265,7 @@ pub fn handle(options: &Options, parts: &mut Parts, peers: PeerClient) -> Result
             node_inbox: node_inbox.clone(),
             observers,
             compactions: CompactionProgress::new(finished),
-            damaged: corrupt_rows::Damaged::default(),
+            damaged: Damaged::default(),
             reversible,
             room: Room::new(&options.snap_dir, log_disk(options)),
             window,

@@ -17,10 +17,9 @@ use object_storage::{
 
 use super::objects::Objects;
 use crate::{
-    common::clock::unix_ms,
-    disk::space,
+    common::{Spread, clock::unix_ms},
+    disk::{self, space},
     handle::Handle,
-    threads::{Spread, storage_loop},
 };
 
 /// How often to open a new read transaction if a compaction runs between opening it and hashing.
@@ -105,7 +104,7 @@ fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, Base, HashKv)> {
     for _ in 0..ATTEMPTS {
         let near = handle.shared().store().revision();
         let began_ms = unix_ms();
-        storage_loop::flush(handle.store());
+        disk::flush(handle.store());
         let view = handle.store().backend().read()?;
         let (index, term) = schema::read_consistent(&*view)?.context("the backend is empty")?;
         // At this time the state was exactly that of the snapshot, however long the flush took.

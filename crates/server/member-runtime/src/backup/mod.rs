@@ -48,7 +48,10 @@ use self::{
     view::{Backup, Message},
     warnings::Warnings,
 };
-use crate::{common::clock::unix_ms, disk::mounts, handle::Handle};
+use crate::{
+    common::{clock::unix_ms, mounts},
+    handle::Handle,
+};
 
 /// The interval at which the shipper receives the log state. It is also the resolution of restore
 /// points.

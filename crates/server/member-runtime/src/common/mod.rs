@@ -4,8 +4,11 @@ pub mod clock;
 mod failure;
 mod fatal;
 mod inbox;
+pub(crate) mod mounts;
+pub(crate) mod node_event;
 mod request_id;
 pub(crate) mod resources;
+mod spread;
 
 pub use self::{
     failure::Failure,
@@ -14,5 +17,7 @@ pub use self::{
 };
 pub(crate) use self::{
     inbox::{Gather, StandIn},
+    node_event::NodeEvent,
     request_id::RequestIds,
+    spread::Spread,
 };

@@ -1,10 +1,16 @@
 //! The backend as requests see it: free space, the quota, defragmentation and corrupt rows.
 
-pub(crate) mod corrupt_rows;
-pub(crate) mod mounts;
+mod commit;
+mod compaction;
+mod corrupt_rows;
 pub mod reversible;
 pub mod space;
 mod store_handle;
 
-pub use self::store_handle::StoreHandle;
-pub(crate) use self::store_handle::StoreParts;
+pub use self::{commit::flush, store_handle::StoreHandle};
+pub(crate) use self::{
+    commit::{measure, parts, refresh_size},
+    compaction::CompactionProgress,
+    corrupt_rows::Damaged,
+    store_handle::StoreParts,
+};

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-use super::{reversible::Reversible, space::Room};
+use super::{CompactionProgress, Damaged, reversible::Reversible, space::Room};
 use crate::{
     admission::Proposer,
-    common::Inbox,
+    common::{Inbox, NodeEvent},
     status::MemberStatus,
     telemetry::Observers,
-    threads::{CompactionProgress, NodeEvent},
 };
 
 /// Gives access to the backend of a running member. It is cheap to clone. The quota check,
@@ -27,7 +26,7 @@ pub(crate) struct StoreParts {
     pub(crate) proposer: Arc<Proposer>,
     pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
     pub(crate) compactions: CompactionProgress,
-    pub(crate) damaged: crate::disk::corrupt_rows::Damaged,
+    pub(crate) damaged: Damaged,
     pub(crate) room: Room,
     pub(crate) reversible: Reversible,
     pub(crate) window: Arc<backend::Window>,
@@ -76,7 +75,7 @@ impl StoreHandle {
         &self.inner.backend
     }
 
-    pub fn damaged(&self) -> &crate::disk::corrupt_rows::Damaged {
+    pub fn damaged(&self) -> &Damaged {
         &self.inner.damaged
     }
 

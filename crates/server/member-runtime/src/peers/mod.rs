@@ -1,16 +1,14 @@
 //! Connects the node thread to the peer transport, in both directions.
 //!
 //! The transport holds this member as its `Sink`, and the member holds the transport.
-//! [`connections::Connections::stop`] closes the connections and breaks that reference cycle.
+//! `Connections::stop` closes the connections and breaks that reference cycle.
 
 pub mod client;
-mod connections;
+
 mod members;
 mod send;
 mod sink;
 pub mod versions;
-
-pub(crate) use self::connections::Connections;
 
 use api::raftpb::{Message, MessageType};
 use parking_lot::Mutex;

@@ -9,9 +9,9 @@ use member_core::transfer::Outgoing;
 use rafthttp::SnapshotBody;
 
 use crate::{
-    disk::space,
+    common::{NodeEvent, Spread},
+    disk::{self, space},
     handle::Handle,
-    threads::{NodeEvent, Spread, storage_loop},
 };
 
 /// The error of an aborted transfer. The follower then gets a new snapshot.
@@ -38,7 +38,7 @@ pub(super) fn snapshot(handle: &Handle, message: Message) {
 /// Passes the transfer to the transport, and feeds it from this thread, which holds the read
 /// transaction.
 fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
-    let flush = || storage_loop::flush(handle.store());
+    let flush = || disk::flush(handle.store());
     let outgoing = Outgoing::open(&**handle.store().backend(), handle.cluster(), flush)?;
     let mut spread = Spread::at_rate(PLAN_RATE);
     let image = outgoing.image(&mut |bytes| spread.pass(handle.progress().stopping(), bytes))?;

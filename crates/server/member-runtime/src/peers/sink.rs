@@ -10,7 +10,7 @@ use bytes::Bytes;
 use member_core::transfer::received::{self, Receiver};
 use rafthttp::{Sink, SnapshotReceiver};
 
-use crate::{handle::Handle, threads::NodeEvent};
+use crate::{common::NodeEvent, handle::Handle};
 
 /// The transport's interface to this member.
 pub(crate) struct MemberSink(pub Handle);

@@ -13,11 +13,10 @@ use member_core::reconfig::Links;
 use membership::Member;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{events::MemberEvents, progress::Progress};
+use super::{connections::Connections, events::MemberEvents, progress::Progress};
 use crate::{
     admission::limits::Limits,
     common::{Failure, clock::Clock},
-    peers::Connections,
 };
 
 /// The number of Raft ticks that a leader may miss before it has to confirm its leadership.

@@ -1,5 +1,6 @@
 //! The state that a member publishes: its IDs, the leader, log positions and the results of periodic checks.
 
+mod connections;
 mod events;
 mod findings;
 pub mod leadership;

@@ -12,7 +12,7 @@ use api::{
 use config::Config;
 use membership::Membership;
 
-use crate::disk::mounts;
+use crate::common::mounts;
 
 /// How this process was started.
 pub struct Setup {

@@ -25,13 +25,13 @@ use membership::Version;
 use prost::Message as _;
 
 use super::{
-    NodeEvent, WatchCommand,
+    WatchCommand,
     storage_loop::{self, StorageEvent},
     worker::WorkerThread,
 };
 use crate::{
     admission::slow,
-    common::{Inbox, clock, fatal},
+    common::{Inbox, NodeEvent, clock, fatal},
     handle::Handle,
     telemetry::{describe, metrics::Metrics},
 };

@@ -17,7 +17,11 @@ use config::GoDuration;
 use member_core::snapshots::Recording;
 use repair::export::reversible::{Facts, Member, Mirror, Step};
 
-use super::{NodeEvent, snapshots, spread::Spread, storage_loop};
+use super::snapshots;
+use crate::{
+    common::{NodeEvent, Spread},
+    disk,
+};
 use crate::{
     disk::{reversible::Start, space::keeper},
     handle::Handle,
@@ -144,7 +148,7 @@ impl Member for Host<'_> {
     }
 
     fn flush(&mut self) {
-        storage_loop::flush(self.handle.store());
+        disk::flush(self.handle.store());
     }
 
     fn pace(&mut self, view: &dyn ReadTx, bytes: u64, total: u64) -> io::Result<()> {

@@ -21,28 +21,27 @@
 pub(crate) mod apply_loop;
 mod backlog;
 pub mod checkpoint_loop;
-mod compaction;
-pub(crate) mod events;
+
 pub mod lease_loop;
 pub mod mirror_loop;
 mod node_loop;
 mod outlet;
 pub mod snapshots;
-mod spread;
+
 mod stand_in;
-pub mod storage_loop;
+pub(crate) mod storage_loop;
 pub(crate) mod wal_loop;
+mod watch_command;
 pub(crate) mod watch_loop;
 mod worker;
 
-pub use self::outlet::{Item, Outlet};
 pub(crate) use self::{
     backlog::Backlog,
-    compaction::CompactionProgress,
     node_loop::{NodeLoop, Workers},
-    spread::Spread,
+    watch_command::Surveyed,
     worker::Worker,
 };
-
-pub(crate) use events::NodeEvent;
-pub use events::WatchCommand;
+pub use self::{
+    outlet::{Item, Outlet},
+    watch_command::WatchCommand,
+};

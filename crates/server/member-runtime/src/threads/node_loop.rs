@@ -25,15 +25,13 @@ use member_core::{
 use raft_node::{Input, Refusal};
 
 use super::{
-    NodeEvent,
     apply_loop::{ApplyJob, ApplyLoop, size_of_entries},
-    events::Inspection,
     stand_in::SharedNode,
     wal_loop::{RestoreSignal, WalLoop},
     worker::Worker,
 };
 use crate::{
-    common::{Gather, fatal},
+    common::{Gather, NodeEvent, fatal, node_event::Inspection},
     handle::Handle,
     peers,
 };

@@ -18,9 +18,9 @@ use interleave::Mutex;
 #[cfg(not(test))]
 use parking_lot::Mutex;
 
-use super::{NodeEvent, node_loop::NodeLoop};
+use super::node_loop::NodeLoop;
 use crate::{
-    common::{Inbox, StandIn},
+    common::{Inbox, NodeEvent, StandIn},
     handle::Handle,
 };
 

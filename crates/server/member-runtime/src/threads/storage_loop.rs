@@ -13,23 +13,24 @@ use bytes::Bytes;
 use member_core::{
     commits::{Schedule, Urgency},
     compaction::Pace,
-    store::Parts,
     transfer::received,
 };
 
-use super::{NodeEvent, snapshots, spread::Spread};
+use super::snapshots;
 use crate::{
     common::{Inbox, fatal},
-    disk::{StoreHandle, space},
+    disk::space,
     handle::Handle,
     telemetry::metrics::Compactions,
+};
+use crate::{
+    common::{NodeEvent, Spread},
+    disk::{flush, measure, parts, refresh_size},
 };
 
 /// The interval at which free space is measured while idle, because other programs can fill the disks
 /// too.
 const IDLE_LOOK: Duration = Duration::from_secs(1);
-/// A commit that takes longer than this is logged.
-const COMMIT_SLOW: Duration = Duration::from_secs(1);
 
 /// An event in the inbox of the storage thread.
 pub(crate) enum StorageEvent {
@@ -159,47 +160,11 @@ fn bytes_written_by(work: impl FnOnce()) -> u64 {
     before.zip(count()).map_or(0, |(before, after)| after.saturating_sub(before))
 }
 
-fn parts(handle: &StoreHandle) -> Parts<'_> {
-    Parts {
-        store: handle.status().shared().store(),
-        window: handle.window(),
-        backend: &**handle.backend(),
-    }
-}
-
 fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
     compactions.keys.inc_by(removed as u64);
     compactions.pause.observe(began.elapsed().as_secs_f64() * 1000.0);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     compactions.last.set(now.as_secs() as i64);
-}
-
-/// Commits the window to the backend and notifies the node thread. Other threads also call this when
-/// they need an up-to-date backend, for example to hash it.
-pub fn flush(handle: &StoreHandle) {
-    handle.status().progress().disarm_flush();
-    let (began, bytes) = (Instant::now(), handle.window().pending_bytes());
-    match space::keeper::while_full(handle, || parts(handle).flush()) {
-        Ok(None) => {}
-        Ok(Some(flushed)) => {
-            if began.elapsed() > COMMIT_SLOW {
-                tracing::warn!(
-                    took = %config::GoDuration::from(began.elapsed()),
-                    "expected-duration" = %config::GoDuration::from(COMMIT_SLOW),
-                    bytes,
-                    "slow backend commit"
-                );
-            }
-            let took = began.elapsed().as_secs_f64();
-            handle.observers().metrics().backend_commit.observe(took);
-            handle.observers().metrics().store.write.observe(took);
-            let event = NodeEvent::Flushed { index: flushed.index, term: flushed.term };
-            handle.node_inbox().push_quietly(event);
-        }
-        Err(error) => fatal("failed to commit to the backend", &error),
-    }
-    // The size can change without a new entry, because compaction deletes rows in the background.
-    measure(handle, true);
 }
 
 /// Replaces the backend with a received snapshot. Nothing else writes meanwhile, because the apply
@@ -241,18 +206,6 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
         "restored the backend from a snapshot"
     );
     replaced.attachments
-}
-
-/// Measures the backend's file and the disks, for the quota, the status and the metrics.
-pub(crate) fn refresh_size(handle: &StoreHandle) {
-    measure(handle, false);
-}
-
-/// Works like [`refresh_size`], and also takes the logical size if rows have changed.
-pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) {
-    if let Err(error) = space::keeper::measure(handle, rows_changed) {
-        fatal("failed to read the backend size", &error);
-    }
 }
 
 #[cfg(test)]

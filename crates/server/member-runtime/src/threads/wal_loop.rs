@@ -10,8 +10,12 @@ use config::GoDuration;
 use member_core::wal_writer::{Keep, Purged, WalJob, WalStep, WalWriter};
 use wal::Wal;
 
-use super::{NodeEvent, snapshots, worker::WorkerThread};
-use crate::{common::fatal, disk::space::SMALL_SEGMENT_BYTES, handle::Handle};
+use super::{snapshots, worker::WorkerThread};
+use crate::{
+    common::{NodeEvent, fatal},
+    disk::space::SMALL_SEGMENT_BYTES,
+    handle::Handle,
+};
 
 /// Notifies the apply thread that the WAL has durably recorded a snapshot from the leader.
 pub(crate) type RestoreSignal = mpsc::Sender<()>;

@@ -17,9 +17,8 @@ use watch::{
 };
 
 use super::{
-    WatchCommand,
+    Surveyed, WatchCommand,
     backlog::{Outlets, Watchers},
-    events::Surveyed,
 };
 use crate::{common::fatal, handle::Handle};
 

@@ -9,7 +9,7 @@ use api::{
 use http::Method;
 
 use super::*;
-use member_runtime::threads::storage_loop;
+use member_runtime::disk;
 
 use crate::{periodic::cluster_version::storage, services::maintenance};
 
@@ -40,7 +40,7 @@ async fn a_corrupt_row_fails_its_readers_and_not_the_member() {
         || storage::version(handle.store()).unwrap().is_some_and(|version| version.minor == 7);
     eventually("the store has its version", recorded).await;
     rig.put(1, "k", "1").await;
-    storage_loop::flush(handle.store());
+    disk::flush(handle.store());
     rig.damage(1, b"storageVersion");
 
     let caller = member_runtime::auth::Caller::default();

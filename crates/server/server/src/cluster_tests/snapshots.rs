@@ -4,7 +4,7 @@ use api::{ids::RaftIndex, raftpb::HardState, walpb};
 use backend::{Backend, DbSum, engine::LmdbBackend, image::Image};
 
 use super::*;
-use member_runtime::peers::received_path;
+use member_runtime::{disk, peers::received_path};
 
 /// Creates a rig whose members keep a short Raft log.
 fn with_short_log() -> Rig {
@@ -127,7 +127,7 @@ async fn a_start_installs_a_snapshot_that_a_crash_interrupted() {
     fill(&rig, rig.leader().await).await;
     let (leader, term) = (rig.leader().await, rig.handle(rig.leader().await).progress().term());
     let handle = rig.handle(leader).clone();
-    member_runtime::threads::storage_loop::flush(handle.store());
+    disk::flush(handle.store());
     let (index, conf_state) = write_image(&handle, &rig.data_dir(follower).join("member/snap"));
     assert!(index > behind);
     drop(handle);

@@ -2,6 +2,8 @@
 
 use super::*;
 
+use member_runtime::disk;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn three_members_become_one_cluster() {
     let rig = Rig::started(3).await;
@@ -193,7 +195,7 @@ async fn the_first_write_is_never_stored_without_the_storage_version() {
     rig.try_start(1, settings).await.unwrap();
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
-    member_runtime::threads::storage_loop::flush(rig.handle(1).store());
+    disk::flush(rig.handle(1).store());
     let version =
         crate::periodic::cluster_version::storage::version(rig.handle(1).store()).unwrap();
     assert_eq!(version, Some(member_runtime::peers::versions::server().minor_only()));
@@ -208,7 +210,7 @@ async fn sizes_include_writes_that_wait_for_their_commit() {
     rig.try_start(1, settings).await.unwrap();
     rig.wait_ready().await;
     let handle = rig.handle(1).clone();
-    let flush = || member_runtime::threads::storage_loop::flush(handle.store());
+    let flush = || disk::flush(handle.store());
     // A prompt commit from the startup may still be scheduled, and takes some of these with it.
     while handle.store().window().queued().0.ops < 20 {
         rig.put(1, "a", &"x".repeat(1000)).await;

@@ -16,9 +16,8 @@ use api::{
 use apply::Response as Applied;
 use member_runtime::{
     auth::Caller,
-    disk::{StoreHandle, space},
+    disk::{self, StoreHandle, space},
     handle::Handle,
-    threads::storage_loop,
 };
 use membership::Downgrade;
 use tonic::metadata::MetadataMap;
@@ -85,7 +84,7 @@ pub(crate) async fn hash(member: &Handle, caller: &Caller, _: HashRequest) -> Re
     let handle = member.store().clone();
     let began = Instant::now();
     let hash = blocking(move || {
-        storage_loop::flush(&handle);
+        disk::flush(&handle);
         Ok(backend::hash_all(&*handle.backend().read()?)?)
     })
     .await?;

@@ -24,10 +24,7 @@ use go_text::size;
 use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio_stream::{Stream, wrappers::ReceiverStream};
 
-use member_runtime::{
-    disk::{StoreHandle, space},
-    threads::storage_loop,
-};
+use member_runtime::disk::{self, StoreHandle, space};
 
 use super::{Result, failure};
 
@@ -103,7 +100,7 @@ impl Stream for Messages {
 /// Sends everything, or as much as the client takes.
 fn send(handle: &StoreHandle, sender: &mpsc::Sender<Message>, last_word: &LastWord, with_v2: bool) {
     let began = Instant::now();
-    storage_loop::flush(handle);
+    disk::flush(handle);
     // From here on it holds no lock: the view is its own.
     priority::set_background();
     match send_view(handle, sender, last_word, with_v2) {

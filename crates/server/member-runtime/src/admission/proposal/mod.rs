@@ -32,10 +32,9 @@ use super::{
     waiters::{Ended, Wait, Waiters},
 };
 use crate::{
-    common::{Failure, Inbox, RequestIds, clock},
+    common::{Failure, Inbox, NodeEvent, RequestIds, clock},
     status::MemberStatus,
     telemetry::Observers,
-    threads::NodeEvent,
 };
 
 /// The field numbers in `InternalRaftRequest`.

@@ -13,12 +13,9 @@ use membership::Member;
 use tokio::time::{sleep, timeout};
 
 use super::{Outcome, Proposer};
-use crate::{
-    common::Failure,
-    threads::{
-        NodeEvent,
-        events::{self, Inspection},
-    },
+use crate::common::{
+    Failure, NodeEvent,
+    node_event::{self, Inspection},
 };
 
 impl Proposer {
@@ -142,7 +139,7 @@ impl Proposer {
 
     /// Returns the current Raft state, on which a membership change can be decided.
     pub async fn inspect(&self) -> Option<Inspection> {
-        events::inspect(&self.node_inbox).await
+        node_event::inspect(&self.node_inbox).await
     }
 }
 

@@ -11,10 +11,9 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    common::{Failure, Inbox, RequestIds, clock},
+    common::{Failure, Inbox, NodeEvent, RequestIds, clock},
     status::MemberStatus,
     telemetry::Observers,
-    threads::NodeEvent,
 };
 
 /// How long one attempt waits for its answer before a new id is sent.

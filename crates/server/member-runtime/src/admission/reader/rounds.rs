@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::{Answer, RETRY, Reader, Waiter};
-use crate::{common::Failure, threads::NodeEvent};
+use crate::common::{Failure, NodeEvent};
 
 impl Reader {
     /// Returns once a read of the shared stores is linearizable: after a round that began after this call,

@@ -15,7 +15,9 @@ use tokio::sync::oneshot;
 
 use super::{COMMIT_BYTES, keeper};
 use crate::{
-    common::Failure, disk::store_handle::StoreHandle, handle::Handle, threads::storage_loop,
+    common::Failure,
+    disk::{self, store_handle::StoreHandle},
+    handle::Handle,
 };
 
 /// The interval at which the file size is checked.
@@ -179,7 +181,7 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
             Defragmented::Released
         });
         let took = began.elapsed();
-        storage_loop::refresh_size(handle.store());
+        disk::refresh_size(handle.store());
         match step {
             Defragmented::Copied(_) => {
                 outcome = check_free_space(handle, spare);

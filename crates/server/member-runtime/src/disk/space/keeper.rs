@@ -12,7 +12,10 @@ use api::{
 use backend::ReadTx;
 
 use super::{Shortage, Space};
-use crate::{common::Failure, disk::store_handle::StoreHandle, threads::storage_loop};
+use crate::{
+    common::Failure,
+    disk::{self, store_handle::StoreHandle},
+};
 
 /// How long a write that does not fit waits for a running compaction.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -67,7 +70,7 @@ async fn measure_in_background(handle: &StoreHandle) {
         return;
     }
     let handle = handle.clone();
-    let work = executor::blocking(move || storage_loop::refresh_size(&handle));
+    let work = executor::blocking(move || disk::refresh_size(&handle));
     let _in_time = tokio::time::timeout(PATIENCE, work).await;
 }
 
@@ -104,8 +107,8 @@ pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
     let counting = handle.clone();
     let work = executor::blocking(move || match counting.room().is_disk_full() {
         // A commit would wait for space, so only the current size is measured.
-        true => storage_loop::refresh_size(&counting),
-        false => storage_loop::flush(&counting),
+        true => disk::refresh_size(&counting),
+        false => disk::flush(&counting),
     });
     let _in_time = tokio::time::timeout(PATIENCE, work).await;
 }
@@ -125,7 +128,7 @@ pub(crate) fn while_full<T>(
         if !is_full || !may_wait {
             return done;
         }
-        storage_loop::refresh_size(handle);
+        disk::refresh_size(handle);
         warn(handle);
         std::thread::sleep(FULL_PAUSE);
     }

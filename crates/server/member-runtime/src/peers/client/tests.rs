@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use api::ids::{ClusterId, MemberId};
+use member_core::renewals::Renewed;
 use membership::Member;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -10,7 +11,6 @@ use tokio::{
 };
 
 use super::*;
-use crate::operations::leases::Renewed;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -15,7 +15,7 @@ use mvcc::SizeStep;
 use tokio::time::{sleep, timeout};
 
 use super::tally::{Sample, Usage};
-use crate::{admission::checks::rules, handle::Handle, threads::storage_loop};
+use crate::{admission::checks::rules, disk, handle::Handle};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The versions that one step counts, and the time after which counting pauses for as long again.
@@ -65,7 +65,7 @@ async fn count(handle: &Handle) {
                 Ok(SizeStep::Advanced) if turn.elapsed() < TURN => {}
                 Ok(SizeStep::Blocked) => {
                     // The count reads the backend, which must have every revision from before its start.
-                    storage_loop::flush(&backend);
+                    disk::flush(&backend);
                     return store.count_sizes(BATCH);
                 }
                 step => return step,

@@ -34,7 +34,7 @@ use crate::{
     handle::Handle,
     status::MemberStatus,
     telemetry::observers::Observers,
-    threads::{WatchCommand, events::Surveyed},
+    threads::{Surveyed, WatchCommand},
 };
 
 /// How long a report waits for a count of sizes, which is enough for a small backend.

@@ -8,7 +8,7 @@
 use backend::{Op, schema::meta};
 use membership::Version;
 
-use member_runtime::{common::Failure, threads::storage_loop};
+use member_runtime::{common::Failure, disk};
 use member_runtime::{disk::StoreHandle, peers::versions as decide};
 
 /// The version of a backend that has none recorded.
@@ -42,7 +42,7 @@ pub(crate) fn follow_cluster(
     let target = cluster.minor_only();
     let is_target = |version: Option<Version>| version.map(Version::minor_only) == Some(target);
     if !is_target(version(handle)?) {
-        storage_loop::flush(handle);
+        disk::flush(handle);
     }
     let current = version(handle)?;
     if is_target(current) && is_target(reported) {
@@ -58,7 +58,7 @@ pub(crate) fn follow_cluster(
     if !is_target(current) {
         let Some(op) = step(current, target) else { return Ok(current) };
         handle.window().append_background(vec![op]);
-        storage_loop::flush(handle);
+        disk::flush(handle);
     }
     tracing::info!("new-storage-version" = %target, "updated storage version");
     let downgrade = handle.status().shared().membership().downgrade().clone();

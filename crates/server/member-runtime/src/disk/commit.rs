@@ -1,0 +1,59 @@
+//! Commits the window to the backend, and measures the backend afterwards.
+
+use std::time::{Duration, Instant};
+
+use member_core::store::Parts;
+
+use super::{StoreHandle, space};
+use crate::common::{NodeEvent, fatal};
+
+/// A commit that takes longer than this is logged.
+const COMMIT_SLOW: Duration = Duration::from_secs(1);
+
+pub(crate) fn parts(handle: &StoreHandle) -> Parts<'_> {
+    Parts {
+        store: handle.status().shared().store(),
+        window: handle.window(),
+        backend: &**handle.backend(),
+    }
+}
+
+/// Commits the window to the backend and notifies the node thread. The storage thread calls
+/// this, and so do other threads that need an up-to-date backend, for example to hash it.
+pub fn flush(handle: &StoreHandle) {
+    handle.status().progress().disarm_flush();
+    let (began, bytes) = (Instant::now(), handle.window().pending_bytes());
+    match space::keeper::while_full(handle, || parts(handle).flush()) {
+        Ok(None) => {}
+        Ok(Some(flushed)) => {
+            if began.elapsed() > COMMIT_SLOW {
+                tracing::warn!(
+                    took = %config::GoDuration::from(began.elapsed()),
+                    "expected-duration" = %config::GoDuration::from(COMMIT_SLOW),
+                    bytes,
+                    "slow backend commit"
+                );
+            }
+            let took = began.elapsed().as_secs_f64();
+            handle.observers().metrics().backend_commit.observe(took);
+            handle.observers().metrics().store.write.observe(took);
+            let event = NodeEvent::Flushed { index: flushed.index, term: flushed.term };
+            handle.node_inbox().push_quietly(event);
+        }
+        Err(error) => fatal("failed to commit to the backend", &error),
+    }
+    // The size can change without a new entry, because compaction deletes rows in the background.
+    measure(handle, true);
+}
+
+/// Measures the backend's file and the disks, for the quota, the status and the metrics.
+pub(crate) fn refresh_size(handle: &StoreHandle) {
+    measure(handle, false);
+}
+
+/// Works like [`refresh_size`], and also takes the logical size if rows have changed.
+pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) {
+    if let Err(error) = space::keeper::measure(handle, rows_changed) {
+        fatal("failed to read the backend size", &error);
+    }
+}

@@ -1,0 +1,45 @@
+//! The commands in the inbox of the watch thread.
+
+use std::sync::Arc;
+
+use api::{event::Changes, range::KeyRange};
+use tokio::sync::oneshot;
+use watch::{
+    delivery::{StreamId, WatcherKey},
+    watcher::WatcherSpec,
+};
+
+use super::outlet::Outlet;
+
+/// A command in the inbox of the watch thread.
+pub enum WatchCommand {
+    /// These changes were applied.
+    Changed(Vec<Changes>),
+    /// Changes were dropped because the backlog was full, so watchers must read them from the history.
+    Lagged,
+    /// A client opened a stream.
+    Open(StreamId, Arc<Outlet>),
+    Close(StreamId),
+    Create(WatcherKey, Box<WatcherSpec>),
+    /// Remove a watcher. The reply confirms that it will send no more events.
+    Cancel(WatcherKey, oneshot::Sender<()>),
+    /// A client requests a progress notification. The reply confirms that the request was processed.
+    Progress(StreamId, oneshot::Sender<()>),
+    /// A stream that was full has capacity again.
+    Room(StreamId),
+    /// Changes were delivered by another thread, and have left work for this one.
+    Resume,
+    /// A task asks for a list of all watchers.
+    Survey(oneshot::Sender<Vec<Surveyed>>),
+    Stop,
+}
+
+/// A watcher at one moment.
+pub struct Surveyed {
+    pub(crate) key: WatcherKey,
+    pub(crate) range: KeyRange,
+    /// The revisions that have not been examined for it yet.
+    pub(crate) behind: u64,
+    /// The bytes of events in the queue of its stream.
+    pub(crate) backlog_bytes: usize,
+}
