@@ -1,15 +1,16 @@
 //! The binary as a user calls it.
 
-use std::{
-    os::unix::process::CommandExt as _,
-    process::{Command, Output},
+use std::{os::unix::process::CommandExt as _, process::Output};
+
+use rustix::{
+    process::{Resource, Rlimit, setrlimit},
+    thread::{CapabilitySet, remove_capability_from_bounding_set},
 };
 
-/// The right to lock memory beyond the limit.
-const CAP_IPC_LOCK: libc::c_ulong = 14;
+use crate::process::oxetcd;
 
-fn oxetcd(args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_oxetcd")).args(args).output().expect("the binary starts")
+fn run(args: &[&str]) -> Output {
+    oxetcd().args(args).output().expect("the binary starts")
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -18,7 +19,7 @@ fn text(bytes: &[u8]) -> String {
 
 #[test]
 fn version_has_the_four_lines_of_etcd() {
-    let output = oxetcd(&["--version"]);
+    let output = run(&["--version"]);
     let stdout = text(&output.stdout);
     let starts: Vec<_> = stdout.lines().map(|line| line.split(':').next().unwrap()).collect();
     assert_eq!(starts, ["etcd Version", "Git SHA", "Go Version", "Go OS/Arch"]);
@@ -28,21 +29,21 @@ fn version_has_the_four_lines_of_etcd() {
 
 #[test]
 fn help_names_the_programs_before_the_flags_of_the_server() {
-    let (all, server) = (oxetcd(&["--help"]), oxetcd(&["server", "--help"]));
-    let overview = oxetcd(&["help"]);
+    let (all, server) = (run(&["--help"]), run(&["server", "--help"]));
+    let overview = run(&["help"]);
     assert!(all.status.success() && overview.status.success());
     assert_eq!(text(&all.stdout), text(&overview.stdout) + &text(&server.stdout));
     for program in ["ctl", "utl", "bench", "gateway", "grpc-proxy", "sh"] {
         assert!(text(&overview.stdout).contains(&format!("  oxetcd {program} ")), "{program}");
-        assert!(oxetcd(&[program, "--help"]).status.success(), "{program}");
+        assert!(run(&[program, "--help"]).status.success(), "{program}");
     }
-    let astray = oxetcd(&["get", "a"]);
+    let astray = run(&["get", "a"]);
     assert!(!astray.status.success() && text(&astray.stderr).contains("oxetcd ctl COMMAND"));
 }
 
 #[test]
 fn an_unknown_flag_ends_with_2() {
-    let output = oxetcd(&["--no-such-flag"]);
+    let output = run(&["--no-such-flag"]);
     assert_eq!(output.status.code(), Some(2));
     let stderr = text(&output.stderr);
     assert!(stderr.contains("flag provided but not defined: -no-such-flag"), "{stderr}");
@@ -52,23 +53,17 @@ fn an_unknown_flag_ends_with_2() {
 fn memory_that_may_not_be_locked_stops_the_start() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("d");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+    let mut command = oxetcd();
     command.args(["--data-dir", data.to_str().unwrap(), "--memory-mlock"]);
     command.args(["--listen-client-urls=http://127.0.0.1:0", "--advertise-client-urls=http://a:1"]);
     command.args(["--listen-peer-urls=http://127.0.0.1:0"]);
     let limited = || {
-        let limit = libc::rlimit { rlim_cur: 4096, rlim_max: 4096 };
-        // SAFETY: system calls alone, which a child may make before it is another program. A process
-        // that has no right to drop one has none to lock memory beyond the limit either.
-        match unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &limit) } {
-            0 => unsafe {
-                libc::prctl(libc::PR_CAPBSET_DROP, CAP_IPC_LOCK);
-                Ok(())
-            },
-            _ => Err(std::io::Error::last_os_error()),
-        }
+        setrlimit(Resource::Memlock, Rlimit { current: Some(4096), maximum: Some(4096) })?;
+        // A process that may not drop this capability does not have it either.
+        let _ = remove_capability_from_bounding_set(CapabilitySet::IPC_LOCK);
+        Ok(())
     };
-    // SAFETY: see there.
+    // SAFETY: between fork and exec, the closure only makes system calls and does not allocate.
     let output = unsafe { command.pre_exec(limited) }.output().expect("the binary starts");
     assert_eq!(output.status.code(), Some(1));
     let stderr = text(&output.stderr);
@@ -79,10 +74,10 @@ fn memory_that_may_not_be_locked_stops_the_start() {
 
 #[test]
 fn ctl_is_in_the_binary() {
-    let output = oxetcd(&["ctl", "version"]);
+    let output = run(&["ctl", "version"]);
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(text(&output.stdout), "etcdctl version: 3.7.1\nAPI version: 3.7\n");
-    let output = oxetcd(&["ctl", "get"]);
+    let output = run(&["ctl", "get"]);
     assert_eq!(output.status.code(), Some(128));
     let usage = "get command needs one argument as key and an optional argument as range_end";
     assert_eq!(text(&output.stderr), format!("Error: {usage}\n"));
@@ -90,10 +85,10 @@ fn ctl_is_in_the_binary() {
 
 #[test]
 fn utl_is_in_the_binary() {
-    let output = oxetcd(&["utl", "version"]);
+    let output = run(&["utl", "version"]);
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(text(&output.stdout), "etcdutl version: 3.7.1\nAPI version: 3.7\n");
-    let output = oxetcd(&["utl", "snapshot", "status"]);
+    let output = run(&["utl", "snapshot", "status"]);
     assert_eq!(output.status.code(), Some(128));
     assert_eq!(text(&output.stderr), "Error: snapshot status requires exactly one argument\n");
 }
@@ -105,7 +100,7 @@ fn bench(line: &str) -> Output {
     words.extend(line.split(' '));
     words.extend(["--oxetcd", env!("CARGO_BIN_EXE_oxetcd"), "--allow-tmpfs"]);
     words.extend(["--dir", dir, "--wal-dir", dir]);
-    oxetcd(&words)
+    run(&words)
 }
 
 #[test]
@@ -132,7 +127,7 @@ fn bench_runs_the_kubernetes_workload_and_profiles_the_server() {
     // The server's request timeout follows the election timeout, and must outlast a stalled disk.
     words.push("--server-arg=--election-timeout=30000");
     words.extend(["--oxetcd", env!("CARGO_BIN_EXE_oxetcd")]);
-    let output = oxetcd(&words);
+    let output = run(&words);
     let table = text(&output.stdout);
     assert!(output.status.success(), "{table}{}", text(&output.stderr));
     for figure in ["to first write", "write p99", "read p99", "watch p99", "leader switches/write"]

@@ -1,12 +1,14 @@
 //! The binary as etcdctl against the binary as a server: what a script sees.
 
 use std::{
-    io::{BufRead, BufReader, Write},
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    io::{BufRead, BufReader},
+    process::{Command, Stdio},
+    time::Duration,
 };
 
-use crate::process::{PATIENCE, PATIENT_ETCDCTL, Process};
+use cluster::process::{self, PATIENT_ETCDCTL};
+
+use crate::process::{Process, oxetcd, poll};
 
 /// A member, and the tool pointed at it.
 struct Cluster(Process);
@@ -25,12 +27,8 @@ impl Cluster {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("ETCDCTL_") {
-                command.env_remove(name);
-            }
-        }
+        let mut command = oxetcd();
+
         let folder = self.0.dir.path().to_str().unwrap();
         command.args(["ctl", "--endpoints", &self.0.address()]).envs(PATIENT_ETCDCTL);
         command.args(line.split(' ').map(|word| word.replace("{TMP}", folder)));
@@ -43,15 +41,16 @@ impl Cluster {
     }
 
     fn run_with(&self, line: &str, stdin: &str) -> Seen {
-        let mut child = self.command(line).spawn().unwrap();
-        // A tool that reads nothing may have ended by now.
-        let _ = child.stdin.take().unwrap().write_all(stdin.as_bytes());
-        let output = child.wait_with_output().unwrap();
+        let output = process::run(&mut self.command(line), stdin.as_bytes()).unwrap();
         Seen {
             stdout: String::from_utf8(output.stdout).unwrap(),
             stderr: String::from_utf8(output.stderr).unwrap(),
             code: output.status.code(),
         }
+    }
+
+    fn spawn(&self, line: &str) -> process::Process {
+        process::Process::spawn(self.command(line)).unwrap()
     }
 
     #[track_caller]
@@ -78,10 +77,10 @@ fn an_endpoint_without_a_host_is_this_machine() {
     for endpoint in [format!(":{port}"), format!("http://:{port}")] {
         let seen = cluster.run(&format!("--endpoints={endpoint} get a"));
         assert_eq!(seen.stdout, "a\n1\n", "{endpoint}: {}", seen.stderr);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+        let mut command = oxetcd();
         command.args(["ctl", "get", "a"]).env("ETCDCTL_ENDPOINTS", &endpoint).envs(PATIENT_ETCDCTL);
         assert_eq!(command.output().unwrap().stdout, b"a\n1\n", "{endpoint}");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+        let mut command = oxetcd();
         command.args(["bench", "put", "--total=3", "--endpoints", &endpoint]);
         assert!(command.output().unwrap().status.success(), "{endpoint}");
     }
@@ -133,9 +132,8 @@ fn leases_locks_and_watches() {
     cluster.check("get l --prefix", "");
     cluster.check_failure("lock l false", 1, "Error: exit status 1");
 
-    let mut watch =
-        cluster.command("watch w --prev-kv -- printenv ETCD_WATCH_VALUE").spawn().unwrap();
-    let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
+    let mut watch = cluster.spawn("watch w --prev-kv -- printenv ETCD_WATCH_VALUE");
+    let mut lines = BufReader::new(watch.take_stdout().unwrap()).lines();
     let mut next = || lines.next().unwrap().unwrap();
     let mut count = 0;
     // Until the watch is made, changes pass it by.
@@ -157,32 +155,15 @@ fn leases_locks_and_watches() {
     let shown = [next(), next(), next(), next()];
     assert_eq!(shown, ["w".to_owned(), count.to_string(), "w".to_owned(), String::new()]);
     assert_eq!(next(), "\"\"", "the command saw the value in quotes");
-    watch.kill().unwrap();
-    watch.wait().unwrap();
-}
-
-/// A tool that goes on until it is told to end.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 /// Asks again and again, until the answer is this one.
 #[track_caller]
 fn await_answer(cluster: &Cluster, line: &str, stdout: &str) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+    poll(|| {
         let seen = cluster.run(line);
-        if seen.stdout == stdout {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{line}: {seen:?}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        if seen.stdout == stdout { Ok(()) } else { Err(format!("{line}: {seen:?}")) }
+    });
 }
 
 #[test]
@@ -196,7 +177,7 @@ fn a_mirror_copies_what_is_there_and_follows_changes() {
     from.check("put other 1", "OK\n");
     from.check("del m/1000", "1\n");
     let line = format!("make-mirror --prefix m/ --dest-prefix n/ 127.0.0.1:{}", to.0.port());
-    let mut mirror = Running(from.command(&line).spawn().unwrap());
+    let mut mirror = from.spawn(&line);
     await_answer(&to, "get n/2099", "n/2099\nv99\n");
 
     // A transaction stays one; a change of a key that is not mirrored leaves nothing.
@@ -220,12 +201,12 @@ fn a_mirror_copies_what_is_there_and_follows_changes() {
         .collect();
     expected.extend(["n/a".to_owned(), "n/b".to_owned()]);
     assert_eq!(there.lines().filter(|line| !line.is_empty()).collect::<Vec<_>>(), expected);
-    assert_eq!(mirror.0.try_wait().unwrap(), None, "a mirror goes on");
+    assert_eq!(mirror.status().unwrap(), None, "a mirror goes on");
 
     // From a revision on: nothing of before, and the prefix is dropped without --dest-prefix.
     to.check("del n/ --prefix", "1100\n");
     let line = format!("make-mirror --prefix m/ --rev 14 127.0.0.1:{}", to.0.port());
-    let _from_then = Running(from.command(&line).spawn().unwrap());
+    let _from_then = from.spawn(&line);
     await_answer(&to, "get a b --keys-only", "a\n\n");
     to.check("get 1 --prefix --keys-only", "");
 }
@@ -319,7 +300,7 @@ fn commands_are_understood_as_runbooks_write_them() {
     // As the documentation of Kubernetes restores.
     assert_eq!(cluster.run("snapshot save {TMP}/s.db").code, Some(0));
     let folder = cluster.0.dir.path();
-    let mut restore = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+    let mut restore = oxetcd();
     restore.args(["utl", "--data-dir"]).arg(folder.join("restored"));
     let restored = restore.args(["snapshot", "restore"]).arg(folder.join("s.db")).output().unwrap();
     assert!(restored.status.success(), "{restored:?}");
@@ -342,7 +323,7 @@ fn a_tool_ends_quietly_when_nobody_reads_its_output() {
         "--version",
     ] {
         let closed = || std::io::pipe().unwrap().1;
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+        let mut command = oxetcd();
         command.args(line.split(' ')).stdout(closed()).stderr(closed());
         let code = command.status().unwrap().code();
         assert!(code.is_some_and(|code| code != 101), "{line}: {code:?}");

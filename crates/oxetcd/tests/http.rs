@@ -1,12 +1,10 @@
 //! A running member as load balancers, probes and Prometheus see it; and how it ends.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt,
-    time::{Duration, Instant},
-};
+use std::{fs, os::unix::fs::PermissionsExt};
 
-use crate::process::{PATIENCE, Process, ask, ended_in_order, get, lone_member, run};
+use cluster::process::stopped_gracefully;
+
+use crate::process::{Process, ask, get, lone_member, poll, run};
 
 /// Addresses of a member that ends before it serves.
 const NO_CLIENTS: [&str; 2] =
@@ -35,7 +33,7 @@ fn an_idle_member_on_many_cpus_starts_few_threads() {
     let member = Process::member(&["--max-cpus=96"]);
     assert_eq!(member.get("/health").0, 200);
     assert!(member.log().contains(r#""max-cpu-set":96"#));
-    let tasks = fs::read_dir(format!("/proc/{}/task", member.child.id())).unwrap();
+    let tasks = fs::read_dir(format!("/proc/{}/task", member.child.pid())).unwrap();
     // A thread can exit after it was listed, and a new one briefly has the name of its parent.
     let names: std::collections::BTreeSet<_> =
         tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("comm")).ok()).collect();
@@ -48,16 +46,11 @@ fn version_options_and_unknown_paths() {
     let member = Process::member(&[]);
     let expected = r#"{"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
     // The leader decides the cluster's version, and each member follows with that of its storage.
-    let until = Instant::now() + PATIENCE;
-    loop {
+    poll(|| {
         let (code, body) = member.get("/version");
         assert_eq!(code, 200);
-        if body == expected {
-            break;
-        }
-        assert!(Instant::now() < until, "{body}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        if body == expected { Ok(()) } else { Err(body) }
+    });
     assert_eq!(ask(member.port(), "OPTIONS", "/any").unwrap().code, 200);
     let nothing = ask(member.port(), "GET", "/nothing").unwrap();
     assert_eq!((nothing.code, &*nothing.body), (404, "404 page not found\n"));
@@ -145,7 +138,7 @@ fn the_log_says_what_it_runs_with_and_who_leads() {
 fn a_signal_ends_it_gracefully_and_it_comes_back() {
     let mut member = Process::member(&[]);
     assert_eq!(fs::metadata(member.path("data")).unwrap().permissions().mode() & 0o777, 0o700);
-    assert!(ended_in_order(member.terminate()));
+    assert!(stopped_gracefully(member.terminate()));
     assert!(member.log().contains("closed etcd server"), "{}", member.log());
     member.restart();
     assert_eq!(member.get("/health").0, 200);
@@ -155,7 +148,7 @@ fn a_signal_ends_it_gracefully_and_it_comes_back() {
 fn a_second_process_on_a_data_dir_is_refused() {
     let member = Process::member(&[]);
     let mut second = run(&lone_member(&NO_CLIENTS), member.dir.path(), "second");
-    assert_eq!(second.wait().unwrap().code(), Some(1));
+    assert_eq!(second.wait_blocking().unwrap().code(), Some(1));
     let text = fs::read_to_string(member.path("second")).unwrap();
     assert!(text.contains("failed to open the backend"), "{text}");
     assert_eq!(member.get("/health").0, 200, "the first one goes on");
@@ -168,7 +161,7 @@ fn a_file_that_is_no_database_is_not_taken_over() {
     fs::create_dir_all(&snap).unwrap();
     fs::write(snap.join("db"), b"bbolt").unwrap();
     let mut child = run(&lone_member(&NO_CLIENTS), dir.path(), "log");
-    assert_eq!(child.wait().unwrap().code(), Some(1));
+    assert_eq!(child.wait_blocking().unwrap().code(), Some(1));
     let text = fs::read_to_string(dir.path().join("log")).unwrap();
     assert!(text.contains("failed to take over the etcd database"), "{text}");
     assert_eq!(fs::read(snap.join("db")).unwrap(), b"bbolt");

@@ -1,12 +1,11 @@
 //! The flags of kubeadm's manifest, as `packaging/kubeadm-etcd.yaml` has them: with nothing replaced but
 //! addresses, ports and the folders of files, they start a member whose probes are answered.
 
-use std::{
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::path::Path;
 
-use crate::process::{PATIENCE, Process, ask, ended_in_order, testdata};
+use cluster::process::stopped_gracefully;
+
+use crate::process::{Process, ask, poll, testdata};
 
 const MANIFEST: &str = include_str!("../../../packaging/kubeadm-etcd.yaml");
 
@@ -53,20 +52,19 @@ fn the_flags_of_the_manifest_start_a_member_whose_probes_are_answered() {
         assert!(arguments.iter().any(|given| given.starts_with(&format!("--{flag}="))), "{flag}");
     }
     let mut member = Process::begin(arguments, "");
-    let is_well =
-        |path: &str| ask(member.ports[2], "GET", path).is_ok_and(|answer| answer.code == 200);
-    let until = Instant::now() + PATIENCE;
+    let port = member.ports[2];
+    let is_well = |path: &str| ask(port, "GET", path).is_ok_and(|answer| answer.code == 200);
+
     // The probes as the manifest has them: startup and readiness, then liveness.
-    while !is_well("/readyz") {
-        assert!(member.child.try_wait().unwrap().is_none(), "it ended: {}", member.log());
-        assert!(Instant::now() < until, "it is not ready: {}", member.log());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    poll(|| {
+        assert!(member.child.status().unwrap().is_none(), "it exited: {}", member.log());
+        if is_well("/readyz") { Ok(()) } else { Err(format!("not ready: {}", member.log())) }
+    });
     assert!(is_well("/livez"));
     // A probe that came before there was a leader is told of, as by etcd, and is no fault.
     let log = member.log();
     let mut errors = log.lines().filter(|line| line.contains("\"level\":\"error\""));
     assert!(errors.all(|line| line.contains("\"msg\":\"Health check error\"")), "{log}");
-    assert!(ended_in_order(member.terminate()));
+    assert!(stopped_gracefully(member.terminate()));
     assert!(member.log().contains("closed etcd server"), "{}", member.log());
 }

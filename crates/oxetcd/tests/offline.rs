@@ -4,28 +4,22 @@ use std::{
     fs,
     io::Read,
     os::unix::fs::{FileExt, PermissionsExt},
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
+use cluster::process::all_output;
 use datadir::DataDir;
 
-use crate::process::{PATIENT_ETCDCTL, Process};
+use crate::process::Process;
 
 const BACKEND: &str = "data/member/snap/oxetcd/data.mdb";
 const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
 
-fn tool(member: &Process, line: &str) -> Command {
-    let mut tool = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
-    tool.args(line.split(' ')).current_dir(&member.dir).env("ETCDCTL_ENDPOINTS", member.address());
-    tool.envs(PATIENT_ETCDCTL);
-    tool
-}
-
 /// Runs a tool in the member's directory, and returns all that it prints.
 #[track_caller]
 fn run(member: &Process, line: &str, succeeds: bool) -> String {
-    let output = tool(member, line).output().unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    let output = member.tool(line).output().unwrap();
+    let text = all_output(&output);
     assert_eq!(output.status.success(), succeeds, "{line}: {text}");
     text
 }
@@ -41,8 +35,7 @@ fn crashed(flags: &[&str]) -> Process {
     member.wait_for("ready to serve client requests");
     run(&member, "ctl put b 1", true);
     run(&member, "ctl put c 1", true);
-    member.child.kill().unwrap();
-    member.child.wait().unwrap();
+    member.kill();
     member
 }
 
@@ -82,7 +75,7 @@ fn every_refusal_for_a_lost_or_corrupt_wal_names_a_restore_that_works() {
             fs::remove_dir_all(member.path("wal")).unwrap();
         }
         member.respawn(&[]);
-        assert!(!member.child.wait().unwrap().success());
+        assert!(!member.wait().success());
         let mut refusals = vec![member.log()];
         let commands =
             ["export", "recover --yes", "rebuild", "check", "migrate --target-version 3.6"];
@@ -194,8 +187,7 @@ fn a_private_directory_replaces_an_empty_wal_directory_that_is_read_only() {
 /// Runs a tool, and returns its peak resident memory in MiB.
 #[allow(clippy::zombie_processes, reason = "wait4 reaps the child")]
 fn peak_mib(member: &Process, line: &str) -> i64 {
-    let mut child =
-        tool(member, line).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut child = member.tool(line).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let (mut errors, mut status) = (String::new(), 0);
     child.stderr.take().unwrap().read_to_string(&mut errors).unwrap();
     // SAFETY: `rusage` is plain data, and both pointers are valid for the whole call.
@@ -217,7 +209,7 @@ fn the_memory_of_offline_commands_does_not_grow_with_the_wal() {
     // Each put is rejected when it is applied, so only the WAL grows.
     for _ in 0..WAL_MIB {
         let value = fs::File::open(member.path("value")).unwrap();
-        let output = tool(&member, "ctl put a --lease 1").stdin(value).output().unwrap();
+        let output = member.tool("ctl put a --lease 1").stdin(value).output().unwrap();
         assert!(String::from_utf8_lossy(&output.stderr).contains("lease not found"));
     }
     member.terminate();

@@ -2,23 +2,17 @@
 //! with the test that started it.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, Read, Write},
     net::TcpStream,
-    os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Command, ExitStatus},
     time::{Duration, Instant},
 };
 
+use cluster::process::{self, PATIENCE, PATIENT_ETCDCTL, Signal};
 use tempfile::TempDir;
 
-/// How long a test waits for what must come.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
-
-/// Replaces etcdctl's default timeouts of a few seconds, which a busy machine can exceed.
-pub(crate) const PATIENT_ETCDCTL: [(&str, &str); 2] =
-    [("ETCDCTL_DIAL_TIMEOUT", "60s"), ("ETCDCTL_COMMAND_TIMEOUT", "60s")];
 /// What a member logs when it serves.
 const SERVES: &str = "ready to serve client requests";
 
@@ -45,21 +39,44 @@ pub(crate) fn lone_member(extra: &[&str]) -> Vec<String> {
     arguments
 }
 
-/// Starts the binary in a folder; its log there has the name given.
-pub(crate) fn run(arguments: &[String], dir: &Path, log: &str) -> Child {
-    Command::new(env!("CARGO_BIN_EXE_oxetcd"))
-        .args(arguments)
-        .current_dir(dir)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(File::create(dir.join(log)).unwrap())
-        .spawn()
-        .unwrap()
+/// Returns a command that runs the binary with a clean environment.
+pub(crate) fn oxetcd() -> Command {
+    process::command(env!("CARGO_BIN_EXE_oxetcd"))
+}
+
+/// Starts the binary in `dir`, with an empty log of the name `log` there.
+pub(crate) fn run(arguments: &[String], dir: &Path, log: &str) -> process::Process {
+    let (mut command, log) = (oxetcd(), dir.join(log));
+    command.args(arguments).current_dir(dir);
+    File::create(&log).unwrap();
+    process::Process::start(command, &log).unwrap()
+}
+
+/// Repeats `attempt` until it succeeds, and panics with its last error after [`PATIENCE`].
+#[track_caller]
+pub(crate) fn poll<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// Waits until the text that `read` returns satisfies `is_expected`, and returns it.
+#[track_caller]
+pub(crate) fn await_text(read: impl Fn() -> String, is_expected: impl Fn(&str) -> bool) -> String {
+    poll(|| {
+        let text = read();
+        if is_expected(&text) { Ok(text) } else { Err(format!("still unexpected:\n{text}")) }
+    })
 }
 
 /// A process that listens.
 pub(crate) struct Process {
-    pub(crate) child: Child,
+    pub(crate) child: process::Process,
     pub(crate) ports: [u16; 3],
     pub(crate) dir: TempDir,
     arguments: Vec<String>,
@@ -139,8 +156,7 @@ impl Process {
 
     /// Like [`Process::restart`], but adds arguments for this one start and does not wait.
     pub(crate) fn respawn(&mut self, extra: &[&str]) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
+        self.child.kill();
         let mut arguments = self.arguments.clone();
         arguments.extend(extra.iter().map(|word| (*word).to_owned()));
         self.child = run(&arguments, self.dir.path(), "log");
@@ -160,15 +176,39 @@ impl Process {
     }
 
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.path("log")).unwrap()
+        process::read_log(&self.path("log"))
     }
 
-    pub(crate) fn wait_for(&self, line: &str) {
-        let until = Instant::now() + PATIENCE;
-        while !self.log().contains(line) {
-            assert!(Instant::now() < until, "no {line:?} in the log:\n{}", self.log());
-            std::thread::sleep(Duration::from_millis(20));
+    /// Waits until the log contains `text`.
+    #[track_caller]
+    pub(crate) fn wait_for(&self, text: &str) {
+        await_text(|| self.log(), |log| log.contains(text));
+    }
+
+    /// Returns a command that runs the space-separated `line` in the directory of this member. etcdctl
+    /// connects to the member unless the line names endpoints.
+    pub(crate) fn tool(&self, line: &str) -> Command {
+        let mut tool = oxetcd();
+        tool.args(line.split(' ')).current_dir(&self.dir).envs(PATIENT_ETCDCTL);
+        if (line.starts_with("ctl") || line.starts_with("etcdctl")) && !line.contains("--endpoints")
+        {
+            tool.env("ETCDCTL_ENDPOINTS", self.address());
         }
+        tool
+    }
+
+    /// Runs a tool, and checks its exit code and that its output contains `expected`.
+    #[track_caller]
+    pub(crate) fn check(&self, line: &str, code: i32, expected: &str) {
+        let output = self.tool(line).output().unwrap();
+        let text = process::all_output(&output);
+        assert!(output.status.code() == Some(code) && text.contains(expected), "{line}: {text}");
+    }
+
+    /// Copies files within the directory of this member, with their owners and modes.
+    pub(crate) fn copy(&self, paths: &[&str]) {
+        process::stdout_of(Command::new("cp").arg("-a").args(paths).current_dir(&self.dir))
+            .unwrap();
     }
 
     /// Asks it for a path: status and body.
@@ -178,28 +218,18 @@ impl Process {
 
     /// Asks it to end; how it did.
     pub(crate) fn terminate(&mut self) -> ExitStatus {
-        signal(&self.child, libc::SIGTERM);
-        self.child.wait().unwrap()
+        self.child.signal(Signal::TERM).unwrap();
+        self.wait()
     }
-}
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ended = self.child.kill();
-        let _reaped = self.child.wait();
+    pub(crate) fn kill(&mut self) {
+        self.child.kill();
     }
-}
 
-/// Sends a signal.
-pub(crate) fn signal(child: &Child, signal: i32) {
-    let pid = i32::try_from(child.id()).unwrap();
-    // SAFETY: plain numbers; the child is not reaped yet, so the id is its own.
-    assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
-}
-
-/// Whether a process ended by the signal that asked it to, as etcd does.
-pub(crate) fn ended_in_order(status: ExitStatus) -> bool {
-    status.signal() == Some(libc::SIGTERM)
+    /// Waits until the process has exited.
+    pub(crate) fn wait(&mut self) -> ExitStatus {
+        self.child.wait_blocking().unwrap()
+    }
 }
 
 /// An answer of HTTP.

@@ -1,9 +1,6 @@
 //! `etcd gateway` and `etcd grpc-proxy` in front of a member, as clients meet them.
 
-use std::{
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use api::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
@@ -16,8 +13,9 @@ use client::{
     endpoint::Endpoint,
     watch::Watcher,
 };
+use cluster::process::PATIENCE;
 
-use crate::process::{PATIENCE, Process, free_ports, get, testdata};
+use crate::process::{Process, await_text, free_ports, get, oxetcd, poll, testdata};
 
 /// A gRPC proxy in front of an endpoint.
 fn proxy_of(endpoint: &str, extra: &[&str]) -> Process {
@@ -95,27 +93,16 @@ async fn watch_with_leader(client: &Client, request: &WatchCreateRequest) -> Wat
 
 /// Requests a health check of the proxy until it succeeds. Its own read times out after one second.
 fn healthy(port: u16, path: &str) -> (u16, String) {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        let response = get(port, path);
-        if response.0 == 200 || Instant::now() > until {
-            return response;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    poll(|| match get(port, path) {
+        response @ (200, _) => Ok(response),
+        response => Err(format!("{path}: {response:?}")),
+    })
 }
 
 /// Waits until a series has a value.
+#[track_caller]
 fn wait_for_series(port: u16, path: &str, line: &str) {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        let text = get(port, path).1;
-        if text.lines().any(|found| found == line) {
-            return;
-        }
-        assert!(Instant::now() < until, "no {line:?} in {path}:\n{text}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    await_text(|| get(port, path).1, |page| page.lines().any(|found| found == line));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -487,7 +474,7 @@ async fn both_sides_may_have_tls() {
 #[test]
 fn wrong_arguments_are_told_in_etcds_words() {
     let run = |arguments: &[&str]| {
-        let output = Command::new(env!("CARGO_BIN_EXE_oxetcd")).args(arguments).output().unwrap();
+        let output = oxetcd().args(arguments).output().unwrap();
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
         (output.status.code(), text(output.stdout), text(output.stderr))
     };

@@ -1,6 +1,8 @@
 //! Generates `docs/reference/commands.md` from the `--help` output of the binary.
 
-use std::{os::unix::process::CommandExt as _, process::Command};
+use std::os::unix::process::CommandExt as _;
+
+use crate::process::oxetcd;
 
 const UPDATE: &str = "UPDATE=1 cargo test -p oxetcd --test binary reference";
 
@@ -30,7 +32,7 @@ const PROGRAMS: [Program; 5] = [
 
 pub(crate) fn output(words: &str, api: Option<&str>) -> String {
     let mut words_left = words.split(' ');
-    let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+    let mut command = oxetcd();
     command.arg0(words_left.next().expect("a program")).args(words_left).env_clear();
     let output = command.envs(api.map(|api| ("ETCDCTL_API", api))).output().expect("it starts");
     assert!(output.status.success() && !output.stdout.is_empty(), "{words}: {output:?}");

@@ -11,15 +11,14 @@ mod safeguards;
 use std::{
     collections::BTreeSet,
     fs,
-    io::Write,
     os::unix::fs::{FileExt, MetadataExt, lchown},
     path::{Path, PathBuf},
-    process::{Command, Stdio},
-    time::{Duration, Instant},
 };
 
+use cluster::process;
+
 use self::interrupt::kill_at;
-use crate::process::{PATIENCE, PATIENT_ETCDCTL, Process, testdata};
+use crate::process::{Process, await_text, poll, testdata};
 
 /// Only processes are killed here, so the members need not sync, and a slow disk causes no election.
 const FLAGS: [&str; 2] = ["--wal-dir=wal", "--unsafe-no-fsync"];
@@ -29,23 +28,10 @@ const NOBODY: u32 = 65534;
 const RECOVER: &str = "etcdutl recover --yes --data-dir data";
 const REPLACE: &str = "etcdutl rebuild --replace --data-dir data";
 
-fn command(member: &Process, line: &str) -> Command {
-    let mut tool = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
-    tool.args(line.split(' ')).current_dir(&member.dir).envs(PATIENT_ETCDCTL);
-    if line.starts_with("etcdctl") && !line.contains("--endpoints") {
-        tool.env("ETCDCTL_ENDPOINTS", member.address());
-    }
-    tool
-}
-
 /// Runs a command line in the member's directory. A password prompt gets `pw`.
 fn attempt(member: &Process, line: &str) -> (bool, String) {
-    let mut tool = command(member, line);
-    let tool = tool.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = tool.spawn().unwrap();
-    let _may_have_exited = child.stdin.take().unwrap().write_all(b"pw\n");
-    let output = child.wait_with_output().unwrap();
-    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    let output = process::run(&mut member.tool(line), b"pw\n").unwrap();
+    (output.status.success(), process::all_output(&output))
 }
 
 #[track_caller]
@@ -58,15 +44,10 @@ fn check(member: &Process, line: &str, succeeds: bool, expected: &str) -> String
 /// Repeats a command until it succeeds with this output.
 #[track_caller]
 fn eventually(member: &Process, line: &str, expected: &str) -> String {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let (succeeded, output) = attempt(member, line);
-        if succeeded && output.contains(expected) {
-            return output;
-        }
-        assert!(Instant::now() < deadline, "{line}: {output}\n{}", member.log());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    poll(|| match attempt(member, line) {
+        (true, output) if output.contains(expected) => Ok(output),
+        (_, output) => Err(format!("{line}: {output}\n{}", member.log())),
+    })
 }
 
 /// Returns the printed command line that contains `words`.
@@ -76,11 +57,6 @@ fn remedy<'a>(output: &'a str, words: &str) -> &'a str {
         part.find("etcdutl ").or(part.find("etcdctl ")).map(|start| &part[start..])
     });
     commands.find(|line| line.contains(words)).unwrap_or_else(|| panic!("no {words}: {output}"))
-}
-
-fn kill(member: &mut Process) {
-    member.child.kill().unwrap();
-    member.child.wait().unwrap();
 }
 
 fn files_below(path: &Path) -> Vec<PathBuf> {
@@ -101,19 +77,7 @@ fn save(member: &mut Process) {
         }
     }
     fs::create_dir(member.path("saved")).unwrap();
-    copy(member, &["data", "wal", "saved"]);
-}
-
-fn copy(member: &Process, paths: &[&str]) {
-    assert!(
-        Command::new("cp")
-            .arg("-a")
-            .args(paths)
-            .current_dir(&member.dir)
-            .status()
-            .unwrap()
-            .success()
-    );
+    member.copy(&["data", "wal", "saved"]);
 }
 
 /// Returns the data dir, the WAL directory, and the staged and old WAL directories.
@@ -123,9 +87,9 @@ fn directories(member: &Process) -> Vec<PathBuf> {
 }
 
 fn reset(member: &mut Process) {
-    kill(member);
+    member.kill();
     directories(member).into_iter().for_each(|dir| fs::remove_dir_all(dir).unwrap());
-    copy(member, &["saved/data", "saved/wal", "."]);
+    member.copy(&["saved/data", "saved/wal", "."]);
 }
 
 #[track_caller]
@@ -148,13 +112,9 @@ fn pair(flags: &[&str]) -> [Process; 2] {
 
 /// Waits until the member has recorded the names and addresses of all members.
 fn wait_for_roster(member: &Process) {
-    let deadline = Instant::now() + PATIENCE;
     let roster =
         || fs::read_to_string(member.path("data/member/oxetcd.members")).unwrap_or_default();
-    while roster().is_empty() || roster().contains(r#""name":"""#) {
-        assert!(Instant::now() < deadline, "{}", member.log());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    await_text(roster, |roster| !roster.is_empty() && !roster.contains(r#""name":"""#));
 }
 
 /// Kills `line` at each of its steps, and calls `after` each time with the member and the step.
@@ -165,7 +125,7 @@ fn kill_everywhere(
     mut after: impl FnMut(&mut Process, usize),
 ) {
     let mut step = 0;
-    while kill_at(step, command(member, line)) {
+    while kill_at(step, member.tool(line)) {
         assert_one_owner(member);
         after(member, step);
         step += 1;
@@ -202,7 +162,7 @@ fn an_export_that_is_killed_at_any_step_leaves_a_member_that_starts_and_can_be_e
             if repeats {
                 check(member, export, true, "etcd 3.7");
             } else {
-                assert!(kill_at(step, command(member, export)));
+                assert!(kill_at(step, member.tool(export)));
             }
             member.restart();
             eventually(member, "etcdctl get a", "kept");
@@ -246,7 +206,7 @@ fn a_rebuild_that_is_killed_at_any_step_is_completed_by_running_it_again() {
 #[test]
 fn a_replacement_that_is_killed_at_any_step_costs_no_quorum_and_is_completed() {
     let [mut survivor, mut old] = pair(&FAST_ELECTIONS);
-    kill(&mut survivor);
+    survivor.kill();
     save(&mut old);
     check(&survivor, RECOVER, true, "Recovered");
     survivor.restart();
@@ -297,8 +257,8 @@ fn a_fenced_member_lists_its_newer_writes_and_keeps_them_until_they_are_discarde
 #[test]
 fn an_old_member_can_overrule_a_recovery_and_an_export_warns_of_old_members() {
     let [mut first, mut second] = pair(&[]);
-    kill(&mut first);
-    kill(&mut second);
+    first.kill();
+    second.kill();
     check(&first, RECOVER, true, "Recovered");
     first.restart();
     check(&second, RECOVER, true, "holds no writes");
@@ -386,7 +346,7 @@ fn with_mutual_tls_and_authentication_the_data_dir_and_a_password_are_enough() {
         check(&survivor, &format!("{etcdctl} {words}"), true, "");
     }
     [&survivor, &old].into_iter().for_each(wait_for_roster);
-    kill(&mut old);
+    old.kill();
     check(&survivor, RECOVER, true, "It accepts writes");
 
     let (record, hidden) = (old.path("data/member/oxetcd.config"), old.path("record"));

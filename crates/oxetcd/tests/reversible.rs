@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::{process::Process, way_back::check};
+use crate::process::Process;
 
 const RENEWED: &str = "renewed the etcd database";
 
@@ -10,21 +10,21 @@ fn reversible_to(release: &str) -> Process {
     let member = Process::member(&["--reversible-to", release]);
     member.wait_for("cluster version is updated");
     member.wait_for(RENEWED);
-    check(&member, "ctl put a kept", 0, "OK");
+    member.check("ctl put a kept", 0, "OK");
     member
 }
 
 #[test]
 fn a_reversible_member_holds_the_cluster_version_until_it_is_finalized() {
     let mut member = reversible_to("3.5");
-    check(&member, "ctl doctor", 0, "etcd 3.5 can start");
-    check(&member, "ctl endpoint status -w fields", 0, r#""StorageVersion" : "3.5.0""#);
-    check(&member, "ctl finalize-migration", 0, "Finalized the migration");
+    member.check("ctl doctor", 0, "etcd 3.5 can start");
+    member.check("ctl endpoint status -w fields", 0, r#""StorageVersion" : "3.5.0""#);
+    member.check("ctl finalize-migration", 0, "Finalized the migration");
     member.wait_for(r#""to":"3.7""#);
     member.terminate();
     member.respawn(&["--reversible-to=3.5"]);
     member.wait_for("ready to serve client requests");
-    check(&member, "ctl finalize-migration", 0, "Nothing to do");
+    member.check("ctl finalize-migration", 0, "Nothing to do");
     assert!(!member.path("data/member/snap/db").exists());
 }
 
@@ -34,7 +34,7 @@ fn the_older_database_and_the_wal_have_every_write() {
     member.terminate();
     fs::remove_dir_all(member.path("data/member/snap/oxetcd")).unwrap();
     member.restart();
-    check(&member, "ctl get a", 0, "kept");
+    member.check("ctl get a", 0, "kept");
 }
 
 #[test]
@@ -42,41 +42,41 @@ fn offline_commands_do_not_take_the_older_database_for_the_data() {
     let mut member = reversible_to("3.7");
     member.terminate();
     let db = "data/member/snap/db";
-    check(&member, &format!("utl hashkv {db} -w json"), 0, r#""hashRevision":2"#);
-    check(&member, &format!("utl snapshot status {db}"), 1, "lacks the writes in the WAL");
+    member.check(&format!("utl hashkv {db} -w json"), 0, r#""hashRevision":2"#);
+    member.check(&format!("utl snapshot status {db}"), 1, "lacks the writes in the WAL");
     let restore = format!("utl snapshot restore {db} --skip-hash-check --data-dir new");
-    check(&member, &restore, 0, "all writes up to revision 2");
+    member.check(&restore, 0, "all writes up to revision 2");
 }
 
 #[test]
 fn a_database_that_is_ahead_replaces_the_backend_but_not_the_quotas() {
     let mut member = reversible_to("3.5");
-    check(&member, "ctl quota set /q/ 1Mi", 0, "");
+    member.check("ctl quota set /q/ 1Mi", 0, "");
     member.terminate();
     let [backend, old] = ["oxetcd", "old"].map(|name| member.path("data/member/snap").join(name));
     fs::create_dir(&old).unwrap();
     fs::copy(backend.join("data.mdb"), old.join("data.mdb")).unwrap();
     // These steps leave what etcd would: a longer WAL, a newer database, and the old backend.
     member.restart();
-    check(&member, "ctl put b later", 0, "OK");
+    member.check("ctl put b later", 0, "OK");
     member.terminate();
-    check(&member, "utl export --data-dir data", 0, "Exported for etcd 3.5");
+    member.check("utl export --data-dir data", 0, "Exported for etcd 3.5");
     fs::rename(&old, &backend).unwrap();
     member.restart();
     member.wait_for("took over the etcd database");
-    check(&member, "ctl get b", 0, "later");
-    check(&member, "ctl quota list", 0, "/q/");
+    member.check("ctl get b", 0, "later");
+    member.check("ctl quota list", 0, "/q/");
     assert!(!member.path("data/member/snap/oxetcd.exported").exists());
 }
 
 #[test]
 fn the_steps_of_a_rollback_by_export_also_work_before_finalizing() {
     let mut member = reversible_to("3.5");
-    check(&member, "ctl downgrade enable 3.6", 0, "success");
+    member.check("ctl downgrade enable 3.6", 0, "success");
     member.wait_for(r#""new-storage-version":"3.6.0""#);
-    check(&member, "ctl downgrade enable 3.5", 0, "success");
+    member.check("ctl downgrade enable 3.5", 0, "success");
     member.wait_for("The server is ready to downgrade");
     member.terminate();
-    check(&member, "utl export --data-dir data --target-version 3.5", 0, "etcd 3.5");
+    member.check("utl export --data-dir data --target-version 3.5", 0, "etcd 3.5");
     assert!(member.path("data/member/snap/oxetcd.exported").exists());
 }

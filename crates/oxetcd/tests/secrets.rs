@@ -1,13 +1,9 @@
 //! Credentials in flags and in the environment do not appear in the output of any program.
 
-use std::{
-    fs,
-    os::unix::process::CommandExt as _,
-    process::{Command, Stdio},
-};
+use std::{fs, os::unix::process::CommandExt as _, process::Stdio};
 
 use crate::{
-    process::Process,
+    process::{Process, oxetcd},
     reference::{output, subcommands},
 };
 
@@ -38,7 +34,7 @@ fn errors_and_warnings_contain_no_credentials() {
     ];
     let dir = tempfile::tempdir().unwrap();
     for (args, variable, value) in cases {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+        let mut command = oxetcd();
         let output = command.args(args).env(variable, value).current_dir(&dir).output().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(stderr.contains(variable) || stderr.contains("[redacted]"), "{args:?}: {stderr}");
@@ -80,7 +76,7 @@ fn no_flag_of_any_program_repeats_a_secret_that_was_given_in_place_of_a_path() {
     let dir = tempfile::tempdir().unwrap();
     let run = |words: &str, extra: &[&str], variables: &[(&str, &str)]| {
         let mut words = words.split(' ');
-        let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+        let mut command = oxetcd();
         command.arg0(words.next().unwrap()).args(words).args(extra).stdin(Stdio::null());
         let output = command.envs(variables.iter().copied()).current_dir(&dir).output().unwrap();
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();

@@ -1,18 +1,18 @@
 //! The binary called as `sh`, with no other program in its `PATH`.
 
 use std::{
-    fs::File,
     io::{Read, Write},
-    os::{fd::FromRawFd, unix::process::CommandExt},
+    os::unix::process::CommandExt,
     path::Path,
     process::{Command, Stdio},
-    ptr::null_mut,
 };
 
-use crate::process::{PATIENT_ETCDCTL, Process};
+use cluster::process::PATIENT_ETCDCTL;
+
+use crate::process::{Process, oxetcd};
 
 fn sh(folder: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+    let mut command = oxetcd();
     command.arg0("/bin/sh").env_clear().env("PATH", folder).current_dir(folder);
     command.envs(PATIENT_ETCDCTL);
     command
@@ -252,12 +252,7 @@ fn the_last_program_of_a_script_becomes_the_process() {
 #[test]
 fn a_terminal_gets_the_keys_once_the_variables_are_right() {
     let member = Process::member(&[]);
-    let (mut outer, mut inner) = (0, 0);
-    // SAFETY: the call fills in two new descriptors, each of which gets one owner.
-    let (mut terminal, input) = unsafe {
-        assert_eq!(libc::openpty(&mut outer, &mut inner, null_mut(), null_mut(), null_mut()), 0);
-        (File::from_raw_fd(outer), File::from_raw_fd(inner))
-    };
+    let (mut terminal, input) = cluster::process::terminal().unwrap();
     let mut sh = sh(member.dir.path());
     sh.env("TERM", "dumb").env("ETCDCTL_ENDPOINTS", member.address()).env("ETCDCTL_CERT", "none");
     let mut child = sh.stdin(input).stdout(Stdio::piped()).spawn().unwrap();

@@ -1,12 +1,11 @@
 //! What systemd and kubeadm expect of the binary: messages on the notify socket, the probes of a static
 //! pod on the metrics port, and an orderly end.
 
-use std::{
-    os::unix::net::UnixDatagram,
-    process::{Command, Stdio},
-};
+use std::{os::unix::net::UnixDatagram, process::Stdio};
 
-use crate::process::{PATIENCE, ended_in_order, free_ports, get, lone_member, signal};
+use cluster::process::{PATIENCE, Process, Signal, stopped_gracefully};
+
+use crate::process::{free_ports, get, lone_member, oxetcd};
 
 /// The next message that is not only a sign of life.
 fn next_news(socket: &UnixDatagram, signs_of_life: &mut u32) -> String {
@@ -29,8 +28,8 @@ fn systemd_sees_ready_signs_of_life_and_stopping() {
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let [client, metrics] = free_ports();
     let client = format!("http://127.0.0.1:{client}");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
-    let mut child = command
+    let mut command = oxetcd();
+    command
         .args(lone_member(&[
             "--snapshot-count=10000",
             "--watch-progress-notify-interval=5s",
@@ -43,21 +42,20 @@ fn systemd_sees_ready_signs_of_life_and_stopping() {
         .env("WATCHDOG_USEC", "200000")
         .env_remove("WATCHDOG_PID")
         .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
+        .stderr(Stdio::null());
+    let mut child = Process::spawn(command).unwrap();
     let mut signs_of_life = 0;
     assert_eq!(next_news(&socket, &mut signs_of_life).trim(), "READY=1");
     assert!(get(metrics, "/livez").0 == 200);
     assert!(get(metrics, "/readyz").0 == 200);
-    for number in [libc::SIGUSR1, libc::SIGUSR2, libc::SIGALRM, libc::SIGIO] {
-        signal(&child, number);
+    for signal in [Signal::USR1, Signal::USR2, Signal::ALARM, Signal::IO] {
+        child.signal(signal).unwrap();
     }
     let mut buffer = [0; 64];
     let len = socket.recv(&mut buffer).unwrap();
     assert_eq!(&buffer[..len].trim_ascii(), b"WATCHDOG=1");
     assert!(get(metrics, "/livez").0 == 200, "it bears other signals");
-    signal(&child, libc::SIGTERM);
+    child.signal(Signal::TERM).unwrap();
     assert_eq!(next_news(&socket, &mut signs_of_life).trim(), "STOPPING=1");
-    assert!(ended_in_order(child.wait().unwrap()));
+    assert!(stopped_gracefully(child.wait_blocking().unwrap()));
 }

@@ -6,10 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster::{http::Exchange, process::PATIENCE};
 use tls::{ClientOptions, Connector, Scheme, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::process::{PATIENCE, Process, lone_member, testdata};
+use crate::process::{Process, lone_member, oxetcd, testdata};
 
 /// A client that trusts the authorities and shows this certificate.
 fn client(name: Option<&str>) -> Connector {
@@ -23,29 +24,10 @@ fn client(name: Option<&str>) -> Connector {
 }
 
 /// Asks for a path on a connection and leaves it open; the status and the body.
-async fn ask(stream: &mut Stream, path: &str) -> std::io::Result<(u16, String)> {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    stream.flush().await?;
-    let mut answer = Vec::new();
-    loop {
-        let mut part = [0; 4096];
-        let count = stream.read(&mut part).await?;
-        answer.extend_from_slice(&part[..count]);
-        let text = String::from_utf8_lossy(&answer).into_owned();
-        if let Some((head, body)) = text.split_once("\r\n\r\n") {
-            let length = head.to_lowercase();
-            let length = length.split("content-length: ").nth(1).expect("a length");
-            let length: usize = length.split("\r\n").next().unwrap().parse().unwrap();
-            if body.len() >= length {
-                let code = head.split(' ').nth(1).unwrap().parse().unwrap();
-                return Ok((code, body.to_owned()));
-            }
-        }
-        if count == 0 {
-            return Err(std::io::ErrorKind::UnexpectedEof.into());
-        }
-    }
+async fn ask(stream: &mut Stream, path: &str) -> anyhow::Result<(u16, String)> {
+    let exchange = Exchange::over(stream, "x", &format!("GET {path}"), &[], Some("")).await?;
+    let answer = exchange.whole().await?;
+    Ok((answer.status, answer.body))
 }
 
 /// Opens a connection and asks once.
@@ -57,7 +39,7 @@ async fn get(
 ) -> Result<(u16, String), String> {
     let opened = connector.connect(scheme, "127.0.0.1", port).await;
     let mut stream = opened.map_err(|error| error.to_string())?;
-    ask(&mut stream, path).await.map_err(|error| error.to_string())
+    ask(&mut stream, path).await.map_err(|error| format!("{error:#}"))
 }
 
 #[test]
@@ -69,7 +51,7 @@ fn without_a_ca_file_a_client_trusts_the_cas_of_the_system() {
         &format!("--key-file={}", testdata("kubeadm-server.key")),
     ]);
     let succeeds = |system_cas: &str, timeout: &str| {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+        let mut command = oxetcd();
         command.args(["ctl", "get", "a", &format!("--endpoints=https://{}", member.address())]);
         command.env("SSL_CERT_FILE", testdata(system_cas)).env_remove("SSL_CERT_DIR");
         command.env("ETCDCTL_DIAL_TIMEOUT", timeout).env("ETCDCTL_COMMAND_TIMEOUT", timeout);
@@ -297,7 +279,7 @@ async fn certificates_are_made_at_start() {
 fn wrong_certificates_stop_the_start() {
     let ends = |arguments: &[&str]| {
         let mut member = Process::begin(lone_member(arguments), "");
-        let status = member.child.wait().unwrap();
+        let status = member.wait();
         assert_eq!(status.code(), Some(1), "{}", member.log());
         member.log()
     };

@@ -1,12 +1,11 @@
 //! Takes the commands out of a message, and passes them to a shell unchanged.
 
-use std::{os::unix::fs::symlink, path::PathBuf, process::Stdio};
+use std::{os::unix::fs::symlink, path::PathBuf};
 
 use anyhow::{Context, Result};
 use serde_json::{Map, Value};
-use tokio::{io::AsyncWriteExt, process::Command};
 
-use crate::{binary::Binary, cluster::Output};
+use crate::{binary::Binary, cluster::Output, process};
 
 /// Returns the commands that a message suggests: the texts in backticks, and the command lines of
 /// `etcdctl` and `etcdutl` that follow a colon or fill a line. Lines of a server log are decoded first.
@@ -55,25 +54,17 @@ impl Shell {
 
     /// Runs a command line, types `typed` into it, and prints the transcript.
     pub async fn run(&self, line: &str, typed: &str) -> Result<Output> {
-        let mut shell = Command::new("/bin/sh");
+        let mut shell = process::command("/bin/sh");
         shell.args(["-c", line]).current_dir(&self.directory).envs(self.environment.clone());
         shell.env("PATH", format!("{}:/usr/bin:/bin", self.directory.path().display()));
         // A command that times out may have taken effect, and would then fail when it is repeated.
         if !line.contains("--command-timeout") {
             shell.env("ETCDCTL_COMMAND_TIMEOUT", "60s");
         }
-        shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = shell.kill_on_drop(true).spawn()?;
-        let mut input = child.stdin.take().context("no input")?;
-        // A command that reads nothing may have exited already.
-        let _ = input.write_all(format!("{typed}\n").as_bytes()).await;
-        drop(input);
-        let output = child.wait_with_output().await?;
-        let (stdout, stderr) =
-            (String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?);
-        let transcript = format!("$ {line}\n{stdout}{stderr}[{}]\n", output.status);
-        print!("{transcript}");
-        Ok(Output { succeeded: output.status.success(), stdout, transcript })
+        let output = process::run_async(shell, format!("{typed}\n").as_bytes()).await?;
+        let output = Output::of(line, &output);
+        print!("{}", output.transcript);
+        Ok(output)
     }
 
     /// Runs the first command in `message` that contains `words`.

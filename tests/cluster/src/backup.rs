@@ -9,7 +9,6 @@ use std::{
     collections::BTreeMap,
     fmt,
     path::Path,
-    process::Command,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -25,7 +24,7 @@ use crate::{
     cluster::{Cluster, READY_LIMIT, until},
     connection::{Connection, Server},
     http,
-    process::{Process, Program},
+    process::{Process, command, stdout_of},
 };
 
 /// A client waits so long for an answer.
@@ -100,8 +99,7 @@ fn unix_ms() -> u64 {
 /// Runs a plan on a cluster whose members have `--backup-url`.
 pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     until(async || is_shipped(cluster).await, READY_LIMIT).await.context("begin the backup")?;
-    let mut lease = 0;
-    until(async || grant(cluster).await.map(|id| lease = id), READY_LIMIT).await?;
+    let lease = until(async || grant(cluster).await, READY_LIMIT).await?;
     let stop = Arc::new(AtomicBool::new(false));
     let mut clients = JoinSet::new();
     for client in 0..plan.clients {
@@ -127,9 +125,8 @@ pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     let began = Instant::now();
     until(async || is_shipped(cluster).await, READY_LIMIT).await.context("ship the last write")?;
     let lag = began.elapsed();
-    let mut newest = 0;
-    let put = async || Ok(cluster.connection(0).put("last", "").await.map(|at| newest = at)?);
-    until(put, READY_LIMIT).await?;
+    let put = async || Ok(cluster.connection(0).put("last", "").await?);
+    let newest = until(put, READY_LIMIT).await?;
 
     let slots = cluster.configured();
     for &slot in &slots {
@@ -201,9 +198,7 @@ async fn kill_leader(cluster: &mut Cluster) -> Result<()> {
 
 /// Reads a series of the backup.
 async fn metric(server: &Server, name: &str) -> Result<i64> {
-    let metrics = http::ask(&server.address, "GET /metrics", &[], "").await?.body;
-    let name = format!("oxetcd_backup_{name} ");
-    Ok(metrics.lines().find_map(|line| line.strip_prefix(&name)).context(name)?.parse()?)
+    http::metric(&server.address, &format!("oxetcd_backup_{name}")).await
 }
 
 /// Whether the member that ships has nothing left.
@@ -231,26 +226,17 @@ async fn covers(cluster: &Cluster, moment_ms: u64) -> Result<()> {
 
 /// Makes the data dir of a member from the backup alone.
 fn restore(cluster: &mut Cluster, slot: usize, what: &[&str]) -> Result<String> {
-    let entries: Vec<String> =
-        cluster.configured().iter().map(|&slot| cluster.member(slot).initial_entry()).collect();
+    let initial_cluster = cluster.initial_cluster(&cluster.configured());
     let member = cluster.member(slot);
-    output(
-        Command::new(member.binary().path())
+    stdout_of(
+        command(member.binary.path())
             .args(["utl", "restore"])
             .args(what)
             .args(["--name", &member.name(), "--initial-advertise-peer-urls", member.peer_url()])
-            .args(["--initial-cluster", &entries.join(",")])
+            .args(["--initial-cluster", &initial_cluster])
             .arg("--data-dir")
             .arg(member.data_dir()),
     )
-}
-
-/// Runs a program, and returns what it prints.
-fn output(command: &mut Command) -> Result<String> {
-    let output = command.output().with_context(|| format!("run {command:?}"))?;
-    let errors = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?}: {errors}");
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// All keys that clients wrote, read in pages of one revision as Kubernetes does, and that revision.
@@ -317,19 +303,20 @@ async fn starts_anew(connection: &Connection, remembered: i64, listed: i64) -> R
 /// then list the same keys. Returns their number.
 pub async fn hand_to_etcd(cluster: &mut Cluster, tools: &Path) -> Result<usize> {
     let ours = everything(&cluster.connection(0)).await?;
-    let file = cluster.directory().join("snapshot.db");
+    let file = cluster.directory.join("snapshot.db");
     let save = ["--endpoints", &cluster.server(0).address, "snapshot", "save"];
-    output(Command::new(tools.join("etcdctl")).args(save).arg(&file))?;
+    stdout_of(command(tools.join("etcdctl")).args(save).arg(&file))?;
     cluster.configured().into_iter().for_each(|slot| cluster.member(slot).kill());
     let member = cluster.member(0);
     std::fs::remove_dir_all(member.data_dir())?;
-    let mut etcdutl = Command::new(tools.join("etcdutl"));
+    let mut etcdutl = command(tools.join("etcdutl"));
     etcdutl.args(["snapshot", "restore"]).arg(&file).arg("--data-dir").arg(member.data_dir());
-    output(&mut etcdutl)?;
+    stdout_of(&mut etcdutl)?;
     let mut arguments = member.arguments()?;
     arguments.retain(|flag| !flag.starts_with("--backup"));
-    let (path, log) = (tools.join("etcd"), member.log_path());
-    let _etcd = Process::start(Program { path, arguments, log, ..Program::default() })?;
+    let mut etcd = command(tools.join("etcd"));
+    etcd.args(arguments);
+    let _etcd = Process::start(etcd, &member.log_path())?;
     let same = async || {
         ensure!(everything(&cluster.connection(0)).await? == ours, "etcd lists other keys");
         Ok(())

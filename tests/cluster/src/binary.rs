@@ -15,8 +15,6 @@ const REFERENCE: &str = "OXETCD_REFERENCE_ETCD";
 /// The real etcd that `cargo xtask peers etcd` fetches.
 const FETCHED_REFERENCE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/peers/3.5/bin/etcd");
-/// Another place for the real etcd, below the home directory.
-const REFERENCE_BELOW_HOME: &str = ".cache/etcd-peers/3.5/bin/etcd";
 
 /// Whose program an executable is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,12 +48,12 @@ impl Binary {
         if let Some(path) = std::env::var_os(REFERENCE) {
             return Binary::at(Path::new(&path));
         }
-        let cached = std::env::home_dir().map(|home| home.join(REFERENCE_BELOW_HOME));
-        let mut paths = cached.into_iter().chain([FETCHED_REFERENCE.into()]);
-        let path = paths.find(|path| path.is_file());
-        Binary::at(&path.with_context(|| {
-            format!("no real etcd found: run `cargo xtask peers etcd`, or set {REFERENCE}")
-        })?)
+        let path = Path::new(FETCHED_REFERENCE);
+        ensure!(
+            path.is_file(),
+            "no real etcd found: run `cargo xtask peers etcd`, or set {REFERENCE}"
+        );
+        Binary::at(path)
     }
 
     /// By a word of a command line: `oxetcd`, `etcd` or a path.

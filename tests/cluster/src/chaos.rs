@@ -91,12 +91,12 @@ async fn storm(cluster: &mut Cluster, plan: &Plan) -> Result<(Summary, Evidence)
     nemesis.make_peace(cluster).await?;
     cluster.wait_ready(READY_LIMIT).await.context("after all faults ended")?;
     let evidence = Evidence::collect(cluster, load).await;
-    let mut summary = nemesis.into_summary();
+    let mut summary = nemesis.summary;
     summary.seed = plan.seed;
     summary.members = plan.binaries.iter().map(Binary::describe).collect();
     summary.voters = plan.members;
     summary.crashes.extend(cluster.crashes());
-    if let Ok(wire) = cluster.network().wire() {
+    if let Ok(wire) = cluster.network.wire() {
         summary.packets = Some(wire.counts());
     }
     Ok((summary, evidence))

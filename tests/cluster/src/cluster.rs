@@ -2,10 +2,11 @@
 
 mod member;
 mod membership;
+mod patient;
 mod tool;
 
 use std::{
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -13,18 +14,21 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use api::etcdserverpb as pb;
 use tempfile::TempDir;
+use tonic::Request;
 
-pub(crate) use self::member::NOBODY_TO_ASK;
-pub use self::{member::Member, tool::Output};
 use crate::{
     binary::Binary,
     certificates::Certificates,
-    connection::{Connection, Server},
+    connection::{Connection, Server, with_token},
     disk::Disk,
     kept,
     network::{CLIENT, Network},
+    process::{command, stdout_of},
     volatile::Volatile,
 };
+
+pub(crate) use self::member::NOBODY_TO_ASK;
+pub use self::{member::Member, patient::patiently, tool::Output};
 
 /// How long a cluster or a member may take until it serves; debug builds on a busy machine are
 /// slow.
@@ -134,11 +138,12 @@ impl Options {
 /// A running cluster. Dropping it ends every process.
 pub struct Cluster {
     members: Vec<Member>,
-    network: Arc<Network>,
+    pub network: Arc<Network>,
     certificates: Option<Certificates>,
     /// How the operator connects.
     connector: Option<tls::Connector>,
-    directory: PathBuf,
+    /// The directory with the logs and data of the members.
+    pub directory: PathBuf,
     /// Held for its removal.
     _temporary: Option<TempDir>,
 }
@@ -165,7 +170,6 @@ impl Cluster {
             (None, true) => Network::wired(slots, options.seed)?,
             (None, false) => Network::loopback(slots)?,
         };
-        crate::process::start_spawner();
         let network = Arc::new(network);
         let inner = network.clone();
         network.run(move || async move {
@@ -185,14 +189,12 @@ impl Cluster {
 
     fn prepare(network: Arc<Network>, options: &Options) -> Result<Cluster> {
         ensure!(!options.binaries.is_empty(), "a cluster needs a binary");
-        let temporary = match &options.directory {
-            Some(_) => None,
-            None => Some(TempDir::with_prefix("cluster-").context("create a directory")?),
-        };
-        let directory = match (&options.directory, &temporary) {
-            (Some(directory), _) => directory.clone(),
-            (None, Some(temporary)) => temporary.path().to_owned(),
-            (None, None) => unreachable!("one of the two is there"),
+        let (directory, temporary) = match &options.directory {
+            Some(directory) => (directory.clone(), None),
+            None => {
+                let temporary = TempDir::with_prefix("cluster-").context("create a directory")?;
+                (temporary.path().to_owned(), Some(temporary))
+            }
         };
         std::fs::create_dir_all(&directory)?;
         let certificates = match options.tls {
@@ -210,18 +212,7 @@ impl Cluster {
         let connector = certificates.as_ref().map(|all| all.connector(Some("user")));
         let scheme = if options.tls { "https" } else { "http" };
         let token = format!("cluster-{:x}", options.seed);
-        let slots = 0..options.members + options.spare;
-        let disks = slots.clone().map(|slot| {
-            let disk = options.disks.then(|| Disk::make(&directory, &format!("disk{}", slot + 1)));
-            disk.transpose()
-        });
-        let disks: Vec<Option<Disk>> = disks.collect::<Result<_>>()?;
-        let volatile = slots.clone().map(|slot| {
-            let (name, seed) = (format!("disk{}", slot + 1), options.seed + slot as u64);
-            options.volatile.then(|| Volatile::make(&directory, &name, seed)).transpose()
-        });
-        let volatile: Vec<Option<Volatile>> = volatile.collect::<Result<_>>()?;
-        let mut members: Vec<Member> = slots
+        let mut members: Vec<Member> = (0..options.members + options.spare)
             .map(|slot| {
                 let binary = options.binaries[slot % options.binaries.len()].clone();
                 Member::new(slot, binary, (&network, scheme), &directory, &token, &flags)
@@ -229,11 +220,13 @@ impl Cluster {
             .collect();
         let all: Vec<String> =
             members[..options.members].iter().map(Member::initial_entry).collect();
-        for (member, disk) in members.iter_mut().zip(disks) {
-            member.put_on(disk);
-        }
-        for (member, disk) in members.iter_mut().zip(volatile) {
-            member.put_on_volatile(disk);
+        for (slot, member) in members.iter_mut().enumerate() {
+            let (name, seed) = (format!("disk{}", slot + 1), options.seed + slot as u64);
+            member.disk = options.disks.then(|| Disk::make(&directory, &name)).transpose()?;
+            member.volatile =
+                options.volatile.then(|| Volatile::make(&directory, &name, seed)).transpose()?;
+            (member.has_wal_dir, member.user) = (options.wal_dirs, options.user);
+            member.memory_limit = options.memory_limit;
         }
         for member in &mut members[..options.members] {
             member.join_as(&all.join(","), "new");
@@ -241,19 +234,11 @@ impl Cluster {
                 kept::unpack(&kept.join(member.name()), &member.data_dir())?;
             }
         }
-        for member in &mut members {
-            (member.has_wal_dir, member.user) = (options.wal_dirs, options.user);
-            member.memory_limit = options.memory_limit;
-        }
         if let Some(user) = options.user {
             // The user may not be allowed to enter the directory of the build. A child process makes the copy,
             // because a descriptor that another test's fork inherits would make it unexecutable (ETXTBSY).
             let copy = directory.join("oxetcd");
-            let copied = std::process::Command::new("cp")
-                .arg(options.binaries[0].path())
-                .arg(&copy)
-                .status()?;
-            ensure!(copied.success(), "failed to copy the executable");
+            stdout_of(command("cp").arg(options.binaries[0].path()).arg(&copy))?;
             let copy = Binary::at(&copy)?;
             members.iter_mut().for_each(|member| member.install(&copy));
             std::os::unix::fs::chown(&directory, Some(user), Some(user))?;
@@ -276,21 +261,6 @@ impl Cluster {
     /// A member by its slot.
     pub fn member(&mut self, slot: usize) -> &mut Member {
         &mut self.members[slot]
-    }
-
-    /// The processor time that all members together have used.
-    pub fn cpu_time(&self) -> Result<Duration> {
-        self.members.iter().map(Member::cpu_time).sum()
-    }
-
-    /// The network.
-    pub fn network(&self) -> &Network {
-        &self.network
-    }
-
-    /// Where logs and data are.
-    pub fn directory(&self) -> &Path {
-        &self.directory
     }
 
     /// Slots that belong to the cluster, whether their processes run or not.
@@ -447,12 +417,11 @@ impl Cluster {
     /// get a snapshot must have missed that many entries in addition to `--snapshot-catchup-entries`.
     /// With authentication, `token` is that of root.
     pub async fn trim_raft_logs(&self, token: Option<&str>) -> Result<()> {
-        fn request<T>(message: T, token: Option<&str>) -> Result<tonic::Request<T>> {
-            let mut request = tonic::Request::new(message);
-            if let Some(token) = token {
-                request.metadata_mut().insert("token", token.parse()?);
+        fn request<T>(message: T, token: Option<&str>) -> Request<T> {
+            match token {
+                Some(token) => with_token(message, token),
+                None => Request::new(message),
             }
-            Ok(request)
         }
         // A commit that is reported before its last entry was reported as applied trims nothing, so
         // there are several.
@@ -460,9 +429,9 @@ impl Cluster {
             let commit = async || {
                 let mut connection = self.connection(slot);
                 let put = pb::PutRequest { key: "trim".into(), ..Default::default() };
-                connection.kv.put(request(put, token)?).await?;
+                connection.kv.put(request(put, token)).await?;
                 // A hash commits the backend.
-                connection.maintenance.hash(request(pb::HashRequest {}, token)?).await?;
+                connection.maintenance.hash(request(pb::HashRequest {}, token)).await?;
                 Ok(())
             };
             until(commit, READY_LIMIT).await?;
@@ -488,14 +457,15 @@ impl Cluster {
     }
 }
 
-/// Tries a change until it is made; the last error when it is not in time.
-pub async fn until(mut change: impl AsyncFnMut() -> Result<()>, limit: Duration) -> Result<()> {
+/// Repeats `attempt` until it succeeds. Returns its last error if that takes longer than `limit`.
+pub async fn until<T>(mut attempt: impl AsyncFnMut() -> Result<T>, limit: Duration) -> Result<T> {
     let deadline = Instant::now() + limit;
     loop {
-        match change().await {
-            Ok(()) => return Ok(()),
-            Err(error) if Instant::now() > deadline => return Err(error),
-            Err(_) => tokio::time::sleep(Duration::from_millis(300)).await,
+        match attempt().await {
+            Err(_) if Instant::now() <= deadline => {
+                tokio::time::sleep(Duration::from_millis(300)).await
+            }
+            result => return result,
         }
     }
 }

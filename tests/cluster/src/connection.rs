@@ -8,7 +8,7 @@ use api::etcdserverpb::{
     lease_client::LeaseClient, maintenance_client::MaintenanceClient, watch_client::WatchClient,
 };
 use tonic::{
-    Status,
+    Request, Status,
     transport::{Channel, Endpoint},
 };
 
@@ -128,4 +128,11 @@ impl Connection {
         let request = pb::MemberListRequest { linearizable: true };
         Ok(self.cluster.clone().member_list(request).await?.into_inner().members)
     }
+}
+
+/// Returns a request that carries an authentication token.
+pub fn with_token<T>(message: T, token: &str) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert("token", token.parse().expect("tokens are ASCII"));
+    request
 }

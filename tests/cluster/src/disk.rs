@@ -12,7 +12,9 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
+
+use crate::process::stdout_of;
 
 /// Bytes of the image; little of it is ever written.
 const SIZE: u64 = 2 << 30;
@@ -23,8 +25,8 @@ const FITHAW: libc::Ioctl = 0xc004_5878_u32 as libc::Ioctl;
 /// A mounted file system.
 pub struct Disk {
     mount: PathBuf,
+    _unmounter: Unmounter,
     root: File,
-    guard: Option<Child>,
 }
 
 impl Disk {
@@ -32,24 +34,17 @@ impl Disk {
     pub fn make(directory: &Path, name: &str) -> Result<Disk> {
         let image = directory.join(format!("{name}.img"));
         File::create(&image)?.set_len(SIZE)?;
-        run("mkfs.ext4", &["-q", "-F", "-E", "lazy_itable_init=1"], &[&image])?;
+        stdout_of(
+            Command::new("mkfs.ext4").args(["-q", "-F", "-E", "lazy_itable_init=1"]).arg(&image),
+        )?;
         let mount = directory.join(format!("{name}.mount"));
         std::fs::create_dir_all(&mount)?;
-        run("mount", &["-o", "loop,noatime"], &[&image, &mount])?;
+        stdout_of(Command::new("mount").args(["-o", "loop,noatime"]).args([&image, &mount]))?;
         // The loop device keeps the image for as long as it needs it.
         std::fs::remove_file(&image)?;
-        let guard = Some(guard(&mount)?);
+        let _unmounter = Unmounter::start(&mount)?;
         let root = File::open(&mount).context("open the mounted disk")?;
-        Ok(Disk { mount, root, guard })
-    }
-
-    /// Why this machine cannot have such disks, if it cannot.
-    pub fn is_impossible() -> Option<String> {
-        let attempt = || -> Result<()> {
-            let directory = tempfile::TempDir::with_prefix("disk-")?;
-            Disk::make(directory.path(), "probe").map(drop)
-        };
-        attempt().err().map(|error| format!("{error:#}"))
+        Ok(Disk { mount, _unmounter, root })
     }
 
     /// Its root directory.
@@ -78,29 +73,33 @@ impl Drop for Disk {
     fn drop(&mut self) {
         // It fails when the disk is not frozen, which is the usual case.
         let _ = self.thaw();
-        if let Some(mut guard) = self.guard.take() {
-            // Its input ends; it unmounts the disk and ends.
-            drop(guard.stdin.take());
-            let _ = guard.wait();
-        }
     }
 }
 
-/// Thaws and unmounts the disk when its input ends, which this process holds open. A frozen disk
-/// cannot be unmounted.
-pub(crate) fn guard(mount: &Path) -> Result<Child> {
-    let mut command = Command::new("sh");
-    let script = "cat >/dev/null; fsfreeze -u \"$0\" 2>/dev/null; umount -l \"$0\"; rmdir \"$0\"";
-    command.args(["-c", script]).arg(mount);
-    command.stdin(Stdio::piped()).stdout(Stdio::null());
-    command.spawn().context("start the guard of a disk")
+/// A helper process that thaws and unmounts a disk when its input is closed. That happens when this
+/// value is dropped, or when the test process dies. A frozen disk cannot be unmounted.
+pub(crate) struct Unmounter(Child);
+
+impl Unmounter {
+    pub(crate) fn start(mount: &Path) -> Result<Unmounter> {
+        let mut command = Command::new("sh");
+        let script =
+            "cat >/dev/null; fsfreeze -u \"$0\" 2>/dev/null; umount -l \"$0\"; rmdir \"$0\"";
+        command.args(["-c", script]).arg(mount);
+        command.stdin(Stdio::piped()).stdout(Stdio::null());
+        command.spawn().map(Unmounter).context("start the process that unmounts a disk")
+    }
 }
 
-fn run(program: &str, options: &[&str], paths: &[&PathBuf]) -> Result<()> {
-    let mut command = Command::new(program);
-    command.args(options).args(paths).stdin(Stdio::null());
-    let output = command.output().with_context(|| format!("run {program}"))?;
-    let told = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{program}: {}", told.trim());
-    Ok(())
+impl Drop for Unmounter {
+    fn drop(&mut self) {
+        // Waiting closes the input first.
+        let _status = self.0.wait();
+    }
+}
+
+/// Returns the bytes that an unprivileged user can still write to the file system of `path`.
+pub fn free_bytes(path: &Path) -> Result<u64> {
+    let usage = rustix::fs::statvfs(path)?;
+    Ok(usage.f_bavail * usage.f_frsize)
 }

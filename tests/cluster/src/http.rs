@@ -1,10 +1,10 @@
 //! Plain HTTP/1.1 to a member, on one connection a request: what scripts, probes and browsers send.
 
-use std::time::Duration;
+use std::{str::FromStr, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
     net::TcpStream,
     time::timeout,
 };
@@ -31,8 +31,8 @@ impl Answer {
 }
 
 /// A connection with one request on it.
-pub struct Exchange {
-    stream: BufReader<TcpStream>,
+pub struct Exchange<S = TcpStream> {
+    stream: BufReader<S>,
 }
 
 impl Exchange {
@@ -43,7 +43,20 @@ impl Exchange {
         headers: &[(&str, &str)],
         body: Option<&str>,
     ) -> Result<Exchange> {
-        let mut stream = TcpStream::connect(host).await.context("connect")?;
+        let stream = TcpStream::connect(host).await.context("connect")?;
+        Exchange::over(stream, host, line, headers, body).await
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
+    /// Like [`Exchange::open`], on an existing connection.
+    pub async fn over(
+        mut stream: S,
+        host: &str,
+        line: &str,
+        headers: &[(&str, &str)],
+        body: Option<&str>,
+    ) -> Result<Self> {
         let mut head = format!("{line} HTTP/1.1\r\n");
         if !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("host")) {
             head.push_str(&format!("Host: {host}\r\n"));
@@ -57,6 +70,7 @@ impl Exchange {
             None => head.push_str("Transfer-Encoding: chunked\r\n\r\n"),
         }
         stream.write_all(head.as_bytes()).await?;
+        stream.flush().await?;
         Ok(Exchange { stream: BufReader::new(stream) })
     }
 
@@ -113,7 +127,7 @@ impl Exchange {
     }
 
     /// The connection, for another protocol after its head was read.
-    pub fn into_stream(self) -> BufReader<TcpStream> {
+    pub fn into_stream(self) -> BufReader<S> {
         self.stream
     }
 }
@@ -121,4 +135,11 @@ impl Exchange {
 /// Sends a request to `host:port` and reads its answer.
 pub async fn ask(host: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Result<Answer> {
     Exchange::open(host, line, headers, Some(body)).await?.whole().await
+}
+
+/// Returns the value of a series without labels in the `/metrics` of `host:port`.
+pub async fn metric<T: FromStr>(host: &str, name: &str) -> Result<T> {
+    let page = ask(host, "GET /metrics", &[], "").await?.body;
+    let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value.and_then(|value| value.parse().ok()).with_context(|| format!("no valid value of {name}"))
 }

@@ -23,8 +23,8 @@ const LEASE_TTL: Duration = Duration::from_secs(11);
 pub struct Evidence {
     requests: (u64, u64),
     hash: Result<(i64, u32, usize), String>,
-    history: History,
-    options: Options,
+    pub(crate) history: History,
+    pub(crate) options: Options,
 }
 
 /// What was recorded of a cluster, and what is wrong with it.
@@ -67,11 +67,6 @@ impl Evidence {
         load::join(&mut history, load.stop_watchers(revision, &running).await);
         let hash = equal.map(|(revision, hash)| (revision, hash, running.len()));
         Evidence { requests, hash: hash.map_err(|error| format!("{error:#}")), history, options }
-    }
-
-    /// The recorded history, and the parameters for its checkers.
-    pub(crate) fn parts(&mut self) -> (&mut History, &mut Options) {
-        (&mut self.history, &mut self.options)
     }
 
     /// Runs the checkers. After a violation the history is written into the directory.

@@ -1,7 +1,6 @@
 //! Latencies of puts, measured from outside.
 
 use std::{
-    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -43,15 +42,6 @@ impl Samples {
         let mut dues: Vec<_> = points.into_iter().take(count).map(|(due, _)| due).collect();
         dues.sort_unstable();
         dues
-    }
-
-    /// Counts those that took longer than `limit`, by the second in which they were due.
-    pub fn slower_than(&self, limit: Duration) -> BTreeMap<u64, usize> {
-        let mut seconds = BTreeMap::new();
-        for (due, _) in self.points.iter().filter(|(_, duration)| *duration > limit) {
-            *seconds.entry(due.as_secs()).or_default() += 1;
-        }
-        seconds
     }
 
     /// How many.

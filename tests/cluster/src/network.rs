@@ -12,14 +12,13 @@ mod wire;
 
 use std::{
     net::TcpListener,
-    os::fd::AsFd,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail};
 
-pub(crate) use self::namespace::{Namespace, enter as enter_namespace};
+pub(crate) use self::namespace::Namespace;
 pub use self::wire::{Rule, Wire};
 
 /// Most members a network has room for.
@@ -160,11 +159,6 @@ impl Network {
             inside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     }
-}
-
-/// For [`crate::process`]: what a child enters before it becomes the program.
-pub(crate) fn descriptor(namespace: &Namespace) -> std::os::fd::BorrowedFd<'_> {
-    namespace.as_fd()
 }
 
 fn address(place: usize) -> [u8; 4] {

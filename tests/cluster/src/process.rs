@@ -1,114 +1,141 @@
-//! One child process: inside a namespace, with its log in a file, gone when its owner is.
+//! Starts the child processes of all tests that run a binary.
 //!
-//! All children are started by one thread that lives as long as this process: Linux ends a child
-//! that asked for it when the *thread* that started it ends. So even a test that is killed leaves
-//! no process behind.
+//! [`command`] prepares a command with a clean environment. [`Process`] runs it in the background,
+//! as for a server. [`run`], [`run_async`] and [`stdout_of`] run it to completion, as for a tool.
 
 use std::{
-    fs::OpenOptions,
+    ffi::OsStr,
+    fs::{self, File},
+    io::Write,
     os::unix::process::{CommandExt, ExitStatusExt},
-    path::PathBuf,
-    process::{Child, Command, ExitStatus, Stdio},
-    sync::{Arc, Mutex, OnceLock, PoisonError, mpsc},
+    path::Path,
+    process::{Child, ChildStdout, Command, ExitStatus, Output, Stdio},
+    sync::{
+        Arc,
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail, ensure};
-
-use crate::{
-    cgroup::Cgroup,
-    network::{Namespace, descriptor, enter_namespace},
+pub use rustix::process::Signal;
+use rustix::{
+    process::{Pid, kill_process, set_parent_process_death_signal},
+    pty::{self, OpenptFlags},
 };
+use tokio::io::AsyncWriteExt;
 
-/// How long a process may take to end after SIGTERM.
-const EXIT_LIMIT: Duration = Duration::from_secs(120);
+use crate::{cgroup::Cgroup, network::Namespace};
 
-/// A running process.
-pub struct Process {
-    child: Child,
-    /// How it ended, once it was waited for.
-    ended: Option<ExitStatus>,
+/// How long a test waits for something that must happen. An unoptimized server on a busy machine is
+/// slow.
+pub const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The time after which a tool counts as stalled, and is killed.
+const TOOL_LIMIT: Duration = Duration::from_secs(300);
+
+/// Replaces etcdctl's default timeouts of a few seconds, which a busy machine can exceed.
+pub const PATIENT_ETCDCTL: [(&str, &str); 2] =
+    [("ETCDCTL_DIAL_TIMEOUT", "60s"), ("ETCDCTL_COMMAND_TIMEOUT", "60s")];
+
+/// Returns a command that does not inherit the variables that configure etcd and etcdctl.
+pub fn command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os() {
+        if ["ETCD_", "ETCDCTL_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            command.env_remove(name);
+        }
+    }
+    command
 }
 
-/// What to run.
-#[derive(Default)]
-pub struct Program {
-    /// The executable.
-    pub path: PathBuf,
-    /// Its arguments.
-    pub arguments: Vec<String>,
-    /// Where its output goes, appended.
-    pub log: PathBuf,
-    /// Further environment variables.
-    pub environment: Vec<(&'static str, String)>,
-    /// The user and group that it runs as, instead of ours.
-    pub user: Option<u32>,
-    /// The cgroup that limits its memory.
-    pub cgroup: Option<Arc<Cgroup>>,
-    /// Where it runs.
-    pub(crate) namespace: Option<Arc<Namespace>>,
+/// Makes a command run in a cgroup and a network namespace.
+pub(crate) fn confine(
+    command: &mut Command,
+    cgroup: Option<Arc<Cgroup>>,
+    namespace: Option<Arc<Namespace>>,
+) {
+    let enter = move || {
+        cgroup.as_deref().map_or(Ok(()), Cgroup::enter)?;
+        namespace.as_deref().map_or(Ok(()), Namespace::enter)
+    };
+    // SAFETY: between fork and exec, the closure only makes system calls and does not allocate.
+    unsafe { command.pre_exec(enter) };
+}
+
+/// A child process. It is killed when this value is dropped, and when the test process dies.
+pub struct Process {
+    child: Child,
+    /// Dropping this ends the thread that started the child.
+    _parent_thread: mpsc::Sender<()>,
 }
 
 impl Process {
-    /// Starts a program.
-    pub fn start(program: Program) -> Result<Process> {
-        let path = program.path.display().to_string();
-        let child = spawner(program).with_context(|| format!("start {path}"))?;
-        Ok(Process { child, ended: None })
+    /// Starts a command without input, and appends both of its outputs to the file `log`.
+    pub fn start(mut command: Command, log: &Path) -> Result<Process> {
+        let log = File::options().create(true).append(true).open(log)?;
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        Process::spawn(command)
     }
 
-    /// The process id.
+    /// Starts a command in the namespaces of the calling thread.
+    pub fn spawn(mut command: Command) -> Result<Process> {
+        let program = command.get_program().display().to_string();
+        // SAFETY: between fork and exec, the closure makes one system call and does not allocate.
+        unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?)) };
+        // Linux sends that signal when the parent *thread* exits, so each child gets its own.
+        let (report, spawned) = mpsc::channel();
+        let (_parent_thread, dropped) = mpsc::channel();
+        thread::spawn(move || {
+            let child = command.spawn();
+            // The command holds the child's descriptors and cgroup open.
+            drop(command);
+            if report.send(child).is_ok() {
+                let _disconnected = dropped.recv();
+            }
+        });
+        let child = spawned.recv()?.with_context(|| format!("start {program}"))?;
+        Ok(Process { child, _parent_thread })
+    }
+
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// The processor time that it has used.
-    pub fn cpu_time(&self) -> Result<Duration> {
-        let path = format!("/proc/{}/stat", self.pid());
-        let stat = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-        // The name in parentheses may hold anything; user and system time are the 14th and 15th field.
-        let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
-        let times = fields.split_ascii_whitespace().skip(11).take(2).map(str::parse::<u64>);
-        let ticks: u64 = times.sum::<Result<_, _>>().with_context(|| format!("parse {path}"))?;
-        // SAFETY: `sysconf` touches no memory.
-        let a_second = unsafe { libc::sysconf(libc::_SC_CLK_TCK) };
-        Ok(Duration::from_secs_f64(ticks as f64 / a_second.max(1) as f64))
+    /// Takes the standard output, if the command has piped it.
+    pub fn take_stdout(&mut self) -> Option<ChildStdout> {
+        self.child.stdout.take()
     }
 
-    /// How it ended; `None` while it runs.
+    /// Returns the exit status, or `None` while the process runs.
     pub fn status(&mut self) -> Result<Option<ExitStatus>> {
-        if self.ended.is_none() {
-            self.ended = self.child.try_wait().context("wait for a process")?;
-        }
-        Ok(self.ended)
+        self.child.try_wait().context("wait for a process")
     }
 
-    /// Ends it at once.
+    /// Sends a signal. Fails if the process has exited, because its ID may have been reused.
+    pub fn signal(&mut self, signal: Signal) -> Result<()> {
+        if let Some(status) = self.status()? {
+            bail!("cannot send {signal:?} to a process that has exited: {status}");
+        }
+        kill_process(Pid::from_child(&self.child), signal).context("send a signal")
+    }
+
+    /// Kills the process if it still runs, and reaps it.
     pub fn kill(&mut self) {
-        if self.ended.is_none() {
-            // It may have ended by itself a moment ago: then there is nothing to kill.
-            let _ = self.child.kill();
-            self.ended = self.child.wait().ok();
-        }
+        let _may_have_exited = self.child.kill();
+        let _status = self.child.wait();
     }
 
-    /// Stops it in the middle of whatever it does.
-    pub fn pause(&self) -> Result<()> {
-        self.signal(libc::SIGSTOP)
-    }
-
-    /// Lets it go on.
-    pub fn resume(&self) -> Result<()> {
-        self.signal(libc::SIGCONT)
-    }
-
-    /// Asks it to end and waits until it has.
+    /// Sends SIGTERM unless the process has exited, and waits for its exit status.
     pub async fn terminate(&mut self) -> Result<ExitStatus> {
-        self.signal(libc::SIGTERM)?;
-        self.wait(EXIT_LIMIT).await
+        if self.status()?.is_none() {
+            self.signal(Signal::TERM)?;
+        }
+        self.wait(PATIENCE).await
     }
 
-    /// Waits until it has ended.
+    /// Waits until the process has exited, for at most `limit`.
     pub async fn wait(&mut self, limit: Duration) -> Result<ExitStatus> {
         let deadline = Instant::now() + limit;
         while Instant::now() < deadline {
@@ -120,12 +147,9 @@ impl Process {
         bail!("process {} still runs after {limit:?}", self.pid())
     }
 
-    fn signal(&self, signal: i32) -> Result<()> {
-        ensure!(self.ended.is_none(), "signal {signal} to a process that ended");
-        // SAFETY: `kill` touches no memory; the child was not waited for, so the id is its own.
-        let sent = unsafe { libc::kill(self.pid() as libc::pid_t, signal) };
-        ensure!(sent == 0, "send signal {signal}: {}", std::io::Error::last_os_error());
-        Ok(())
+    /// Blocks the thread until the process has exited.
+    pub fn wait_blocking(&mut self) -> Result<ExitStatus> {
+        self.child.wait().context("wait for a process")
     }
 }
 
@@ -135,78 +159,68 @@ impl Drop for Process {
     }
 }
 
-/// Whether a process that was asked to end did so in order. As etcd does, a server that closed
-/// everything ends by the same signal.
-pub fn ended_in_order(status: ExitStatus) -> bool {
-    status.signal() == Some(libc::SIGTERM) || status.success()
+/// Returns whether a server has shut down gracefully after SIGTERM. Like etcd, it then raises the same
+/// signal.
+pub fn stopped_gracefully(status: ExitStatus) -> bool {
+    status.signal() == Some(Signal::TERM.as_raw())
 }
 
-type Order = (Program, mpsc::Sender<Result<Child>>);
-
-/// Creates the thread that starts all children. A child without a namespace of its own inherits the network
-/// of that thread, so call this before entering another namespace.
-pub(crate) fn start_spawner() {
-    orders();
-}
-
-fn orders() -> &'static Mutex<mpsc::Sender<Order>> {
-    static ORDERS: OnceLock<Mutex<mpsc::Sender<Order>>> = OnceLock::new();
-    ORDERS.get_or_init(|| {
-        let (sender, receiver) = mpsc::channel::<Order>();
-        std::thread::spawn(move || {
-            for (program, reply) in receiver {
-                // Who asked may be gone: then the child is dropped here, and runs until we end.
-                let _ = reply.send(spawn(program));
-            }
-        });
-        Mutex::new(sender)
-    })
-}
-
-/// Has the one thread start a program.
-fn spawner(program: Program) -> Result<Child> {
-    let (reply, answer) = mpsc::channel();
-    let orders = orders().lock().unwrap_or_else(PoisonError::into_inner);
-    orders.send((program, reply)).context("the starting thread is gone")?;
-    drop(orders);
-    answer.recv().context("the starting thread is gone")?
-}
-
-fn spawn(program: Program) -> Result<Child> {
-    let log = OpenOptions::new().create(true).append(true).open(&program.log)?;
-    let mut command = Command::new(&program.path);
-    command.args(&program.arguments).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    // The environment configures etcd too (`ETCD_*`): members want only their own arguments.
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("ETCD_") {
-            command.env_remove(name);
+/// Runs a tool with this input, and captures its output. A tool that stalls is killed.
+pub fn run(command: &mut Command, input: &[u8]) -> Result<Output> {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().with_context(|| format!("run {command:?}"))?;
+    let _may_have_exited = child.stdin.take().expect("the input is piped").write_all(input);
+    let (pid, (finished, timer)) = (Pid::from_child(&child), mpsc::channel::<()>());
+    thread::spawn(move || {
+        if timer.recv_timeout(TOOL_LIMIT) == Err(RecvTimeoutError::Timeout) {
+            let _may_have_exited = kill_process(pid, Signal::KILL);
         }
-    }
-    command.envs(program.environment);
-    if let Some(user) = program.user {
-        command.uid(user).gid(user);
-    }
-    let (namespace, cgroup) = (program.namespace, program.cgroup);
-    let before_exec = move || {
-        // SAFETY: `prctl` with this option takes a number and touches no memory.
-        if unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) } < 0 {
-            return Err(std::io::Error::last_os_error());
-        }
-        if let Some(cgroup) = &cgroup {
-            cgroup.enter()?;
-        }
-        match &namespace {
-            Some(namespace) => enter_namespace(descriptor(namespace)),
-            None => Ok(()),
-        }
-    };
-    // SAFETY: between fork and exec the closure only makes system calls and allocates nothing.
-    unsafe { command.pre_exec(before_exec) };
-    Ok(command.spawn()?)
+    });
+    let output = child.wait_with_output();
+    drop(finished);
+    Ok(output?)
 }
 
-impl std::fmt::Debug for Process {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Process({}, {:?})", self.pid(), self.ended)
-    }
+/// Like [`run`], but does not block other tasks. Dropping the future kills the tool.
+pub async fn run_async(command: Command, input: &[u8]) -> Result<Output> {
+    let mut command = tokio::process::Command::from(command);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.kill_on_drop(true).spawn()?;
+    let _may_have_exited = child.stdin.take().expect("the input is piped").write_all(input).await;
+    let output = tokio::time::timeout(TOOL_LIMIT, child.wait_with_output()).await;
+    Ok(output.with_context(|| format!("a command stalled: {:?}", command.as_std()))??)
+}
+
+/// Runs a program that must succeed, without a time limit, and returns its standard output.
+pub fn stdout_of(command: &mut Command) -> Result<String> {
+    let output = command.output().with_context(|| format!("run {command:?}"))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?}: {}: {errors}", output.status);
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Returns the standard output of a tool, followed by its standard error.
+pub fn all_output(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
+}
+
+/// Returns the contents of a log, which is empty before the process has started.
+pub fn read_log(path: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+}
+
+/// Returns the private memory of a process in bytes, which excludes mapped files and the page cache.
+pub fn anonymous_memory(pid: u32) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let mut words = status.split_whitespace().skip_while(|word| *word != "RssAnon:");
+    Ok(words.nth(1).context("no RssAnon")?.parse::<u64>()? << 10)
+}
+
+/// Opens a pseudoterminal. Returns the side that the test uses, and the side to give to a child.
+pub fn terminal() -> Result<(File, File)> {
+    let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
+    let controller = pty::openpt(flags)?;
+    pty::unlockpt(&controller)?;
+    let device = pty::ioctl_tiocgptpeer(&controller, flags)?;
+    Ok((controller.into(), device.into()))
 }

@@ -1,18 +1,14 @@
 //! A quorum lost and brought back with `etcdutl recover`, as an operator does it.
 
-use std::{
-    io::Write,
-    process::{Command, Stdio},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use api::etcdserverpb as pb;
+use anyhow::{Result, ensure};
+use api::{authpb::UserAddOptions, etcdserverpb as pb};
 
 use crate::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT, until},
-    measure,
+    measure, process,
 };
 
 /// The size of the values that fill the store.
@@ -29,16 +25,10 @@ pub fn etcdutl(
     typed: &str,
 ) -> Result<(bool, String)> {
     let mut arguments: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
-    for slot in slots {
-        arguments.push(format!("--data-dir={}", cluster.member(*slot).data_dir().display()));
-    }
-    let mut command = Command::new(cluster.member(0).binary().path());
-    command.arg("etcdutl").args(&arguments);
-    let mut child =
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    child.stdin.take().context("no input")?.write_all(typed.as_bytes())?;
-    let output = child.wait_with_output()?;
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    arguments.extend(slots.iter().map(|&slot| cluster.data_dir_flag(slot)));
+    let mut command = process::command(cluster.member(0).binary.path());
+    let output = process::run(command.arg("etcdutl").args(&arguments), typed.as_bytes())?;
+    let said = process::all_output(&output);
     println!("$ etcdutl {}\n{said}", arguments.join(" "));
     Ok((output.status.success(), said))
 }
@@ -88,8 +78,7 @@ pub async fn drill(
 
 /// Returns whether this process runs as root.
 pub fn is_root() -> bool {
-    // SAFETY: the call has no arguments and cannot fail.
-    unsafe { libc::geteuid() == 0 }
+    rustix::process::geteuid().is_root()
 }
 
 /// Returns three members with mutual TLS, `--wal-dir` and `--self-heal`. If we are root, they run as `nobody`.
@@ -100,11 +89,21 @@ pub fn production(binary: Binary) -> Options {
 
 /// Enables authentication, and gives the root role to the user in our client certificate.
 pub async fn enable_auth(cluster: &Cluster) -> Result<()> {
+    enable_auth_with(cluster, None).await
+}
+
+/// Like [`enable_auth`], but no user has a password, so only the certificate gives the root role.
+pub async fn enable_auth_without_passwords(cluster: &Cluster) -> Result<()> {
+    enable_auth_with(cluster, Some(UserAddOptions { no_password: true })).await
+}
+
+async fn enable_auth_with(cluster: &Cluster, options: Option<UserAddOptions>) -> Result<()> {
     let attempt = async || {
         let mut auth = cluster.connection(0).auth;
         for user in ["root", "user"] {
-            let (name, password) = (user.to_owned(), user.to_owned());
-            let request = pb::AuthUserAddRequest { name, password, ..Default::default() };
+            let name = user.to_owned();
+            let password = if options.is_none() { name.clone() } else { String::new() };
+            let request = pb::AuthUserAddRequest { name, password, options, ..Default::default() };
             if let Err(status) = auth.user_add(request).await {
                 ensure!(status.message().contains("already exists"), status);
             }

@@ -14,7 +14,6 @@ use std::{
     fmt,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::Command,
     time::{Duration, Instant},
 };
 
@@ -26,6 +25,7 @@ use crate::{
     http,
     judgement::{Evidence, Judgement},
     load::{self, Clock, Load},
+    process::{command, stdout_of},
 };
 
 /// A snapshot every so many entries; so many before it are kept, which a member misses in some seconds.
@@ -238,11 +238,11 @@ async fn applied(cluster: &Cluster) -> Result<u64> {
 /// A member has to be healthy and of its release, in a cluster of the lowest. A reversible member holds
 /// the cluster at an earlier one.
 async fn check_http(cluster: &mut Cluster, slot: usize) -> Result<()> {
-    let address = cluster.network().client_endpoint(slot);
-    let version = cluster.member(slot).binary().version().to_owned();
+    let address = cluster.network.client_endpoint(slot);
+    let version = cluster.member(slot).binary.version().to_owned();
     let mut lowest = version.clone();
     for other in cluster.configured() {
-        lowest = lowest.min(cluster.member(other).binary().version().to_owned());
+        lowest = lowest.min(cluster.member(other).binary.version().to_owned());
     }
     let minor = lowest.rsplit_once('.').map_or("", |(minor, _)| minor);
     let is_held = cluster.member(slot).data_dir().join("member/snap/oxetcd.reversible").exists();
@@ -270,7 +270,7 @@ async fn no_way_back(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
     let before = cluster.wait_equal(READY_LIMIT).await?;
     let leader = cluster.wait_leader(READY_LIMIT).await?;
     let slot = cluster.running().into_iter().find(|&slot| slot != leader).unwrap_or(leader);
-    let snapshot = cluster.directory().join("snapshot.db");
+    let snapshot = cluster.directory.join("snapshot.db");
     let member = cluster.member(slot);
     tool(&plan.to, &["ctl", "--endpoints", member.client_url(), "snapshot", "save"], &snapshot)?;
     cluster.member(slot).terminate().await?;
@@ -344,8 +344,5 @@ async fn join_empty(cluster: &mut Cluster, slot: usize) -> Result<()> {
 /// Runs a command-line tool of a release on a file.
 pub(crate) fn tool(of: &Binary, arguments: &[&str], file: &Path) -> Result<()> {
     // The name decides what the executable is; by its own it is what the first argument says.
-    let output = Command::new(of.path()).arg0("oxetcd").args(arguments).arg(file).output()?;
-    let told = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{arguments:?}: {}: {told}", output.status);
-    Ok(())
+    stdout_of(command(of.path()).arg0("oxetcd").args(arguments).arg(file)).map(drop)
 }

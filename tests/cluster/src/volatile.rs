@@ -11,7 +11,6 @@ mod tree;
 
 use std::{
     path::{Path, PathBuf},
-    process::Child,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -24,7 +23,7 @@ use self::{
     mount::{Mounted, Slowness},
     tree::Tree,
 };
-use crate::disk::guard;
+use crate::disk::Unmounter;
 
 pub use tree::Lost;
 
@@ -48,8 +47,9 @@ pub struct Volatile {
     mount: PathBuf,
     shared: Arc<Shared>,
     rng: SmallRng,
-    session: Option<BackgroundSession>,
-    guard: Option<Child>,
+    /// Dropped before the session, whose threads exit once the disk is unmounted.
+    _unmounter: Unmounter,
+    _session: BackgroundSession,
 }
 
 impl Volatile {
@@ -65,9 +65,9 @@ impl Volatile {
         config.n_threads = Some(THREADS);
         let session = fuser::spawn_mount(Mounted(shared.clone()), &mount, &config)
             .context("mount a file system in memory")?;
-        let guard = Some(guard(&mount)?);
+        let _unmounter = Unmounter::start(&mount)?;
         let rng = SmallRng::seed_from_u64(seed);
-        Ok(Volatile { mount, shared, rng, session: Some(session), guard })
+        Ok(Volatile { mount, shared, rng, _unmounter, _session: session })
     }
 
     /// Why this machine cannot have such disks, if it cannot.
@@ -109,12 +109,5 @@ impl Volatile {
 impl Drop for Volatile {
     fn drop(&mut self) {
         self.slow(Duration::ZERO);
-        if let Some(mut guard) = self.guard.take() {
-            // Its input ends; it unmounts the disk and ends.
-            drop(guard.stdin.take());
-            let _ = guard.wait();
-        }
-        // It has been unmounted: its threads end.
-        drop(self.session.take());
     }
 }

@@ -3,7 +3,6 @@
 
 #[path = "damage/advice.rs"]
 mod advice;
-mod patient;
 #[path = "damage/recovery.rs"]
 mod recovery;
 #[path = "damage/self_healing.rs"]
@@ -11,21 +10,17 @@ mod self_healing;
 
 use std::{
     path::Path,
-    process::Command,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, ensure};
 use cluster::{
     advice::command,
-    binary::Binary,
     cluster::{Cluster, READY_LIMIT},
+    recovery::{enable_auth_without_passwords, etcdutl},
 };
 
-use crate::{
-    advice::{as_root, enable_auth_without_passwords, operator, secured},
-    patient::Patient,
-};
+use crate::advice::{as_root, operator, secured};
 
 /// These tests write less; the rest of a segment is zeros, and takes a debug build seconds to search.
 const WRITTEN_BYTES_MAX: usize = 4 << 20;
@@ -52,16 +47,8 @@ fn flip(path: &Path, value: &str) -> Result<()> {
     std::fs::write(path, file).context("write the file")
 }
 
-/// The binary as `etcdutl`; whether it succeeded, and what it said.
-fn etcdutl(binary: &Path, arguments: &[&str]) -> Result<(bool, String)> {
-    let output = Command::new(binary).arg("etcdutl").args(arguments).output()?;
-    let text = [output.stdout, output.stderr].concat();
-    Ok((output.status.success(), String::from_utf8_lossy(&text).into_owned()))
-}
-
 #[test]
 fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
-    let program = Binary::under_test()?.path().to_owned();
     let (options, _directory) = secured(3)?;
     Cluster::with(options.steady().flag("--scrub-interval=1s"), async |cluster| {
         enable_auth_without_passwords(cluster).await?;
@@ -77,12 +64,11 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         let member = cluster.member(victim);
         member.terminate().await?;
         let data_dir = member.data_dir();
-        let dir = data_dir.display().to_string();
-        let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
+        let (sound, told) = etcdutl(cluster, "check", &[victim], "")?;
         ensure!(sound, "{told}");
         damage(&data_dir, "<VALUE 007>")?;
         damage(&data_dir, "<VALUE 030>")?;
-        let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
+        let (sound, told) = etcdutl(cluster, "check", &[victim], "")?;
         ensure!(!sound && told.contains("2 faults found"), "{told}");
         let checked = command(&told, "rebuild")?;
 
@@ -121,7 +107,7 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         ensure!(read.is_some_and(|value| value.starts_with("<VALUE 007>")));
         cluster.wait_equal(READY_LIMIT).await?;
         cluster.member(victim).terminate().await?;
-        let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
+        let (sound, told) = etcdutl(cluster, "check", &[victim], "")?;
         ensure!(sound, "{told}");
         cluster.member(victim).start()?;
         cluster.wait_ready(READY_LIMIT).await?;
@@ -133,7 +119,6 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
 
 #[test]
 fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
-    let program = Binary::under_test()?.path().to_owned();
     let (options, _directory) = secured(3)?;
     Cluster::with(options.steady(), async |cluster| {
         enable_auth_without_passwords(cluster).await?;
@@ -147,12 +132,10 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         let old_id = cluster.id_of(victim).await?;
         let member = cluster.member(victim);
         member.terminate().await?;
-        let data_dir = member.data_dir();
-        let dir = data_dir.display().to_string();
         let log = member.wal_dir().context("no WAL directory")?;
         let log = log.join("0000000000000000-0000000000000000.wal");
         flip(&log, "<VALUE 007>")?;
-        let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
+        let (sound, told) = etcdutl(cluster, "check", &[victim], "")?;
         ensure!(!sound && told.contains("FAULT: WAL: walpb: crc mismatch"), "{told}");
 
         // A log that is damaged before its end has lost promises: no start, and no word of it served.
@@ -167,8 +150,8 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
 
         let peer = cluster.member(leader).client_url().to_owned();
         let endpoints = format!("{},{peer}", cluster.member(victim).client_url());
-        let rebuild = ["rebuild", "--data-dir", &dir, "--endpoints", &endpoints];
-        let (done, told) = etcdutl(&program, &rebuild)?;
+        let rebuild = format!("rebuild --endpoints {endpoints}");
+        let (done, told) = etcdutl(cluster, &rebuild, &[victim], "")?;
         ensure!(!done && told.contains("crc mismatch"), "{told}");
         as_root(&operator(cluster)?, &command(&told, "--replace")?).await?.success()?;
         let id = cluster.id_of(victim).await?;
@@ -180,7 +163,7 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         cluster.put_patiently(victim, "last", "1").await?;
         cluster.wait_equal(READY_LIMIT).await?;
         cluster.member(victim).terminate().await?;
-        let (sound, told) = etcdutl(&program, &["check", "--data-dir", &dir])?;
+        let (sound, told) = etcdutl(cluster, "check", &[victim], "")?;
         ensure!(sound, "{told}");
         cluster.member(victim).start()?;
         cluster.wait_ready(READY_LIMIT).await?;

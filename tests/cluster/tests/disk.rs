@@ -1,7 +1,5 @@
 //! A disk that hangs: the member on it stops to answer, the cluster does not.
 
-mod patient;
-
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -9,8 +7,6 @@ use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT},
 };
-
-use crate::patient::Patient;
 
 #[test]
 #[ignore = "needs loop devices"]

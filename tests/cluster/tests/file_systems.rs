@@ -7,7 +7,8 @@ use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT},
     connection::Connection,
-    disk::Disk,
+    disk::{Disk, free_bytes},
+    process::stdout_of,
 };
 
 #[test]
@@ -17,13 +18,10 @@ fn root_writes_to_the_reserved_blocks_of_ext4() -> Result<()> {
         cluster.member(0).terminate().await?;
         let ballast = cluster.member(0).data_dir().with_file_name("ballast");
         fs::write(&ballast, "")?;
-        let free = Command::new("stat").args(["-fc", "%a %S"]).arg(&ballast).output()?.stdout;
-        let free = String::from_utf8(free)?;
-        let free: u64 = free.split_whitespace().map(str::parse::<u64>).product::<Result<_, _>>()?;
+        let free = free_bytes(&ballast)?;
         // This takes half of the 5% that only root may use, which is about what the WAL releases when it shrinks.
         let length = (free + (48 << 20)).to_string();
-        let mut fill = Command::new("fallocate");
-        ensure!(fill.args(["--length", &length]).arg(&ballast).status()?.success());
+        stdout_of(Command::new("fallocate").args(["--length", &length]).arg(&ballast))?;
         cluster.restart(0).await?;
         Connection::to(&cluster.server(0), READY_LIMIT)?.put("key", "value").await?;
         Ok(())
@@ -46,7 +44,7 @@ fn an_empty_mount_point_serves_as_the_wal_directory_of_a_new_and_a_restored_memb
     let wal_dir = format!("--wal-dir={}", disk.path().display());
     Cluster::with(Options::of(binary.clone(), 1).flag(&wal_dir), async |cluster| {
         Connection::to(&cluster.server(0), READY_LIMIT)?.put("key", "value").await?;
-        let snapshot = cluster.directory().join("snapshot.db").display().to_string();
+        let snapshot = cluster.directory.join("snapshot.db").display().to_string();
         let save = format!("ctl snapshot save {snapshot}");
         cluster.tool(&binary, &save, &cluster.client_flags(&[0])).await?.success()?;
         cluster.member(0).wipe()?;

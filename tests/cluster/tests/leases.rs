@@ -52,7 +52,7 @@ fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
         };
         until(prepare, READY_LIMIT).await?;
         cluster.member(old).pause()?;
-        let wire = cluster.network().wire()?;
+        let wire = cluster.network.wire()?;
         let rule = Rule { delay: Duration::from_millis(250), ..Rule::default() };
         for (a, b) in [(0, 1), (1, 2), (2, 0)] {
             wire.set_both(a, b, rule);
@@ -83,7 +83,7 @@ fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
             let early = (sent + Duration::from_secs(TTL)).saturating_duration_since(gone);
             ensure!(early.is_zero(), "answered after {took:?}, the lease ended {early:?} early");
         }
-        cluster.network().wire()?.heal();
+        cluster.network.wire()?.heal();
         cluster.wait_ready(READY_LIMIT).await?;
         cluster.wait_equal(READY_LIMIT).await?;
         Ok(())

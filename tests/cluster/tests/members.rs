@@ -2,17 +2,13 @@
 //!
 //! `OXETCD_BIN` may name a real etcd: every test must pass with it too.
 
-mod patient;
-
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, until},
+    cluster::{Cluster, Options, READY_LIMIT, patiently, until},
 };
-
-use crate::patient::{Patient, patiently};
 
 fn options(members: usize) -> Options {
     Options::of(Binary::under_test().expect("the binary under test is built"), members)

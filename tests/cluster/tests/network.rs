@@ -1,7 +1,5 @@
 //! What clusters survive when the network fails, each member in a namespace of its own.
 
-mod patient;
-
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -10,8 +8,6 @@ use cluster::{
     cluster::{Cluster, Options, READY_LIMIT},
     network::Rule,
 };
-
-use crate::patient::Patient;
 
 fn options(members: usize) -> Result<Options> {
     Ok(Options::of(Binary::under_test()?, members).wired())
@@ -23,7 +19,7 @@ fn a_leader_that_is_cut_off_serves_nothing_and_comes_back() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         let old = cluster.wait_leader(READY_LIMIT).await?;
         cluster.put_patiently(old, "before", "value").await?;
-        cluster.network().wire()?.partition(&[old]);
+        cluster.network.wire()?.partition(&[old]);
         let survivor = (old + 1) % 3;
         cluster.put_patiently(survivor, "during", "value").await?;
         let alone = cluster.connection(old);
@@ -31,7 +27,7 @@ fn a_leader_that_is_cut_off_serves_nothing_and_comes_back() -> Result<()> {
         ensure!(put.is_err(), "a minority accepted a write");
         ensure!(get.is_err(), "a minority served a read");
         ensure!(alone.get("before", true).await?.as_deref() == Some("value"), "serializable");
-        cluster.network().wire()?.heal();
+        cluster.network.wire()?.heal();
         cluster.wait_ready(READY_LIMIT).await?;
         ensure!(cluster.get_patiently(old, "during").await?.as_deref() == Some("value"));
         cluster.wait_equal(READY_LIMIT).await?;
@@ -46,12 +42,12 @@ fn a_leader_that_hears_nobody_steps_down() -> Result<()> {
         let old = cluster.wait_leader(READY_LIMIT).await?;
         cluster.put_patiently(old, "before", "value").await?;
         let others: Vec<usize> = (0..3).filter(|&slot| slot != old).collect();
-        let wire = cluster.network().wire()?;
+        let wire = cluster.network.wire()?;
         for &from in &others {
             wire.set(from, old, Rule { cut: true, ..Rule::default() });
         }
         cluster.put_patiently(others[0], "during", "value").await?;
-        cluster.network().wire()?.heal();
+        cluster.network.wire()?.heal();
         cluster.wait_ready(READY_LIMIT).await?;
         cluster.wait_equal(READY_LIMIT).await?;
         Ok(())
@@ -69,10 +65,10 @@ fn a_follower_that_was_cut_off_disturbs_nobody_when_it_returns() -> Result<()> {
         cluster.restart((leader + 1) % 3).await?;
         cluster.put_patiently(leader, "before", "value").await?;
         let term = cluster.connection(leader).status().await?.raft_term;
-        cluster.network().wire()?.partition(&[(leader + 1) % 3]);
+        cluster.network.wire()?.partition(&[(leader + 1) % 3]);
         // Long enough for it to ask for votes many times, were it not for pre-vote.
         tokio::time::sleep(Duration::from_secs(6)).await;
-        cluster.network().wire()?.heal();
+        cluster.network.wire()?.heal();
         cluster.wait_ready(READY_LIMIT).await?;
         let status = cluster.connection(leader).status().await?;
         ensure!(status.raft_term == term, "term {term} became {}", status.raft_term);
@@ -85,7 +81,7 @@ fn a_follower_that_was_cut_off_disturbs_nobody_when_it_returns() -> Result<()> {
 #[ignore = "needs network namespaces"]
 fn late_and_lost_packets_delay_and_lose_nothing() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
-        let wire = cluster.network().wire()?;
+        let wire = cluster.network.wire()?;
         let delay = Duration::from_millis(10);
         let rule = Rule { loss: 0.05, delay, jitter: delay, cut: false };
         for (a, b) in [(0, 1), (1, 2), (2, 0)] {
@@ -94,9 +90,9 @@ fn late_and_lost_packets_delay_and_lose_nothing() -> Result<()> {
         for i in 0..20 {
             cluster.put_patiently(i % 3, &format!("key{i}"), "value").await?;
         }
-        cluster.network().wire()?.heal();
+        cluster.network.wire()?.heal();
         cluster.wait_ready(READY_LIMIT).await?;
-        let (_, dropped) = cluster.network().wire()?.counts();
+        let (_, dropped) = cluster.network.wire()?.counts();
         ensure!(dropped > 0, "no packet was lost");
         cluster.wait_equal(READY_LIMIT).await?;
         Ok(())

@@ -1,17 +1,14 @@
 //! A cluster as a unit file of systemd starts it: certificates for peers and clients, both sides.
 
-mod patient;
-
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT},
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
     connection::{Connection, Server},
+    process,
 };
-
-use crate::patient::{Patient, patiently};
 
 const LIMIT: Duration = Duration::from_secs(5);
 
@@ -60,7 +57,7 @@ fn the_tool_lists_members_over_tls() -> Result<()> {
         let certificates = cluster.certificates().expect("the cluster has TLS").clone();
         let user = certificates.pair("user");
         let run = async |with_certificate: bool| {
-            let mut command = tokio::process::Command::new(binary.path());
+            let mut command = process::command(binary.path());
             command.args(["ctl", "--dial-timeout=60s"]);
             // Without a certificate, the command retries until its timeout.
             command.arg(if with_certificate {
@@ -74,7 +71,8 @@ fn the_tool_lists_members_over_tls() -> Result<()> {
                 command.arg(format!("--cert={}", user.cert.display()));
                 command.arg(format!("--key={}", user.key.display()));
             }
-            command.args(["member", "list"]).kill_on_drop(true).output().await
+            command.args(["member", "list"]);
+            process::run_async(command, b"").await
         };
         let output = run(true).await?;
         let text = String::from_utf8_lossy(&output.stdout);

@@ -1,8 +1,6 @@
 //! A cluster that an earlier release left goes on with this one. Releases side by side, under load:
 //! `cargo xtask upgrade`.
 
-mod patient;
-
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
@@ -11,8 +9,6 @@ use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT},
 };
-
-use crate::patient::Patient;
 
 #[test]
 fn a_cluster_of_an_earlier_release_goes_on_whole() -> Result<()> {

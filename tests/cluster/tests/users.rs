@@ -1,8 +1,6 @@
 //! Authentication in a cluster: a token is good at every member, whoever gave it, also where some
 //! members are real etcd; and users come with a snapshot.
 
-mod patient;
-
 use anyhow::{Context, Result, ensure};
 use api::{
     authpb::{Permission, permission::Type},
@@ -10,14 +8,13 @@ use api::{
 };
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT},
+    cluster::{Cluster, Options, READY_LIMIT, patiently},
+    connection::with_token,
 };
 use tonic::{
-    Code, Request, Status,
+    Code, Status,
     transport::{Channel, Endpoint},
 };
-
-use crate::patient::Patient;
 
 /// Returns three members with cheap hashes. They keep their leader and do not sync, because an election or a slow
 /// disk would fail a request that cannot be repeated.
@@ -61,12 +58,6 @@ async fn login(cluster: &Cluster, slot: usize, name: &str) -> Result<String> {
     let request = pb::AuthenticateRequest { name: name.to_owned(), password: name.to_owned() };
     let answer = auth(cluster, slot)?.authenticate(request).await;
     Ok(answer.with_context(|| format!("log in at member {slot}"))?.into_inner().token)
-}
-
-fn with_token<T>(message: T, token: &str) -> Request<T> {
-    let mut request = Request::new(message);
-    request.metadata_mut().insert("token", token.parse().expect("tokens are ASCII"));
-    request
 }
 
 async fn put(cluster: &Cluster, slot: usize, token: &str, key: &str) -> Result<(), Status> {
@@ -202,14 +193,7 @@ fn users_come_with_a_snapshot() -> Result<()> {
         cluster.trim_raft_logs(Some(&login(cluster, leader, "root").await?)).await?;
         cluster.member(away).start()?;
         // A token that was given meanwhile is in no snapshot; the name and the password are.
-        let deadline = tokio::time::Instant::now() + READY_LIMIT;
-        let token = loop {
-            match login(cluster, away, "alice").await {
-                Ok(token) => break token,
-                Err(error) if tokio::time::Instant::now() > deadline => return Err(error),
-                Err(_) => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
-            }
-        };
+        let token = patiently(async || login(cluster, away, "alice").await).await?;
         cluster.wait_logged(away, "applied snapshot").await?;
         put(cluster, away, &token, "a").await?;
         get(cluster, away, &token, "a").await?;

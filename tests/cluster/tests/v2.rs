@@ -1,17 +1,14 @@
 //! The v2 API on clusters: what was acknowledged is on every member, whatever happens to one.
 
-mod patient;
-
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, until},
+    cluster::{Cluster, Options, READY_LIMIT, patiently, until},
     http,
+    recovery::etcdutl,
 };
-
-use crate::patient::Patient;
 
 fn options(members: usize) -> Options {
     let binary = Binary::under_test().expect("the binary under test is built");
@@ -21,24 +18,19 @@ fn options(members: usize) -> Options {
 /// Sends a request to a member: `METHOD /v2/...`. The status and the body.
 async fn ask(cluster: &Cluster, slot: usize, request: &str, form: &str) -> Result<(u16, String)> {
     let headers = [("Content-Type", "application/x-www-form-urlencoded"), ("Connection", "close")];
-    let address = cluster.network().client_endpoint(slot);
+    let address = cluster.network.client_endpoint(slot);
     let answer = http::ask(&address, request, &headers, form).await?;
     Ok((answer.status, answer.body))
 }
 
 /// Writes until a write is accepted; without a leader for a moment some are not.
 async fn put(cluster: &Cluster, slot: usize, key: &str, form: &str) -> Result<()> {
-    let deadline = Instant::now() + READY_LIMIT;
-    loop {
-        let answer = ask(cluster, slot, &format!("PUT /v2/keys/{key}"), form).await;
-        match answer {
-            Ok((200 | 201, _)) => return Ok(()),
-            answer if Instant::now() > deadline => {
-                ensure!(false, "put {key} at {slot}: {answer:?}");
-            }
-            _ => tokio::time::sleep(Duration::from_millis(50)).await,
-        }
-    }
+    let put = async || {
+        let answer = ask(cluster, slot, &format!("PUT /v2/keys/{key}"), form).await?;
+        ensure!(matches!(answer.0, 200 | 201), "put {key} at {slot}: {answer:?}");
+        Ok(())
+    };
+    patiently(put).await
 }
 
 /// Every key as a member has it, without what it tells of times that pass.
@@ -125,7 +117,6 @@ fn what_a_follower_took_survives_its_death() -> Result<()> {
 /// `etcdutl rebuild` takes the keys from the peer that the store comes from.
 #[test]
 fn a_member_that_is_rebuilt_has_the_keys() -> Result<()> {
-    let program = Binary::under_test()?.path().to_owned();
     Cluster::with(options(3).steady(), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         let follower = follower(cluster, leader)?;
@@ -134,17 +125,13 @@ fn a_member_that_is_rebuilt_has_the_keys() -> Result<()> {
         }
         put(cluster, follower, "later", "value=x&ttl=1000").await?;
         equal_keys(cluster).await?;
-        for more in [None, Some("--replace")] {
+        for more in ["", "--replace"] {
             cluster.member(follower).terminate().await?;
             put(cluster, leader, "meanwhile", "value=1").await?;
-            let output = std::process::Command::new(&program)
-                .args(["etcdutl", "rebuild", "--endpoints", cluster.member(leader).client_url()])
-                .arg("--data-dir")
-                .arg(cluster.member(follower).data_dir())
-                .args(more)
-                .output()?;
-            let told = String::from_utf8_lossy(&output.stderr);
-            ensure!(output.status.success(), "{told}");
+            let endpoint = cluster.member(leader).client_url();
+            let rebuild = format!("rebuild --endpoints {endpoint} {more}");
+            let (succeeded, output) = etcdutl(cluster, &rebuild, &[follower], "")?;
+            ensure!(succeeded, "{output}");
             cluster.member(follower).start()?;
             cluster.wait_ready(READY_LIMIT).await?;
             // The indexes of changes to come are the same, too.

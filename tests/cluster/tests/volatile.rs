@@ -1,7 +1,5 @@
 //! Power losses: what was acknowledged is there afterwards, though nothing that was not synced is.
 
-mod patient;
-
 use std::{fs::File, io::Write, os::unix::fs::FileExt, sync::RwLock};
 
 use anyhow::{Result, ensure};
@@ -12,8 +10,6 @@ use cluster::{
     connection::Connection,
     volatile::Volatile,
 };
-
-use crate::patient::Patient;
 
 /// Keeps the test that locks a log apart from the others: a child that they start has its locks for a moment.
 static CHILDREN: RwLock<()> = RwLock::new(());

@@ -7,16 +7,11 @@ use api::{
     authpb::{Permission, UserAddOptions, permission::Type},
     etcdserverpb as pb,
 };
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::client::Client;
 
-/// A request that carries a token.
-pub fn with_token<T>(message: T, token: &str) -> Request<T> {
-    let mut request = Request::new(message);
-    request.metadata_mut().insert("token", token.parse().expect("tokens are ASCII"));
-    request
-}
+pub use cluster::connection::with_token;
 
 /// Logs a user in; its password is its name.
 pub async fn login(client: &mut Client, name: &str) -> Result<String, Status> {

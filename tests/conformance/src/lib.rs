@@ -15,6 +15,8 @@
 //! `OXETCD_BIN` names the executable under test, and `OXETCD_REFERENCE_ETCD` the real etcd.
 //! [`member::Binary`] describes their defaults.
 
+#![forbid(unsafe_code)]
+
 pub mod authentication;
 pub mod client;
 pub mod differential;
@@ -28,5 +30,4 @@ pub mod tool;
 pub mod watching;
 pub mod wire;
 
-/// How long a test waits for something that must happen. An unoptimized server on a busy machine is slow.
-pub const PATIENCE: std::time::Duration = std::time::Duration::from_secs(120);
+pub use cluster::process::PATIENCE;

@@ -6,17 +6,17 @@
 mod crash;
 
 use std::{
-    fs::OpenOptions,
-    os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    str::FromStr,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use cluster::process::{self, Process, stopped_gracefully};
 use tempfile::TempDir;
 
 use crate::{PATIENCE, client::Client};
+
 pub use cluster::binary::{Binary, Kind};
 
 /// Pause between two looks at a process that is starting or ending.
@@ -24,20 +24,15 @@ const POLL: Duration = Duration::from_millis(10);
 
 /// A running (or stopped) server process with its directory and ports.
 pub struct Member {
-    binary: Binary,
+    pub binary: Binary,
     extra: Vec<String>,
     directory: TempDir,
-    ports: Ports,
-    child: Option<Child>,
+    /// The host and port for clients.
+    pub address: String,
+    peer_address: String,
+    process: Option<Process>,
     /// Set once the log no longer matters: its crash text was reported already.
     log_judged: bool,
-}
-
-/// The two ports of a member.
-#[derive(Clone, Copy)]
-struct Ports {
-    client: u16,
-    peer: u16,
 }
 
 impl Member {
@@ -63,13 +58,14 @@ impl Member {
         extra: &[&str],
         fill: impl Fn(&Path) -> Result<()>,
     ) -> Result<Member> {
-        let port = || anyhow::Ok(test_ports::reserve().context("reserve a port")?.port());
+        let reserve = || anyhow::Ok(test_ports::reserve().context("reserve a port")?.to_string());
         let mut member = Member {
             binary: binary.clone(),
             extra: extra.iter().map(ToString::to_string).collect(),
             directory: TempDir::with_prefix("conformance-").context("create a directory")?,
-            ports: Ports { client: port()?, peer: port()? },
-            child: None,
+            address: reserve()?,
+            peer_address: reserve()?,
+            process: None,
             log_judged: false,
         };
         fill(&member.data_dir())?;
@@ -79,37 +75,22 @@ impl Member {
 
     /// Starts the process again on the same directory and ports, and waits until it serves.
     pub async fn restart(&mut self) -> Result<()> {
-        ensure!(self.child.is_none(), "restart of a member that still runs");
+        ensure!(self.process.is_none(), "restart of a member that still runs");
         self.spawn().await
     }
 
     /// Ends the process at once with SIGKILL, as a crash of the machine's software would.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().expect("a child that was not waited for can be killed");
-            child.wait().expect("a killed child can be waited for");
-        }
+        self.process = None;
     }
 
     /// Asks the process to end with SIGTERM and waits for it. As etcd does, a server that closed
     /// everything in order ends by that same signal.
     pub async fn terminate(&mut self) -> Result<()> {
-        let pid = self.pid()?;
-        // SAFETY: `kill` touches no memory; the child was not waited for, so the id is its own.
-        let sent = unsafe { libc::kill(pid as libc::pid_t, libc::SIGTERM) };
-        ensure!(sent == 0, "send SIGTERM: {}", std::io::Error::last_os_error());
-        let deadline = Instant::now() + PATIENCE;
-        while Instant::now() < deadline {
-            let child = self.child.as_mut().context("the member is not running")?;
-            if let Some(status) = child.try_wait()? {
-                self.child = None;
-                let in_order = status.signal() == Some(libc::SIGTERM);
-                ensure!(in_order, "after SIGTERM: {status}\n{}", self.log_tail());
-                return Ok(());
-            }
-            tokio::time::sleep(POLL).await;
-        }
-        bail!("still running {PATIENCE:?} after SIGTERM\n{}", self.log_tail())
+        let mut process = self.process.take().context("the member is not running")?;
+        let status = process.terminate().await.with_context(|| self.log_tail())?;
+        ensure!(stopped_gracefully(status), "after SIGTERM: {status}\n{}", self.log_tail());
+        Ok(())
     }
 
     /// A new connection to this member.
@@ -119,7 +100,7 @@ impl Member {
 
     /// The address for clients, as in `--listen-client-urls`.
     pub fn client_url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.ports.client)
+        format!("http://{}", self.address)
     }
 
     /// Where it keeps its data, as in `--data-dir`.
@@ -127,37 +108,19 @@ impl Member {
         self.directory.path().join("data")
     }
 
-    /// What this member runs.
-    pub fn binary(&self) -> &Binary {
-        &self.binary
-    }
-
     /// The process id; an error when it is not running.
     pub fn pid(&self) -> Result<u32> {
-        Ok(self.child.as_ref().context("the member is not running")?.id())
+        Ok(self.process.as_ref().context("the member is not running")?.pid())
     }
 
-    /// Private memory of the process in bytes: without mapped files and caches.
-    pub fn anonymous_memory(&self) -> Result<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid()?))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-        let kib = line.and_then(|line| line.trim().strip_suffix(" kB")).context("no RssAnon")?;
-        Ok(kib.trim().parse::<u64>()? * 1024)
-    }
-
-    /// Whether the process runs; collects its status when it ended by itself.
-    pub fn is_running(&mut self) -> Result<bool> {
-        let Some(child) = self.child.as_mut() else { return Ok(false) };
-        if child.try_wait()?.is_some() {
-            self.child = None;
-        }
-        Ok(self.child.is_some())
+    /// Returns the value of a series without labels.
+    pub async fn metric<T: FromStr>(&self, name: &str) -> Result<T> {
+        cluster::http::metric(&self.address, name).await
     }
 
     /// Everything the member wrote to stderr so far.
     pub fn log(&self) -> String {
-        let bytes = std::fs::read(self.log_path()).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+        process::read_log(&self.log_path())
     }
 
     /// The same once it holds `text`: lines are written a moment after what they tell of. Panics when
@@ -191,28 +154,17 @@ impl Member {
     }
 
     async fn spawn(&mut self) -> Result<()> {
-        let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
-        let mut command = Command::new(self.binary.path());
+        let mut command = process::command(self.binary.path());
         command.args(self.own_arguments()).args(&self.extra);
-        // The environment configures etcd too (`ETCD_*`): a test wants only its own arguments.
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("ETCD_") {
-                command.env_remove(name);
-            }
-        }
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        let child =
-            command.spawn().with_context(|| format!("start {}", self.binary.path().display()))?;
-        self.child = Some(child);
+        self.process = Some(Process::start(command, &self.log_path())?);
         self.wait_ready().await
     }
 
     async fn wait_ready(&mut self) -> Result<()> {
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
-            let child = self.child.as_mut().expect("spawned by the caller");
-            if let Some(status) = child.try_wait()? {
-                self.child = None;
+            if let Some(status) = self.process.as_mut().expect("spawned by the caller").status()? {
+                self.process = None;
                 bail!("the server ended at start with {status}\n{}", self.log_tail());
             }
             if let Ok(mut client) = Client::connect(&self.client_url()).await {
@@ -232,7 +184,7 @@ impl Member {
 
     fn own_arguments(&self) -> Vec<String> {
         let client = self.client_url();
-        let peer = format!("http://127.0.0.1:{}", self.ports.peer);
+        let peer = format!("http://{}", self.peer_address);
         vec![
             format!("--data-dir={}", self.data_dir().display()),
             format!("--listen-client-urls={client}"),
@@ -258,10 +210,7 @@ impl Member {
 
 impl Drop for Member {
     fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.kill();
         if std::thread::panicking() {
             eprintln!("{}", self.log_tail());
         } else if !self.log_judged {

@@ -1,10 +1,18 @@
 //! Plain HTTP/1.1 to a member.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::member::Member;
 
 pub use cluster::http::{Answer, Exchange};
+
+/// The headers that upgrade a connection to a WebSocket, with the sample key of RFC 6455.
+pub const WEBSOCKET_UPGRADE: [(&str, &str); 4] = [
+    ("Connection", "Upgrade"),
+    ("Upgrade", "websocket"),
+    ("Sec-WebSocket-Version", "13"),
+    ("Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ=="),
+];
 
 /// Sends a request; `body` is its whole body, or `None` for one that comes in chunks.
 pub async fn open(
@@ -13,9 +21,7 @@ pub async fn open(
     headers: &[(&str, &str)],
     body: Option<&str>,
 ) -> Result<Exchange> {
-    let url = member.client_url();
-    let host = url.strip_prefix("http://").context("the member is without TLS")?;
-    Exchange::open(host, line, headers, body).await
+    Exchange::open(&member.address, line, headers, body).await
 }
 
 /// Sends a request and reads its answer.

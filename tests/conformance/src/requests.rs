@@ -22,16 +22,20 @@ pub async fn assert_alive(member: &mut Member, expected_revision: i64) -> Result
     Ok(())
 }
 
+pub fn op(request: Request) -> pb::RequestOp {
+    pb::RequestOp { request: Some(request) }
+}
+
 /// An operation that puts a key without a value.
 pub fn put(key: &str) -> pb::RequestOp {
     let put = pb::PutRequest { key: key.to_owned().into(), ..Default::default() };
-    pb::RequestOp { request: Some(Request::RequestPut(put)) }
+    op(Request::RequestPut(put))
 }
 
 /// An operation that reads a key.
 pub fn range(key: &str) -> pb::RequestOp {
     let range = pb::RangeRequest { key: key.to_owned().into(), ..Default::default() };
-    pb::RequestOp { request: Some(Request::RequestRange(range)) }
+    op(Request::RequestRange(range))
 }
 
 /// An operation that deletes the keys up to `range_end`.
@@ -41,12 +45,12 @@ pub fn delete(key: &str, range_end: &str) -> pb::RequestOp {
         range_end: range_end.to_owned().into(),
         ..Default::default()
     };
-    pb::RequestOp { request: Some(Request::RequestDeleteRange(delete)) }
+    op(Request::RequestDeleteRange(delete))
 }
 
 /// A transaction within a transaction.
 pub fn nested(txn: pb::TxnRequest) -> pb::RequestOp {
-    pb::RequestOp { request: Some(Request::RequestTxn(txn)) }
+    op(Request::RequestTxn(txn))
 }
 
 /// A transaction that does this without comparing anything.

@@ -59,8 +59,8 @@ pub async fn run(left: &Binary, right: &Binary, seed: u64, calls: usize) -> Resu
 
 async fn compare(ours: &Member, theirs: &mut Member, seed: u64, calls: usize) -> Result<Summary> {
     let (mut a, mut b) = (Side::new(ours).await?, Side::new(theirs).await?);
-    let reference = theirs.binary().clone();
-    let oldest = ours.binary().release().min(reference.release());
+    let reference = theirs.binary.clone();
+    let oldest = ours.binary.release().min(reference.release());
     let mut generator = Generator::new(seed, oldest >= (3, 7));
     let confirmations = if reference.kind() == Kind::Etcd { CONFIRMATIONS } else { 0 };
     let (mut summary, mut sent) = (Summary::default(), Vec::new());

@@ -1,15 +1,11 @@
 //! Our etcdctl, run against a member.
 
-use std::{
-    io::Write,
-    path::PathBuf,
-    process::{Command, Output, Stdio},
-    sync::mpsc::{self, RecvTimeoutError},
-};
+use std::{path::PathBuf, process::Output};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
+use cluster::process::{self, PATIENT_ETCDCTL};
 
-use crate::{PATIENCE, member::Member};
+use crate::member::Member;
 
 /// The executable of this build, whatever the one under test is.
 pub fn oxetcd() -> Result<PathBuf> {
@@ -18,31 +14,9 @@ pub fn oxetcd() -> Result<PathBuf> {
 
 /// Runs etcdctl with these words and this input.
 pub fn etcdctl(member: &Member, words: &[&str], input: &[u8]) -> Result<Output> {
-    let mut command = Command::new(oxetcd()?);
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("ETCDCTL_") {
-            command.env_remove(name);
-        }
-    }
-    command.envs(["ETCDCTL_DIAL_TIMEOUT", "ETCDCTL_COMMAND_TIMEOUT"].map(|name| (name, "60s")));
-    command.args(["ctl", "--endpoints", &member.client_url()]).args(words);
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().context("start etcdctl")?;
-    // A tool that needs no input may have ended.
-    let _ = child.stdin.take().context("stdin")?.write_all(input);
-    // A command that waits for what never comes fails the test, not the machine.
-    let id = libc::pid_t::try_from(child.id())?;
-    let (done, wait) = mpsc::channel::<()>();
-    let watchdog = std::thread::spawn(move || {
-        if wait.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout) {
-            // SAFETY: `kill` touches no memory.
-            unsafe { libc::kill(id, libc::SIGKILL) };
-        }
-    });
-    let output = child.wait_with_output();
-    drop(done);
-    watchdog.join().expect("the watchdog does not panic");
-    Ok(output?)
+    let mut command = process::command(oxetcd()?);
+    command.args(["ctl", "--endpoints", &member.client_url()]).args(words).envs(PATIENT_ETCDCTL);
+    process::run(&mut command, input)
 }
 
 /// What a command printed, errors and exit code included.

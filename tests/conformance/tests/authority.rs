@@ -29,7 +29,7 @@ async fn request(member: &Member, fields: &[(&str, &[u8])], body: &[u8]) -> Resu
         block.push(u8::try_from(value.len())?);
         block.extend(*value);
     }
-    let mut socket = TcpStream::connect(member.client_url().trim_start_matches("http://")).await?;
+    let mut socket = TcpStream::connect(&member.address).await?;
     let frames = [
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
         frame(SETTINGS, 0, 0, &[]),

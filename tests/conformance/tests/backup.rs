@@ -106,8 +106,7 @@ impl Shipped {
     }
 
     async fn http(&self, line: &str) -> Result<String> {
-        let url = self.member.client_url();
-        Ok(cluster::http::ask(url.trim_start_matches("http://"), line, &[], "").await?.body)
+        Ok(cluster::http::ask(&self.member.address, line, &[], "").await?.body)
     }
 
     /// Waits until everything is in the bucket that was acknowledged by now; when that was.

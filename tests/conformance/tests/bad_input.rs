@@ -252,7 +252,7 @@ async fn compactions_out_of_range() -> Result<()> {
 #[tokio::test]
 async fn enumerations_without_that_value() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
-    let ours = member.binary().release() >= (3, 6);
+    let ours = member.binary.release() >= (3, 6);
     let mut client = member.client().await;
     client.put("k", "v").await?;
     let base = pb::RangeRequest { key: "k".into(), ..Default::default() };
@@ -363,7 +363,7 @@ async fn a_put_and_an_open_deletion_of_one_key() -> Result<()> {
     assert_eq!(history, expected);
     // A compaction at the revision of a deletion and a later put of one key makes etcd 3.5 lose the
     // key, a fault of etcd that is not ours.
-    let revisions = if member.binary().kind() == Kind::Etcd { &[4, 5][..] } else { &[4, 5, 6] };
+    let revisions = if member.binary.kind() == Kind::Etcd { &[4, 5][..] } else { &[4, 5, 6] };
     for &revision in revisions {
         client.compact(revision).await?;
         member.kill();

@@ -43,8 +43,7 @@ async fn unknown_methods_and_services() -> Result<()> {
 async fn a_deadline_passes_while_the_message_comes() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let url = member.client_url();
-    let address = url.strip_prefix("http://").expect("it is served in the clear");
-    let socket = tokio::net::TcpStream::connect(address).await?;
+    let socket = tokio::net::TcpStream::connect(&member.address).await?;
     let (client, connection) = h2::client::handshake(socket).await?;
     let driving = tokio::spawn(connection);
     for path in ["/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Compact"] {

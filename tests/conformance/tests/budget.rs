@@ -75,10 +75,7 @@ async fn deletions(stream: &mut WatchStream) -> Result<Vec<pb::WatchResponse>> {
 async fn used(member: &Member, least: usize) -> Result<usize> {
     let poll = async {
         loop {
-            let page = plain::ask(member, "GET /metrics", &[], "").await?.body;
-            let line =
-                page.lines().find_map(|line| line.strip_prefix("oxetcd_client_memory_bytes "));
-            match line.context("no metric")?.parse()? {
+            match member.metric("oxetcd_client_memory_bytes").await? {
                 bytes if bytes >= least => return Ok(bytes),
                 _ => sleep(Duration::from_millis(50)).await,
             }
@@ -95,7 +92,7 @@ fn framed(create: pb::WatchCreateRequest) -> Bytes {
 
 /// Opens an HTTP/2 connection that accepts `window` bytes on each stream.
 async fn connect(member: &Member, window: u32) -> Result<h2::client::SendRequest<Bytes>> {
-    let socket = tokio::net::TcpStream::connect(&member.client_url()["http://".len()..]).await?;
+    let socket = tokio::net::TcpStream::connect(&member.address).await?;
     let (sender, connection) =
         h2::client::Builder::new().initial_window_size(window).handshake(socket).await?;
     tokio::spawn(connection);
@@ -209,13 +206,8 @@ async fn the_gateway_sends_a_large_revision_as_one_line_or_message() -> Result<(
     }
     assert_eq!(text.lines().map(events).collect::<Vec<_>>(), [0, KEYS, 1]);
 
-    let upgrade = [
-        ("Connection", "Upgrade"),
-        ("Upgrade", "websocket"),
-        ("Sec-WebSocket-Version", "13"),
-        ("Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ=="),
-    ];
-    let mut exchange = plain::open(&member, "GET /v3/watch", &upgrade, Some("")).await?;
+    let mut exchange =
+        plain::open(&member, "GET /v3/watch", &plain::WEBSOCKET_UPGRADE, Some("")).await?;
     assert_eq!(exchange.head().await?.status, 101);
     let mut socket =
         WebSocketStream::from_raw_socket(exchange.into_stream(), Role::Client, None).await;

@@ -5,16 +5,16 @@ use std::{collections::BTreeMap, process::Stdio, time::Duration};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use cluster::process::{Process, command};
 use conformance::{
     PATIENCE,
     member::Member,
-    plain::{ask, open},
+    plain::{WEBSOCKET_UPGRADE, ask, open},
 };
 use futures_util::{SinkExt as _, StreamExt as _};
 use h2::{Reason, SendStream, client::ResponseFuture};
 use tokio::{
     net::TcpStream,
-    process::{Child, Command},
     task::JoinHandle,
     time::{sleep, timeout},
 };
@@ -40,21 +40,20 @@ const RANGE_STREAM: Method = ("/etcdserverpb.KV/RangeStream", KEY);
 struct Server {
     address: String,
     metrics_path: &'static str,
-    _proxy: Option<Child>,
+    _proxy: Option<Process>,
 }
 
 impl Server {
     fn member(member: &Member) -> Server {
-        let address = member.client_url().replace("http://", "");
-        Server { address, metrics_path: "/metrics", _proxy: None }
+        Server { address: member.address.clone(), metrics_path: "/metrics", _proxy: None }
     }
 
     async fn proxy(member: &Member) -> Result<Server> {
         let address = test_ports::reserve()?.to_string();
-        let mut command = Command::new(member.binary().path());
+        let mut command = command(member.binary.path());
         command.args(["grpc-proxy", "start", "--listen-addr", &address, "--endpoints"]);
-        command.arg(member.client_url()).stderr(Stdio::null()).kill_on_drop(true);
-        let proxy = command.spawn()?;
+        command.arg(member.client_url()).stderr(Stdio::null());
+        let proxy = Process::spawn(command)?;
         let listening = async {
             while TcpStream::connect(&address).await.is_err() {
                 sleep(Duration::from_millis(10)).await;
@@ -166,12 +165,6 @@ async fn a_client_that_leaves_is_counted_as_canceled() -> Result<()> {
 
 #[tokio::test]
 async fn a_gateway_client_that_leaves_is_counted_as_canceled() -> Result<()> {
-    const UPGRADE: [(&str, &str); 4] = [
-        ("Connection", "Upgrade"),
-        ("Upgrade", "websocket"),
-        ("Sec-WebSocket-Version", "13"),
-        ("Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ=="),
-    ];
     let member = Member::under_test(&[]).await;
     let server = Server::member(&member);
     for (method, path, json) in [
@@ -185,7 +178,8 @@ async fn a_gateway_client_that_leaves_is_counted_as_canceled() -> Result<()> {
         drop(exchange);
         server.assert_handled(method, "Canceled", 1).await?;
 
-        let mut exchange = open(&member, &format!("GET {path}"), &UPGRADE, Some("")).await?;
+        let mut exchange =
+            open(&member, &format!("GET {path}"), &WEBSOCKET_UPGRADE, Some("")).await?;
         assert_eq!(exchange.head().await?.status, 101);
         let stream = exchange.into_stream();
         let mut socket = WebSocketStream::from_raw_socket(stream, Role::Client, None).await;

@@ -58,8 +58,7 @@ async fn ask(
     body: &'static [u8],
 ) -> Result<(u16, http::HeaderMap)> {
     let url = member.client_url();
-    let address = url.strip_prefix("http://").expect("it is served in the clear");
-    let socket = tokio::net::TcpStream::connect(address).await?;
+    let socket = tokio::net::TcpStream::connect(&member.address).await?;
     let (client, connection) = h2::client::handshake(socket).await?;
     let driving = tokio::spawn(connection);
     let mut request =

@@ -11,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use api::etcdserverpb as pb;
 use cluster::{
     cluster::{READY_LIMIT, until},
+    disk::free_bytes,
     measure::noise,
 };
 use conformance::member::{Binary, Member};
@@ -43,12 +44,9 @@ async fn on_a_disk_of(mebibytes: u32) -> Result<(Member, PathBuf)> {
 
 /// Fills the disk with another file to the last byte.
 fn fill(ballast: &Path) -> Result<()> {
-    let free =
-        Command::new("stat").args(["-fc", "%a %S"]).arg(ballast.with_file_name("")).output()?;
-    let free = String::from_utf8(free.stdout)?;
-    let free: Result<usize, _> = free.split_whitespace().map(str::parse::<usize>).product();
+    let free = free_bytes(&ballast.with_file_name(""))?;
     // The member may take some of the space in the meantime.
-    if let Err(error) = fs::write(ballast, vec![1; free?]) {
+    if let Err(error) = fs::write(ballast, vec![1; free as usize]) {
         assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
     }
     Ok(())

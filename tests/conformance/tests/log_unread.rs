@@ -2,33 +2,23 @@
 //! it is told to.
 
 use std::{
-    ffi::CString,
     fs::File,
     io::{BufRead as _, BufReader},
-    os::unix::ffi::OsStrExt as _,
     path::Path,
     time::{Duration, Instant},
 };
 
 use anyhow::Result;
 use conformance::{PATIENCE, member::Member, plain::ask};
+use rustix::fs::{CWD, Mode, mkfifoat};
 
 /// Longer than what a pipe and the queue before it take, in lines of such keys.
 const KEY_BYTES: usize = 20_000;
 
 /// Makes a named pipe and keeps it open, so that it can be written to without a reader.
 fn pipe(path: &Path) -> File {
-    let name = CString::new(path.as_os_str().as_bytes()).expect("a path");
-    // SAFETY: the name ends with a zero and lives as long as the call.
-    assert_eq!(unsafe { libc::mkfifo(name.as_ptr(), 0o600) }, 0);
+    mkfifoat(CWD, path, Mode::RUSR | Mode::WUSR).expect("the pipe is created");
     File::options().read(true).write(true).open(path).expect("a pipe")
-}
-
-async fn lines_lost(member: &Member) -> Result<u64> {
-    let page = ask(member, "GET /metrics", &[], "").await?.body;
-    let name = "oxetcd_log_lines_lost_total ";
-    let value = page.lines().find_map(|line| line.strip_prefix(name));
-    Ok(value.expect("the series is there").parse()?)
 }
 
 #[tokio::test]
@@ -43,7 +33,7 @@ async fn a_member_serves_while_nobody_reads_its_log() -> Result<()> {
     for number in 0..120 {
         client.put(format!("{number}{}", "x".repeat(KEY_BYTES)), "value").await?;
     }
-    let lost = lines_lost(&member).await?;
+    let lost: u64 = member.metric("oxetcd_log_lines_lost_total").await?;
     assert!(lost > 0);
     assert_eq!(ask(&member, "GET /health", &[], "").await?.status, 200);
 

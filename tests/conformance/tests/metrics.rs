@@ -8,6 +8,7 @@ use api::etcdserverpb as pb;
 use conformance::{
     member::Member,
     plain::{Exchange, ask, call, open},
+    requests::put,
 };
 
 const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
@@ -77,12 +78,7 @@ async fn load(member: &Member) -> Result<Exchange> {
     stream.chunk().await?;
     client.get("k1").await?;
     client.delete("k1").await?;
-    let put = |key: &str| pb::RequestOp {
-        request: Some(pb::request_op::Request::RequestPut(pb::PutRequest {
-            key: key.to_owned().into(),
-            ..Default::default()
-        })),
-    };
+
     let success = vec![put("ka"), put("kb")];
     client.txn(pb::TxnRequest { success, ..Default::default() }).await?;
     client.grant(7, 60).await?;

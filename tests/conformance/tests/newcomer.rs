@@ -1,26 +1,13 @@
 //! A member that is started as if it founded the cluster which it should join.
 
-use std::{
-    fs::File,
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use cluster::process::{Process, command};
 use conformance::{
     member::{Binary, Member},
     plain::call,
 };
-
-/// Ends the process with the test.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ended_by_itself = self.0.kill();
-        let _status = self.0.wait();
-    }
-}
 
 #[tokio::test]
 async fn a_newcomer_that_would_found_the_cluster_is_told_how_to_join_it() -> Result<()> {
@@ -33,7 +20,7 @@ async fn a_newcomer_that_would_found_the_cluster_is_told_how_to_join_it() -> Res
     let folder = tempfile::tempdir()?;
     let log = folder.path().join("log");
     let binary = Binary::under_test()?;
-    let mut command = Command::new(binary.path());
+    let mut command = command(binary.path());
     command.args([
         "--name=newcomer".to_owned(),
         format!("--data-dir={}", folder.path().join("data").display()),
@@ -44,7 +31,7 @@ async fn a_newcomer_that_would_found_the_cluster_is_told_how_to_join_it() -> Res
         format!("--initial-cluster=default={first},newcomer={peer}"),
         "--initial-cluster-state=new".to_owned(),
     ]);
-    let _newcomer = Running(command.stdout(Stdio::null()).stderr(File::create(&log)?).spawn()?);
+    let _newcomer = Process::start(command, &log)?;
     let deadline = Instant::now() + conformance::PATIENCE;
     // Once when it starts, and with each line about a request that is refused.
     let told = |text: &str| {

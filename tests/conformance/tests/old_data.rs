@@ -15,7 +15,7 @@ use backend::{
     Backend,
     engine::{LmdbBackend, LmdbOptions, STORE_NAME},
 };
-use cluster::kept;
+use cluster::{kept, process::stdout_of};
 use conformance::{
     PATIENCE,
     client::Client,
@@ -153,14 +153,7 @@ async fn restore_old_backup(expected: &str, flags: &[&str]) -> Result<Member> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/backup-60551bf");
     // A restore may write to the backup.
     let copy = tempfile::tempdir()?;
-    ensure!(
-        Command::new("cp")
-            .arg("-R")
-            .arg(fixture.join("backup"))
-            .arg(copy.path())
-            .status()?
-            .success()
-    );
+    stdout_of(Command::new("cp").arg("-R").arg(fixture.join("backup")).arg(copy.path()))?;
     let restore = |data_dir: &Path| {
         let output = Command::new(oxetcd()?)
             .args(["utl", "restore", &format!("--from=file://{}/backup", copy.path().display())])

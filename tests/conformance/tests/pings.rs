@@ -21,8 +21,7 @@ struct Connection {
 impl Connection {
     async fn open(member: &Member) -> Result<Connection> {
         let url = member.client_url();
-        let address = url.strip_prefix("http://").expect("it is served in the clear");
-        let socket = tokio::net::TcpStream::connect(address).await?;
+        let socket = tokio::net::TcpStream::connect(&member.address).await?;
         let (sender, mut connection) = h2::client::handshake(socket).await?;
         let pings = connection.ping_pong().expect("nobody has it yet");
         Ok(Connection { sender, pings, driving: tokio::spawn(connection), url })

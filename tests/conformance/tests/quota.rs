@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use api::etcdserverpb::{self as pb, alarm_request::AlarmAction};
 use cluster::measure::noise;
-use conformance::{PATIENCE, client::Client, member::Member, plain::ask};
+use conformance::{PATIENCE, client::Client, member::Member};
 use tonic::Code;
 
 const FULL: &str = "etcdserver: mvcc: database space exceeded";
@@ -71,9 +71,7 @@ fn file_bytes(member: &Member) -> u64 {
 
 /// A gauge of `/metrics`.
 async fn gauge(member: &Member, name: &str) -> Result<f64> {
-    let text = ask(member, "GET /metrics", &[], "").await?.body;
-    let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    Ok(line.unwrap_or_else(|| panic!("no {name}")).parse()?)
+    member.metric(name).await
 }
 
 /// What an operator does upon etcd's alert "database running full": compact, defragment, disarm.

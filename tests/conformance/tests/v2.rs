@@ -50,11 +50,8 @@ impl Session {
         let own = &members["members"][0];
         let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
         let peer = text(&own["peerURLs"][0]).replace("http://", "");
-        let names = vec![
-            (text(&own["id"]), "MEMBER"),
-            (peer, "PEER"),
-            (member.client_url().replace("http://", ""), "CLIENT"),
-        ];
+        let names =
+            vec![(text(&own["id"]), "MEMBER"), (peer, "PEER"), (member.address.clone(), "CLIENT")];
         Ok(Session { member, names, authorization: None, watches: VecDeque::new() })
     }
 

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use bytes::Bytes;
+use cluster::process::anonymous_memory;
 use conformance::{
     client::Client,
     member::Member,
@@ -62,9 +63,9 @@ async fn a_thousand_watchers_do_not_wait_for_one_that_never_reads() -> Result<()
     }
 
     // What the deaf stream does not read must not pile up: 8 times 32 MiB of it.
-    let before = member.anonymous_memory()?;
+    let before = anonymous_memory(member.pid()?)?;
     fill(&client, FILL, 4 << 10).await?;
-    let grown = member.anonymous_memory()?.saturating_sub(before);
+    let grown = anonymous_memory(member.pid()?)?.saturating_sub(before);
     assert!(grown < 160 << 20, "memory grew by {} MiB", grown >> 20);
 
     // It lost nothing either.

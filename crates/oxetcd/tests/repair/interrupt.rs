@@ -9,6 +9,8 @@ use std::{
     process::{Command, Stdio},
 };
 
+use rustix::process::{Pid, Signal, kill_process};
+
 const PTRACE_GET_SYSCALL_INFO: libc::c_long = 0x420e;
 const SYSCALL_ENTRY: u8 = 1;
 
@@ -60,8 +62,7 @@ pub(super) fn kill_at(step: usize, mut command: Command) -> bool {
         let is_sync = [libc::SYS_fsync, libc::SYS_fdatasync].contains(&(info.number as _));
         syncs += usize::from(info.op == SYSCALL_ENTRY && is_sync);
         if syncs > step {
-            // SAFETY: the child has not been reaped, so the ID is still its own.
-            unsafe { libc::kill(pid, libc::SIGKILL) };
+            kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
             while libc::WIFSTOPPED(wait()) {}
             return true;
         }

@@ -1,20 +1,17 @@
 //! What `etcdutl recover` knows of the backup and of earlier revisions, and the commands that it suggests.
 
-use std::{
-    io::{BufRead, BufReader},
-    os::fd::AsRawFd,
-};
+use std::io::{BufRead, BufReader, Write};
 
 use serde_json::{Value, json};
 
 use super::*;
-use crate::process::ask;
+use crate::process::{ask, oxetcd};
 
 /// Stops the member, and keeps a copy of its files for [`reset`], without changing their owner.
 fn keep(member: &mut Process) {
     member.terminate();
     fs::create_dir(member.path("saved")).unwrap();
-    copy(member, &["data", "wal", "saved"]);
+    member.copy(&["data", "wal", "saved"]);
 }
 
 /// Puts a key, and returns its revision.
@@ -42,19 +39,19 @@ fn writes_that_only_the_backup_has_are_offered_reported_and_kept() {
     let restore = format!("etcdutl restore --from {url} --name m0 --data-dir unused --dry-run");
     eventually(&survivor, &format!("{restore} --revision {late}"), "");
     eventually(&survivor, "etcdctl get late", "x");
-    kill(&mut gone);
-    kill(&mut survivor);
+    gone.kill();
+    survivor.kill();
     let plan = format!("{RECOVER} --dry-run");
     check(&survivor, &plan, true, "m0 has all of this cluster's writes");
 
     // Both members start without their data, and begin a newer timeline with the same cluster ID.
-    copy(&survivor, &[backup.to_str().unwrap(), hidden.to_str().unwrap()]);
+    survivor.copy(&[backup.to_str().unwrap(), hidden.to_str().unwrap()]);
     for member in [&mut survivor, &mut gone] {
         ["data", "wal"].iter().for_each(|dir| fs::remove_dir_all(member.path(dir)).unwrap());
         member.respawn(&[]);
     }
     eventually(&survivor, "etcdctl backup now", "");
-    kill(&mut gone);
+    gone.kill();
     reset(&mut survivor);
     let offer = check(&survivor, &plan, true, "The revision will increase to");
     check(&survivor, remedy(&offer, "restore"), true, &format!("restored revision {late}"));
@@ -85,26 +82,26 @@ fn neither_an_overrule_nor_an_undo_lowers_the_revision() {
     let [mut first, mut second] = pair(&[]);
     put(&first, "/registry/pods/one");
     eventually(&second, "etcdctl get /registry/pods/one", "x");
-    kill(&mut first);
-    kill(&mut second);
+    first.kill();
+    second.kill();
     check(&first, RECOVER, true, "Recovered");
     first.restart();
     let recovered = put(&first, "b");
     check(&second, RECOVER, true, "Marked");
-    kill(&mut first);
+    first.kill();
     confirm(&second, &check(&second, RECOVER, false, "already been recovered"), "--overrule");
     second.restart();
     let overruled = put(&second, "c");
     assert!(overruled > recovered, "{overruled} after {recovered}");
 
-    kill(&mut second);
+    second.kill();
     for dir in ["data/member", "wal"] {
         fs::remove_dir_all(second.path(dir)).unwrap();
         fs::rename(second.path(&format!("{dir}.before-recovery")), second.path(dir)).unwrap();
     }
     second.respawn(&[]);
     second.wait_for("was recovered without it");
-    kill(&mut second);
+    second.kill();
     confirm(&second, &check(&second, RECOVER, false, "already been recovered"), "--overrule");
     second.restart();
     let undone = put(&second, "d");
@@ -120,18 +117,13 @@ fn a_request_is_dropped_if_a_quorum_has_returned_before_it_is_carried_out() {
     let peer = |name: &str| roster.iter().find(|peer| peer["name"] == name).unwrap();
     let report = |name: &str| -> Value {
         let port = peer(name)["urls"][0].as_str().unwrap().rsplit(':').next().unwrap();
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Ok(response) = ask(port.parse().unwrap(), "GET", "/oxetcd/standing?quorum") {
-                return serde_json::from_str(&response.body).unwrap();
-            }
-            assert!(Instant::now() < deadline, "{name} does not respond");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let request = || ask(port.parse().unwrap(), "GET", "/oxetcd/standing?quorum");
+        let response = poll(|| request().map_err(|error| format!("{name}: {error}")));
+        serde_json::from_str(&response.body).unwrap()
     };
-    kill(&mut other);
+    other.kill();
     let own = report("m0");
-    kill(&mut survivor);
+    survivor.kill();
     other.respawn(&[]);
     report("m1");
     // This is what a command leaves that is killed together with the survivor.
@@ -166,7 +158,7 @@ fn a_running_survivor_of_an_earlier_release_is_refused_if_it_would_ignore_the_st
         }
     });
     let run = |flags: &[&str]| {
-        let mut tool = Command::new(env!("CARGO_BIN_EXE_oxetcd"));
+        let mut tool = oxetcd();
         tool.args(["utl", "recover", "--dry-run", "--peer-urls", &url])
             .args(flags)
             .output()
@@ -180,7 +172,7 @@ fn a_running_survivor_of_an_earlier_release_is_refused_if_it_would_ignore_the_st
 #[test]
 fn each_command_that_is_suggested_to_an_old_member_rejoins_it() {
     let [mut survivor, mut old] = pair(&FAST_ELECTIONS);
-    kill(&mut survivor);
+    survivor.kill();
     keep(&mut old);
     let done = check(&survivor, RECOVER, true, "Recovered");
     let [theirs, ours] = [&survivor, &old].map(|member| member.dir.path().display().to_string());
@@ -191,7 +183,7 @@ fn each_command_that_is_suggested_to_an_old_member_rejoins_it() {
             "start" => {
                 old.respawn(&[]);
                 old.wait_for("to rejoin, run");
-                kill(&mut old);
+                old.kill();
                 old.log()
             }
             _ => check(&old, RECOVER, true, "To rejoin, stop it"),
@@ -219,8 +211,8 @@ fn the_recovery_that_is_suggested_for_etcds_data_works_and_keeps_the_certificate
     let recover = format!("{RECOVER} --insecure-skip-tls-verify");
     let stopped = check(&survivor, &recover, false, "still in etcd's format");
     let db = fs::File::open(survivor.path("data/member/snap/db")).unwrap();
-    // SAFETY: the descriptor is open for the whole call. A running etcd holds the same lock.
-    assert_eq!(unsafe { libc::flock(db.as_raw_fd(), libc::LOCK_EX) }, 0);
+    // A running etcd holds the same lock.
+    db.lock().unwrap();
     let running = check(&survivor, &recover, false, "etcd is running");
     drop(db);
     assert_eq!(remedy(&running, "recover"), remedy(&stopped, "recover"));
@@ -244,14 +236,8 @@ fn a_running_survivor_that_finds_corrupt_rows_suggests_the_recovery_that_drops_t
     fs::write(path, bytes).unwrap();
     survivor.respawn(&[]);
     survivor.wait_for("restarting local member");
-    let deadline = Instant::now() + PATIENCE;
-    let refusal = loop {
-        let output = check(&survivor, RECOVER, false, "");
-        if output.contains("--drop-corrupt-rows") {
-            break output;
-        }
-        assert!(Instant::now() < deadline, "{output}");
-    };
+    let refuse = || check(&survivor, RECOVER, false, "");
+    let refusal = await_text(refuse, |output| output.contains("--drop-corrupt-rows"));
     confirm(&survivor, &refusal, "--drop-corrupt-rows");
     eventually(&survivor, "etcdctl get a", "kept");
 }

@@ -1,6 +1,11 @@
 //! Data dirs in states where going on blindly would lose data.
 
-use std::io::Read;
+use std::{
+    io::{Read, Write},
+    process::{Command, Stdio},
+};
+
+use rustix::thread::{UnshareFlags, unshare_unsafe};
 
 use super::*;
 
@@ -11,7 +16,7 @@ const BACKEND: &str = "data/member/snap/oxetcd";
 fn assert_start_fails(member: &mut Process, expected: &str) {
     member.respawn(&[]);
     member.wait_for(expected);
-    assert!(!member.child.wait().unwrap().success());
+    assert!(!member.wait().success());
 }
 
 fn rename(member: &Process, from: &str, to: &str) {
@@ -24,7 +29,7 @@ fn a_backend_and_a_wal_from_different_times_are_refused_everywhere() {
     eventually(&member, "etcdctl put a old", "OK");
     member.terminate();
     fs::create_dir(member.path("old")).unwrap();
-    copy(&member, &["data", "old"]);
+    member.copy(&["data", "old"]);
     member.restart();
     for _ in 0..12 {
         eventually(&member, "etcdctl put a new", "OK");
@@ -64,11 +69,11 @@ fn a_survivor_without_a_backend_is_recovered_from_its_wal() {
 #[test]
 fn a_recovery_needs_a_yes_to_a_plan_that_is_still_current() {
     let mut members = pair(&FAST_ELECTIONS);
-    members.iter_mut().for_each(kill);
+    members.iter_mut().for_each(Process::kill);
     let recover = "etcdutl recover --data-dir data";
     check(&members[0], recover, false, "was not confirmed");
     for is_outdated in [true, false] {
-        let mut tool = command(&members[0], recover);
+        let mut tool = members[0].tool(recover);
         let tool = tool.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let (mut child, mut shown) = (tool.spawn().unwrap(), Vec::new());
         while !shown.ends_with(b"to continue: ") {
@@ -79,7 +84,7 @@ fn a_recovery_needs_a_yes_to_a_plan_that_is_still_current() {
         if is_outdated {
             members.iter_mut().for_each(|member| member.respawn(&[]));
             eventually(&members[0], "etcdctl put b late", "OK");
-            members.iter_mut().for_each(kill);
+            members.iter_mut().for_each(Process::kill);
         }
         child.stdin.take().unwrap().write_all(b"yes\n").unwrap();
         let output = child.wait_with_output().unwrap();
@@ -120,8 +125,7 @@ fn the_snapshot_of_a_rebuilt_member_is_verified_and_must_be_loaded_before_a_reco
 fn a_copy_by_the_v2_backup_command_starts_with_the_keys_of_both_apis() {
     let mut member = Process::member(&["--unsafe-no-fsync", "--enable-v2", "--snapshot-count=8"]);
     let v2 = |member: &Process, line: &str| {
-        let mut tool =
-            command(member, &format!("etcdctl --timeout=60s --total-timeout=60s {line}"));
+        let mut tool = member.tool(&format!("etcdctl --timeout=60s --total-timeout=60s {line}"));
         tool.env("ETCDCTL_API", "2")
             .env("ETCDCTL_ENDPOINTS", format!("http://{}", member.address()));
         let output = tool.output().unwrap();
@@ -149,8 +153,8 @@ fn a_copy_by_the_v2_backup_command_starts_with_the_keys_of_both_apis() {
 
 /// Gives the calling thread and its children a data dir on a file system of 128 MiB.
 fn move_to_a_small_disk(member: &Process) {
-    // SAFETY: the call takes no pointer, and changes only the mounts that this thread sees.
-    assert_eq!(unsafe { libc::unshare(libc::CLONE_NEWNS) }, 0);
+    // SAFETY: without `UnshareFlags::FILES`, the thread keeps sharing its descriptors.
+    unsafe { unshare_unsafe(UnshareFlags::NEWNS) }.unwrap();
     let script = "mount --make-rprivate / && mv data saved && mkdir data && \
                   mount -t tmpfs -o size=128m,mode=700 tmpfs data && cp -a saved/. data";
     let status = Command::new("sh").args(["-c", script]).current_dir(&member.dir).status();

@@ -4,7 +4,6 @@
 use std::{
     collections::VecDeque,
     fs,
-    process::Command,
     time::{Duration, Instant},
 };
 
@@ -14,11 +13,12 @@ use rand::{RngCore, SeedableRng, rngs::SmallRng};
 use serde_json::Value;
 use tokio::task::JoinSet;
 
-use super::{is_shipped, metric, output};
+use super::{is_shipped, metric};
 use crate::{
     cluster::{Cluster, Options, READY_LIMIT, until},
     connection::Connection,
     measure::{self, Samples},
+    process::{anonymous_memory, command, stdout_of},
 };
 
 /// Bytes of a value that fills a store, as of a pod. A quarter of them are random, so that they compress
@@ -76,8 +76,8 @@ pub async fn restore(cluster: &mut Cluster, url: &str, megabytes: usize) -> Resu
     clients.join_all().await.into_iter().collect::<Result<()>>()?;
     shipper(cluster).await?;
     let dry_run = ["utl", "restore", "--dry-run", "--from", url];
-    let binary = cluster.member(0).binary().path().to_owned();
-    let planned = || segments(&output(Command::new(&binary).args(dry_run))?);
+    let binary = cluster.member(0).binary.path().to_owned();
+    let planned = || segments(&stdout_of(command(&binary).args(dry_run))?);
     let (at_once, began) = (planned()?, Instant::now());
     while planned()? > 12 && began.elapsed() < READY_LIMIT {
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -118,7 +118,7 @@ pub async fn cost(
     rounds: usize,
 ) -> Result<bool> {
     let leader = shipper(cluster).await?;
-    let (shipping, binary) = (cluster.server(leader).address, cluster.member(0).binary().clone());
+    let (shipping, binary) = (cluster.server(leader).address, cluster.member(0).binary.clone());
     let beside = async move |plain: &mut Cluster| {
         let leader = plain.wait_leader(READY_LIMIT).await?;
         let endpoints = [plain.server(leader).address, shipping];
@@ -128,8 +128,8 @@ pub async fn cost(
                 let load = format!(
                     "bench put --json - --warmup 300ms --duration 1s --val-size 256 --connections 10 --clients {clients}"
                 );
-                let report = output(
-                    Command::new(binary.path())
+                let report = stdout_of(
+                    command(binary.path())
                         .args(load.split(' '))
                         .args(["--endpoints", &endpoints[side]]),
                 )?;
@@ -176,20 +176,18 @@ fn quartiles(values: impl Iterator<Item = f64>) -> [f64; 3] {
     [1, 2, 3].map(|quarter| values[values.len() * quarter / 4])
 }
 
-fn process(cluster: &mut Cluster, slot: usize) -> Result<String> {
-    Ok(format!("/proc/{}", cluster.member(slot).pid().context("the member has ended")?))
+fn pid(cluster: &mut Cluster, slot: usize) -> Result<u32> {
+    cluster.member(slot).pid().context("the member has exited")
 }
 
 /// Reads the private memory of a member.
 fn memory_mib(cluster: &mut Cluster, slot: usize) -> Result<i64> {
-    let status = fs::read_to_string(process(cluster, slot)? + "/status")?;
-    let mut words = status.split_whitespace().skip_while(|word| *word != "RssAnon:");
-    Ok(words.nth(1).context("RssAnon")?.parse::<i64>()? >> 10)
+    Ok(i64::try_from(anonymous_memory(pid(cluster, slot)?)? >> 20)?)
 }
 
 /// Computes the part of a member's processor time that the threads of its backup had.
 fn share(cluster: &mut Cluster, slot: usize) -> Result<f64> {
-    let process = process(cluster, slot)?;
+    let process = format!("/proc/{}", pid(cluster, slot)?);
     // Time in the program and in the system, after the name in brackets.
     let ticks = |stat: String| -> f64 {
         let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');

@@ -7,15 +7,15 @@ use anyhow::{Result, ensure};
 use crate::{
     cluster::{READY_LIMIT, until},
     http,
-    process::{Process, Program},
+    process::{Process, command},
 };
 
 /// Starts `moto_server` with its log and keys in a folder. Returns it, and the URL of a new bucket.
 pub fn start(program: &Path, folder: &Path) -> Result<(Process, String)> {
     let address = test_ports::reserve()?;
-    let arguments = vec![format!("--host={}", address.ip()), format!("--port={}", address.port())];
-    let (path, log) = (program.to_owned(), folder.join("moto.log"));
-    let process = Process::start(Program { path, arguments, log, ..Program::default() })?;
+    let mut moto = command(program);
+    moto.args([format!("--host={}", address.ip()), format!("--port={}", address.port())]);
+    let process = Process::start(moto, &folder.join("moto.log"))?;
     let make_bucket = async || {
         let answer = http::ask(&address.to_string(), "PUT /backups", &[], "").await?;
         ensure!(answer.status == 200, "moto makes no bucket: {}", answer.body);

@@ -13,7 +13,7 @@ use api::etcdserverpb as pb;
 use clap::Parser;
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT},
+    cluster::{Cluster, Options, READY_LIMIT, until},
     connection::Connection,
 };
 
@@ -37,6 +37,9 @@ const OURS: usize = 2;
 const LEARNER: usize = 3;
 /// So many entries make a snapshot, and so few are kept for slow followers.
 const SNAPSHOT: (u64, u64) = (200, 50);
+
+/// How long a membership change is retried.
+const CHANGE_LIMIT: Duration = Duration::from_secs(30);
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
@@ -134,13 +137,9 @@ impl Run<'_> {
     }
 
     async fn put(&self, slot: usize, key: &str, value: &str) -> Result<()> {
-        let deadline = Instant::now() + Duration::from_secs(20);
         let connection = self.cluster.connection(slot);
-        while let Err(status) = connection.put(key, value).await {
-            ensure!(Instant::now() < deadline, "put at {slot}: {status}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        Ok(())
+        let put = until(async || Ok(connection.put(key, value).await?), Duration::from_secs(20));
+        put.await.map(drop).with_context(|| format!("put at {slot}"))
     }
 
     async fn equal(&self) -> Result<()> {
@@ -152,11 +151,9 @@ impl Run<'_> {
         for i in 0..20 {
             self.put(0, &format!("before/{i}"), "value").await?;
         }
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while let Err(error) = self.cluster.add(OURS, false).await {
-            ensure!(Instant::now() < deadline, "member add: {error:#}");
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
+        until(async || self.cluster.add(OURS, false).await, CHANGE_LIMIT)
+            .await
+            .context("member add")?;
         self.cluster.member(OURS).start()?;
         self.cluster.wait_member(OURS, Instant::now() + READY_LIMIT).await
     }
@@ -311,20 +308,16 @@ impl Run<'_> {
 
     async fn learner(&mut self) -> Result<()> {
         self.lead_by(OURS).await?;
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while let Err(error) = self.cluster.add(LEARNER, true).await {
-            ensure!(Instant::now() < deadline, "member add --learner: {error:#}");
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
+        until(async || self.cluster.add(LEARNER, true).await, CHANGE_LIMIT)
+            .await
+            .context("member add --learner")?;
         self.cluster.member(LEARNER).start()?;
         self.cluster.promote(LEARNER, Duration::from_secs(30)).await?;
         self.put(LEARNER, "learner", "voter").await?;
         self.equal().await?;
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while let Err(error) = self.cluster.remove(LEARNER).await {
-            ensure!(Instant::now() < deadline, "member remove: {error:#}");
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
+        until(async || self.cluster.remove(LEARNER).await, CHANGE_LIMIT)
+            .await
+            .context("member remove")?;
         self.cluster.member(LEARNER).wait_end(Duration::from_secs(20)).await?;
         self.cluster.member(LEARNER).replace()
     }
@@ -353,11 +346,9 @@ impl Run<'_> {
     }
 
     async fn removed(&mut self) -> Result<()> {
-        let deadline = Instant::now() + Duration::from_secs(30);
-        while let Err(error) = self.cluster.remove(OURS).await {
-            ensure!(Instant::now() < deadline, "member remove: {error:#}");
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
+        until(async || self.cluster.remove(OURS).await, CHANGE_LIMIT)
+            .await
+            .context("member remove")?;
         self.cluster.member(OURS).wait_end(Duration::from_secs(20)).await?;
         self.cluster.member(OURS).replace()?;
         self.put(0, "without", "it").await?;

@@ -6,13 +6,17 @@
 
 use std::{
     path::{Path, PathBuf},
-    process::{Command, ExitCode},
+    process::ExitCode,
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
-use cluster::{binary::Binary, volatile::Volatile};
+use cluster::{
+    binary::Binary,
+    process::{command, stdout_of},
+    volatile::Volatile,
+};
 use serde_json::Value;
 
 /// Measures puts against the syncs of the log.
@@ -66,12 +70,10 @@ fn main() -> Result<ExitCode> {
 impl Arguments {
     /// Runs the load generator and returns its report.
     fn bench(&self, words: &[&str]) -> Result<Value> {
-        let mut command = Command::new(Binary::named(&self.oxetcd)?.path());
+        let mut command = command(Binary::named(&self.oxetcd)?.path());
         command.arg("bench").args(words).arg(format!("--duration={}", self.seconds));
-        let output = command.args(["--warmup=500ms", "--json=-"]).output()?;
-        let told = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "the load failed: {told}");
-        serde_json::from_slice(&output.stdout).context("read the load's report")
+        let report = stdout_of(command.args(["--warmup=500ms", "--json=-"]))?;
+        serde_json::from_str(&report).context("read the load's report")
     }
 
     /// Runs one round of a comparison and returns its runs, for each workload oxetcd's first.

@@ -94,10 +94,6 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    pub(super) fn into_summary(self) -> Summary {
-        self.summary
-    }
-
     /// Makes faults until the time of the plan is over.
     pub(super) async fn rage(&mut self, cluster: &mut Cluster, load: &Load) -> Result<()> {
         let began = Instant::now();
@@ -212,7 +208,7 @@ impl<'a> Nemesis<'a> {
         self.count(fault, &format!("{victims:?}"));
         for slot in victims {
             let member = cluster.member(slot);
-            let is_spared = self.spares_etcd && member.binary().kind() == Kind::Etcd;
+            let is_spared = self.spares_etcd && member.binary.kind() == Kind::Etcd;
             match fault {
                 _ if is_spared && fault::VOLATILE.contains(&fault) => member.kill(),
                 // When an etcd 3.5 leader resumes, it revokes leases that its successor has renewed.
@@ -306,7 +302,7 @@ impl<'a> Nemesis<'a> {
         all.shuffle(&mut self.rng);
         let first = all[0];
         let leader = leader.unwrap_or(first);
-        let wire = cluster.network().wire()?;
+        let wire = cluster.network.wire()?;
         let cut = Rule { cut: true, ..Rule::default() };
         let about = match fault {
             Fault::Isolate => {
@@ -375,7 +371,7 @@ impl<'a> Nemesis<'a> {
 
     pub(crate) fn end_network(&mut self, cluster: &mut Cluster) -> Result<()> {
         if self.network.active {
-            cluster.network().wire()?.heal();
+            cluster.network.wire()?.heal();
             self.say("network whole");
         }
         self.network.active = false;

@@ -1,6 +1,11 @@
 //! One member: its flags, directory and process.
 
-use std::path::{Path, PathBuf};
+use std::{
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -8,8 +13,8 @@ use crate::{
     binary::{Binary, Kind},
     cgroup::Cgroup,
     disk::Disk,
-    network::Network,
-    process::{Process, Program, ended_in_order},
+    network::{Namespace, Network},
+    process::{self, Process, Signal, stopped_gracefully},
     volatile::{Lost, Volatile},
 };
 
@@ -25,7 +30,7 @@ pub struct Member {
     slot: usize,
     /// Counts members that the slot has had: each has a name and a directory of its own.
     generation: u32,
-    binary: Binary,
+    pub binary: Binary,
     client: String,
     peer: String,
     directory: PathBuf,
@@ -51,13 +56,13 @@ pub struct Member {
     pub(super) has_wal_dir: bool,
     process: Option<Process>,
     /// The cgroup of its running or last process. Dropped after the process.
-    cgroup: Option<std::sync::Arc<Cgroup>>,
+    cgroup: Option<Arc<Cgroup>>,
     paused: bool,
-    namespace: Option<std::sync::Arc<crate::network::Namespace>>,
+    namespace: Option<Arc<Namespace>>,
     /// Where its data is, instead of `directory`. Dropped after the process.
-    disk: Option<Disk>,
+    pub(super) disk: Option<Disk>,
     /// Another kind of disk. Dropped after the process, too.
-    volatile: Option<Volatile>,
+    pub(super) volatile: Option<Volatile>,
     frozen: bool,
     /// Whether its disk is full or fails now.
     faulty: bool,
@@ -131,11 +136,6 @@ impl Member {
         &self.client
     }
 
-    /// What it runs.
-    pub fn binary(&self) -> &Binary {
-        &self.binary
-    }
-
     /// Installs another executable, which the next process runs.
     pub fn install(&mut self, binary: &Binary) {
         self.binary = binary.clone();
@@ -172,16 +172,6 @@ impl Member {
         Ok(())
     }
 
-    /// Keeps its data on this disk.
-    pub(super) fn put_on(&mut self, disk: Option<Disk>) {
-        self.disk = disk;
-    }
-
-    /// Keeps its data on this disk.
-    pub(super) fn put_on_volatile(&mut self, disk: Option<Volatile>) {
-        self.volatile = disk;
-    }
-
     fn volatile(&mut self) -> Result<&mut Volatile> {
         self.volatile.as_mut().context("the member has no disk that loses anything")
     }
@@ -202,7 +192,7 @@ impl Member {
     }
 
     /// So long takes every sync.
-    pub fn slow_disk(&mut self, each: std::time::Duration) -> Result<()> {
+    pub fn slow_disk(&mut self, each: Duration) -> Result<()> {
         self.volatile()?.slow(each);
         Ok(())
     }
@@ -212,7 +202,7 @@ impl Member {
         if let Some(disk) = &self.volatile {
             disk.fill(false);
             disk.fail(false);
-            disk.slow(std::time::Duration::ZERO);
+            disk.slow(Duration::ZERO);
         }
         self.faulty = false;
     }
@@ -265,11 +255,6 @@ impl Member {
         self.process.as_ref().map(Process::pid)
     }
 
-    /// The processor time that its process has used; none while there is no process.
-    pub fn cpu_time(&self) -> Result<std::time::Duration> {
-        self.process.as_ref().map_or(Ok(std::time::Duration::ZERO), Process::cpu_time)
-    }
-
     /// The flags, as a unit file of systemd has them.
     pub fn arguments(&self) -> Result<Vec<String>> {
         let (cluster, state) = self.joined.as_ref().context("no part of the cluster")?;
@@ -295,22 +280,17 @@ impl Member {
     /// Starts the process; does not wait until it serves.
     pub fn start(&mut self) -> Result<()> {
         ensure!(self.process.is_none(), "{} runs already", self.name());
-        let mut arguments = self.arguments()?;
-        arguments.append(&mut self.once);
+        let mut command = process::command(self.binary.path());
+        command.args(self.arguments()?).args(self.once.drain(..)).envs(self.environment.clone());
+        if let Some(user) = self.user {
+            command.uid(user).gid(user);
+        }
         self.ensure_within_memory()?;
         let limit =
             self.memory_limit.filter(|_| self.limits_etcd || self.binary.kind() == Kind::Oxetcd);
         self.cgroup = limit.map(Cgroup::with_memory).transpose()?.map(Into::into);
-        let program = Program {
-            path: self.binary.path().to_owned(),
-            arguments,
-            log: self.log_path(),
-            environment: self.environment.clone(),
-            user: self.user,
-            cgroup: self.cgroup.clone(),
-            namespace: self.namespace.clone(),
-        };
-        self.process = Some(Process::start(program)?);
+        process::confine(&mut command, self.cgroup.clone(), self.namespace.clone());
+        self.process = Some(Process::start(command, &self.log_path())?);
         self.ailing = self.faulty;
         self.paused = false;
         Ok(())
@@ -340,24 +320,24 @@ impl Member {
             // A process that waits for a frozen disk cannot end.
             let _ = self.thaw_disk();
         }
-        if let Some(mut process) = self.process.take() {
-            process.kill();
-        }
+        // Dropping the process kills it.
+        self.process = None;
         self.paused = false;
     }
 
     /// Asks the process to end and waits.
     pub async fn terminate(&mut self) -> Result<()> {
         let name = self.name();
-        let mut process = self.process.take().context("terminate what does not run")?;
+        let mut process = self.process.take().context("the member is not running")?;
         let status = process.terminate().await?;
-        ensure!(ended_in_order(status), "{name} after SIGTERM: {status}\n{}", self.log_tail(20));
+        let is_graceful = stopped_gracefully(status) || status.success();
+        ensure!(is_graceful, "{name} after SIGTERM: {status}\n{}", self.log_tail(20));
         Ok(())
     }
 
     /// Waits until the process ends by itself; answers its exit code.
-    pub async fn wait_end(&mut self, limit: std::time::Duration) -> Result<Option<i32>> {
-        let process = self.process.as_mut().context("wait for what does not run")?;
+    pub async fn wait_end(&mut self, limit: Duration) -> Result<Option<i32>> {
+        let process = self.process.as_mut().context("the member is not running")?;
         let status = process.wait(limit).await?;
         self.process = None;
         Ok(status.code())
@@ -365,14 +345,14 @@ impl Member {
 
     /// Stops it in the middle of whatever it does.
     pub fn pause(&mut self) -> Result<()> {
-        self.process.as_ref().context("pause what does not run")?.pause()?;
+        self.process.as_mut().context("the member is not running")?.signal(Signal::STOP)?;
         self.paused = true;
         Ok(())
     }
 
     /// Lets it go on.
     pub fn resume(&mut self) -> Result<()> {
-        self.process.as_ref().context("resume what does not run")?.resume()?;
+        self.process.as_mut().context("the member is not running")?.signal(Signal::CONT)?;
         self.paused = false;
         Ok(())
     }
@@ -456,8 +436,7 @@ impl Member {
 
     /// Everything it wrote.
     pub fn log(&self) -> String {
-        let bytes = std::fs::read(self.log_path()).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+        process::read_log(&self.log_path())
     }
 
     /// The last lines of its log.

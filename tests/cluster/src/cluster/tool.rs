@@ -1,14 +1,11 @@
 //! `etcdctl` and `etcdutl`, run while clients continue to use the cluster.
 
-use std::{fs::OpenOptions, io::Write, process::Stdio, time::Duration};
+use std::{fs::OpenOptions, io::Write, os::unix::process::CommandExt};
 
 use anyhow::{Context, Result, ensure};
 
 use super::Cluster;
-use crate::binary::Binary;
-
-/// The time after which a command counts as stalled.
-const TOOL_LIMIT: Duration = Duration::from_secs(300);
+use crate::{binary::Binary, process};
 
 /// The result of a command.
 #[derive(Clone, Debug)]
@@ -22,6 +19,14 @@ pub struct Output {
 }
 
 impl Output {
+    pub(crate) fn of(line: &str, output: &std::process::Output) -> Output {
+        Output {
+            succeeded: output.status.success(),
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            transcript: format!("$ {line}\n{}[{}]\n", process::all_output(output), output.status),
+        }
+    }
+
     /// Fails with the transcript unless the command succeeded.
     pub fn success(self) -> Result<Output> {
         ensure!(self.succeeded, "a command failed:\n{}", self.transcript);
@@ -41,20 +46,16 @@ impl Cluster {
     /// Runs a binary with the space-separated `words` and further `flags`, and appends the transcript to
     /// `tools.log`. A command that panics, stalls or is killed is an error.
     pub async fn tool(&self, binary: &Binary, words: &str, flags: &[String]) -> Result<Output> {
-        let line = format!("$ {words} {}", flags.join(" "));
-        let mut command = tokio::process::Command::new(binary.path());
-        command.arg0("oxetcd").args(words.split(' ')).args(flags).stdin(Stdio::null());
-        let output = tokio::time::timeout(TOOL_LIMIT, command.kill_on_drop(true).output()).await;
-        let output = output.with_context(|| format!("a command stalled: {line}"))??;
-        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        let transcript = format!("{line}\n{stdout}{stderr}[{}]\n", output.status);
+        let mut command = process::command(binary.path());
+        command.arg0("oxetcd").args(words.split(' ')).args(flags);
+        let raw = process::run_async(command, b"").await?;
+        let output = Output::of(&format!("{words} {}", flags.join(" ")), &raw);
         let log =
             OpenOptions::new().create(true).append(true).open(self.directory.join("tools.log"));
-        log?.write_all(transcript.as_bytes())?;
-        let is_orderly = output.status.code().is_some() && !stderr.contains("panicked at");
-        ensure!(is_orderly, "a command crashed:\n{transcript}");
-        Ok(Output { succeeded: output.status.success(), stdout, transcript })
+        log?.write_all(output.transcript.as_bytes())?;
+        let crashed = raw.status.code().is_none() || output.transcript.contains("panicked at");
+        ensure!(!crashed, "a command crashed:\n{}", output.transcript);
+        Ok(output)
     }
 
     /// Returns the flags with which a tool reaches these members as a client.

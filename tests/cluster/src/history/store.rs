@@ -34,11 +34,6 @@ pub struct Plan {
 }
 
 impl Store {
-    /// The revision of the last change; 1 when there was none.
-    pub fn revision(&self) -> i64 {
-        self.revision
-    }
-
     /// One key.
     pub fn get(&self, key: &[u8]) -> Option<&Kv> {
         self.keys.get(key)

@@ -77,14 +77,6 @@ impl Violations {
         }
     }
 
-    /// Adds all of `others`.
-    pub fn extend(&mut self, others: Violations) {
-        self.count += others.count - others.kept.len();
-        for violation in others.kept {
-            self.push(violation);
-        }
-    }
-
     /// Those that were kept.
     pub fn kept(&self) -> &[Violation] {
         &self.kept

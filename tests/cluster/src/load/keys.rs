@@ -30,13 +30,13 @@ const GROUP: u32 = 4;
 pub(super) struct Client {
     shared: Arc<Shared>,
     number: u32,
-    rng: SmallRng,
+    pub(super) rng: SmallRng,
     connections: Vec<Option<Connection>>,
     endpoint: usize,
     /// What it believes of keys: the revision it last saw.
     revisions: HashMap<Bytes, i64>,
     unique: u64,
-    history: History,
+    pub(super) history: History,
 }
 
 impl Client {
@@ -72,14 +72,6 @@ impl Client {
         let pause = Duration::from_millis(self.rng.random_range(5..60));
         tokio::time::sleep(pause).await;
         self.endpoint = self.rng.random_range(0..self.connections.len());
-    }
-
-    pub(super) fn rng(&mut self) -> &mut SmallRng {
-        &mut self.rng
-    }
-
-    pub(super) fn into_history(self) -> History {
-        self.history
     }
 
     /// A value that nobody else writes.

@@ -32,9 +32,7 @@ pub(super) async fn run(shared: Arc<Shared>, number: u32) -> History {
         life.run().await;
         leases.push(life.record);
     }
-    let mut history = client.into_history();
-    history.leases = leases;
-    history
+    History { leases, ..client.history }
 }
 
 /// Keeps one lease alive until the load stops, as client libraries do: it is renewed three times in
@@ -51,9 +49,7 @@ pub(super) async fn keep(shared: Arc<Shared>, number: u32) -> History {
         shared.lost_leases.fetch_add(u64::from(!kept), Ordering::Relaxed);
         leases.push(life.record);
     }
-    let mut history = client.into_history();
-    history.leases = leases;
-    history
+    History { leases, ..client.history }
 }
 
 struct Life<'a> {
@@ -64,19 +60,19 @@ struct Life<'a> {
 
 impl Life<'_> {
     async fn run(&mut self) {
-        let ttl = self.client.rng().random_range(TTL);
+        let ttl = self.client.rng.random_range(TTL);
         if !self.grant(ttl).await {
             return;
         }
         self.attach().await;
-        for _ in 0..self.client.rng().random_range(0..8) {
-            let pause = self.client.rng().random_range(200..ttl as u64 * 500);
+        for _ in 0..self.client.rng.random_range(0..8) {
+            let pause = self.client.rng.random_range(200..ttl as u64 * 500);
             tokio::time::sleep(Duration::from_millis(pause)).await;
             if self.shared.stopped() || !self.renew(ttl).await {
                 break;
             }
         }
-        if self.client.rng().random_bool(0.3) {
+        if self.client.rng.random_bool(0.3) {
             self.revoke().await;
         }
     }

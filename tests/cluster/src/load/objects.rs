@@ -37,7 +37,7 @@ pub(super) async fn run(shared: Arc<Shared>, number: u32) -> History {
 }
 
 fn choose(client: &mut Client) -> (Request, bool) {
-    let rng = client.rng();
+    let rng = &mut client.rng;
     let &(resource, size) = RESOURCES.choose(rng).expect("there are resources");
     let namespace = NAMESPACES.choose(rng).expect("there are namespaces");
     let prefix = format!("/registry/{resource}/{namespace}");
@@ -74,7 +74,7 @@ fn near(kind: Kind, max: usize, rng: &mut SmallRng) -> usize {
 /// Returns a unique value of about the usual size, or of one that puts its row near a threshold.
 fn value(client: &mut Client, usual: usize, key_bytes: usize) -> Bytes {
     let mut value = [&client.value()[..], b" "].concat();
-    let rng = client.rng();
+    let rng = &mut client.rng;
     let size = match rng.random_range(0..1000) {
         0..3 => near(Kind::BatchBytes, VALUE_BYTES_MAX, rng),
         3..100 => near(Kind::ValueBytes, VALUE_BYTES_MAX, rng).saturating_sub(key_bytes),

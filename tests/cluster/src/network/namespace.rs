@@ -4,12 +4,16 @@ use std::{
     fs::{File, OpenOptions},
     io,
     os::{
-        fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd},
+        fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd},
         unix::fs::OpenOptionsExt,
     },
 };
 
 use anyhow::{Context, Result};
+use rustix::{
+    net::{AddressFamily, SocketFlags, SocketType, socket_with},
+    thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space, unshare_unsafe},
+};
 
 /// Large packets: fewer of them to carry.
 const MTU: i32 = 32_768;
@@ -22,41 +26,21 @@ impl Namespace {
     pub(super) fn create(address: [u8; 4]) -> Result<(Namespace, OwnedFd)> {
         // `unshare` moves the calling thread: a short-lived one goes, and keeps the door open.
         std::thread::spawn(move || {
-            check(unsafe_unshare()).context("make a network namespace")?;
-            let door = File::open("/proc/thread-self/ns/net").context("open the namespace")?;
+            // SAFETY: without `UnshareFlags::FILES`, the thread keeps sharing its descriptors.
+            unsafe { unshare_unsafe(UnshareFlags::NEWNET) }.context("make a network namespace")?;
+            let namespace = File::open("/proc/thread-self/ns/net").context("open the namespace")?;
             let device = tun(address)?;
-            Ok((Namespace(door.into()), device))
+            Ok((Namespace(namespace.into()), device))
         })
         .join()
         .expect("making a namespace does not panic")
     }
 
-    /// Moves the calling thread into the namespace.
-    pub(super) fn enter(&self) -> io::Result<()> {
-        enter(self.0.as_fd())
+    /// Moves the calling thread into the namespace. This is a single system call, so it can run between
+    /// fork and exec.
+    pub(crate) fn enter(&self) -> io::Result<()> {
+        Ok(move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network))?)
     }
-}
-
-impl AsFd for Namespace {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.as_fd()
-    }
-}
-
-/// Moves the calling thread into a namespace. Does no more than a system call: a child may do it
-/// between fork and exec.
-pub(crate) fn enter(namespace: BorrowedFd<'_>) -> io::Result<()> {
-    // SAFETY: `setns` takes a descriptor, which is borrowed, and touches no memory.
-    check(unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) })
-}
-
-fn unsafe_unshare() -> i32 {
-    // SAFETY: `unshare` of the network namespace touches no memory.
-    unsafe { libc::unshare(libc::CLONE_NEWNET) }
-}
-
-fn check(result: i32) -> io::Result<()> {
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
 /// A TUN device with the address, up, with loopback up beside it.
@@ -71,11 +55,8 @@ fn tun(address: [u8; 4]) -> Result<OwnedFd> {
     request.ifr_ifru.ifru_flags = (libc::IFF_TUN | libc::IFF_NO_PI) as i16;
     control(device.as_fd(), libc::TUNSETIFF, &mut request).context("make a TUN device")?;
 
-    // SAFETY: `socket` touches no memory and its result is checked before it is owned.
-    let socket = unsafe { libc::socket(libc::AF_INET, libc::SOCK_DGRAM | libc::SOCK_CLOEXEC, 0) };
-    check(socket).context("open a socket")?;
-    // SAFETY: the descriptor was opened above and belongs to nobody else.
-    let socket = unsafe { OwnedFd::from_raw_fd(socket) };
+    let socket = socket_with(AddressFamily::INET, SocketType::DGRAM, SocketFlags::CLOEXEC, None)
+        .context("open a socket")?;
     let socket = socket.as_fd();
 
     request.ifr_ifru.ifru_addr = socket_address(address);
@@ -111,5 +92,6 @@ fn socket_address(address: [u8; 4]) -> libc::sockaddr {
 
 fn control(of: BorrowedFd<'_>, what: libc::Ioctl, request: &mut libc::ifreq) -> io::Result<()> {
     // SAFETY: every request here reads and writes one `ifreq`, which is borrowed for the call.
-    check(unsafe { libc::ioctl(of.as_raw_fd(), what, request) })
+    let result = unsafe { libc::ioctl(of.as_raw_fd(), what, request) };
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

@@ -5,7 +5,7 @@ use std::{
     collections::BinaryHeap,
     fs::File,
     io::{Read, Write},
-    os::fd::{AsRawFd, OwnedFd},
+    os::fd::OwnedFd,
     sync::{
         Arc, Condvar, Mutex, PoisonError, RwLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -16,6 +16,7 @@ use std::{
 
 use anyhow::Result;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{CLIENT, SLOTS};
 
@@ -230,9 +231,9 @@ impl Shared {
 
 /// Waits until there is a packet, or a nap long.
 fn wait_readable(device: &File) {
-    let mut entry = libc::pollfd { fd: device.as_raw_fd(), events: libc::POLLIN, revents: 0 };
-    // SAFETY: `poll` reads and writes the one entry, which outlives the call.
-    unsafe { libc::poll(&mut entry, 1, NAP.as_millis() as i32) };
+    let timeout = Timespec::try_from(NAP).expect("the pause is short");
+    // The caller reads again after an error or a timeout.
+    let _ = poll(&mut [PollFd::new(device, PollFlags::IN)], Some(&timeout));
 }
 
 /// The place an IPv4 packet is for.

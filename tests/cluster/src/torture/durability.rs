@@ -18,10 +18,8 @@ impl Run<'_> {
         self.crash_from(through)?;
         self.settle().await.context(Claim::Durability)?;
         for slot in slots {
-            let mut value = None;
             let connection = self.cluster.connection(slot);
-            let read = async || Ok(connection.get(&key, false).await.map(|it| value = it)?);
-            until(read, PATIENCE).await?;
+            let value = until(async || Ok(connection.get(&key, false).await?), PATIENCE).await?;
             value.with_context(|| format!("slot {slot} lacks {key}")).context(Claim::Durability)?;
         }
         self.tally.held(Claim::Durability);

@@ -72,9 +72,8 @@ impl Run<'_> {
     /// Each of them first commits a change without effect. It follows all changes that this member has
     /// proposed, so a request that has timed out cannot take effect afterwards.
     pub(super) async fn agreed_members(&mut self) -> Result<Vec<pb::Member>> {
-        let mut agreed = Vec::new();
         let look = async || {
-            agreed = self.cluster.members().await.context("no member has a quorum")?;
+            let agreed = self.cluster.members().await.context("no member has a quorum")?;
             for slot in self.cluster.running() {
                 let Some(member) = self.cluster.find(&agreed, slot).filter(|it| !it.is_learner)
                 else {
@@ -89,10 +88,9 @@ impl Run<'_> {
                 let (own, other) = (outline(&own), outline(&agreed));
                 ensure!(own == other, "slot {slot} lists {own:x?}, but another member {other:x?}");
             }
-            Ok(())
+            Ok(agreed)
         };
-        until(look, PATIENCE).await.context(Claim::Membership)?;
-        Ok(agreed)
+        until(look, PATIENCE).await.context(Claim::Membership)
     }
 
     /// Returns the request that adds a learner in a slot.

@@ -174,7 +174,7 @@ impl Run<'_> {
         let (mut slots, mut ids) = (self.cluster.configured(), Vec::new());
         slots.shuffle(&mut self.nemesis.rng);
         for &slot in &slots {
-            until(async || self.cluster.id_of(slot).await.map(|id| ids.push(id)), PATIENCE).await?;
+            ids.push(until(async || self.cluster.id_of(slot).await, PATIENCE).await?);
         }
         Ok((slots, ids))
     }
@@ -186,13 +186,9 @@ impl Run<'_> {
     }
 
     async fn revision(&self, slot: usize) -> Result<i64> {
-        let mut revision = 0;
-        let look = async || {
-            revision =
-                self.cluster.connection(slot).status().await?.header.unwrap_or_default().revision;
-            Ok(())
-        };
-        until(look, PATIENCE).await.map(|()| revision)
+        let status =
+            until(async || Ok(self.cluster.connection(slot).status().await?), PATIENCE).await?;
+        Ok(status.header.unwrap_or_default().revision)
     }
 
     /// Checks that a survivor has the model's state at `revision`, which is no older than the revision that

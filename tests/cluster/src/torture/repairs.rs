@@ -34,8 +34,7 @@ impl Run<'_> {
         for (key, value) in [(&key[..], &marker[..]), ("probe", "")] {
             until(async || self.load().put(slot, key, value).await.map(drop), PATIENCE).await?;
         }
-        let mut old = 0;
-        until(async || self.cluster.id_of(slot).await.map(|id| old = id), PATIENCE).await?;
+        let old = until(async || self.cluster.id_of(slot).await, PATIENCE).await?;
         let member = self.cluster.member(slot);
         member.terminate().await?;
         let files = match (in_wal, member.data_dir()) {

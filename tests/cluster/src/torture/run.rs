@@ -267,8 +267,7 @@ impl<'a> Run<'a> {
         self.plan.epoch += 1;
         let mut evidence = Evidence::collect(self.cluster, load).await;
         self.ensure_no_crash()?;
-        let (history, options) = evidence.parts();
-        self.model.complete(history, options);
+        self.model.complete(&mut evidence.history, &mut evidence.options);
         let judgement = evidence.judge(Some(&self.scenario.directory))?;
         let (true, Some(report), Ok((revision, ..))) =
             (judgement.is_ok(), &judgement.report, &judgement.hash)
@@ -300,7 +299,7 @@ impl<'a> Run<'a> {
     /// Returns the members that run one of the two programs.
     pub(super) fn members_of(&mut self, kind: Kind) -> Vec<usize> {
         let mut slots = self.cluster.configured();
-        slots.retain(|&slot| self.cluster.member(slot).binary().kind() == kind);
+        slots.retain(|&slot| self.cluster.member(slot).binary.kind() == kind);
         slots
     }
 
@@ -334,9 +333,9 @@ impl<'a> Run<'a> {
         start: i64,
     ) -> Result<Observed> {
         self.cluster.wait_member(slot, Instant::now() + PATIENCE).await?;
-        let (server, mut keys) = (self.cluster.server(slot), Vec::new());
-        let read = async || load::state_at(&server, start).await.map(|found| keys = found);
-        until(read, PATIENCE).await.with_context(|| format!("read revision {start}"))?;
+        let server = self.cluster.server(slot);
+        let read = async || load::state_at(&server, start).await;
+        let keys = until(read, PATIENCE).await.with_context(|| format!("read revision {start}"))?;
         Ok(Observed { revision, keys, moment: None })
     }
 }

@@ -6,17 +6,15 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use api::etcdserverpb as pb;
 use cluster::{
     advice::{Shell, command},
     binary::Binary,
-    cluster::{Cluster, Options, Output, READY_LIMIT, until},
-    recovery::{etcdutl, wait_for_voters},
+    cluster::{Cluster, Options, Output, READY_LIMIT, patiently, until},
+    recovery::{enable_auth_without_passwords, etcdutl, wait_for_voters},
 };
 use tempfile::TempDir;
 
 use super::recovery::{VALUE, expect, has, spread};
-use crate::patient::patiently;
 
 /// Returns members with mutual TLS and `--wal-dir`, in a directory whose name needs quoting.
 pub(super) fn secured(members: usize) -> Result<(Options, TempDir)> {
@@ -24,25 +22,6 @@ pub(super) fn secured(members: usize) -> Result<(Options, TempDir)> {
     let options = Options::of(Binary::under_test()?, members).tls();
     let path = Some(directory.path().to_owned());
     Ok((Options { wal_dirs: true, directory: path, ..options }, directory))
-}
-
-/// Enables authentication. Only the certificate of `user` gives the root role, and no user has a password.
-pub(super) async fn enable_auth_without_passwords(cluster: &Cluster) -> Result<()> {
-    let attempt = async || {
-        let mut auth = cluster.connection(0).auth;
-        for name in ["root", "user"].map(str::to_owned) {
-            let options = Some(api::authpb::UserAddOptions { no_password: true });
-            let user = pb::AuthUserAddRequest { name: name.clone(), options, ..Default::default() };
-            if let Err(status) = auth.user_add(user).await {
-                ensure!(status.message().contains("already exists"), status);
-            }
-            let grant = pb::AuthUserGrantRoleRequest { user: name, role: "root".to_owned() };
-            auth.user_grant_role(grant).await?;
-        }
-        auth.auth_enable(pb::AuthEnableRequest {}).await?;
-        Ok(())
-    };
-    until(attempt, READY_LIMIT).await
 }
 
 /// Returns a shell with the variables that the documentation tells an administrator to export.
@@ -159,8 +138,8 @@ fn the_printed_commands_overcome_wrong_owners_and_modes() -> Result<()> {
         }
 
         // The member's user can no longer rename its WAL directory.
-        chown(cluster.directory(), Some(0), Some(0))?;
-        fs::set_permissions(cluster.directory(), fs::Permissions::from_mode(0o755))?;
+        chown(&cluster.directory, Some(0), Some(0))?;
+        fs::set_permissions(&cluster.directory, fs::Permissions::from_mode(0o755))?;
         let recover = format!("etcdutl recover --yes {}", quoted("data-dir", &dir));
         let as_root = command(&shell.run(&recover, "").await?.transcript, "--wal-dir")?;
         shell.run(&as_root, "yes").await?.success()?;

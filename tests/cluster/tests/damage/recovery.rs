@@ -3,12 +3,11 @@
 use anyhow::{Context, Result, ensure};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, until},
+    cluster::{Cluster, Options, READY_LIMIT, patiently, until},
     recovery::{drill, etcdutl},
 };
 
 use super::{damage, flip};
-use crate::patient::{Patient, patiently};
 
 pub(super) const VALUE: &str = "<a value to be damaged>";
 pub(super) const LOG: &str = "member/wal/0000000000000000-0000000000000000.wal";

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, until},
+    cluster::{Cluster, Options, READY_LIMIT, patiently, until},
     recovery::{drill_to_three_voters, etcdutl, is_root, production, wait_for_voters},
 };
 
@@ -16,7 +16,6 @@ use super::{
     damage, flip,
     recovery::{LOG, VALUE, expect, has, spread},
 };
-use crate::patient::{Patient, patiently};
 
 fn healing() -> Result<Options> {
     Ok(Options::of(Binary::under_test()?, 3).flag("--self-heal"))
@@ -207,7 +206,7 @@ fn a_member_that_cannot_heal_keeps_serving_and_one_that_waits_blocks_no_recovery
         std::fs::remove_file(&wal)?;
         std::fs::rename(&elsewhere, &wal)?;
         flip(&dir.join(LOG), VALUE)?;
-        let path = cluster.directory().join("notify");
+        let path = cluster.directory.join("notify");
         let systemd = UnixDatagram::bind(&path)?;
         systemd.set_read_timeout(Some(READY_LIMIT))?;
         let environment =

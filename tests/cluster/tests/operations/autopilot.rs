@@ -6,7 +6,6 @@ use cluster::{
     cluster::{Cluster, Options, READY_LIMIT, until},
 };
 
-use crate::patient::Patient;
 use crate::{Ctl, add_learner, logged, measured, options};
 
 const LIST: &str = "member list --replication";

@@ -73,7 +73,7 @@ fn auto_tls_renews_its_certificate_at_the_start_and_while_it_serves() -> Result<
         let pair = Pair { cert: folder.join("cert.pem"), key: folder.join("key.pem") };
         // The tool trusts nothing but the certificate that is in the file at the time.
         let flags = vec![format!("--endpoints={url}"), format!("--cacert={}", pair.cert.display())];
-        let ctl = Ctl(member.binary().clone(), flags);
+        let ctl = Ctl(member.binary.clone(), flags);
         member.terminate().await?;
         issue(&authority(90)?, &pair, "old", 20)?;
         // A crash in the middle of a renewal has left the new key beside the old certificate.

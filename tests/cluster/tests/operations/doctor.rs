@@ -6,10 +6,9 @@ use anyhow::{Context, Result, ensure};
 use api::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, alarm_request::AlarmAction};
 use cluster::{
     binary::Binary,
-    cluster::{Cluster, Options, READY_LIMIT, until},
+    cluster::{Cluster, Options, READY_LIMIT, patiently, until},
 };
 
-use crate::patient::{Patient, patiently};
 use crate::{Ctl, add_learner, options, remedy::PASSWORD};
 
 /// Restarts a member with a peer certificate that the others reject.
@@ -153,16 +152,13 @@ fn a_corrupt_row_that_only_the_hash_meets_is_reported_in_the_same_run() -> Resul
         cluster.put_patiently(0, "key", "never-read").await?;
         cluster.wait_equal(READY_LIMIT).await?;
         corrupt(cluster, 2, "never-read").await?;
-        let mut said = String::new();
+
         let first_mention = async || {
-            let mut doctor = tokio::process::Command::new(ctl.0.path());
-            let output = doctor.args(["ctl", "doctor"]).args(&ctl.1).output().await?;
-            let text = String::from_utf8(output.stdout)?;
+            let text = String::from_utf8(ctl.run("doctor", &[]).await?.stdout)?;
             ensure!(text.contains("corrupt"), "{text}");
-            said = text;
-            Ok(())
+            Ok(text)
         };
-        until(first_mention, READY_LIMIT).await?;
+        let said = until(first_mention, READY_LIMIT).await?;
         ensure!(said.starts_with("critical: ") && said.contains("`etcdutl rebuild "), "{said}");
         Ok(())
     })
@@ -225,8 +221,7 @@ fn members_that_run_etcd_are_not_mistaken_for_different_data() -> Result<()> {
 
 fn compare_under_load(options: Options) -> Result<()> {
     Cluster::with(options, async |cluster| {
-        let (path, mut connection) =
-            (Binary::under_test()?.path().to_owned(), cluster.connection(0));
+        let mut connection = cluster.connection(0);
         let ctl = Ctl::at(cluster, 0)?;
         let load = async {
             for count in 1_u64.. {
@@ -243,9 +238,7 @@ fn compare_under_load(options: Options) -> Result<()> {
         };
         let checks = async {
             for _ in 0..15 {
-                let mut doctor = tokio::process::Command::new(&path);
-                let output = doctor.args(["ctl", "doctor"]).args(&ctl.1).output().await?;
-                let text = String::from_utf8(output.stdout)?;
+                let text = String::from_utf8(ctl.run("doctor", &[]).await?.stdout)?;
                 ensure!(!text.contains("different data"), "{text}");
             }
             ctl.says("doctor", 0, &["hashes match"]).await

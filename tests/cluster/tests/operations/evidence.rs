@@ -13,6 +13,7 @@ use api::{
     oxetcdpb::{WritersRequest, usage_client::UsageClient},
 };
 use cluster::cluster::{Cluster, Options, READY_LIMIT, until};
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::{Value, json};
 
 use crate::{
@@ -37,16 +38,13 @@ fn delete(key: &str) -> RequestOp {
 
 /// Waits for a record that has all fields of `expected`, and returns its revision.
 async fn recorded(path: &Path, expected: Value) -> Result<i64> {
-    let mut revision = 0;
     let look = async || {
         let all = records(path)?;
         let found = all.chunks(1).find(|it| count(it, &expected) == 1);
         let found = found.with_context(|| format!("no record has {expected}: {all:#?}"))?;
-        revision = found[0]["revision"].as_i64().unwrap_or(0);
-        Ok(())
+        Ok(found[0]["revision"].as_i64().unwrap_or(0))
     };
-    until(look, READY_LIMIT).await?;
-    Ok(revision)
+    until(look, READY_LIMIT).await
 }
 
 async fn writer(cluster: &mut Cluster, slot: usize, revision: i64) -> Result<String> {
@@ -179,12 +177,8 @@ fn after_a_full_disk_or_a_crash_every_line_is_whole_and_the_gap_is_marked() -> R
     Cluster::with(options, async |cluster| {
         // The disk has space for the first bytes of a line of the server log, and of a long record.
         let end = fs::metadata(&server)?.len() + 10;
-        let (limit, pid) = (libc::rlimit { rlim_cur: end, rlim_max: end }, cluster.member(0).pid());
-        let pid = pid.context("a process")?.try_into()?;
-        // SAFETY: the new limit is a live value, and the old one is not asked for.
-        let status =
-            unsafe { libc::prlimit(pid, libc::RLIMIT_FSIZE, &limit, std::ptr::null_mut()) };
-        ensure!(status == 0, "failed to limit the size of files");
+        let pid = Pid::from_raw(cluster.member(0).pid().context("a process")?.try_into()?);
+        prlimit(pid, Resource::Fsize, Rlimit { current: Some(end), maximum: Some(end) })?;
         let long =
             TxnRequest { success: vec![delete(&"k".repeat(1000)); 128], ..Default::default() };
         cluster.connection(0).kv.txn(long).await?;

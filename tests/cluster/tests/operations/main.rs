@@ -8,20 +8,19 @@ mod backup;
 mod certificates;
 mod doctor;
 mod evidence;
-#[path = "../patient/mod.rs"]
-mod patient;
 mod priority;
 mod reconfiguration;
 mod remedy;
 mod restores;
 mod usage;
 
-use std::time::Instant;
+use std::{process::Output, time::Instant};
 
 use anyhow::{Result, ensure};
 use cluster::{
     binary::Binary,
     cluster::{Cluster, Options, READY_LIMIT, until},
+    process,
 };
 
 /// Members that do not sync: the doctor would find the disk of a busy machine slow.
@@ -34,13 +33,14 @@ struct Ctl(Binary, Vec<String>);
 
 impl Ctl {
     fn at(cluster: &mut Cluster, slot: usize) -> Result<Ctl> {
-        let mut flags = vec![format!("--endpoints={}", cluster.member(slot).client_url())];
-        if let Some(all) = cluster.certificates() {
-            let user = all.pair("user");
-            let files = [("cacert", all.ca("client")), ("cert", user.cert), ("key", user.key)];
-            flags.extend(files.map(|(flag, file)| format!("--{flag}={}", file.display())));
-        }
-        Ok(Ctl(Binary::under_test()?, flags))
+        Ok(Ctl(Binary::under_test()?, cluster.client_flags(&[slot])))
+    }
+
+    /// Runs the space-separated `line` once, with additional environment variables.
+    async fn run(&self, line: &str, variables: &[(&str, &str)]) -> Result<Output> {
+        let mut command = process::command(self.0.path());
+        command.arg("ctl").args(&self.1).args(line.split(' ')).envs(variables.to_vec());
+        process::run_async(command, b"").await
     }
 
     /// Adds a flag to every command.
@@ -56,11 +56,8 @@ impl Ctl {
             // Only the doctor waits for members that are down. It gets longer if the machine is slow.
             let seconds =
                 if line.starts_with("doctor") { 1 + began.elapsed().as_secs() / 4 } else { 30 };
-            let timeout = &format!("{seconds}s");
-            let mut command = tokio::process::Command::new(self.0.path());
-            command.args(["ctl", "--command-timeout", timeout]).args(&self.1).args(line.split(' '));
-            let output = command.kill_on_drop(true).output().await?;
-            let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+            let output = self.run(&format!("--command-timeout {seconds}s {line}"), &[]).await?;
+            let said = process::all_output(&output);
             let transcript = format!("$ etcdctl {line}\n{said}[{}]", output.status);
             let fits =
                 output.status.code() == Some(code) && texts.iter().all(|it| said.contains(it));

@@ -3,14 +3,11 @@
 use anyhow::{Result, ensure};
 use api::etcdserverpb as pb;
 use cluster::{
-    cluster::{Cluster, READY_LIMIT, until},
+    cluster::{Cluster, READY_LIMIT, patiently, until},
     recovery::enable_auth,
 };
 
-use crate::{
-    options,
-    patient::{Patient, patiently},
-};
+use crate::options;
 
 /// Adds a member that never starts, through the member in `slot`.
 async fn add(cluster: &Cluster, slot: usize, name: &str, is_learner: bool) -> Result<u64> {

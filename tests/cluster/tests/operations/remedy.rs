@@ -5,7 +5,6 @@ use cluster::{
     advice::{self, Shell},
     cluster::{READY_LIMIT, until},
 };
-use tokio::process::Command;
 
 use crate::Ctl;
 
@@ -32,17 +31,14 @@ impl Ctl {
     ) -> Result<Remedy> {
         let mut shell = Shell::new()?;
         shell.environment = variables.iter().map(|&(a, b)| (a.to_owned(), b.to_owned())).collect();
-        let mut commands = Vec::new();
+
         // A member that responds too late changes the remedy, so the timeout is short only where the doctor
         // has to wait for a member that is down or cut off.
         let timeout =
             if ["down", "no-quorum", "removed-member"].contains(&code) { "3s" } else { "30s" };
         let attempt = async || {
-            let mut doctor = Command::new(self.0.path());
-            doctor
-                .args(["ctl", "doctor", "-w", "json", "--command-timeout", timeout])
-                .args(&self.1);
-            let output = doctor.envs(variables.to_vec()).kill_on_drop(true).output().await?;
+            let doctor = format!("doctor -w json --command-timeout {timeout}");
+            let output = self.run(&doctor, variables).await?;
             let text = String::from_utf8(output.stdout)?;
             assert!(!text.contains(PASSWORD), "{text}");
             let findings: Vec<serde_json::Value> =
@@ -51,12 +47,11 @@ impl Ctl {
             let finding = finding.with_context(|| format!("no finding {code} in {text}"))?;
             println!("{code}: {}; {}", finding["problem"], finding["remedy"]);
             let remedy = finding["remedy"].as_str().context("no remedy")?;
-            commands = advice::commands(remedy);
+            let commands = advice::commands(remedy);
             ensure!(!commands.is_empty(), "no command in {finding}");
-            Ok(())
+            Ok(commands)
         };
-        until(attempt, READY_LIMIT).await?;
-        Ok(Remedy { commands, shell })
+        Ok(Remedy { commands: until(attempt, READY_LIMIT).await?, shell })
     }
 }
 
@@ -66,11 +61,8 @@ impl Remedy {
     pub(crate) async fn follow(&self, typed: &str) -> Result<String> {
         let mut printed = String::new();
         for line in &self.commands {
-            let attempt = async || {
-                printed += &self.shell.run(line, typed).await?.success()?.stdout;
-                Ok(())
-            };
-            until(attempt, READY_LIMIT).await?;
+            let attempt = async || self.shell.run(line, typed).await?.success();
+            printed += &until(attempt, READY_LIMIT).await?.stdout;
         }
         Ok(printed)
     }

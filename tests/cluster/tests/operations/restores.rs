@@ -34,7 +34,7 @@ fn a_member_that_was_restored_from_another_snapshot_is_found_and_rebuilt_as_prin
         for command in [&format!("user add root:{PASSWORD}"), "auth enable"] {
             ctl.says(command, 0, &[]).await?;
         }
-        let [old, new] = ["old", "new"].map(|name| cluster.directory().join(name));
+        let [old, new] = ["old", "new"].map(|name| cluster.directory.join(name));
         for (value, file) in [("old", &old), ("new", &new)] {
             ctl.says(&format!("put key {value}"), 0, &[]).await?;
             ctl.says(&format!("snapshot save {}", file.display()), 0, &[]).await?;
@@ -58,7 +58,7 @@ fn a_member_that_was_restored_from_another_snapshot_is_found_and_rebuilt_as_prin
 fn members_that_were_restored_without_cluster_flags_are_found_and_joined_as_printed() -> Result<()>
 {
     Cluster::with(options(2)?, async |cluster| {
-        let (ctl, file) = (Ctl::at(cluster, 0)?, cluster.directory().join("snapshot"));
+        let (ctl, file) = (Ctl::at(cluster, 0)?, cluster.directory.join("snapshot"));
         ctl.says(&format!("snapshot save {}", file.display()), 0, &[]).await?;
         (0..2).try_for_each(|slot| restore(cluster, slot, &file, false))?;
         (0..2).try_for_each(|slot| cluster.member(slot).start())?;
@@ -100,9 +100,9 @@ fn endpoints_of_clusters_with_different_ids_are_told_apart() -> Result<()> {
 #[test]
 fn an_old_wal_dir_does_not_undo_a_restore() -> Result<()> {
     Cluster::with(options(1)?, async |cluster| {
-        let (ctl, file) = (Ctl::at(cluster, 0)?, cluster.directory().join("snapshot"));
+        let (ctl, file) = (Ctl::at(cluster, 0)?, cluster.directory.join("snapshot"));
         let (wal_dir, own) =
-            (cluster.directory().join("wal"), cluster.member(0).data_dir().join("member/wal"));
+            (cluster.directory.join("wal"), cluster.member(0).data_dir().join("member/wal"));
         let start = |cluster: &mut Cluster| {
             cluster.member(0).once = vec![format!("--wal-dir={}", wal_dir.display())];
             cluster.member(0).start()

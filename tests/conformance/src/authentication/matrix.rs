@@ -16,7 +16,12 @@ use prost::Message;
 use tonic::{Request, Status};
 
 use super::{add_user, allow, enable, login};
-use crate::{client::Client, member::Member, wire};
+use crate::{
+    client::Client,
+    member::Member,
+    requests::{nested, op},
+    wire,
+};
 
 /// Who calls: nobody, somebody with a token that is none, a user without rights, one that may write
 /// `work/`, one that may also read it, and root.
@@ -201,10 +206,6 @@ fn kv() -> Vec<Row> {
     ]
 }
 
-fn op(request: Op) -> pb::RequestOp {
-    pb::RequestOp { request: Some(request) }
-}
-
 fn when(op: pb::RequestOp) -> pb::TxnRequest {
     pb::TxnRequest { success: vec![op], ..Default::default() }
 }
@@ -217,10 +218,6 @@ fn never(op: pb::RequestOp) -> pb::TxnRequest {
 fn guard_on(key: &str) -> pb::Compare {
     let target = CompareTarget::Create as i32;
     pb::Compare { target, key: key.to_owned().into(), ..Default::default() }
-}
-
-fn nested(txn: pb::TxnRequest) -> pb::RequestOp {
-    op(Op::RequestTxn(txn))
 }
 
 fn txns() -> Vec<Row> {

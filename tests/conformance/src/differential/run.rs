@@ -38,7 +38,7 @@ pub async fn run(left: &Binary, right: &Binary, config: &Config) -> Result<Summa
 }
 
 async fn drive(left: &Member, right: &Member, config: &Config) -> Result<Summary> {
-    let versions = (left.binary().release(), right.binary().release());
+    let versions = (left.binary.release(), right.binary.release());
     let mut a = Target::connect(&left.client_url(), versions.0).await?;
     let mut b = Target::connect(&right.client_url(), versions.1).await?;
     let options = Options { same_version: versions.0 == versions.1 };

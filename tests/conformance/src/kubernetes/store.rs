@@ -9,7 +9,10 @@ use api::{
 use bytes::Bytes;
 use tonic::Status;
 
-use crate::client::{Client, decode, decode_one, revision};
+use crate::{
+    client::{Client, decode, decode_one, revision},
+    requests::op,
+};
 
 /// The key that API servers share to agree on who compacts.
 const COMPACT_KEY: &str = "compact_rev_key";
@@ -212,10 +215,6 @@ impl Store {
             other => bail!("the failure branch answers with a range, not {other:?}"),
         }
     }
-}
-
-fn op(request: Request) -> pb::RequestOp {
-    pb::RequestOp { request: Some(request) }
 }
 
 fn first(answer: pb::TxnResponse) -> Option<Response> {

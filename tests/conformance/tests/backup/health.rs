@@ -1,10 +1,6 @@
 //! Key rotation and conflicts, as `docs/operate/backup.md` describes them.
 
-use std::{
-    io::{BufRead, BufReader, Write},
-    os::fd::{FromRawFd, OwnedFd},
-    ptr::null_mut,
-};
+use std::io::{BufRead, BufReader, Write};
 
 use super::*;
 
@@ -96,19 +92,14 @@ async fn an_empty_restart_is_a_conflict_until_it_is_accepted() -> Result<()> {
 
 /// Runs etcdctl with a terminal as its input and output, and returns what it printed.
 fn at_terminal(shipped: &Shipped, words: &[&str], typed: &str) -> Result<String> {
-    let (mut outer, mut inner) = (0, 0);
-    // SAFETY: `openpty` writes only the two descriptors, which nothing else owns.
-    let (mut outer, inner) = unsafe {
-        ensure!(libc::openpty(&mut outer, &mut inner, null_mut(), null_mut(), null_mut()) == 0);
-        (fs::File::from_raw_fd(outer), OwnedFd::from_raw_fd(inner))
-    };
+    let (mut outer, mut inner) = cluster::process::terminal()?;
     outer.write_all(typed.as_bytes())?;
     let mut command = Command::new(oxetcd()?);
     command.args(["ctl", "--command-timeout=60s", "--endpoints", &shipped.member.client_url()]);
     let output =
         command.args(words).stdin(inner.try_clone()?).stdout(inner.try_clone()?).output()?;
     // Other tests' processes may have inherited the terminal, so a null byte marks the end.
-    fs::File::from(inner).write_all(&[0])?;
+    inner.write_all(&[0])?;
     let mut shown = Vec::new();
     BufReader::new(outer).read_until(0, &mut shown)?;
     Ok(String::from_utf8(shown)? + &printed(&output))

@@ -5,7 +5,10 @@ use bytes::Bytes;
 use rand::Rng;
 
 use super::Generator;
-use crate::differential::op::Op;
+use crate::{
+    differential::op::Op,
+    requests::{op, success},
+};
 
 impl Generator {
     /// A request with one fault.
@@ -163,12 +166,4 @@ impl Generator {
         txn.failure.insert(0, op(request));
         txn
     }
-}
-
-fn op(request: Request) -> pb::RequestOp {
-    pb::RequestOp { request: Some(request) }
-}
-
-fn success(success: Vec<pb::RequestOp>) -> pb::TxnRequest {
-    pb::TxnRequest { success, ..Default::default() }
 }

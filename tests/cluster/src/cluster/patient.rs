@@ -1,24 +1,14 @@
 //! Requests that are repeated until they succeed. On a busy machine, an election can fail any single one.
-#![allow(dead_code, reason = "not every test executable uses every method")]
 
 use anyhow::{Result, ensure};
 use api::etcdserverpb::{self as pb, request_op::Request};
 use bytes::Bytes;
-use cluster::cluster::{Cluster, READY_LIMIT, until};
 
-pub(crate) trait Patient {
+use super::{Cluster, READY_LIMIT, until};
+
+impl Cluster {
     /// Puts a key through the member in `slot`, exactly once, and returns a revision that has it.
-    async fn put_patiently(&self, slot: usize, key: &str, value: &str) -> Result<i64>;
-
-    /// Reads a key linearizably from the member in `slot`.
-    async fn get_patiently(&self, slot: usize, key: &str) -> Result<Option<String>>;
-
-    /// Waits until the member in `slot` has logged `text`. A line is written a moment after its event.
-    async fn wait_logged(&mut self, slot: usize, text: &str) -> Result<()>;
-}
-
-impl Patient for Cluster {
-    async fn put_patiently(&self, slot: usize, key: &str, value: &str) -> Result<i64> {
+    pub async fn put_patiently(&self, slot: usize, key: &str, value: &str) -> Result<i64> {
         if let Ok(revision) = self.connection(slot).put(key, value).await {
             return Ok(revision);
         }
@@ -38,11 +28,13 @@ impl Patient for Cluster {
         Ok(response.into_inner().header.unwrap_or_default().revision)
     }
 
-    async fn get_patiently(&self, slot: usize, key: &str) -> Result<Option<String>> {
+    /// Reads a key linearizably from the member in `slot`.
+    pub async fn get_patiently(&self, slot: usize, key: &str) -> Result<Option<String>> {
         patiently(async || Ok(self.connection(slot).get(key, false).await?)).await
     }
 
-    async fn wait_logged(&mut self, slot: usize, text: &str) -> Result<()> {
+    /// Waits until the member in `slot` has logged `text`. A line is written a moment after its event.
+    pub async fn wait_logged(&mut self, slot: usize, text: &str) -> Result<()> {
         let look = async || {
             ensure!(self.member(slot).log().contains(text), "slot {slot} has not logged {text:?}");
             Ok(())
@@ -52,8 +44,6 @@ impl Patient for Cluster {
 }
 
 /// Repeats a request until it succeeds, and returns its result.
-pub(crate) async fn patiently<T>(mut request: impl AsyncFnMut() -> Result<T>) -> Result<T> {
-    let mut result = None;
-    until(async || request().await.map(|value| result = Some(value)), READY_LIMIT).await?;
-    Ok(result.expect("the last request succeeded"))
+pub async fn patiently<T>(request: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    until(request, READY_LIMIT).await
 }
