@@ -1,4 +1,4 @@
-//! The interface of an engine: consistent reads, and one kind of write.
+//! The interface of a storage engine: consistent reads and atomic commits.
 
 use std::{borrow::Cow, ops::ControlFlow};
 
@@ -10,55 +10,55 @@ use crate::{Bucket, Damage, Error, KEY_BYTES_MAX, Op, Stored};
 /// The size of bbolt's header for each key-value pair in a leaf page. The logical size includes it.
 pub(crate) const ELEMENT_BYTES: u64 = 16;
 
-/// A store of buckets. Readers never wait for writers, and see one commit as a whole.
+/// A set of buckets. Readers never wait for writers, and never see part of a commit.
 pub trait Backend: Send + Sync {
-    /// A view of the last commit. It pins freed space while it lives: keep it short.
+    /// Opens a read transaction on the last commit. Keep it short, because freed pages cannot be
+    /// reused while it is open.
     fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error>;
 
-    /// Applies the changes in order as one transaction, and returns once it is on the disk.
-    /// After an error nothing of it is visible.
+    /// Applies the operations in order as one transaction, and returns once it is durable. After an
+    /// error, none of them is visible.
     fn commit(&self, ops: &[Op]) -> Result<(), Error>;
 
-    /// Drops everything and puts what `ops` yields in its place, as one change: a crash, a failure
-    /// and every view see either the old content or the new. An error of `ops` comes back, and
-    /// nothing has changed. Memory does not grow with the content.
+    /// Atomically replaces all contents with `ops`. Readers and a restart after a crash see either
+    /// the old contents or the new. If `ops` yields an error, it is returned and nothing changes.
+    /// Memory use is bounded.
     fn replace(&self, ops: &mut dyn Iterator<Item = Result<Op, Error>>) -> Result<(), Error>;
 
-    /// The damaged rows that reads have met since this was last asked: each row once.
+    /// Returns the corrupt rows that reads have found since the last call. Each is reported once.
     fn take_damage(&self) -> Vec<Damage> {
         Vec::new()
     }
 
-    /// How large the store is.
     fn size(&self) -> Result<Size, Error>;
 
-    /// Takes the next step of a defragmentation, or the first of a new one: about as much work as
-    /// copying `bytes`. Reads and commits go on meanwhile. An error abandons it and leaves the content
-    /// as it is; the steps after that free what was copied, up to [`Defragmented::Done`].
+    /// Runs the next step of a defragmentation, starting one if necessary. A step copies about
+    /// `bytes`, while reads and commits continue. An error abandons the defragmentation and leaves
+    /// the contents unchanged. The following steps then free the copy, up to
+    /// [`Defragmented::Done`].
     fn defragment(&self, _bytes: usize) -> Result<Defragmented, Error> {
         Ok(Defragmented::Done)
     }
 
-    /// Gives up the copy that is under way, if there is one. The next steps free it.
+    /// Abandons the running defragmentation, if any. The next steps free its copy.
     fn abandon_defragmentation(&self) {}
 }
 
 /// The outcome of a step of a defragmentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defragmented {
-    /// It copied so many bytes.
+    /// The step copied this many bytes.
     Copied(usize),
-    /// It made the copy the store. Commits waited for this step, and for no other.
+    /// The copy has replaced the old file. This is the only step that blocks commits.
     Swapped,
-    /// Nothing: views still read the old file.
+    /// The step did nothing, because read transactions still use the old file.
     Held,
-    /// It closed the old file, or an abandoned copy.
+    /// The step closed the old file, or an abandoned copy.
     Released,
-    /// It was the last one.
+    /// The defragmentation is complete.
     Done,
 }
 
-/// Refuses a key that no backend takes.
 pub(crate) fn check_key(op: &Op) -> Result<(), Error> {
     let bytes = op.key().len();
     if bytes == 0 || bytes > KEY_BYTES_MAX {
@@ -67,7 +67,7 @@ pub(crate) fn check_key(op: &Op) -> Result<(), Error> {
     Ok(())
 }
 
-/// The key at which a scan from a main revision begins: from 0, before any row.
+/// Returns the first key of a scan from revision `main`. For 0, the key sorts before every row.
 pub(crate) fn start_of(main: i64) -> Vec<u8> {
     if main > 0 { main.to_be_bytes().to_vec() } else { Vec::new() }
 }
@@ -75,7 +75,7 @@ pub(crate) fn start_of(main: i64) -> Vec<u8> {
 /// The function that a scan calls with each key and its value.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
-/// The value that a view has answered, to be kept for longer.
+/// Converts a value from a read transaction to one that can outlive it.
 pub fn to_bytes(value: Cow<'_, [u8]>) -> Bytes {
     match value {
         Cow::Borrowed(value) => Bytes::copy_from_slice(value),
@@ -85,7 +85,7 @@ pub fn to_bytes(value: Cow<'_, [u8]>) -> Bytes {
 
 /// A consistent view of all buckets.
 pub trait ReadTx {
-    /// The value of a key: as it lies in the store, or decompressed, or put together from pieces.
+    /// Returns the value of a key, decompressed and reassembled if necessary.
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error>;
 
     /// Works like [`ReadTx::get`], but may leave a value compressed.
@@ -103,8 +103,8 @@ pub trait ReadTx {
     /// breaks.
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error>;
 
-    /// Visits a bucket of revisions from main revision `from` to its end, as a start does: nobody waits
-    /// for anything else meanwhile, and the disk may be asked for many pieces at once.
+    /// Visits a bucket of revisions from main revision `from` to its end. It is meant for startup:
+    /// the engine may prefetch pages in parallel, at the expense of other readers.
     fn scan_revisions(
         &self,
         bucket: Bucket,
@@ -114,7 +114,7 @@ pub trait ReadTx {
         self.scan(bucket, &start_of(from), visit)
     }
 
-    /// Counts the rows of [`Bucket::Revision`]. An engine knows that without reading them.
+    /// Counts the rows of [`Bucket::Revision`]. LMDB does so without reading them.
     fn count_revisions(&self) -> Result<u64, Error> {
         let mut rows = 0;
         self.scan(Bucket::Revision, b"", &mut |_, _| {
@@ -124,11 +124,12 @@ pub trait ReadTx {
         Ok(rows)
     }
 
-    /// Says that the rows scanned so far are not read again soon: their memory may go. Allowed in a visit.
+    /// Hints that the rows scanned so far will not be read again soon, so their memory can be
+    /// released. A visitor may call this.
     fn forget(&self) {}
 
-    /// Bytes that were given back since the view was opened, and that it keeps from being used again:
-    /// the file grows by them. Who keeps a view for long asks now and then, and gives it up.
+    /// Returns the bytes that were freed since this transaction began. They cannot be reused while
+    /// it is open, so the file grows instead. A long-running reader should poll this and reopen.
     fn pinned_bytes(&self) -> u64 {
         0
     }

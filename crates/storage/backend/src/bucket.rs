@@ -1,20 +1,21 @@
-//! The names of the buckets, and a change of one of them.
+//! The backend's buckets, and the operations that change them.
 
 use bytes::Bytes;
 
-/// A keyspace of its own within the backend.
+/// A table of the backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Bucket {
     /// Revision key to encoded `mvccpb.KeyValue`; exactly etcd's `key` bucket.
     Key,
-    /// Revision key to [`crate::schema::revision::Record`], for every key of [`Bucket::Key`]. Ours.
+    /// Revision key to [`crate::schema::revision::Record`], for every row of [`Bucket::Key`]. Not
+    /// in etcd.
     Revision,
     /// Consistent index, term, compaction marks, storage version.
     Meta,
     /// Lease ID to `leasepb.Lease`.
     Lease,
-    /// Encoded `AlarmMember` to nothing.
+    /// Encoded `AlarmMember` to an empty value.
     Alarm,
     /// `authEnabled` and `authRevision`.
     Auth,
@@ -28,10 +29,10 @@ pub enum Bucket {
     Members,
     /// Member ID in hex to `removed`.
     MembersRemoved,
-    /// The rows of the v2 store. Ours: etcd keeps that store in its `.snap` files.
+    /// The v2 store. Not in etcd, which keeps that store in its `.snap` files.
     V2,
-    /// The seal of the checkpoint of the key index, and what compactions removed since. Ours, and each
-    /// member's own: a store is whole without it.
+    /// The seal of the key index's checkpoint, and the revisions that compactions have removed
+    /// since. Not in etcd, not replicated, and safe to discard.
     Checkpoint,
 }
 
@@ -53,12 +54,12 @@ impl Bucket {
         Bucket::Checkpoint,
     ];
 
-    /// Whether etcd's file has the bucket, and hashes count it.
+    /// Whether the bucket exists in etcd's file and is included in hashes.
     pub fn is_of_etcd(self) -> bool {
         !matches!(self, Bucket::Revision | Bucket::V2 | Bucket::Checkpoint)
     }
 
-    /// The name of the bucket in etcd's file, or of one of ours.
+    /// Returns the bucket's name, which is etcd's if etcd has the bucket.
     pub fn name(self) -> &'static str {
         match self {
             Bucket::Key => "key",
@@ -77,35 +78,23 @@ impl Bucket {
         }
     }
 
-    /// Whether keys come in ascending order, so that appending keeps pages full.
+    /// Whether keys are written in ascending order, so that appending keeps pages full.
     pub(crate) fn is_append_only(self) -> bool {
         matches!(self, Bucket::Key | Bucket::Revision)
     }
 }
 
-/// One change of one bucket. Cloning shares the bytes.
+/// A change to one row. Cloning shares the bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
-    /// Sets the value of a key, present or not.
-    Put {
-        /// Where.
-        bucket: Bucket,
-        /// Which key.
-        key: Bytes,
-        /// Its new value.
-        value: Bytes,
-    },
-    /// Removes a key; nothing happens if it is not there.
-    Delete {
-        /// Where.
-        bucket: Bucket,
-        /// Which key.
-        key: Bytes,
-    },
+    /// Inserts or overwrites a row.
+    Put { bucket: Bucket, key: Bytes, value: Bytes },
+    /// Removes a row if it exists.
+    Delete { bucket: Bucket, key: Bytes },
 }
 
 impl Op {
-    /// Bytes of key and value.
+    /// Returns the combined length of the key and value.
     pub fn bytes(&self) -> usize {
         match self {
             Op::Put { key, value, .. } => key.len() + value.len(),
@@ -113,14 +102,12 @@ impl Op {
         }
     }
 
-    /// The bucket that changes.
     pub fn bucket(&self) -> Bucket {
         match self {
             Op::Put { bucket, .. } | Op::Delete { bucket, .. } => *bucket,
         }
     }
 
-    /// The key that changes.
     pub fn key(&self) -> &Bytes {
         match self {
             Op::Put { key, .. } | Op::Delete { key, .. } => key,

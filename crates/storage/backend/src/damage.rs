@@ -1,4 +1,4 @@
-//! Rows that are not what was written: found by a checksum when they are read.
+//! Tracks the rows that failed their checksum when they were read.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -7,22 +7,21 @@ use parking_lot::Mutex;
 
 use crate::{Bucket, Error, schema::key};
 
-/// Rows that are remembered; what is beyond is found, and not told again.
+/// The most corrupt rows to remember. Further ones still fail reads, but are not reported.
 const ROWS_MAX: usize = 10_000;
-/// Bytes of a key that are shown: a damaged one may have any length.
+/// The most bytes of a key to display. A corrupt key can have any length.
 const SHOWN_MAX: usize = 128;
 
-/// A row, or what is in its place.
+/// Identifies a corrupt row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Damage {
-    /// The bucket.
     pub bucket: Bucket,
-    /// The key as it was read.
+    /// The key as it was read, which may itself be corrupt.
     pub key: Vec<u8>,
 }
 
 impl Damage {
-    /// The revision, of a row that has one.
+    /// Returns the row's revision, if its bucket is keyed by revision.
     pub fn revision(&self) -> Option<Revision> {
         let by_revision = self.bucket.is_append_only();
         by_revision.then(|| key::decode(&self.key)).flatten().map(|(revision, _)| revision)
@@ -43,34 +42,33 @@ impl fmt::Display for Damage {
     }
 }
 
-/// The damaged rows that a backend has found so far.
+/// The corrupt rows that a backend has found so far.
 #[derive(Default)]
-pub(crate) struct DamageLog(Mutex<Found>);
+pub(crate) struct CorruptionLog(Mutex<Found>);
 
 #[derive(Default)]
 struct Found {
     known: BTreeSet<Damage>,
-    /// Of those, the ones that nobody asked for yet.
-    fresh: Vec<Damage>,
+    /// The known rows that have not been reported yet.
+    unreported: Vec<Damage>,
 }
 
-impl DamageLog {
-    /// Notes a row; returns the error for its reader.
+impl CorruptionLog {
+    /// Records a corrupt row, and returns the error for the read that found it.
     pub(crate) fn add(&self, bucket: Bucket, key: &[u8]) -> Error {
         let damage = Damage { bucket, key: key.to_vec() };
         let mut found = self.0.lock();
         if found.known.len() < ROWS_MAX && found.known.insert(damage.clone()) {
-            found.fresh.push(damage.clone());
+            found.unreported.push(damage.clone());
         }
         Error::Damaged(damage)
     }
 
-    /// See [`crate::Backend::take_damage`].
     pub(crate) fn take(&self) -> Vec<Damage> {
-        std::mem::take(&mut self.0.lock().fresh)
+        std::mem::take(&mut self.0.lock().unreported)
     }
 
-    /// The store is another one.
+    /// Clears the log after the backend's contents have been replaced.
     pub(crate) fn forget(&self) {
         *self.0.lock() = Found::default();
     }

@@ -19,7 +19,6 @@ pub const SUM_SUFFIX: &str = ".crc32c";
 /// The prefix of a checksum file that is being written. A starting member removes such files.
 const TEMPORARY: &str = "tmp-";
 
-/// The bytes that are read at a time.
 const PART_BYTES: usize = 256 << 10;
 
 /// The CRC-32C of all bytes of a database.
@@ -27,12 +26,10 @@ const PART_BYTES: usize = 256 << 10;
 pub struct DbSum(u32);
 
 impl DbSum {
-    /// Adds the next bytes.
     pub fn add(&mut self, bytes: &[u8]) {
         self.0 = crc32c::crc32c_append(self.0, bytes);
     }
 
-    /// Computes the checksum of a file.
     pub fn of(fs: &dyn Fs, db: &Path) -> io::Result<DbSum> {
         let file = fs.open(db, OpenMode::Read)?;
         let (mut sum, mut offset) = (DbSum::default(), 0);
@@ -101,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_bit_counts() {
+    fn any_flipped_bit_or_truncation_fails_verification() {
         let (fs, db) = (&MemFs::new(), Path::new("/0000000000000007.snap.db"));
         let write = |path: &Path, bytes: &[u8]| {
             fs.open(path, OpenMode::Truncate).unwrap().write_at(bytes, 0).unwrap();

@@ -1,23 +1,22 @@
-//! LMDB as the backend: a memory-mapped, copy-on-write B+tree. Only this module names heed.
+//! The LMDB backend, a memory-mapped copy-on-write B+tree. Only this module uses heed.
 //!
 //! Invariants:
-//! - Every commit is synced: neither `NO_SYNC` nor `NO_META_SYNC` is ever set. Without, two commits
-//!   can leave both meta pages of LMDB pointing at pages that are not on the disk.
-//! - One backend per directory, among all processes: an exclusive `flock` on `LOCK` says so, and the
-//!   kernel drops it when a process dies. So LMDB's own lock file never meets a stale owner.
-//! - The map is a reservation of address space and takes no memory; it grows when it is full, which
-//!   no transaction may overlap: readers hold `gate` shared, growing takes it alone.
-//! - Revision buckets are filled by appending, so that pages are full and not half full.
-//! - Every row has a checksum, which each read compares (`seal`). What does not match is an error for
-//!   its reader and is noted for whoever asks.
-//! - Keys that LMDB does not take, longer than 511 bytes, have a database beside the buckets (`long`),
-//!   and so have the pieces of large values (`pieces`).
-//! - Values of keys may be compressed (`compressed`); views answer them as they were written.
+//! - Every commit is synced, so `NO_SYNC` and `NO_META_SYNC` are never set. With either, two
+//!   commits could leave both meta pages pointing to pages that are not on disk.
+//! - Only one process opens a directory. It holds an exclusive `flock` on `LOCK`, which the kernel
+//!   releases when the process dies, so LMDB's own lock file never has a stale owner.
+//! - The map reserves address space but no memory. It grows when it is full, and no transaction may
+//!   be open then: transactions hold `gate` shared, and growing holds it exclusively.
+//! - Buckets of revisions are appended to, which keeps their pages full.
+//! - Every read verifies the row's checksum (`seal`). A mismatch fails the read and is recorded.
+//! - Keys longer than LMDB's limit of 511 bytes (`long`) and the pieces of large values (`pieces`)
+//!   have their own databases.
+//! - Values in the `key` bucket may be compressed (`compressed`), which is transparent to readers.
 //! - Every commit also updates the logical size, which the quota counts (`logical`).
-//! - Each bucket is there twice, as two generations. One is the store, which a record of its own
-//!   says; the other is empty, or being filled by [`Backend::replace`].
-//! - A defragmentation puts another file in the place of the store's (`defragment`). A view stays with
-//!   the file that it was opened on.
+//! - Each bucket exists in two generations, and a record names the active one. The other is empty,
+//!   or is being filled by [`Backend::replace`].
+//! - A defragmentation replaces the file with a copy (`defragment`). A read transaction keeps using
+//!   the file on which it was opened.
 
 mod adopt;
 mod backend;

@@ -1,8 +1,7 @@
-//! Errors of the store.
+//! The backend's error type.
 
 use std::path::PathBuf;
 
-/// An error of the storage.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Another process, or another backend of this process, has the directory open.
@@ -10,76 +9,55 @@ pub enum Error {
     Locked(PathBuf),
     /// A key longer than [`crate::KEY_BYTES_MAX`], or an empty one.
     #[error("invalid key of {bytes} bytes in bucket {bucket}: expected 1 to 32768 bytes")]
-    KeySize {
-        /// The bucket that was written.
-        bucket: &'static str,
-        /// The length of the key.
-        bytes: usize,
-    },
-    /// Stored bytes that no encoder of this crate wrote.
+    KeySize { bucket: &'static str, bytes: usize },
+    /// A row that cannot be decoded.
     #[error("corrupt record in bucket {bucket}: {what}")]
-    Corrupt {
-        /// The bucket that was read.
-        bucket: &'static str,
-        /// The defect, for the operator.
-        what: &'static str,
-    },
-    /// A row that is not what was written: the disk, or the memory it went through, is at fault.
+    Corrupt { bucket: &'static str, what: &'static str },
+    /// A row that failed its checksum, which points to a faulty disk or memory.
     #[error("the backend is corrupt: {0}; run `etcdutl rebuild` to rebuild it from a healthy peer")]
     Damaged(crate::Damage),
-    /// The file system refused.
     #[error("storage {action} {}: {source}", .path.display())]
-    Io {
-        /// The action that failed.
-        action: &'static str,
-        /// The file or directory.
-        path: PathBuf,
-        /// The reason.
-        source: std::io::Error,
-    },
-    /// There is no room for a write.
+    Io { action: &'static str, path: PathBuf, source: std::io::Error },
+    /// The disk is full.
     #[error("write {}: no space left on device", .0.display())]
     Full(PathBuf),
-    /// The file is as large as this process can map it.
+    /// The file has outgrown the address space of the process.
     #[error(
         "the backend cannot grow beyond {bytes} bytes: the process is out of address space; \
          raise the limit (`ulimit -v`, LimitAS=)"
     )]
     AddressSpace {
-        /// The size of the map.
+        /// The size of the memory map.
         bytes: usize,
     },
-    /// The store cannot be kept in memory as it was asked to be.
+    /// The file cannot be locked in memory.
     #[error(
         "mlock error: {}: the backend needs {bytes} bytes of locked memory; raise RLIMIT_MEMLOCK or remove \
          --memory-mlock", lock_error(.source)
     )]
     MemoryLock {
-        /// The bytes of the file.
+        /// The size of the file.
         bytes: usize,
-        /// The system's error.
         source: std::io::Error,
     },
-    /// The store is that of a later release, whose schema is not known here.
+    /// The backend has the storage version of a later release.
     #[error("version {0:?} is not supported")]
     Newer(String),
-    /// A bbolt file could not be read, or an image not be handed on.
+    /// A bbolt file could not be read or written.
     #[error("database file: {0}")]
     Image(#[from] crate::bbolt::Error),
-    /// The engine failed.
     #[error("storage engine: {0}")]
     Engine(String),
 }
 
 impl Error {
-    /// Whether stored data is at fault, and not the request or the system: what it was is lost here,
-    /// and other members have it.
+    /// Whether the stored data is corrupt, so that it must be restored from another member.
     pub fn is_damage(&self) -> bool {
         matches!(self, Error::Damaged(_) | Error::Corrupt { .. })
     }
 }
 
-/// The system's answer to a lock of memory, in the words that etcd has for it.
+/// Returns etcd's text for an `mlock` error.
 fn lock_error(error: &std::io::Error) -> String {
     match error.raw_os_error() {
         Some(libc::ENOMEM) => "cannot allocate memory".into(),

@@ -1,7 +1,8 @@
-//! The hash over the whole store (`Maintenance.Hash`), equal to what etcd computes over its file.
+//! The hash of the whole backend (`Maintenance.Hash`), which equals etcd's.
 //!
-//! CRC-32C over name, keys and values of each bucket in the order of names, without what differs
-//! between members: `term`, `consistent_index` and `storageVersion`, and our own buckets.
+//! It is the CRC-32C of each bucket's name, keys and values, in the order of bucket names. It omits
+//! the rows that differ between members (`term`, `consistent_index` and `storageVersion`) and the
+//! buckets that etcd does not have.
 
 use std::ops::ControlFlow;
 
@@ -40,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn skips_what_differs_and_our_own_buckets() {
+    fn member_specific_rows_and_non_etcd_buckets_are_not_hashed() {
         let backend = MemBackend::new();
         let empty = hash_all(&*backend.read().unwrap()).unwrap();
         let names = "alarmauthauthRolesauthUsersclusterkeyleasemembersmembers_removedmeta";

@@ -1,12 +1,12 @@
-//! The store as etcd's own file: written from a view, and read into a backend.
+//! Converts between the backend and a bbolt file, which is the format of snapshots.
 //!
 //! Invariants:
-//! - An image has etcd's ten buckets: [`Bucket::Revision`] says nothing that the `key` bucket does
-//!   not, so it is left out of an image and rebuilt from one. [`Bucket::V2`] goes the way that etcd's v2
-//!   store goes, not with the image, unless whoever plans the image wants it there too.
-//! - The size of an image is known before its first byte, and memory does not grow with it.
-//! - What is read was written by somebody else: every entry of the `key` bucket is looked into, and
-//!   the first that no etcd would write ends the import.
+//! - A snapshot has etcd's ten buckets. [`Bucket::Revision`] is derived from the `key` bucket, so
+//!   it is omitted and rebuilt on import. [`Bucket::V2`] is included only on request, because etcd
+//!   transfers its v2 store separately.
+//! - A snapshot's size is known before its first byte is written, and memory use is bounded.
+//! - An imported file is untrusted. Every entry of the `key` bucket is validated, and the first
+//!   invalid one fails the import.
 
 mod import;
 #[cfg(test)]
@@ -21,16 +21,16 @@ use crate::{Backend, Bucket, Error, Op, ReadTx, mem::MemBackend};
 
 pub use import::{Import, import, import_v2, key_value};
 
-/// Length of the chunks of an image, but for the last: those of etcd's `Maintenance.Snapshot`.
+/// The size of every chunk except the last, as in etcd's `Maintenance.Snapshot`.
 pub const CHUNK_BYTES: usize = thresholds::SNAPSHOT_CHUNK_BYTES;
 
-/// A piece of the work of a plan.
+/// The bytes that planning reads between two calls of `pause`.
 const PIECE_BYTES: usize = thresholds::SNAPSHOT_PLAN_BYTES;
 
-/// Memory that a scan of the view may take before it is given back: the file behind a view is mapped.
+/// A scan unmaps the pages that it has read after this many bytes.
 const FORGET_BYTES: usize = 64 << 20;
 
-/// A view as the content of a bbolt file (etcd's `member/snap/db`).
+/// The contents of a read transaction as a bbolt file (etcd's `member/snap/db`).
 pub struct Image<'t> {
     tx: &'t dyn ReadTx,
     with_v2: bool,
@@ -38,17 +38,18 @@ pub struct Image<'t> {
 }
 
 impl<'t> Image<'t> {
-    /// Measures the view: reads its keys and the lengths of its values.
+    /// Computes the file's layout from the keys and the lengths of the values.
     pub fn plan(tx: &'t dyn ReadTx) -> Result<Image<'t>, Error> {
         Image::plan_in_pieces(tx, &mut |_| {})
     }
 
-    /// Plans an image that has [`Bucket::V2`] as well.
+    /// Works like [`Image::plan`], but includes [`Bucket::V2`].
     pub fn plan_with_v2(tx: &'t dyn ReadTx) -> Result<Image<'t>, Error> {
         Image::plan_of(tx, true, &mut |_| {})
     }
 
-    /// Plans an image; `pause` is called between pieces of the work, with the bytes that were read.
+    /// Works like [`Image::plan`], but periodically calls `pause` with the bytes read since the
+    /// last call.
     pub fn plan_in_pieces(
         tx: &'t dyn ReadTx,
         pause: &mut dyn FnMut(usize),
@@ -71,8 +72,8 @@ impl<'t> Image<'t> {
         self.plan.bytes()
     }
 
-    /// Hands the file to `sink` from front to back, in chunks of [`CHUNK_BYTES`]. An error of the
-    /// sink ends it, and comes back within [`Error::Image`].
+    /// Passes the file to `sink` in chunks of [`CHUNK_BYTES`]. An error from the sink is returned
+    /// as [`Error::Image`].
     pub fn write(&self, sink: &mut dyn FnMut(Bytes) -> io::Result<()>) -> Result<(), Error> {
         let mut chunks = Chunks { open: BytesMut::new(), sink };
         let mut pieces = |piece: &[u8]| chunks.add(piece);
@@ -84,7 +85,7 @@ impl<'t> Image<'t> {
     }
 }
 
-/// One pass of a view through the writer.
+/// Passes every row to the writer once.
 fn feed(
     writer: &mut Writer<'_>,
     tx: &dyn ReadTx,
@@ -117,7 +118,7 @@ fn feed(
     Ok(())
 }
 
-/// Pieces of any length in, chunks of one length out.
+/// Regroups writes of any length into chunks of [`CHUNK_BYTES`].
 struct Chunks<'s> {
     open: BytesMut,
     sink: &'s mut dyn FnMut(Bytes) -> io::Result<()>,
@@ -144,7 +145,7 @@ impl Chunks<'_> {
     }
 }
 
-/// Makes the backend hold what a bbolt file holds, and nothing else: see [`Backend::replace`].
+/// Replaces the backend's contents with those of a bbolt file. See [`Backend::replace`].
 pub fn restore<S: Source>(backend: &dyn Backend, db: &crate::bbolt::Db<S>) -> Result<(), Error> {
     backend.replace(&mut import(db))
 }

@@ -1,12 +1,12 @@
-//! The durable store below mvcc, lease, auth and membership: named buckets of ordered keys.
+//! A member's on-disk database: named buckets of ordered keys, used by `mvcc`, `lease`, `auth` and
+//! `membership`.
 //!
 //! Invariants:
-//! - One commit is one fully synced transaction: after a crash it is there as a whole or not at all.
-//! - The bucket names and contents are etcd's (`server/storage/schema`), but for
-//!   [`Bucket::Revision`], which is ours and holds nothing that the `key` bucket does not say.
-//! - Apply never commits. It appends [`Op`]s to a [`Window`], and the storage thread flushes that
-//!   together with the consistent index of the last entry in it.
-//! - Only [`engine`] names the engine; all else sees [`Backend`] and [`ReadTx`].
+//! - A commit is one synced transaction, and is atomic across crashes.
+//! - Bucket names and contents are etcd's (`server/storage/schema`), except as noted on [`Bucket`].
+//! - The apply thread never commits. It appends [`Op`]s to a [`Window`], which the storage thread
+//!   flushes together with the consistent index of its last entry.
+//! - Only [`engine`] uses LMDB. Everything else uses [`Backend`] and [`ReadTx`].
 
 mod backend;
 pub mod bbolt;
@@ -33,6 +33,6 @@ pub use hash::hash_all;
 pub use stored::{Compressed, Stored};
 pub use window::{Flushed, Queued, Window};
 
-/// The longest key that a backend takes, which is the longest of etcd's file. Revision keys have 18
-/// bytes; only names of users and roles come near, and apply refuses longer ones.
+/// The longest key that a backend accepts, which is bbolt's limit. Only user and role names can be
+/// this long, and `apply` rejects longer ones.
 pub const KEY_BYTES_MAX: usize = thresholds::ROW_KEY_BYTES_MAX;

@@ -1,4 +1,4 @@
-//! The backend's twin in memory, for tests and simulation: the same order, the same atomicity.
+//! An in-memory backend for tests and the simulator, with the same ordering and atomicity as LMDB.
 
 use std::{
     borrow::Cow,
@@ -11,24 +11,23 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use crate::{
-    Backend, Bucket, Damage, Error, Op, ReadTx, Size, Visit, backend::check_key, damage::DamageLog,
+    Backend, Bucket, Damage, Error, Op, ReadTx, Size, Visit, backend::check_key,
+    damage::CorruptionLog,
 };
 
-/// The buckets, one map each; copied on write when a view still holds them.
+/// One map per bucket. A map is copied on write if a read transaction still holds it.
 type Maps = Vec<Arc<BTreeMap<Bytes, Bytes>>>;
 
-/// A backend that lives as long as the value. Clones share the data, as two openings of one file
-/// would.
+/// An in-memory backend. Clones share the data.
 #[derive(Clone)]
 pub struct MemBackend {
     maps: Arc<RwLock<Maps>>,
-    /// Rows that every read finds damaged.
+    /// The rows that reads report as corrupt.
     broken: Arc<RwLock<BTreeSet<(Bucket, Bytes)>>>,
-    damage: Arc<DamageLog>,
+    damage: Arc<CorruptionLog>,
 }
 
 impl MemBackend {
-    /// An empty backend.
     pub fn new() -> MemBackend {
         let maps = Bucket::ALL.iter().map(|_| Arc::default()).collect();
         MemBackend {
@@ -38,7 +37,7 @@ impl MemBackend {
         }
     }
 
-    /// An independent copy of everything committed: what a crash right now would leave.
+    /// Returns an independent copy of the committed data, which is what a crash would leave.
     pub fn fork(&self) -> MemBackend {
         MemBackend {
             maps: Arc::new(RwLock::new(self.maps.read().clone())),
@@ -47,8 +46,8 @@ impl MemBackend {
         }
     }
 
-    /// Damages a row: reads fail as they would if its bits had changed on a disk, until the row is
-    /// written again. Whether there is such a row.
+    /// Makes reads of a row fail as corrupt until it is written again. Returns whether the row
+    /// exists.
     pub fn damage_row(&self, bucket: Bucket, key: &[u8]) -> bool {
         let exists = self.maps.read()[bucket as usize].contains_key(key);
         if exists {
@@ -117,11 +116,10 @@ fn apply(maps: &mut Maps, op: &Op) {
     };
 }
 
-/// A view: the maps as they were.
 struct MemRead {
     maps: Maps,
     broken: BTreeSet<(Bucket, Bytes)>,
-    damage: Arc<DamageLog>,
+    damage: Arc<CorruptionLog>,
 }
 
 impl MemRead {

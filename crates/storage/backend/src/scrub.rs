@@ -1,11 +1,11 @@
-//! Reading a whole store for its checksums, a piece at a time.
+//! Verifies the checksums of all rows incrementally.
 
 use std::ops::ControlFlow;
 
 use crate::{Backend, Bucket, Error};
 
-/// How far a walk over all rows has come. It begins at [`Position::default`], may be kept as bytes,
-/// and goes on in a store that has changed meanwhile.
+/// The progress of a scrub, which starts at [`Position::default`]. It can be saved, and stays valid
+/// when the backend changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Position {
     bucket: usize,
@@ -13,14 +13,13 @@ pub struct Position {
 }
 
 impl Position {
-    /// The position as bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = vec![self.bucket as u8];
         bytes.extend_from_slice(&self.key);
         bytes
     }
 
-    /// The position of such bytes; of others the beginning.
+    /// Decodes a saved position. Invalid bytes yield the start position.
     pub fn from_bytes(bytes: &[u8]) -> Position {
         match bytes.split_first() {
             Some((bucket, key)) if usize::from(*bucket) < Bucket::ALL.len() => {
@@ -31,21 +30,21 @@ impl Position {
     }
 }
 
-/// A piece of a walk.
+/// The result of one step of a scrub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// Where to go on; `None` at the end.
+    /// Where to continue, or `None` at the end.
     pub next: Option<Position>,
-    /// Rows that were read and found right.
+    /// The number of intact rows that were read.
     pub rows: u64,
-    /// Their bytes.
+    /// The size of those rows.
     pub bytes: u64,
-    /// Rows that were not.
+    /// The number of corrupt rows.
     pub damaged: u64,
 }
 
-/// Reads rows from `from` on, about `bytes_max` bytes of them. The backend notes each row that is
-/// damaged; the walk goes on behind it.
+/// Reads about `bytes_max` bytes of rows, starting at `from`. The backend records each corrupt row,
+/// and the scrub continues after it.
 pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<Step, Error> {
     let mut tx = backend.read()?;
     let mut at = from.clone();
@@ -61,23 +60,23 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
             last = Some(key.to_vec());
             ControlFlow::Break(())
         });
-        let behind = match scanned {
+        let resume_after = match scanned {
             Err(Error::Damaged(damage)) => {
                 step.damaged += 1;
                 tx.forget();
-                // A view that has met a page which cannot be read answers nothing more.
+                // After an unreadable page, LMDB fails every further read of the transaction.
                 tx = backend.read()?;
-                // A page that cannot be read is told as the place where the scan began: there is no way
-                // past it, and the walk goes on with the next bucket.
+                // An unreadable page is reported with the key at which the scan started. It cannot
+                // be skipped, so the scrub continues with the next bucket.
                 Some(damage.key).filter(|key| *key > at.key)
             }
             Err(error) => return Err(error),
             Ok(()) => last,
         };
-        match behind {
+        match resume_after {
             None => at = Position { bucket: at.bucket + 1, key: Vec::new() },
             Some(mut key) => {
-                // The smallest key behind it.
+                // This is the smallest key after the last one read.
                 key.push(0);
                 at.key = key;
                 if step.bytes >= bytes_max {

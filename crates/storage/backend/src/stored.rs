@@ -9,7 +9,6 @@ use crate::{Bucket, Error, engine::lz4};
 /// A value whose checksum has been verified.
 #[derive(Debug)]
 pub enum Stored<'a> {
-    /// The value itself.
     Plain(Cow<'a, [u8]>),
     /// A copy of its compressed form.
     Compressed(Compressed),

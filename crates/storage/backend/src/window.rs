@@ -80,7 +80,6 @@ pub struct Flushed {
 }
 
 impl Window {
-    /// Creates an empty window.
     pub fn new() -> Window {
         Window::default()
     }
@@ -187,14 +186,14 @@ impl Window {
                 self.drop_pending(&mut pending);
             }
         }
-        let (answer, revision) = replace()?;
+        let (result, revision) = replace()?;
         let mut pending = self.pending.lock();
         assert!(!pending.moved, "window: nothing is applied while the store is replaced");
         if !is_on(Mutant::StaleWindow) {
             self.drop_pending(&mut pending);
         }
         pending.last = Some(Flushed { index: at.0, term: at.1, revision });
-        Ok(answer)
+        Ok(result)
     }
 
     fn take(&self, pending: &mut Pending) -> Vec<Vec<Op>> {
@@ -286,7 +285,7 @@ mod tests {
         assert_eq!(read_consistent(&*tx).unwrap(), Some(at(7)));
     }
 
-    /// `--backend-batch-limit` means puts, as in etcd.
+    /// `--backend-batch-limit` counts puts, as in etcd.
     #[test]
     fn a_put_counts_once() {
         let of = |bucket| Op::Put { bucket, key: "1".into(), value: "v".into() };
@@ -316,7 +315,7 @@ mod tests {
         assert_eq!(tx.get(Bucket::Lease, b"a").unwrap(), None);
     }
 
-    /// The monitor of the storage version does not wait for a snapshot of the leader.
+    /// The storage version monitor can append while a snapshot from the leader is installed.
     #[test]
     fn background_changes_for_the_replaced_store_are_dropped() {
         let (window, backend) = (Window::new(), MemBackend::new());

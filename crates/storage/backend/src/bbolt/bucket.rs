@@ -1,4 +1,4 @@
-//! A bucket: a tree of entries, or an inline page.
+//! Reads a bucket, which is either a tree of pages or one inline page.
 
 use crate::bbolt::{
     Cursor, Db, Error, Source,
@@ -6,7 +6,6 @@ use crate::bbolt::{
     page::{BUCKET_BYTES, u64_at},
 };
 
-/// A bucket of a file.
 #[derive(Debug)]
 pub struct Bucket<'d, S> {
     pub(crate) db: &'d Db<S>,
@@ -14,17 +13,16 @@ pub struct Bucket<'d, S> {
     pub(crate) sequence: u64,
 }
 
-/// Where the entries of a bucket are.
 #[derive(Clone, Debug)]
 pub(crate) enum Root {
-    /// The first page of a tree.
+    /// The ID of the root page.
     Page(u64),
-    /// The image of the only page.
+    /// The bytes of the inline page.
     Inline(Vec<u8>),
 }
 
 impl Root {
-    /// Reads the value of a bucket element, with the bucket's sequence.
+    /// Decodes the value of a bucket element into the bucket's root and sequence.
     pub(crate) fn decode(page: u64, value: &[u8]) -> Result<(Root, u64), Error> {
         if value.len() < BUCKET_BYTES {
             return Err(corrupt(page, "bucket is too short"));
@@ -38,12 +36,12 @@ impl Root {
 }
 
 impl<'d, S: Source> Bucket<'d, S> {
-    /// Before the first entry.
+    /// Returns a cursor that is positioned before the first entry.
     pub fn cursor(&self) -> Cursor<'d, S> {
         Cursor::new(self.db, self.root.clone())
     }
 
-    /// The value of a key; `None` when it is not there, or is a bucket.
+    /// Returns the value of a key, or `None` if the key is absent or names a bucket.
     pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         let mut cursor = self.cursor();
         cursor.seek(key)?;
@@ -51,7 +49,7 @@ impl<'d, S: Source> Bucket<'d, S> {
         Ok(entry.map(|entry| entry.value.to_vec()))
     }
 
-    /// The bucket of that name within this one.
+    /// Returns the nested bucket with this name.
     pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'d, S>>, Error> {
         let mut cursor = self.cursor();
         cursor.seek(name)?;
@@ -63,7 +61,7 @@ impl<'d, S: Source> Bucket<'d, S> {
         Ok(Some(Bucket { db: self.db, root, sequence }))
     }
 
-    /// The bucket's sequence; etcd does not use it.
+    /// Returns the bucket's sequence, which etcd does not use.
     pub fn sequence(&self) -> u64 {
         self.sequence
     }

@@ -1,5 +1,5 @@
-//! The check of a whole file, as bbolt has it: every page is reachable once or free, keys are in
-//! order, and each child's keys lie between those of its branch.
+//! bbolt's consistency check. Every page must be free or reachable exactly once, keys must be
+//! sorted, and a child's keys must lie in the range that its parent gives it.
 
 use crate::bbolt::{
     Db, Error, NO_FREELIST, Source,
@@ -10,12 +10,12 @@ use crate::bbolt::{
     page::{FREELIST, HEADER_BYTES, Header, u64_at},
 };
 
-/// How deep buckets may lie in buckets. etcd has them in the root only.
+/// The deepest nesting of buckets that is accepted. etcd does not nest them.
 const BUCKET_DEPTH_MAX: usize = 8;
 
 impl<S: Source> Db<S> {
-    /// Reads every page and reports what is wrong, in the words of bbolt where it has them. Only a
-    /// failure to read the source ends it early.
+    /// Reads every page and reports each defect, with bbolt's message if it has one. Only an I/O
+    /// error stops the check early.
     pub fn check(&self, report: &mut dyn FnMut(String)) -> Result<(), Error> {
         let pages = self.meta().high_water;
         let mut walk = Walk { db: self, reached: Pages::new(pages), freed: None, report };
@@ -24,7 +24,7 @@ impl<S: Source> Db<S> {
         walk.freelist()?;
         walk.tree(self.meta().root, 0)?;
         let Walk { reached, freed, report, .. } = walk;
-        // Without a freelist in the file, what is not reachable is free.
+        // If the file has no freelist, every unreachable page is free.
         let Some(freed) = freed else { return Ok(()) };
         for id in (0..pages).filter(|id| !reached.contains(*id) && !freed.contains(*id)) {
             report(format!("page {id}: unreachable unfreed"));
@@ -33,7 +33,7 @@ impl<S: Source> Db<S> {
     }
 }
 
-/// A set of page ids, a bit each; the file has as many pages.
+/// A bitset of page IDs below `len`.
 struct Pages {
     bits: Vec<u64>,
     len: u64,
@@ -48,7 +48,7 @@ impl Pages {
         id < self.len && self.bits[(id / 64) as usize] & (1 << (id % 64)) != 0
     }
 
-    /// `false` if it was there, or is out of bounds.
+    /// Returns false if the ID is already present or out of bounds.
     fn insert(&mut self, id: u64) -> bool {
         if id >= self.len || self.contains(id) {
             return false;
@@ -67,7 +67,7 @@ struct Walk<'d, S> {
 }
 
 impl<S: Source> Walk<'_, S> {
-    /// Reads the freelist in pieces: it may have as many ids as the file has pages.
+    /// Reads the freelist in chunks, because it can list every page of the file.
     fn freelist(&mut self) -> Result<(), Error> {
         let meta = self.db.meta();
         if meta.freelist == NO_FREELIST {
@@ -88,7 +88,7 @@ impl<S: Source> Walk<'_, S> {
         for page in id..id + pages {
             self.reached.insert(page);
         }
-        // A count that does not fit is in front of the ids.
+        // A count that overflows the header is stored before the IDs.
         let is_long = header.count == u16::MAX;
         let count = if is_long { u64_at(&bytes, HEADER_BYTES) } else { u64::from(header.count) };
         let first = HEADER_BYTES as u64 + if is_long { 8 } else { 0 };
@@ -114,12 +114,12 @@ impl<S: Source> Walk<'_, S> {
         Ok(())
     }
 
-    /// The tree of a bucket, and of those in it.
+    /// Checks a bucket's tree and its nested buckets.
     fn tree(&mut self, root: u64, bucket_depth: usize) -> Result<(), Error> {
         self.page(root, None, None, 0, bucket_depth).map(drop)
     }
 
-    /// Checks a page and all below it. Keys are at least `min` and below `max`. Returns the last key.
+    /// Checks a page and its descendants, whose keys must be in `min..max`. Returns the last key.
     fn page(
         &mut self,
         id: u64,
@@ -166,13 +166,13 @@ impl<S: Source> Walk<'_, S> {
         Ok(last)
     }
 
-    /// The keys of a page ascend and lie between those around it.
+    /// Checks that a page's keys are sorted and in `min..max`.
     fn keys(&mut self, node: &Node, min: Option<&[u8]>, max: Option<&[u8]>) {
         let (id, kind) = (node.id, if node.is_leaf { "leaf" } else { "branch" });
         let mut before = min;
         for index in 0..node.count {
             let key = node.key(index);
-            // The first may be equal to that of its branch.
+            // The first key may equal the key in the parent.
             let wrong = match before {
                 Some(before) if index == 0 => before > key,
                 Some(before) => before >= key,
@@ -188,7 +188,7 @@ impl<S: Source> Walk<'_, S> {
         }
     }
 
-    /// The buckets that a leaf has.
+    /// Checks the buckets that a leaf contains.
     fn buckets(&mut self, node: &Node, bucket_depth: usize) -> Result<(), Error> {
         for index in (0..node.count).filter(|index| node.is_bucket(*index)) {
             if bucket_depth == BUCKET_DEPTH_MAX {

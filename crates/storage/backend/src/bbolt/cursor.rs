@@ -1,38 +1,35 @@
-//! Iteration in the order of keys, from anywhere.
+//! Iterates over a bucket in key order.
 //!
-//! A cursor holds one page per level of the tree. Keys must ascend from entry to entry: so a tree in
-//! which pages are reached twice ends in an error, not in an endless walk.
+//! A cursor holds one page per level of the tree. It requires strictly ascending keys, so a tree
+//! that references a page twice causes an error instead of an endless loop.
 
 use crate::bbolt::{Db, Error, Source, bucket::Root, error::corrupt, node::Node};
 
-/// The greatest depth of a tree. A page has many children: real trees have less than ten levels.
+/// The deepest tree that is accepted. Real trees have fewer than ten levels.
 pub(crate) const DEPTH_MAX: usize = 32;
 
-/// A place in a bucket.
 #[derive(Debug)]
 pub struct Cursor<'d, S> {
     db: &'d Db<S>,
     root: Root,
-    /// From the root to a leaf, with the element that is next (leaf) or was gone into (branch).
-    /// Empty before the first step, and behind the last entry.
+    /// The path from the root to a leaf, with the index of the current child of each branch and of
+    /// the leaf's next element. It is empty before the first step and after the last entry.
     stack: Vec<(Node, usize)>,
-    /// Whether the first step is still to come.
+    /// Whether the cursor has not moved yet.
     fresh: bool,
-    /// The key before the leaf at hand; empty at first.
+    /// The last key of the previous leaf, or empty in the first leaf.
     last: Vec<u8>,
     spare: Node,
 }
 
-/// An entry of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry<'c> {
     /// The key, or the name of a bucket.
     pub key: &'c [u8],
-    /// The value; of a bucket, its encoded form.
+    /// The value, or the encoded bucket if `is_bucket` is set.
     pub value: &'c [u8],
-    /// Whether this is a bucket within the bucket.
     pub is_bucket: bool,
-    /// The page that it is on; 0 in an inline bucket.
+    /// The page that holds the entry, or 0 in an inline bucket.
     pub page: u64,
 }
 
@@ -60,7 +57,6 @@ impl<'d, S: Source> Cursor<'d, S> {
         }
     }
 
-    /// The next entry.
     #[expect(clippy::should_implement_trait, reason = "the entry borrows from the cursor")]
     pub fn next(&mut self) -> Result<Option<Entry<'_>>, Error> {
         if !self.settle()? {
@@ -70,7 +66,7 @@ impl<'d, S: Source> Cursor<'d, S> {
         let index = *at;
         let key = node.key(index);
         let before = if index == 0 { &self.last[..] } else { node.key(index - 1) };
-        // Keys are never empty: `last` is so only before the first entry.
+        // Keys are never empty, so `last` is empty only before the first entry.
         if before >= key {
             return Err(corrupt(node.id, "keys do not ascend"));
         }
@@ -79,7 +75,8 @@ impl<'d, S: Source> Cursor<'d, S> {
         Ok(Some(Entry { key, value, is_bucket, page: node.id }))
     }
 
-    /// Goes on until a leaf with an entry to give is on top; `false` behind the last entry.
+    /// Advances until the top of the stack is a leaf with an unread entry. Returns false at the
+    /// end.
     fn settle(&mut self) -> Result<bool, Error> {
         if self.fresh {
             self.fresh = false;

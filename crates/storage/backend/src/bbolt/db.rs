@@ -1,16 +1,16 @@
-//! Opening a file: which meta page counts, and is the file as long as it says.
+//! Opens a bbolt file: selects the current meta page and validates it against the file's length.
 
 use crate::bbolt::{
     Bucket, Error, META_BYTES, Meta, NO_FREELIST, Source, bucket::Root, error::corrupt,
     page::HEADER_BYTES,
 };
 
-/// bbolt's own page size on most systems, assumed when no meta page tells it.
+/// The page size that is assumed if neither meta page is valid.
 const PAGE_SIZE_USUAL: u64 = 4096;
-/// Page sizes that are taken: bbolt looks for its second meta page in steps from 1 KiB to 16 MiB.
+/// The accepted page sizes. bbolt searches this range for its second meta page.
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 1 << 10..=1 << 24;
 
-/// A file that is open for reading. Nothing of it is kept in memory but the meta record.
+/// A bbolt file that is open for reading. Only the meta record is kept in memory.
 #[derive(Debug)]
 pub struct Db<S> {
     source: S,
@@ -18,7 +18,7 @@ pub struct Db<S> {
 }
 
 impl<S: Source> Db<S> {
-    /// Reads the meta pages. A file that is shorter than its meta page says is refused.
+    /// Reads the meta pages, and rejects a truncated file.
     pub fn open(source: S) -> Result<Db<S>, Error> {
         let page_size = page_size(&source)?;
         if source.len() < 2 * page_size {
@@ -34,41 +34,38 @@ impl<S: Source> Db<S> {
         Ok(Db { source, meta })
     }
 
-    /// The meta record that counts.
     pub fn meta(&self) -> &Meta {
         &self.meta
     }
 
     /// Returns whether [`Writer`](crate::bbolt::Writer) created the file, and bbolt has not committed to it since.
     pub fn is_unmodified(&self) -> bool {
-        // A new file of bbolt passes through this transaction too, but had another root before it.
+        // A new file that bbolt created reaches this transaction ID too, but its two roots differ.
         let older = read_meta(&self.source, self.meta.page_size.into());
         self.meta.txid == crate::bbolt::writer::TXID
             && older.is_ok_and(|it| it.root == self.meta.root)
     }
 
-    /// The bytes of the file.
     pub(crate) fn source(&self) -> &S {
         &self.source
     }
 
-    /// Bytes of all pages: what a copy of the file has.
+    /// Returns the size of all pages, which is the size of a copy of the file.
     pub fn size(&self) -> u64 {
         self.meta.high_water * u64::from(self.meta.page_size)
     }
 
-    /// The bucket of buckets. Its entries are the names of the buckets.
+    /// Returns the root bucket, which contains the top-level buckets.
     pub fn root(&self) -> Bucket<'_, S> {
         Bucket { db: self, root: Root::Page(self.meta.root), sequence: self.meta.sequence }
     }
 
-    /// The bucket of that name.
     pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'_, S>>, Error> {
         self.root().bucket(name)
     }
 }
 
-/// The page size, from the first meta page or else from the second, wherever it is.
+/// Reads the page size from the first meta page. If that is invalid, searches for the second.
 fn page_size<S: Source>(source: &S) -> Result<u64, Error> {
     if source.len() < PAGE_SIZE_USUAL {
         return Err(Error::Invalid);

@@ -1,38 +1,35 @@
-//! The meta record: which tree is the root bucket, and up to where pages are in use.
+//! The meta record, which locates the root bucket and gives the number of pages.
 
 use crate::bbolt::{
     Error,
     page::{HEADER_BYTES, Header, META, u32_at, u64_at},
 };
 
-/// Length of a meta record.
 pub const META_BYTES: usize = 64;
-/// The freelist's page number when it is not in the file; how etcd always writes.
+/// The freelist's page ID if the file has no freelist, as in all files of etcd.
 pub const NO_FREELIST: u64 = u64::MAX;
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
 const CHECKSUM_AT: usize = 56;
 
-/// What a meta record says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
-    /// Bytes of a page.
     pub page_size: u32,
-    /// First page of the root bucket's tree.
+    /// The root page of the root bucket.
     pub root: u64,
-    /// Sequence of the root bucket; unused.
+    /// The root bucket's sequence, which is unused.
     pub sequence: u64,
     /// First page of the freelist, or [`NO_FREELIST`].
     pub freelist: u64,
-    /// The number of pages: all ids are below it.
+    /// The number of pages. All page IDs are below it.
     pub high_water: u64,
     /// The transaction that wrote the record.
     pub txid: u64,
 }
 
 impl Meta {
-    /// Reads a record of [`META_BYTES`] bytes; errors are told in the order in which bbolt looks.
+    /// Decodes a record. The checks run in bbolt's order, so that the errors match.
     pub(crate) fn decode(bytes: &[u8; META_BYTES]) -> Result<Meta, Error> {
         if u32_at(bytes, 0) != MAGIC {
             return Err(Error::Invalid);
@@ -53,7 +50,7 @@ impl Meta {
         })
     }
 
-    /// The record with its checksum.
+    /// Encodes the record with its checksum.
     pub(crate) fn encode(&self) -> [u8; META_BYTES] {
         let mut bytes = [0; META_BYTES];
         bytes[..4].copy_from_slice(&MAGIC.to_le_bytes());
@@ -68,7 +65,7 @@ impl Meta {
         bytes
     }
 
-    /// The record as page `id`.
+    /// Encodes the record as page `id`.
     pub(crate) fn encode_page(&self, id: u64) -> Vec<u8> {
         let header = Header { id, flags: META, count: 0, overflow: 0 };
         let mut page = vec![0; self.page_size as usize];

@@ -1,10 +1,10 @@
-//! The bbolt file format: a reader that trusts nothing it read and a streaming writer, pure over bytes.
+//! The bbolt file format: a validating reader and a streaming writer, which do no I/O of their own.
 //!
-//! A file is an array of pages; all numbers are little-endian. Pages 0 and 1 each hold a meta record,
-//! and the valid one with the higher transaction id tells where the tree of the root bucket starts.
-//! Each entry of the root bucket is a bucket of its own: the root page of another tree or, when it
-//! is small, an image of its only page. Trees are B+trees of branch and leaf pages, and a page that
-//! needs more room is followed by its overflow pages.
+//! A file is an array of pages, and all numbers are little-endian. Pages 0 and 1 each hold a meta
+//! record. The valid one with the higher transaction ID points to the root bucket's tree. Each entry
+//! of the root bucket is itself a bucket, which is either the root page of another tree or, if it is
+//! small, an inline page. Trees are B+trees of branch and leaf pages. A page that needs more space
+//! is followed by overflow pages.
 //!
 //! ```text
 //! page    | id u64 | flags u16 | count u16 | overflow u32 | elements ... | keys and values ...
@@ -16,11 +16,11 @@
 //! ```
 //!
 //! Invariants:
-//! - Reading ends, without a panic and within bounded memory, whatever the bytes are: every id,
-//!   count, offset and length is checked against the file before it is used, trees have a greatest
-//!   depth, and keys that do not ascend end an iteration, so no page is walked twice.
-//! - Writing takes the same input twice: [`Writer::measure`] finds the place of every page, then
-//!   [`Writer::stream`] emits the pages in the order of the file and holds one page per level.
+//! - Reading terminates without a panic and in bounded memory for any input. Every ID, count, offset
+//!   and length is validated before use, the depth of trees is limited, and unsorted keys stop an
+//!   iteration, so no page is visited twice.
+//! - Writing takes the same input twice. [`Writer::measure`] computes the layout, and
+//!   [`Writer::stream`] then writes the pages in order, holding one page per level in memory.
 //!
 //! Source: the format of bbolt 1.5 (file version 2), as etcd's `member/snap/db` uses it.
 

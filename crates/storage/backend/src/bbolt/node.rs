@@ -1,4 +1,4 @@
-//! One page of a tree, checked as a whole when it is read.
+//! One page of a tree. All its offsets are validated when it is read.
 
 use crate::bbolt::{
     Db, Error, Source,
@@ -6,26 +6,27 @@ use crate::bbolt::{
     page::{BRANCH, BUCKET_ELEMENT, ELEMENT_BYTES, HEADER_BYTES, Header, LEAF, u32_at, u64_at},
 };
 
-/// The most bytes of a page with its overflow pages. A value of etcd has 1.5 MiB by default, and a
-/// page as many of them as fill it, or a few if one alone is larger.
+/// The size limit of a page with its overflow pages. By default etcd's values have at most 1.5 MiB,
+/// and a page holds only a few large values.
 const NODE_BYTES_MAX: u64 = 1 << 30;
-/// The most bytes of a branch page's overflow pages: bbolt splits a page of more than four elements.
+/// The size limit of a branch's overflow pages. bbolt splits a large page of more than four
+/// elements.
 const BRANCH_OVERFLOW_BYTES_MAX: u64 = 4 << 20;
 
-/// A branch or leaf page with its overflow pages, or the image of one in an inline bucket.
+/// A branch or leaf page with its overflow pages, or the page of an inline bucket.
 #[derive(Debug, Default)]
 pub(crate) struct Node {
-    /// 0 of an inline one.
+    /// The page ID, or 0 for an inline page.
     pub(crate) id: u64,
     pub(crate) is_leaf: bool,
     pub(crate) count: usize,
-    /// How many pages follow it.
+    /// The number of overflow pages.
     pub(crate) overflow: u32,
     bytes: Vec<u8>,
 }
 
 impl Node {
-    /// Reads page `id` into the memory of `spare`.
+    /// Reads page `id`, reusing the buffer of `spare`.
     pub(crate) fn read<S: Source>(db: &Db<S>, id: u64, spare: Node) -> Result<Node, Error> {
         let meta = db.meta();
         let page_size = u64::from(meta.page_size);
@@ -54,7 +55,7 @@ impl Node {
         Node::check(header, bytes)
     }
 
-    /// The image of a page in the value of an inline bucket.
+    /// Reads the page that is embedded in the value of an inline bucket.
     pub(crate) fn inline(image: &[u8], spare: Node) -> Result<Node, Error> {
         if image.len() < HEADER_BYTES {
             return Err(corrupt(0, "inline bucket is too short"));
@@ -69,7 +70,7 @@ impl Node {
         Node::check(Header { id: 0, ..header }, bytes)
     }
 
-    /// Every element lies within the page, behind the table of elements.
+    /// Checks that every key and value lies within the page, after the element table.
     fn check(header: Header, bytes: Vec<u8>) -> Result<Node, Error> {
         let is_leaf = match header.flags {
             LEAF => true,
@@ -84,7 +85,7 @@ impl Node {
         }
         for index in 0..count {
             let (start, key, value) = node.extent(index);
-            // Of 32-bit numbers: no sum overflows.
+            // These are 32-bit numbers, so the sum cannot overflow.
             if start < table_end as u64 || start + key + value > node.bytes.len() as u64 {
                 return Err(corrupt(header.id, "element is out of bounds"));
             }
@@ -92,7 +93,7 @@ impl Node {
         Ok(node)
     }
 
-    /// Where the key of an element starts, the length of the key, the length of the value.
+    /// Returns the offset of an element's key, the key's length and the value's length.
     fn extent(&self, index: usize) -> (u64, u64, u64) {
         let at = HEADER_BYTES + index * ELEMENT_BYTES;
         let field = |offset| u64::from(u32_at(&self.bytes, at + offset));
@@ -103,29 +104,26 @@ impl Node {
         }
     }
 
-    /// The key of an element.
     pub(crate) fn key(&self, index: usize) -> &[u8] {
         let (start, key, _) = self.extent(index);
         &self.bytes[start as usize..(start + key) as usize]
     }
 
-    /// The value of a leaf element.
     pub(crate) fn value(&self, index: usize) -> &[u8] {
         let (start, key, value) = self.extent(index);
         &self.bytes[(start + key) as usize..(start + key + value) as usize]
     }
 
-    /// Whether the value of a leaf element is a bucket.
     pub(crate) fn is_bucket(&self, index: usize) -> bool {
         u32_at(&self.bytes, HEADER_BYTES + index * ELEMENT_BYTES) & BUCKET_ELEMENT != 0
     }
 
-    /// The page below a branch element.
+    /// Returns the page ID in a branch element.
     pub(crate) fn child(&self, index: usize) -> u64 {
         u64_at(&self.bytes, HEADER_BYTES + index * ELEMENT_BYTES + 8)
     }
 
-    /// How many elements have keys before which `is_before` says so; keys ascend.
+    /// Returns the number of leading elements whose keys satisfy `is_before`, by binary search.
     pub(crate) fn partition(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
         let (mut low, mut high) = (0, self.count);
         while low < high {

@@ -1,10 +1,9 @@
-//! Page headers and elements: where each field is.
+//! The layout of page headers and elements.
 
-/// Length of a page's header.
 pub(crate) const HEADER_BYTES: usize = 16;
-/// Length of an element, of branches and leaves alike.
+/// The size of a branch or leaf element.
 pub(crate) const ELEMENT_BYTES: usize = 16;
-/// Length of what a bucket is in the leaf of its parent, before the image of an inline one.
+/// The size of a bucket's header in its parent's leaf. An inline page follows the header.
 pub(crate) const BUCKET_BYTES: usize = 16;
 
 pub(crate) const BRANCH: u16 = 0x01;
@@ -15,18 +14,17 @@ pub(crate) const FREELIST: u16 = 0x10;
 /// The flag of a leaf element whose value is a bucket.
 pub(crate) const BUCKET_ELEMENT: u32 = 1;
 
-/// The header of a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) id: u64,
     pub(crate) flags: u16,
     pub(crate) count: u16,
-    /// How many pages more it has.
+    /// The number of overflow pages that follow.
     pub(crate) overflow: u32,
 }
 
 impl Header {
-    /// `bytes` has at least [`HEADER_BYTES`].
+    /// `bytes` must have at least [`HEADER_BYTES`].
     pub(crate) fn decode(bytes: &[u8]) -> Header {
         Header {
             id: u64_at(bytes, 0),

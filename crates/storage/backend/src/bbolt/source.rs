@@ -1,16 +1,14 @@
-//! Where the bytes come from.
+//! Random access to the bytes of a bbolt file.
 
 use std::io;
 
-/// A file, or what stands for one. Its length does not change while it is read.
+/// A file or a buffer. Its length must not change while it is read.
 pub trait Source {
-    /// The length in bytes.
     fn len(&self) -> u64;
 
     /// Fills `buf` with the bytes at `offset`; fails if there are fewer.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()>;
 
-    /// Whether there are no bytes at all.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }

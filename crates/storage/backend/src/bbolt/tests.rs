@@ -1,4 +1,4 @@
-//! Reader against writer.
+//! Tests that the reader returns what the writer wrote.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use proptest::prelude::*;
 
 use crate::bbolt::*;
 
-mod damage;
+mod corrupt;
 mod golden;
 
-/// What a file holds: buckets by name, each a map.
+/// The contents of a file, by bucket name and key.
 type Content = BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<u8>>>;
 
 fn feed(writer: &mut Writer<'_>, content: &Content) {
@@ -21,7 +21,7 @@ fn feed(writer: &mut Writer<'_>, content: &Content) {
     }
 }
 
-/// Both passes.
+/// Runs both passes of the writer, and returns the file.
 fn write(content: &Content) -> Vec<u8> {
     let mut first = Writer::measure();
     feed(&mut first, content);
@@ -38,7 +38,6 @@ fn write(content: &Content) -> Vec<u8> {
     file
 }
 
-/// Everything in a file.
 fn read<S: Source>(db: &Db<S>) -> Result<Content, Error> {
     let mut content = Content::new();
     let mut names = db.root().cursor();
@@ -61,13 +60,13 @@ fn faults<S: Source>(db: &Db<S>) -> Vec<String> {
     faults
 }
 
-/// `count` entries with values of `bytes` each.
+/// Returns `count` entries with values of `bytes` each.
 fn uniform(count: u64, bytes: usize) -> BTreeMap<Vec<u8>, Vec<u8>> {
     (0..count).map(|number| (number.to_be_bytes().to_vec(), vec![number as u8; bytes])).collect()
 }
 
 #[test]
-fn an_empty_file_has_a_root_and_nothing_in_it() {
+fn an_empty_file_has_an_empty_root_bucket() {
     let file = write(&Content::new());
     assert_eq!(file.len(), 3 * PAGE_BYTES);
     let db = Db::open(file).unwrap();
@@ -107,8 +106,8 @@ fn deep_trees_and_values_of_all_sizes() {
 }
 
 #[test]
-fn little_room_is_wasted() {
-    // Just over half a page, and just under three quarters: the worst.
+fn pages_are_at_least_three_quarters_full() {
+    // The worst cases are just over half a page and just under three quarters.
     for bytes in [100, 500, 1400, 2100, 3000, 4050, 5000, 9000] {
         let content = Content::from([(b"b".to_vec(), uniform(2000, bytes))]);
         let needed = 2000 * (bytes + 24);
@@ -141,7 +140,7 @@ fn seeks_find_the_first_entry_from_a_key_on() {
 }
 
 #[test]
-fn what_does_not_ascend_or_fit_is_not_written() {
+fn unsorted_empty_and_oversized_keys_are_rejected() {
     let mut writer = Writer::measure();
     writer.begin(b"b").unwrap();
     assert!(matches!(writer.entry(b"", b""), Err(Error::KeySize(0))));
@@ -156,7 +155,7 @@ fn what_does_not_ascend_or_fit_is_not_written() {
 }
 
 #[test]
-fn other_content_in_the_second_pass_is_noticed() {
+fn different_input_in_the_second_pass_is_an_error() {
     let content = Content::from([(b"b".to_vec(), uniform(400, 20))]);
     let mut first = Writer::measure();
     feed(&mut first, &content);
@@ -200,7 +199,7 @@ fn contents() -> impl Strategy<Value = Content> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
-    fn what_is_written_is_read_back(content in contents()) {
+    fn contents_round_trip(content in contents()) {
         let db = Db::open(write(&content)).unwrap();
         prop_assert_eq!(read(&db).unwrap(), content);
         prop_assert_eq!(faults(&db), Vec::<String>::new());

@@ -1,8 +1,8 @@
-//! Writing a file from sorted input, front to back, with bounded memory.
+//! Writes a bbolt file sequentially from sorted input, in bounded memory.
 //!
-//! The meta pages come first and name the root, which is known last. So the input is taken twice:
-//! the first pass only counts, the second emits. Both run the same code, and what they decide
-//! depends on the lengths of keys and values alone.
+//! The meta pages come first but point to the root, which is known last. So the input is read twice:
+//! the first pass only counts, and the second writes. Both run the same code, whose decisions depend
+//! only on the lengths of keys and values.
 //!
 //! ```text
 //! page 0, 1   meta, with transactions 2 and 1
@@ -21,20 +21,19 @@ use crate::bbolt::{
     writer::tree::{Finished, Out, Tree},
 };
 
-/// Bytes of a page in what is written; a reader takes the size from the meta page.
+/// The page size of written files. The reader uses the size in the meta page.
 pub const PAGE_BYTES: usize = thresholds::PAGE_BYTES;
 
-/// The longest key that bbolt takes.
 const KEY_BYTES_MAX: usize = thresholds::ROW_KEY_BYTES_MAX;
-/// The longest value that bbolt takes.
 const VALUE_BYTES_MAX: usize = (1 << 31) - 2;
-/// Its parity says which meta page is newer: page 0, as in a copy that bbolt makes.
+/// The transaction ID of meta page 0. It is even, because page 0 is the newer one in bbolt's own
+/// copies.
 pub(crate) const TXID: u64 = 2;
 
-/// What takes the bytes of the file, piece by piece.
+/// Receives the bytes of the file in order.
 pub type Sink<'s> = dyn FnMut(&[u8]) -> io::Result<()> + 's;
 
-/// Where everything goes: the outcome of the first pass.
+/// The layout of a file, which the first pass computes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plan {
     root: u64,
@@ -59,27 +58,24 @@ impl Plan {
     }
 }
 
-/// A pass over the input: buckets in ascending order of names, the entries of each in ascending order
-/// of keys.
+/// One pass over the input. Buckets must be sorted by name, and their entries by key.
 pub struct Writer<'s> {
     out: Out<'s>,
-    /// What the first pass found; `None` during it.
+    /// The result of the first pass, or `None` during that pass.
     plan: Option<Plan>,
-    /// The root bucket.
     root: Tree,
     bucket: Option<(Vec<u8>, Tree)>,
-    /// The last key of the bucket, or empty.
+    /// The previous key in the current bucket, or empty.
     last: Vec<u8>,
 }
 
 impl<'s> Writer<'s> {
-    /// The first pass: finds the plan. Values are not looked at but for their length.
+    /// Starts the first pass, which computes the plan. It uses only the lengths of values.
     pub fn measure() -> Writer<'static> {
         Writer::new(Out::new(None), None)
     }
 
-    /// The second pass: the same input, handed to `sink` as the pages of the file from its start. A
-    /// piece is a page with its overflow pages.
+    /// Starts the second pass, which takes the same input and writes the file to `sink`.
     pub fn stream(plan: &Plan, sink: &'s mut Sink<'s>) -> Result<Writer<'s>, Error> {
         sink(&plan.meta(TXID).encode_page(0))?;
         sink(&plan.meta(TXID - 1).encode_page(1))?;
@@ -91,7 +87,7 @@ impl<'s> Writer<'s> {
         Writer { out, plan, root, bucket: None, last: Vec::new() }
     }
 
-    /// Begins a bucket. Its name is above those of all buckets before.
+    /// Starts a bucket, whose name must sort after the previous one.
     pub fn begin(&mut self, name: &[u8]) -> Result<(), Error> {
         let before = self.bucket.as_ref().map(|(name, _)| &name[..]);
         check_key(name, before)?;
@@ -101,7 +97,7 @@ impl<'s> Writer<'s> {
         Ok(())
     }
 
-    /// Adds an entry to the bucket that was begun last.
+    /// Adds an entry to the current bucket.
     pub fn entry(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         let (_, tree) = self.bucket.as_mut().expect("a bucket was begun");
         check_key(key, Some(&self.last))?;
@@ -113,7 +109,7 @@ impl<'s> Writer<'s> {
         tree.entry(key, &[value], 0, &mut self.out)
     }
 
-    /// Ends the pass. The plan of the second pass is that of the first, or it fails.
+    /// Finishes the pass. The second pass fails if its layout differs from the plan.
     pub fn finish(mut self) -> Result<Plan, Error> {
         self.end_bucket()?;
         let root = std::mem::replace(&mut self.root, Tree::new(false)).finish(&mut self.out)?;

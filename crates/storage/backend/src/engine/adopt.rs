@@ -31,12 +31,12 @@ pub const DB_NAME: &str = "db";
 pub const ADOPTED_NAME: &str = "db.adopted";
 /// The name of our backend in `member/snap`, a directory.
 pub const STORE_NAME: &str = "oxetcd";
-/// The name of that directory once etcd's database is newer: after an export, or after etcd has run.
+/// The name of that directory once etcd's database is newer, after an export or after etcd has run.
 pub const EXPORTED_NAME: &str = "oxetcd.exported";
 /// The name of that directory until the takeover is committed.
 const UNFINISHED_NAME: &str = "oxetcd.adopting";
 
-/// Progress is reported after every so many bytes.
+/// The bytes between two progress reports.
 const PROGRESS_BYTES: u64 = 64 << 20;
 
 /// The summary of a database that was taken over.
@@ -105,7 +105,7 @@ impl Adoption {
         let bytes = DbFile::open(&self.source)?.len();
         let db = open_db(&self.source)?;
         let backend = LmdbBackend::open(&self.snap_dir.join(UNFINISHED_NAME), options)?;
-        let mut ops = Watched { ops: image::import(&db), done: 0, total: bytes, progress };
+        let mut ops = WithProgress { ops: image::import(&db), done: 0, total: bytes, progress };
         backend.replace(&mut ops)?;
         let view = backend.read()?;
         schema::meta::check_storage_version(&*view)?;
@@ -141,9 +141,10 @@ impl Adoption {
 
 impl Drop for Adoption {
     fn drop(&mut self) {
-        // Without `db`, the directory is what tells the next attempt to rename `db.adopted` back.
+        // If `db` is missing, the next attempt needs this directory to know that it must rename
+        // `db.adopted` back.
         if self.snap_dir.join(DB_NAME).exists() {
-            // etcd gets its disk space back. The next attempt removes whatever remains.
+            // Frees the disk space for etcd. The next attempt removes whatever remains.
             let _ = remove_unfinished(&self.snap_dir);
         }
     }
@@ -191,14 +192,14 @@ fn sync(dir: &Path) -> Result<(), Error> {
 }
 
 /// An import that reports its progress.
-struct Watched<'d, 'p> {
+struct WithProgress<'d, 'p> {
     ops: image::Import<'d, DbFile>,
     done: u64,
     total: u64,
     progress: &'p mut dyn FnMut(u64, u64),
 }
 
-impl Iterator for Watched<'_, '_> {
+impl Iterator for WithProgress<'_, '_> {
     type Item = Result<Op, Error>;
 
     fn next(&mut self) -> Option<Result<Op, Error>> {

@@ -1,4 +1,4 @@
-//! The directory of a store as a backend: its lock, and the file that is the store now.
+//! The LMDB implementation of [`Backend`], which owns a directory, its lock and the current file.
 
 use std::{
     fs::{self, File},
@@ -17,17 +17,17 @@ use super::{
 };
 use crate::{Backend, Damage, Defragmented, Error, Op, ReadTx, Size};
 
-/// A directory with an LMDB file, open for this process alone.
+/// A directory with an LMDB file, locked by this process.
 pub struct LmdbBackend {
     current: Current,
     defragmenter: Mutex<Defragmenter>,
-    /// Dropped last: the directory is free once its files are closed.
+    /// Declared last, so that the lock is released after the files are closed.
     _lock: File,
 }
 
 impl LmdbBackend {
-    /// Opens the store in `dir`, which is created if it is missing. Fails with [`Error::Locked`] when
-    /// it is open already.
+    /// Opens the backend in `dir`, and creates it if necessary. Fails with [`Error::Locked`] if it
+    /// is already open.
     pub fn open(dir: &Path, options: LmdbOptions) -> Result<LmdbBackend, Error> {
         fs::create_dir_all(dir).map_err(io("create directory", dir))?;
         let lock = hold(dir)?;
@@ -36,8 +36,8 @@ impl LmdbBackend {
         Ok(LmdbBackend { current, defragmenter, _lock: lock })
     }
 
-    /// How many bytes of the file can be mapped as it is: fewer than were asked for where the process
-    /// may not have so many addresses.
+    /// Returns the size of the memory map, which is less than requested if address space is
+    /// limited.
     pub fn map_bytes(&self) -> u64 {
         self.file().map_bytes()
     }
@@ -49,8 +49,8 @@ impl LmdbBackend {
         self.map_bytes() >= quota.saturating_mul(2 * Size::EXPANSION_MAX).min(MAP_BYTES as u64)
     }
 
-    /// Keeps every page of the file in memory from now on, those to come included. Fails where the
-    /// process may not lock that much; a later commit fails when the file outgrows what it may.
+    /// Locks the file in memory, including pages that are added later. Fails if that exceeds the
+    /// process's limit. If the file outgrows the limit later, that commit fails.
     pub fn lock_memory(&self) -> Result<(), Error> {
         self.file().lock_memory()
     }
@@ -95,7 +95,8 @@ impl Backend for LmdbBackend {
     }
 }
 
-/// Keeps everybody from opening the store in `dir`, which is not opened itself, while the answer lives.
+/// Locks the backend in `dir` without opening it. The lock is held until the returned file is
+/// dropped.
 pub fn hold(dir: &Path) -> Result<File, Error> {
     let path = dir.join("LOCK");
     let mut open = File::options();

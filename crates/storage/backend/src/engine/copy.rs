@@ -1,10 +1,10 @@
-//! A copy of a store that changes meanwhile, made in steps with a short view each.
+//! Copies a file in steps while it is being written. Each step uses a short read transaction.
 //!
-//! Invariant: each database has a mark, the last key that was copied. Above it the copy has nothing. Up
-//! to it the copy equals the store, but for rows that the next step is told of as changed. New revisions
-//! lie above the mark, so they are appended like all others and fill their pages.
+//! Invariant: each database has a mark, which is the last key copied. The copy has no rows above
+//! the mark. Up to the mark it equals the source, except for the rows that the next step receives
+//! as changed. New revisions sort above the mark, so they are appended and fill their pages.
 //!
-//! Rows are copied as they lie in the file, with their checksums: a damaged one stays recognizable.
+//! Rows are copied verbatim with their checksums, so a corrupt row stays detectable.
 
 use std::{ops::Bound, sync::Arc};
 
@@ -19,33 +19,33 @@ use super::{
 };
 use crate::{Bucket, Error};
 
-/// The places of two databases in [`DataFile::databases`], behind the buckets.
+/// The positions of the two databases that follow the buckets in [`DataFile::databases`].
 const LONG: usize = Bucket::ALL.len();
 const PIECES: usize = LONG + 1;
 
-/// Bytes that are counted for a row beside its own, so that a step of tiny rows takes no longer than others.
+/// The overhead that is charged per row, so that a step of tiny rows takes no longer than others.
 pub(super) const ROW_BYTES: usize = 64;
 
 /// The bucket and key of a row.
 pub(super) type Row = (Bucket, Vec<u8>);
 
-/// A copy under way.
+/// A copy in progress.
 pub(super) struct Copy {
     target: Arc<DataFile>,
     tables: Vec<Table>,
 }
 
-/// A database in both files.
+/// A database of the source and its counterpart in the copy.
 #[derive(Clone)]
 struct Table {
     from: Database<Bytes, Bytes>,
     to: Database<Bytes, Bytes>,
-    /// Empty before the first row.
+    /// The last key copied, or empty.
     mark: Vec<u8>,
 }
 
 impl Copy {
-    /// Begins to copy the generation that is the store into an empty file.
+    /// Starts copying the active generation into an empty file.
     pub(super) fn new(source: &DataFile, target: DataFile) -> Result<Copy, Error> {
         let generation = source.active(&source.view()?.txn).map_err(engine)?;
         let both = source.databases(generation).zip(target.databases(generation));
@@ -53,13 +53,12 @@ impl Copy {
         Ok(Copy { target: Arc::new(target), tables })
     }
 
-    /// The file that is written.
     pub(super) fn target(&self) -> Arc<DataFile> {
         self.target.clone()
     }
 
-    /// Copies the `changed` rows again and about `budget` bytes of further ones, in one synced
-    /// transaction. Returns the bytes of the latter: fewer than `budget` when there are no more.
+    /// Copies the `changed` rows again, and about `budget` bytes of new rows, in one synced
+    /// transaction. Returns the size of the new rows, which is less than `budget` if none are left.
     pub(super) fn advance(
         &mut self,
         source: &DataFile,
@@ -69,18 +68,19 @@ impl Copy {
         let view = source.view()?;
         let (mut tables, mut copied) = (Vec::new(), 0);
         self.target.write(|txn| {
-            // A transaction is made again when the map was full.
+            // This closure runs again if the map was full, so it starts from the saved marks.
             (tables, copied) = (self.tables.clone(), 0);
             for (bucket, key) in changed {
                 if long::is_long(key) {
-                    let place = long::place(*bucket, key);
-                    tables[LONG].mend(&view.txn, txn, &place, &place)?;
+                    let lmdb_key = long::lmdb_key(*bucket, key);
+                    tables[LONG].recopy(&view.txn, txn, &lmdb_key, &lmdb_key)?;
                     continue;
                 }
-                tables[*bucket as usize].mend(&view.txn, txn, key, key)?;
-                let [first, last] = [0, u32::MAX].map(|number| pieces::place(*bucket, key, number));
+                tables[*bucket as usize].recopy(&view.txn, txn, key, key)?;
+                let [first, last] =
+                    [0, u32::MAX].map(|number| pieces::lmdb_key(*bucket, key, number));
                 if !long::is_long(&first) {
-                    tables[PIECES].mend(&view.txn, txn, &first, &last)?;
+                    tables[PIECES].recopy(&view.txn, txn, &first, &last)?;
                 }
             }
             for table in &mut tables {
@@ -92,7 +92,7 @@ impl Copy {
         Ok(copied)
     }
 
-    /// Copies all that is left and the engine's own records, and compares the counts of rows. The
+    /// Copies the remaining rows and the engine's own records, and compares the row counts. The
     /// source must not change meanwhile.
     pub(super) fn finish(&mut self, source: &DataFile, changed: &[Row]) -> Result<(), Error> {
         self.advance(source, changed, usize::MAX)?;
@@ -118,8 +118,8 @@ impl Copy {
 }
 
 impl Table {
-    /// Makes the rows from `first` to `last` those of the source, as far as the mark.
-    fn mend(
+    /// Copies the rows from `first` to `last` again, but none above the mark.
+    fn recopy(
         &self,
         source: &RoTxn<'_, WithoutTls>,
         txn: &mut RwTxn<'_>,
@@ -138,7 +138,7 @@ impl Table {
         Ok(())
     }
 
-    /// Appends rows from above the mark until `budget` is spent; returns their bytes.
+    /// Appends about `budget` bytes of rows from above the mark, and returns their size.
     fn extend(
         &mut self,
         source: &RoTxn<'_, WithoutTls>,

@@ -1,4 +1,4 @@
-//! A bbolt file on the disk, read page by page, and the lock by which bbolt keeps others away.
+//! A bbolt file on disk, and bbolt's file lock.
 
 use std::{
     fs::File,
@@ -15,7 +15,6 @@ use crate::{Error, image, mem::MemBackend};
 
 use super::error::io as io_error;
 
-/// A file that is read at offsets.
 #[derive(Debug)]
 pub struct DbFile {
     file: File,
@@ -25,29 +24,29 @@ pub struct DbFile {
     writable: OnceLock<Option<File>>,
 }
 
-/// The lock of a file: which other processes may have it open.
+/// Which other processes may hold a lock on the file at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Share {
-    /// Others who read.
+    /// A shared lock.
     Readers,
-    /// Nobody.
+    /// An exclusive lock.
     Nobody,
 }
 
 impl DbFile {
-    /// Opens a file without a look at its content.
+    /// Opens a file without validating it.
     pub fn open(path: &Path) -> Result<DbFile, Error> {
         let file = File::open(path).map_err(io_error("open", path))?;
         let len = file.metadata().map_err(io_error("stat", path))?.len();
         Ok(DbFile { file, len, path: path.to_owned(), writable: OnceLock::new() })
     }
 
-    /// The file without its last `bytes`: what is appended to a snapshot is not part of the database.
+    /// Hides the last `bytes` of the file, such as the hash that is appended to a snapshot.
     pub fn without_last(self, bytes: u64) -> DbFile {
         DbFile { len: self.len.saturating_sub(bytes), ..self }
     }
 
-    /// Takes bbolt's lock, held until the file is dropped; `false` when another process has it.
+    /// Takes bbolt's lock until the file is dropped. Returns false if another process holds it.
     pub fn try_lock(&self, share: Share) -> io::Result<bool> {
         let (file, kind) = match share {
             Share::Readers => (&self.file, libc::LOCK_SH),
@@ -83,12 +82,11 @@ impl Source for DbFile {
     }
 }
 
-/// Opens a bbolt file, without its lock: for files that nobody writes.
+/// Opens a bbolt file without locking it. No other process may be writing to it.
 pub fn open_db(path: &Path) -> Result<Db<DbFile>, Error> {
     Ok(Db::open(DbFile::open(path)?)?)
 }
 
-/// Calls [`image::cluster_buckets`] on the bbolt file at `path`.
 pub fn read_cluster_buckets(path: &Path) -> Result<MemBackend, Error> {
     image::cluster_buckets(&open_db(path)?)
 }

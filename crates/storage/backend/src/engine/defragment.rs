@@ -1,11 +1,13 @@
-//! Gives the free pages of the store's file back while it is in use: a copy takes the file's place.
+//! Online defragmentation, which reclaims free pages by replacing the file with a compact copy.
 //!
 //! Invariants:
-//! - `data.mdb` has every commit at every moment. The copy gets that name when it is equal and synced,
-//!   and no commit is made until the name is synced too. A copy under another name is removed at the start.
-//! - There are two files at most: the next copy begins when the file before is gone.
-//! - The old file is only closed, never truncated, because another program may be copying it. Closing it
-//!   frees its space, which can take long, so the defragmentation does that after the last view has ended.
+//! - `data.mdb` always contains every commit. The copy is renamed to it once it is complete and
+//!   synced, and commits wait until the rename is synced too. Leftover copies are removed at
+//!   startup.
+//! - There are at most two files: the next copy starts only after the previous file is closed.
+//! - The old file is only closed, never truncated, because another program may be copying it.
+//!   Closing it frees its space, which can be slow, so a step of the defragmentation does that
+//!   after the last read transaction has ended.
 
 use std::{
     fs::{self, File},
@@ -27,53 +29,53 @@ use super::{
 };
 use crate::{Backend, Defragmented, Error, Op};
 
-/// The beginning of the names of a copy and of its table of readers.
+/// The prefix of the names of a copy and its reader table.
 const COPY_PREFIX: &str = "data.mdb.tmp";
-/// LMDB's table of readers.
+/// LMDB's reader table.
 const READERS_NAME: &str = "lock.mdb";
 
-/// The file that is the store, and its changes since the last step of a copy.
+/// The current file, and the rows that have changed since the last step of a copy.
 pub(super) struct Current {
     file: RwLock<Arc<DataFile>>,
-    /// Held by writers and by the swap. After a swap whose name could not be synced it has the reason:
-    /// a crash may then bring back either file, so neither may change.
-    turn: Mutex<Option<String>>,
+    /// Held by writers and during the swap. If the swap's rename could not be synced, it holds the
+    /// error, and all further writes fail because a crash could bring back either file.
+    write_lock: Mutex<Option<String>>,
     changes: Mutex<Changes>,
 }
 
 enum Changes {
-    /// No copy is under way.
+    /// No copy is in progress.
     Ignored,
-    Noted {
+    Tracked {
         rows: Vec<Row>,
         bytes: usize,
     },
-    /// Everything has changed.
+    /// The backend's contents were replaced.
     Replaced,
-    /// More than [`CHANGED_ROWS_MAX`].
+    /// More than [`CHANGED_ROWS_MAX`] rows have changed.
     TooMany,
 }
 
 impl Current {
     pub(super) fn new(file: DataFile) -> Current {
         let file = RwLock::new(Arc::new(file));
-        Current { file, turn: Mutex::new(None), changes: Mutex::new(Changes::Ignored) }
+        Current { file, write_lock: Mutex::new(None), changes: Mutex::new(Changes::Ignored) }
     }
 
     pub(super) fn file(&self) -> Arc<DataFile> {
         self.file.read().clone()
     }
 
-    /// See [`Backend::commit`].
     pub(super) fn commit(&self, ops: &[Op]) -> Result<(), Error> {
-        let _turn = self.turn()?;
+        let _write_lock = self.write_lock()?;
         let committed = self.file().store(ops);
-        // After the commit: the step that takes these rows must see them changed.
+        // The rows are recorded after the commit, so that the step that takes them reads their new
+        // values.
         let mut changes = self.changes.lock();
-        if let Changes::Noted { rows, bytes } = &mut *changes {
+        if let Changes::Tracked { rows, bytes } = &mut *changes {
             rows.extend(ops.iter().map(|op| (op.bucket(), op.key().to_vec())));
             let puts = ops.iter().filter(|op| matches!(op, Op::Put { .. }));
-            // An eighth more covers checksums and the keys of pieces.
+            // The extra eighth covers checksums and the keys of pieces.
             *bytes += puts.map(|op| op.bytes() * 9 / 8 + ROW_BYTES).sum::<usize>();
             *bytes -= committed.as_ref().unwrap_or(&0);
             if rows.len() > CHANGED_ROWS_MAX {
@@ -83,32 +85,31 @@ impl Current {
         committed.map(drop)
     }
 
-    /// See [`Backend::replace`].
     pub(super) fn replace(
         &self,
         ops: &mut dyn Iterator<Item = Result<Op, Error>>,
     ) -> Result<(), Error> {
-        let _turn = self.turn()?;
+        let _write_lock = self.write_lock()?;
         *self.changes.lock() = Changes::Replaced;
         self.file().replace(ops)
     }
 
-    fn turn(&self) -> Result<MutexGuard<'_, Option<String>>, Error> {
-        let turn = self.turn.lock();
-        match &*turn {
-            None => Ok(turn),
+    fn write_lock(&self) -> Result<MutexGuard<'_, Option<String>>, Error> {
+        let write_lock = self.write_lock.lock();
+        match &*write_lock {
+            None => Ok(write_lock),
             Some(why) => Err(Error::Engine(why.clone())),
         }
     }
 
-    /// Takes the changed rows, and the bytes that the next step owes for them; `None` when the store
-    /// was replaced.
+    /// Takes the changed rows, and the extra bytes that the next step must copy to keep up with
+    /// them. Returns `None` if the backend's contents were replaced.
     fn take_changes(&self) -> Result<Option<(Vec<Row>, usize)>, Error> {
         match &mut *self.changes.lock() {
-            Changes::Noted { rows, bytes } => {
-                let owed = CATCH_UP_BYTES_MAX.min(*bytes);
-                *bytes -= owed;
-                Ok(Some((mem::take(rows), owed)))
+            Changes::Tracked { rows, bytes } => {
+                let catch_up = CATCH_UP_BYTES_MAX.min(*bytes);
+                *bytes -= catch_up;
+                Ok(Some((mem::take(rows), catch_up)))
             }
             Changes::Ignored | Changes::Replaced => Ok(None),
             Changes::TooMany => Err(Error::Engine(
@@ -120,14 +121,15 @@ impl Current {
     }
 }
 
-/// The defragmentations of one directory.
+/// The state of defragmentation in one directory.
 pub(super) struct Defragmenter {
     dir: PathBuf,
     options: LmdbOptions,
-    /// Counts copies. Each has a name of its own: heed knows an open file by its first name.
+    /// Numbers the copies. Each needs a unique name, because heed identifies an open file by the
+    /// path that it was opened with.
     number: u64,
-    /// A file without a name that is to be closed before anything else is done.
-    leaving: Option<Arc<DataFile>>,
+    /// An unlinked file that must be closed before the next step does anything else.
+    retired: Option<Arc<DataFile>>,
     phase: Phase,
 }
 
@@ -135,56 +137,54 @@ enum Phase {
     Beginning,
     Copying(Copy),
     /// The last step found no more rows.
-    Even(Copy),
+    CaughtUp(Copy),
     Ending,
 }
 
 impl Defragmenter {
-    /// Removes what an earlier process left of a copy.
+    /// Removes the copies that an earlier process left.
     pub(super) fn new(dir: &Path, options: LmdbOptions) -> Result<Defragmenter, Error> {
         remove_copies(dir)?;
         let dir = dir.to_owned();
-        Ok(Defragmenter { dir, options, number: 0, leaving: None, phase: Phase::Beginning })
+        Ok(Defragmenter { dir, options, number: 0, retired: None, phase: Phase::Beginning })
     }
 
-    /// See [`Backend::defragment`].
     pub(super) fn step(&mut self, current: &Current, bytes: usize) -> Result<Defragmented, Error> {
         self.try_step(current, bytes.max(1)).inspect_err(|_| self.discard(current, Phase::Ending))
     }
 
-    /// See [`Backend::abandon_defragmentation`].
     pub(super) fn abandon(&mut self, current: &Current) {
         self.discard(current, Phase::Ending);
     }
 
     fn try_step(&mut self, current: &Current, bytes: usize) -> Result<Defragmented, Error> {
-        if let Some(file) = &self.leaving {
+        if let Some(file) = &self.retired {
             if Arc::strong_count(file) > 1 {
                 return Ok(Defragmented::Held);
             }
-            self.leaving = None;
+            self.retired = None;
             return Ok(Defragmented::Released);
         }
         match &mut self.phase {
             Phase::Beginning => self.begin(current),
             Phase::Copying(copy) => {
-                let Some((rows, owed)) = current.take_changes()? else {
+                let Some((rows, catch_up)) = current.take_changes()? else {
                     return self.restart(current);
                 };
-                let budget = bytes.saturating_add(owed);
+                let budget = bytes.saturating_add(catch_up);
                 let copied = copy.advance(&current.file(), &rows, budget)?;
                 self.phase = match mem::replace(&mut self.phase, Phase::Ending) {
-                    Phase::Copying(copy) if copied < budget => Phase::Even(copy),
+                    Phase::Copying(copy) if copied < budget => Phase::CaughtUp(copy),
                     phase => phase,
                 };
                 Ok(Defragmented::Copied(copied))
             }
-            Phase::Even(copy) => {
-                let mut turn = current.turn()?;
+            Phase::CaughtUp(copy) => {
+                let mut write_lock = current.write_lock()?;
                 let Some((rows, _)) = current.take_changes()? else { return self.restart(current) };
                 copy.finish(&current.file(), &rows)?;
                 let new = copy.target();
-                self.swap(current, new, &mut turn)
+                self.swap(current, new, &mut write_lock)
             }
             Phase::Ending => {
                 self.phase = Phase::Beginning;
@@ -197,19 +197,20 @@ impl Defragmenter {
         self.number += 1;
         let source = current.file();
         let target = source.open_successor(&self.copy_path(""), self.options)?;
-        let _turn = current.turn()?;
+        let _write_lock = current.write_lock()?;
         self.phase = Phase::Copying(Copy::new(&source, target)?);
-        *current.changes.lock() = Changes::Noted { rows: Vec::new(), bytes: 0 };
+        *current.changes.lock() = Changes::Tracked { rows: Vec::new(), bytes: 0 };
         Ok(Defragmented::Copied(0))
     }
 
-    /// Drops the copy of a store that was replaced; the new content is copied after it.
+    /// Discards the copy and starts over, because the backend's contents were replaced.
     fn restart(&mut self, current: &Current) -> Result<Defragmented, Error> {
         self.discard(current, Phase::Beginning);
         Ok(Defragmented::Copied(0))
     }
 
-    /// Makes a finished copy the store. The caller has the turn, whose content is `broken`.
+    /// Replaces the current file with a finished copy. `broken` is the content of `write_lock`,
+    /// which the caller holds.
     fn swap(
         &mut self,
         current: &Current,
@@ -227,15 +228,15 @@ impl Defragmenter {
         *current.changes.lock() = Changes::Ignored;
         let old = mem::replace(&mut *current.file.write(), new.clone());
         old.replaced_by(new);
-        self.leaving = Some(old);
+        self.retired = Some(old);
         Ok(Defragmented::Swapped)
     }
 
     fn discard(&mut self, current: &Current, next: Phase) {
         *current.changes.lock() = Changes::Ignored;
-        let _or_at_the_next_start = remove_copies(&self.dir);
-        if let Phase::Copying(copy) | Phase::Even(copy) = mem::replace(&mut self.phase, next) {
-            self.leaving = Some(copy.target());
+        let _retried_at_startup = remove_copies(&self.dir);
+        if let Phase::Copying(copy) | Phase::CaughtUp(copy) = mem::replace(&mut self.phase, next) {
+            self.retired = Some(copy.target());
         }
     }
 

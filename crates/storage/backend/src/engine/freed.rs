@@ -1,29 +1,27 @@
-//! How much each commit gave back, which is what the views that are older than it keep from being used
-//! again. LMDB does not say, so it is read from the file: the newest record of the list of free pages.
-//!
-//! A file of another version than `layout` describes says nothing here.
+//! Reads facts that LMDB's API does not expose directly from its file.
 
 use std::{fs::File, os::unix::fs::FileExt};
 
 use super::layout::{
-    BRANCH, DEPTH_MAX, ENTRY, FREE_LIST, HEADER, IS_LONG, LEAF, MAGIC, NOWHERE, ROOT, TRANSACTION,
-    VERSION,
+    BRANCH, DEPTH_MAX, ENTRY, FREE_LIST, HEADER, IS_OVERFLOW, LEAF, MAGIC, NO_PAGE, ROOT,
+    TRANSACTION, VERSION,
 };
 
-/// A commit by its number, and the pages that it gave back.
+/// The number of pages that a commit freed. Older read transactions prevent their reuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Freed {
     pub(super) commit: u64,
     pub(super) pages: u64,
 }
 
-/// Reads the pages that the last commit freed. Nobody may commit meanwhile.
+/// Returns the pages that the last commit freed, from the newest record of the free list. The
+/// caller must block commits. Returns `None` if the file does not have the expected layout.
 pub(super) fn by_last_commit(file: &File, page_bytes: usize) -> Option<Freed> {
     let metas = [0, 1].map(|number| Page::read(file, page_bytes, number));
     let metas = metas.into_iter().flatten().filter_map(|page| page.meta());
     let (commit, root) = metas.max()?;
     let nothing = Some(Freed { commit, pages: 0 });
-    if root == NOWHERE {
+    if root == NO_PAGE {
         return nothing;
     }
     let mut page = Page::read(file, page_bytes, root)?;
@@ -31,7 +29,7 @@ pub(super) fn by_last_commit(file: &File, page_bytes: usize) -> Option<Freed> {
         let node = page.last_node()?;
         match page.u16(10)? & (BRANCH | LEAF) {
             BRANCH => {
-                // The number of the page below takes the place of length and flags.
+                // A branch entry stores its child's page number in the length and flags fields.
                 let low = u64::from(page.u32(node)?);
                 page = Page::read(file, page_bytes, low | u64::from(page.u16(node + 4)?) << 32)?;
             }
@@ -41,7 +39,7 @@ pub(super) fn by_last_commit(file: &File, page_bytes: usize) -> Option<Freed> {
                     return nothing;
                 }
                 let mut pages = page.u64(node + ENTRY + key_bytes)?;
-                if flags & IS_LONG != 0 {
+                if flags & IS_OVERFLOW != 0 {
                     pages = Page::read(file, page_bytes, pages)?.u64(HEADER)?;
                 }
                 return Some(Freed { commit, pages });
@@ -61,7 +59,7 @@ impl Page {
         Some(Page(page))
     }
 
-    /// The commit that wrote this first page, and the root of its list of free pages.
+    /// Parses a meta page into its transaction ID and the root of its free list.
     fn meta(&self) -> Option<(u64, u64)> {
         let meta = HEADER;
         if (self.u32(meta)?, self.u32(meta + 4)?) != (MAGIC, VERSION) {
@@ -70,7 +68,7 @@ impl Page {
         Some((self.u64(meta + TRANSACTION)?, self.u64(meta + FREE_LIST + ROOT)?))
     }
 
-    /// Where the last node of a page of a tree begins.
+    /// Returns the offset of the last entry of a branch or leaf page.
     fn last_node(&self) -> Option<usize> {
         let pointers_end = usize::from(self.u16(12)?);
         let last = pointers_end.checked_sub(2).filter(|last| *last >= HEADER)?;

@@ -1,47 +1,50 @@
-//! Every limit of LMDB that the content of a store can reach, and the reason for its value.
+//! The limits of the LMDB backend, and the reasons for their values.
 //!
-//! Two more have no number here. A key has at most 511 bytes: `long` keeps longer ones elsewhere. A
-//! transaction holds 131,071 changed pages in memory (512 MB) and writes some of them early when there
-//! are more; only `Window` and `replace` make transactions, of some megabytes each.
+//! LMDB has two more. A key has at most 511 bytes, so `long` stores longer ones separately. A
+//! transaction keeps at most 131,071 dirty pages (512 MB) in memory and spills the rest, but the
+//! transactions of `Window` and `replace` have only a few megabytes.
 
 use crate::Bucket;
 
-/// Address space that is reserved for the file: far more than stores have, for a map that is full grows
-/// only when no view is open. It takes no memory.
+/// The address space to reserve for the file, which uses no memory. It is generous, because growing
+/// the map has to wait for all read transactions.
 pub(super) const MAP_BYTES: usize = 256 << 30;
 
-/// The least that a map is larger than its file, and grows by, where address space is scarce (`ulimit
-/// -v`): some large commits.
+/// If address space is limited (`ulimit -v`), the map exceeds the file by at least this much and
+/// grows by at least this much. It is enough for several large commits.
 pub(super) const MAP_STEP_BYTES: usize = 64 << 20;
 
-/// Address space that is left to the process for its threads and its memory.
+/// The address space to leave for thread stacks and the heap.
 pub(super) const ADDRESSES_LEFT_BYTES: usize = 256 << 20;
 
-/// Views that may be open at once; one more waits. Each has a thread of its own, and of threads that
-/// open some there are hundreds at most.
+/// The most concurrent read transactions. Further ones wait. Each runs on its own thread, and there
+/// are at most hundreds of such threads.
 pub(super) const READERS_MAX: u32 = 4096;
 
-/// Databases with a name: of two generations each bucket, the long keys and the pieces, and one for the
-/// engine's own records.
+/// The number of named databases. Each of two generations has the buckets, the long keys and the
+/// pieces, and one more database holds the engine's own records.
 pub(super) const DATABASES_MAX: u32 = 2 * (Bucket::ALL.len() as u32 + 2) + 1;
 
-/// A longer value is cut into pieces of a page (`pieces`). A whole one needs adjacent pages, for which
-/// LMDB searches its list of free pages: up to here five, which it finds at once.
+/// Longer values are split into pieces of one page (`pieces`). An unsplit value needs contiguous
+/// pages, and LMDB quickly finds runs of up to five in its free list.
 pub(super) const WHOLE_BYTES_MAX: usize = thresholds::WHOLE_BYTES_MAX;
 
-/// A shorter value is not compressed: its key and its row of `revision` take as much as could be saved.
+/// Shorter values are not compressed, because the savings are small compared with the key and the
+/// `revision` row.
 pub(super) const COMPRESSED_BYTES_MIN: usize = thresholds::COMPRESSED_BYTES_MIN;
 
-/// A value is stored compressed if it then takes at most this share of its room: every read pays for it.
+/// A value is stored compressed only if that shrinks it to this percentage, because every read must
+/// decompress it.
 pub(super) const COMPRESSED_PERCENT_MAX: u64 = 75;
 
-/// The most that a step of a defragmentation copies beyond its own share, to keep up with commits: one
-/// transaction, which is held in memory and synced at once.
+/// The most extra bytes that a defragmentation step copies to keep up with commits. A step is one
+/// transaction, which is held in memory.
 pub(super) const CATCH_UP_BYTES_MAX: usize = 8 << 20;
 
-/// Changed rows that may wait for the next step of a defragmentation, some 64 bytes each. A copy that
-/// falls so far behind is given up.
+/// The most changed rows, of about 64 bytes each, that may wait for the next defragmentation step.
+/// Beyond that, the defragmentation is abandoned.
 pub(super) const CHANGED_ROWS_MAX: usize = 2 << 20;
 
-/// Free bytes of the disk below which a view of a replaced file is given up: it keeps all of that file.
-pub(super) const REPLACED_ROOM_BYTES_MIN: u64 = 64 << 20;
+/// With less free disk space, read transactions on a replaced file are asked to end, because they
+/// keep the whole file allocated.
+pub(super) const REPLACED_FREE_BYTES_MIN: u64 = 64 << 20;

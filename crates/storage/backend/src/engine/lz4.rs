@@ -1,20 +1,19 @@
-//! Compresses single values: their length in four bytes, then a block of LZ4.
+//! Compresses single values, as a four-byte length followed by an LZ4 block.
 //!
-//! An object of Kubernetes repeats little of itself and much of every other, so blocks may refer to a
-//! dictionary, `lz4/vocabulary.txt`. It is fixed: one that learned from the store would keep pieces of
-//! deleted secrets, and its loss would lose every value.
+//! Kubernetes objects have little internal repetition but much in common, so blocks may refer to a
+//! dictionary, `lz4/vocabulary.txt`. The dictionary is fixed. A trained one would retain parts of
+//! deleted secrets, and losing it would lose every value.
 
 use std::{ffi::c_int, sync::LazyLock};
 
 use bytes::BufMut;
 use lzzzz::lz4;
 
-/// Bytes in front of a block.
 const LENGTH_BYTES: usize = 4;
-/// The most bytes that one byte of a block stands for.
+/// LZ4's highest compression ratio.
 const EXPANSION_MAX: usize = 255;
 
-/// A part of store format 4: not a byte of it may change.
+/// The dictionary is part of backend format 4, and must never change.
 static DICTIONARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let mut bytes = Vec::new();
     for line in include_str!("lz4/vocabulary.txt").lines().filter(|line| !line.starts_with('#')) {
@@ -28,7 +27,7 @@ static DICTIONARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
     bytes
 });
 
-/// The tables of LZ4, kept from value to value.
+/// LZ4's hash tables, which are reused between values.
 pub(super) struct Compressor {
     dictionary: lz4::Compressor<'static>,
     work: lz4::Compressor<'static>,
@@ -38,28 +37,29 @@ impl Compressor {
     pub(super) fn new() -> Compressor {
         let dictionary = lz4::Compressor::with_dict_slow(&DICTIONARY[..]);
         let [dictionary, work] =
-            [dictionary, lz4::Compressor::new()].map(|made| made.expect("memory for 16 KiB"));
+            [dictionary, lz4::Compressor::new()].map(|result| result.expect("memory for 16 KiB"));
         Compressor { dictionary, work }
     }
 
-    /// Makes `out` the compressed value, which may be the longer one. `None` beyond LZ4's 2 GB.
+    /// Writes the compressed value to `out`, even if it is longer. Returns `None` above LZ4's limit
+    /// of 2 GB.
     pub(super) fn compress(&mut self, value: &[u8], out: &mut Vec<u8>) -> Option<()> {
         out.clear();
         out.extend(i32::try_from(value.len()).ok()?.to_le_bytes());
-        // Forgets the value before: each is read on its own.
+        // Resets the stream, because each value must be decompressible on its own.
         self.work.attach_dict(None);
         self.work.attach_dict(Some(&mut self.dictionary));
         self.work.next_to_vec(value, out, lz4::ACC_LEVEL_DEFAULT).ok().map(drop)
     }
 }
 
-/// The length of the value that was compressed.
+/// Returns the uncompressed length, or `None` if it is impossible.
 pub(crate) fn length(compressed: &[u8]) -> Option<usize> {
     let length = usize::try_from(i32::from_le_bytes(*compressed.first_chunk()?)).ok()?;
     (length <= compressed.len().saturating_mul(EXPANSION_MAX)).then_some(length)
 }
 
-/// Restores a value; `None` for bytes that [`Compressor::compress`] cannot have made.
+/// Returns `None` if the input is not the output of [`Compressor::compress`].
 pub(super) fn decompress(compressed: &[u8]) -> Option<Vec<u8>> {
     let mut value = Vec::with_capacity(length(compressed)?);
     append_decompressed(compressed, &mut value)?;
@@ -70,34 +70,36 @@ pub(super) fn decompress(compressed: &[u8]) -> Option<Vec<u8>> {
 /// After a failure, `out` is unchanged.
 pub(crate) fn append_decompressed(compressed: &[u8], out: &mut impl BufMut) -> Option<()> {
     let (length, block) = (length(compressed)?, &compressed[LENGTH_BYTES..]);
-    let [block_bytes, room, known] =
+    let [block_bytes, capacity, dictionary_bytes] =
         [block.len(), length, DICTIONARY.len()].map(|bytes| c_int::try_from(bytes).ok());
-    // SAFETY: each pointer comes with its length, within which this function stays for any input.
-    let made = unsafe {
+    // SAFETY: Each pointer is valid for the length that is passed with it, and LZ4's safe decoder
+    // stays within those lengths for any input.
+    let result = unsafe {
         LZ4_decompress_safe_usingDict(
             block.as_ptr(),
             out.chunk_mut()[..length].as_mut_ptr(),
             block_bytes?,
-            room?,
+            capacity?,
             DICTIONARY.as_ptr(),
-            known?,
+            dictionary_bytes?,
         )
     };
-    if made != room? {
+    if result != capacity? {
         return None;
     }
-    // SAFETY: it has written so many bytes.
+    // SAFETY: The first `length` bytes must be initialized, and LZ4 has just written that many.
     unsafe { out.advance_mut(length) };
     Some(())
 }
 
-// The crate's wrapper needs memory that was filled before, which takes a seventh of a list's reading.
+// The `lzzzz` wrapper needs an initialized buffer, and zeroing it costs a seventh of the time of a
+// large read.
 unsafe extern "C" {
     fn LZ4_decompress_safe_usingDict(
         block: *const u8,
         value: *mut u8,
         block_bytes: c_int,
-        room: c_int,
+        capacity: c_int,
         dictionary: *const u8,
         dictionary_bytes: c_int,
     ) -> c_int;
@@ -124,7 +126,8 @@ mod tests {
         assert!(out.len() < value.len() / 2, "{}", out.len());
     }
 
-    /// Values of phrases, noise and repetitions, up to beyond LZ4's window of 64 KiB.
+    /// Generates values of dictionary phrases, random bytes and repetitions. Some exceed LZ4's 64
+    /// KiB window.
     fn value() -> impl Strategy<Value = Vec<u8>> {
         let phrase = (0..DICTIONARY.len(), 0..900_usize)
             .prop_map(|(at, bytes)| DICTIONARY[at..].iter().take(bytes).copied().collect());

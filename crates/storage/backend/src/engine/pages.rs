@@ -1,10 +1,8 @@
-//! The pages of the store's file, checked before the engine follows them.
+//! Validates the page structure of an LMDB file without using LMDB.
 //!
-//! LMDB trusts what stands on a page: the places of its entries, their lengths, the numbers of other
-//! pages. One bit that turned over there leads it out of the file, and a signal ends the process. So this
-//! reads the file itself, with nothing but bounds in mind. What rows hold is for their checksums (`seal`).
-//!
-//! What stands where is in `layout`.
+//! LMDB trusts the offsets, lengths and page numbers on a page, so one flipped bit can make it read
+//! outside the file and crash the process. This module reads the file directly and checks every
+//! bound. Row contents are covered by their checksums (`seal`). See `layout` for the format.
 
 use std::{
     fs::File,
@@ -16,9 +14,9 @@ use std::{
 use super::{
     error::io as io_error,
     layout::{
-        BRANCH, DATABASES, DEPTH_MAX, ENTRY, FREE_LIST, HEADER, IS_DATABASE, IS_LONG, LAST_PAGE,
-        LEAF, LONG_VALUE, MAGIC, META, META_BYTES, NOWHERE, PAGE_BYTES, ROOT, TRANSACTION, TREE,
-        u16_at, u32_at, u64_at,
+        BRANCH, DATABASES, DEPTH_MAX, ENTRY, FREE_LIST, HEADER, IS_DATABASE, IS_OVERFLOW,
+        LAST_PAGE, LEAF, MAGIC, META, META_BYTES, NO_PAGE, OVERFLOW, PAGE_BYTES, ROOT, TRANSACTION,
+        TREE, u16_at, u32_at, u64_at,
     },
 };
 use crate::Error;
@@ -39,9 +37,9 @@ fn fault<T>(what: impl Into<String>) -> Result<T, Fault> {
     Err(Fault::Page(what.into()))
 }
 
-/// Checks the file of the store in `dir`, which nobody has open, and tells `told` of each fault. Returns
-/// how many pages are in use. A tree is left at its first fault.
-pub fn check_pages(dir: &Path, told: &mut dyn FnMut(String)) -> Result<u64, Error> {
+/// Checks the backend in `dir`, which must not be open, and calls `report` with the first defect of
+/// each tree. Returns the number of pages in use.
+pub fn check_pages(dir: &Path, report: &mut dyn FnMut(String)) -> Result<u64, Error> {
     let path = dir.join("data.mdb");
     let failed = |path: &PathBuf, error| io_error("read", path)(error);
     let file = File::open(&path).map_err(|error| failed(&path, error))?;
@@ -49,7 +47,7 @@ pub fn check_pages(dir: &Path, told: &mut dyn FnMut(String)) -> Result<u64, Erro
         Ok(pages) => pages,
         Err(Fault::Io(error)) => return Err(failed(&path, error)),
         Err(Fault::Page(what)) => {
-            told(what);
+            report(what);
             return Ok(0);
         }
     };
@@ -59,31 +57,30 @@ pub fn check_pages(dir: &Path, told: &mut dyn FnMut(String)) -> Result<u64, Erro
         match walk.whole(&mut pages, &mut trees) {
             Ok(()) => {}
             Err(Fault::Io(error)) => return Err(failed(&path, error)),
-            Err(Fault::Page(what)) => told(format!("{}, page {}: {what}", tree.name, walk.at)),
+            Err(Fault::Page(what)) => report(format!("{}, page {}: {what}", tree.name, walk.at)),
         }
     }
     let both = pages.used.0.iter().zip(&pages.unused.0).map(|(used, free)| used & free);
     let both = Set(both.collect()).count();
     if both > 0 {
-        told(format!("{both} pages are in use and in the list of free pages"));
+        report(format!("{both} pages are in use and in the list of free pages"));
     }
     Ok(pages.used.count())
 }
 
-/// The record of a tree.
+/// The record that describes a tree.
 #[derive(Clone)]
 struct Tree {
     name: String,
     flags: u16,
     depth: u16,
-    /// Branches, leaves, pages of long values.
+    /// The numbers of branch, leaf and overflow pages.
     pages: [u64; 3],
     entries: u64,
     root: u64,
 }
 
 impl Tree {
-    /// From its 48 bytes.
     fn read(name: &str, record: &[u8]) -> Tree {
         let number = |at| u64_at(record, at);
         Tree {
@@ -97,11 +94,10 @@ impl Tree {
     }
 }
 
-/// A set of pages.
 struct Set(Vec<u64>);
 
 impl Set {
-    /// Adds a page; false if it is there already.
+    /// Adds a page, and returns false if it was already present.
     fn add(&mut self, page: u64) -> bool {
         let (word, bit) = (&mut self.0[(page / 64) as usize], 1 << (page % 64));
         let is_new = *word & bit == 0;
@@ -114,23 +110,23 @@ impl Set {
     }
 }
 
-/// The file.
 struct Pages {
     file: File,
     page_bytes: usize,
-    /// How many there are.
+    /// The number of pages in the file.
     count: u64,
-    /// How many the metadata knows: the file may end earlier if its last pages are free.
+    /// The number of pages according to the meta page. The file may be shorter if its last pages
+    /// are free.
     known: u64,
     used: Set,
-    /// Those in the list of free pages.
+    /// The pages in the free list.
     unused: Set,
     free_list: Tree,
     databases: Tree,
 }
 
 impl Pages {
-    /// Reads the metadata.
+    /// Reads and validates the meta pages.
     fn open(file: File) -> Result<Pages, Fault> {
         let bytes = file.metadata()?.len();
         let mut first = [0; HEADER + META_BYTES];
@@ -171,7 +167,7 @@ impl Pages {
         Ok(Pages { file, page_bytes, count, known, used, unused, free_list, databases })
     }
 
-    /// Takes a page that nothing else may name.
+    /// Marks a page as used, and fails if it already is.
     fn take(&mut self, page: u64) -> Result<(), Fault> {
         if page >= self.count {
             return fault(format!("references page {page}, but the file has {} pages", self.count));
@@ -182,18 +178,19 @@ impl Pages {
         Ok(())
     }
 
-    /// Notes free pages: how many, then their numbers from the highest down.
+    /// Marks the pages of a free list record as free. The record has a count, then page numbers in
+    /// descending order.
     fn free(&mut self, list: &[u8]) -> Result<(), Fault> {
         let numbers: Vec<u64> = list.chunks_exact(8).map(|number| u64_at(number, 0)).collect();
         let held = numbers.split_first().and_then(|(count, pages)| {
             let count = usize::try_from(*count).ok()?;
             pages.get(..count)
         });
-        let is_sound = |pages: &&[u64]| {
+        let is_valid = |pages: &&[u64]| {
             pages.is_sorted_by(|a, b| a > b)
                 && pages.iter().all(|page| (2..self.known).contains(page))
         };
-        let Some(pages) = held.filter(is_sound) else {
+        let Some(pages) = held.filter(is_valid) else {
             return fault("invalid free list record");
         };
         for page in pages.iter().filter(|page| **page < self.count) {
@@ -204,7 +201,7 @@ impl Pages {
         Ok(())
     }
 
-    /// Reads the page, and says of what kind it is.
+    /// Reads a page, and returns its type and bytes.
     fn read(&self, page: u64) -> Result<(u16, Vec<u8>), Fault> {
         let mut bytes = vec![0; self.page_bytes];
         self.file.read_exact_at(&mut bytes, page * self.page_bytes as u64)?;
@@ -216,12 +213,12 @@ impl Pages {
     }
 }
 
-/// A walk over a tree, in the order of its keys.
+/// A traversal of one tree in key order.
 struct Walk<'t> {
     tree: &'t Tree,
-    /// The page that is looked at.
+    /// The current page.
     at: u64,
-    /// The key before.
+    /// The previous key.
     last: Option<Vec<u8>>,
     pages: [u64; 3],
     entries: u64,
@@ -232,17 +229,17 @@ impl Walk<'_> {
         Walk { tree, at: tree.root, last: None, pages: [0; 3], entries: 0 }
     }
 
-    /// Walks over the tree. The databases in a list of such are added to `found`.
+    /// Checks the whole tree. For the main database, adds the named databases to `found`.
     fn whole(&mut self, pages: &mut Pages, found: &mut Vec<Tree>) -> Result<(), Fault> {
         let Tree { root, depth, .. } = *self.tree;
-        // The list of free pages has flags of the whole file.
+        // The free list's flags field holds the flags of the whole file.
         if self.tree.flags != 0 && !self.is_free_list(pages) {
             return fault(format!("flags {:#x}", self.tree.flags));
         }
-        if (root == NOWHERE) != (depth == 0) || depth > DEPTH_MAX {
+        if (root == NO_PAGE) != (depth == 0) || depth > DEPTH_MAX {
             return fault(format!("invalid tree depth {depth}"));
         }
-        if root != NOWHERE {
+        if root != NO_PAGE {
             pages.take(root)?;
             self.page(pages, root, 1, &[], found)?;
         }
@@ -260,7 +257,7 @@ impl Walk<'_> {
         self.tree.name == pages.free_list.name
     }
 
-    /// Walks over a page, whose keys are at least `from`, and what is below it.
+    /// Checks a page and its descendants, whose keys must be at least `from`.
     fn page(
         &mut self,
         pages: &mut Pages,
@@ -292,12 +289,12 @@ impl Walk<'_> {
                 return fault(format!("entry {number} has invalid key length {key_bytes}"));
             };
             if kind == LEAF {
-                self.follows(pages, number, from, key)?;
+                self.check_order(pages, number, from, key)?;
                 self.value(pages, number, entry, key, found)?;
                 continue;
             }
             let child = u64::from(u32_at(entry, 0)) | u64::from(u16_at(entry, 4)) << 32;
-            // The first key of a branch stands for everything before the second.
+            // LMDB ignores the first key of a branch page.
             let from = if number == 0 { from } else { key };
             if number > 0 && self.last.as_deref().is_none_or(|last| !self.ascends(pages, last, key))
             {
@@ -309,7 +306,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Whether `next` comes after `key`: keys of the list of free pages are numbers.
+    /// Whether `next` sorts after `key`. The free list's keys compare as integers.
     fn ascends(&self, pages: &Pages, key: &[u8], next: &[u8]) -> bool {
         match self.is_free_list(pages) && key.len() == 8 && next.len() == 8 {
             true => u64_at(key, 0) < u64_at(next, 0),
@@ -317,8 +314,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Checks that the key of a leaf is where it is looked for.
-    fn follows(
+    /// Checks that a leaf's key is at least `from` and sorts after the previous key.
+    fn check_order(
         &mut self,
         pages: &Pages,
         number: usize,
@@ -346,8 +343,8 @@ impl Walk<'_> {
     ) -> Result<(), Fault> {
         let (bytes, flags) = (u32_at(entry, 0) as usize, u16_at(entry, 4));
         let lists_databases = self.tree.name == pages.databases.name;
-        let allowed = if lists_databases { IS_DATABASE } else { flags & IS_LONG };
-        let held = if flags == IS_LONG { 8 } else { bytes };
+        let allowed = if lists_databases { IS_DATABASE } else { flags & IS_OVERFLOW };
+        let held = if flags == IS_OVERFLOW { 8 } else { bytes };
         let value = entry.get(ENTRY + key.len()..).and_then(|rest| rest.get(..held));
         let Some(value) = value.filter(|_| flags == allowed) else {
             return fault(format!("entry {number} has invalid flags {flags:#x} or length {bytes}"));
@@ -360,9 +357,9 @@ impl Walk<'_> {
             found.push(Tree::read(&name, value));
         }
         let mut long = Vec::new();
-        if flags == IS_LONG {
+        if flags == IS_OVERFLOW {
             let first = u64_at(value, 0);
-            self.long_value(pages, number, first, bytes)?;
+            self.overflow_value(pages, number, first, bytes)?;
             if self.is_free_list(pages) {
                 long.resize(bytes, 0);
                 let at = first * pages.page_bytes as u64 + HEADER as u64;
@@ -370,13 +367,13 @@ impl Walk<'_> {
             }
         }
         match self.is_free_list(pages) {
-            true => pages.free(if flags == IS_LONG { &long } else { value }),
+            true => pages.free(if flags == IS_OVERFLOW { &long } else { value }),
             false => Ok(()),
         }
     }
 
-    /// Checks the pages of a value that has pages of its own.
-    fn long_value(
+    /// Checks the overflow pages of a value.
+    fn overflow_value(
         &mut self,
         pages: &mut Pages,
         number: usize,
@@ -394,7 +391,7 @@ impl Walk<'_> {
         let (kind, header) = pages.read(first)?;
         let held = u64::from(u32_at(&header, 12));
         // A value that shrinks within the transaction that wrote it keeps its pages.
-        if kind != LONG_VALUE || held < needed || first + held > pages.count {
+        if kind != OVERFLOW || held < needed || first + held > pages.count {
             return fault(format!(
                 "expected {needed} overflow pages, found {held} of type {kind:#x}"
             ));

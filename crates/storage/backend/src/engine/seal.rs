@@ -1,18 +1,17 @@
-//! The checksum of a stored row: the last four bytes of its value.
+//! Row checksums. A *sealed* row is a value followed by its four-byte checksum.
 //!
-//! CRC-32C over the name of the bucket, key and value, so a row that turns up under another key does
-//! not pass either. It is computed when a row is written and compared each time one is read; nobody
-//! above sees it, and it takes no part in hashes and images.
+//! The checksum is the CRC-32C of the bucket name, the key and the value, so a row under the wrong
+//! key fails too. Every read verifies it. It is internal to the engine, and is not part of hashes
+//! or snapshots.
 
 use heed::{Database, RoTxn, RwTxn, WithoutTls, types::Bytes};
 
 use crate::Bucket;
 
-/// Length of the checksum.
 pub(super) const SEAL_BYTES: usize = 4;
 
-/// The form of a stored value. Its number is added to the checksum by exclusive or, so a row says its
-/// form without a further byte, and rows of format 2 are plain ones.
+/// How a value is stored. The discriminant is XORed into the checksum, so it needs no extra byte
+/// and rows of format 2 read as plain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub(super) enum Encoding {
@@ -20,10 +19,10 @@ pub(super) enum Encoding {
     Compressed = 0x6c7a_3401,
 }
 
-/// For each generation, the key of its last row without a checksum.
+/// The keys of the records that hold each generation's last row without a checksum.
 pub(super) const PLAIN_KEYS: [&[u8]; 2] = [b"plain", b"plain'"];
 
-/// The checksum of each bucket's name: what those of its rows begin with.
+/// The checksum of each bucket's name, which seeds the checksums of its rows.
 pub(super) struct Seals([u32; Bucket::ALL.len()]);
 
 impl Seals {
@@ -31,18 +30,17 @@ impl Seals {
         Seals(Bucket::ALL.map(|bucket| crc32c::crc32c(bucket.name().as_bytes())))
     }
 
-    /// The checksum of a value under its key.
     pub(super) fn checksum(&self, bucket: Bucket, key: &[u8], value: &[u8]) -> u32 {
         let key = crc32c::crc32c_append(self.0[bucket as usize], key);
         crc32c::crc32c_append(key, value)
     }
 
-    /// Puts a plain value and its checksum into `out`.
+    /// Writes a plain value and its checksum to `out`.
     pub(super) fn seal(&self, bucket: Bucket, key: &[u8], value: &[u8], out: &mut Vec<u8>) {
         self.seal_encoded(bucket, key, (value, Encoding::Plain), out);
     }
 
-    /// Puts a value of any form and its checksum into `out`.
+    /// Writes an encoded value and its checksum to `out`.
     pub(super) fn seal_encoded(
         &self,
         bucket: Bucket,
@@ -55,13 +53,13 @@ impl Seals {
         out.extend_from_slice(&(self.checksum(bucket, key, value) ^ encoding as u32).to_le_bytes());
     }
 
-    /// The plain value of a sealed row; `None` when the row is not what was written.
+    /// Returns the value of a sealed row, or `None` if the row is corrupt or not plain.
     pub(super) fn open<'v>(&self, bucket: Bucket, key: &[u8], row: &'v [u8]) -> Option<&'v [u8]> {
         let (value, encoding) = self.open_encoded(bucket, key, row)?;
         (encoding == Encoding::Plain).then_some(value)
     }
 
-    /// The value of a sealed row with its form; `None` when the row is not what was written.
+    /// Returns the value and encoding of a sealed row, or `None` if the checksum does not match.
     pub(super) fn open_encoded<'v>(
         &self,
         bucket: Bucket,
@@ -75,12 +73,11 @@ impl Seals {
     }
 }
 
-/// The rows of one generation that have no checksum: those by revision up to a key.
+/// The last revision key whose rows have no checksum, in a backend that was upgraded from format 1.
 #[derive(Clone, Default)]
 pub(super) struct UnsealedUpTo(Option<Vec<u8>>);
 
 impl UnsealedUpTo {
-    /// Reads the note for a generation.
     pub(super) fn read(
         state: Database<Bytes, Bytes>,
         txn: &RoTxn<'_, WithoutTls>,
@@ -94,7 +91,7 @@ impl UnsealedUpTo {
         bucket.is_append_only() && self.0.as_deref().is_some_and(|last| key <= last)
     }
 
-    /// Forgets the note: the generation is emptied.
+    /// Deletes the record of a generation that is being emptied.
     pub(super) fn forget(
         state: Database<Bytes, Bytes>,
         txn: &mut RwTxn<'_>,

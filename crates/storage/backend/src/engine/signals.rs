@@ -1,8 +1,8 @@
-//! A word before the end by a signal.
+//! Prints an explanation before the process dies from an invalid memory access.
 //!
-//! The engine reads the store through memory, and follows what stands on a damaged page (`pages`). A place
-//! that is not there, and one that the disk cannot read, then end the process by SIGSEGV or SIGBUS. This
-//! says what has happened, and ends it with an exit code.
+//! LMDB reads through a memory map and trusts the contents of pages (see `pages`). A corrupt page
+//! or a disk read error therefore raises SIGSEGV or SIGBUS. The handler here names the likely cause
+//! and exits with code 1.
 
 use std::{
     mem::MaybeUninit,
@@ -14,21 +14,21 @@ use std::{
     },
 };
 
-/// The message before the end. The handler allocates nothing.
+/// The message to print. It is built in advance, because the handler must not allocate.
 static TEXT: OnceLock<String> = OnceLock::new();
-/// The earlier handler of SIGSEGV: the runtime tells of stacks that have overflowed.
-static BEFORE: OnceLock<libc::sigaction> = OnceLock::new();
-/// Whether the store is all that is read.
-static READS_ALONE: AtomicBool = AtomicBool::new(false);
+/// The previous SIGSEGV handler, with which Rust's runtime reports stack overflows.
+static PREVIOUS_HANDLER: OnceLock<libc::sigaction> = OnceLock::new();
+/// Whether the process is only reading the backend, so that a SIGSEGV can have no other cause.
+static ONLY_READS_BACKEND: AtomicBool = AtomicBool::new(false);
 
-/// While it lives, the process ends with exit code 1 by any place in memory that cannot be read. Afterwards
-/// SIGSEGV, which may have other causes then, ends it as usual, after the same words.
+/// While this guard exists, any invalid memory access exits with code 1. Afterwards a SIGSEGV may
+/// have other causes, so it prints the same message and then kills the process as usual.
 #[derive(Debug)]
 pub struct Explained(());
 
 impl Drop for Explained {
     fn drop(&mut self) {
-        READS_ALONE.store(false, Ordering::Relaxed);
+        ONLY_READS_BACKEND.store(false, Ordering::Relaxed);
     }
 }
 
@@ -40,20 +40,20 @@ pub fn explain_signals(data_dir: &Path, remedy: &str) -> Explained {
         "oxetcd: invalid memory access; most likely the backend in {dir} is corrupt or its disk is \
          failing; {remedy}\n"
     );
-    READS_ALONE.store(true, Ordering::Relaxed);
+    ONLY_READS_BACKEND.store(true, Ordering::Relaxed);
     if TEXT.set(text).is_ok() {
         let before = handle(libc::SIGSEGV);
-        BEFORE.get_or_init(|| before);
+        PREVIOUS_HANDLER.get_or_init(|| before);
         handle(libc::SIGBUS);
     }
     Explained(())
 }
 
-/// Installs the handler; returns what was there.
+/// Installs the handler, and returns the previous one.
 fn handle(signal: libc::c_int) -> libc::sigaction {
     let mut before = MaybeUninit::zeroed();
-    // SAFETY: both are live structures of plain numbers, and the handler does only what is allowed in
-    // one. On the stack for signals, if the thread has one: its own may be what has run out.
+    // SAFETY: All zeros is a valid `sigaction`, both pointers are valid during the call, and the
+    // handler is async-signal-safe. `SA_ONSTACK` lets it run after a stack overflow.
     unsafe {
         let mut action: libc::sigaction = MaybeUninit::zeroed().assume_init();
         action.sa_sigaction = on_signal as *const () as libc::sighandler_t;
@@ -64,17 +64,18 @@ fn handle(signal: libc::c_int) -> libc::sigaction {
 }
 
 extern "C" fn on_signal(signal: libc::c_int) {
-    // SAFETY: these functions are allowed in a handler; the text lives as long as the process.
+    // SAFETY: `write`, `_exit` and `sigaction` are async-signal-safe, and their arguments are
+    // static.
     unsafe {
         if let Some(text) = TEXT.get() {
             libc::write(libc::STDERR_FILENO, text.as_ptr().cast(), text.len());
         }
-        // Only files are mapped whose end may lie before that of the memory.
-        if signal == libc::SIGBUS || READS_ALONE.load(Ordering::Relaxed) {
+        // SIGBUS comes only from a mapped file that is truncated or unreadable.
+        if signal == libc::SIGBUS || ONLY_READS_BACKEND.load(Ordering::Relaxed) {
             libc::_exit(1);
         }
-        // On return the read is repeated, and raises the signal again.
-        match BEFORE.get() {
+        // After the return, the access is repeated and raises the signal for the previous handler.
+        match PREVIOUS_HANDLER.get() {
             Some(before) => libc::sigaction(signal, before, ptr::null_mut()),
             None => libc::_exit(1),
         };
@@ -89,14 +90,14 @@ mod tests {
 
     const CHILD: &str = "OXETCD_TEST_OF_SIGNALS";
 
-    /// Reads memory behind the end of a file, or none at all.
-    fn read_nothing(how: &str) {
+    /// Reads a mapping beyond the end of its file, or reads unmapped memory.
+    fn cause_fault(how: &str) {
         let explained = explain_signals(Path::new("/data"), "rebuild it");
         if how == "later" {
             drop(explained);
         }
         let file = tempfile::tempfile().unwrap();
-        // SAFETY: none: this is the fault that the test is about.
+        // SAFETY: This is deliberately unsound. It causes the fault under test, in a child process.
         unsafe {
             let (length, descriptor) = (4096, file.as_raw_fd());
             let shared = libc::MAP_SHARED;
@@ -111,17 +112,17 @@ mod tests {
     #[test]
     fn a_fault_in_the_map_is_reported_before_the_end() {
         if let Ok(how) = std::env::var(CHILD) {
-            return read_nothing(&how);
+            return cause_fault(&how);
         }
         let name = "engine::signals::tests::a_fault_in_the_map_is_reported_before_the_end";
         for (how, code) in [("behind the end", Some(1)), ("nowhere", Some(1)), ("later", None)] {
             let mut child = Command::new(std::env::current_exe().unwrap());
-            let ended = child.args(["--exact", name, "--nocapture"]).env(CHILD, how).output();
-            let ended = ended.unwrap();
-            let said = String::from_utf8_lossy(&ended.stderr);
-            assert!(said.contains("the backend in /data is corrupt"), "{how}: {said}");
-            assert!(said.contains("; rebuild it\n"), "{how}: {said}");
-            assert_eq!(ended.status.code(), code, "{how}: {said}");
+            let output = child.args(["--exact", name, "--nocapture"]).env(CHILD, how).output();
+            let output = output.unwrap();
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            assert!(stderr.contains("the backend in /data is corrupt"), "{how}: {stderr}");
+            assert!(stderr.contains("; rebuild it\n"), "{how}: {stderr}");
+            assert_eq!(output.status.code(), code, "{how}: {stderr}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! An open file of the store, and the views of it. Only the modules below see the file's fields.
+//! An open LMDB file and its read transactions. Only the submodules access the file's fields.
 
 mod compressed;
 mod fetch;
@@ -32,12 +32,11 @@ use super::{
     lz4::Compressor,
     seal::{Seals, UnsealedUpTo},
 };
-use crate::{Bucket, Error, damage::DamageLog};
+use crate::{Bucket, Error, damage::CorruptionLog};
 
-/// The key, in a database of its own, of the number of the generation that is the store.
+/// The key of the engine's record that holds the number of the active generation.
 pub(super) const ACTIVE: &[u8] = b"active";
 
-/// An open file of LMDB.
 pub(super) struct DataFile {
     env: Env<WithoutTls>,
     /// The buckets of both generations.
@@ -48,30 +47,30 @@ pub(super) struct DataFile {
     pieces: [Database<Bytes, Bytes>; 2],
     /// The length of a piece that fills a page.
     piece_bytes: usize,
-    /// Holds [`ACTIVE`], absent for generation 0.
+    /// The engine's own records. [`ACTIVE`] is absent for generation 0.
     state: Database<Bytes, Bytes>,
-    /// Shared by transactions, exclusive while the map grows.
+    /// Held shared by transactions, and exclusively while the map grows.
     gate: RwLock<()>,
-    /// Whether the map waits for its turn to grow.
+    /// Whether a writer is waiting for the gate in order to grow the map.
     growing: AtomicBool,
     /// Whether a failed attempt to grow the map has left the file without one.
     unmapped: AtomicBool,
     writer: Mutex<()>,
-    /// Bytes that commits have given back since the store was opened.
+    /// The bytes that commits have freed since the file was opened.
     freed: AtomicU64,
-    /// The last commit that was counted in it.
+    /// The last commit that `freed` includes.
     freed_until: AtomicU64,
     /// The part of the map that is locked in memory, if any.
     locked: Mutex<Option<Locked>>,
     seals: Seals,
-    /// `None` when new values are stored as they are.
+    /// `None` if compression is off.
     compressor: Option<Box<Mutex<Compressor>>>,
-    damage: Arc<DamageLog>,
-    /// The name that it has as the store.
+    damage: Arc<CorruptionLog>,
+    /// The path of the current file. A copy has this path only after the swap.
     data_file: PathBuf,
-    /// The file itself, whatever its name.
+    /// A handle to the file, which stays valid across renames.
     data: File,
-    /// The file that has taken its place, and what that had given back by then.
+    /// The file that has replaced this one, and the value of its `freed` at that time.
     successor: OnceLock<(Arc<DataFile>, u64)>,
 }
 
@@ -104,44 +103,43 @@ pub(super) struct LmdbRead<'a> {
 }
 
 impl DataFile {
-    /// The database of the engine's own records.
+    /// Returns the database of the engine's own records.
     pub(super) fn state(&self) -> Database<Bytes, Bytes> {
         self.state
     }
 
-    /// LMDB itself, for tests that go around the checks.
+    /// Returns the LMDB environment, for tests that bypass the checksums.
     #[cfg(test)]
     pub(super) fn env(&self) -> &Env<WithoutTls> {
         &self.env
     }
 
-    /// The buckets of a generation.
     #[cfg(test)]
     pub(super) fn buckets(&self, generation: usize) -> &[Database<Bytes, Bytes>] {
         &self.generations[generation]
     }
 
-    /// Notes the file that has taken this one's place, before anything else is committed to it.
+    /// Records the file that has replaced this one. Call it before the next commit.
     pub(super) fn replaced_by(&self, new: Arc<DataFile>) {
         let freed = new.freed.load(Ordering::Acquire);
         self.successor.get_or_init(|| (new, freed));
     }
 
-    /// The generation that is the store, in the eyes of a transaction.
+    /// Returns the generation that is active in a transaction.
     pub(super) fn active(&self, txn: &RoTxn<'_, WithoutTls>) -> Result<usize, heed::Error> {
         Ok(usize::from(self.state.get(txn, ACTIVE)? == Some(&[1])))
     }
 
-    /// Everything that a generation is made of.
+    /// Returns all databases of a generation.
     pub(super) fn databases(
         &self,
         generation: usize,
     ) -> impl Iterator<Item = &Database<Bytes, Bytes>> {
-        let beside = [&self.long[generation], &self.pieces[generation]];
-        self.generations[generation].iter().chain(beside)
+        let others = [&self.long[generation], &self.pieces[generation]];
+        self.generations[generation].iter().chain(others)
     }
 
-    /// An error of a read: what the engine says of pages that cannot be is damage.
+    /// Converts the error of a read. An invalid or missing page is recorded as corruption.
     pub(super) fn read_error(&self, bucket: Bucket, key: &[u8], error: heed::Error) -> Error {
         match error {
             heed::Error::Mdb(MdbError::Corrupted | MdbError::PageNotFound) => {

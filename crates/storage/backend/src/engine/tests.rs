@@ -84,7 +84,8 @@ fn space_of_deleted_entries_is_not_in_use() {
     backend.commit(&ops).unwrap();
     let full = backend.size().unwrap();
     assert!(full.in_use >= 900_000 && full.allocated >= full.in_use, "{full:?}");
-    // Appended, four entries of a little under a page's quarter fill three pages of four at worst.
+    // Even in the worst case, appended rows of about a quarter page fill three quarters of each
+    // page.
     assert!(full.in_use < 1_300_000, "pages are not full: {full:?}");
 
     let delete =
@@ -96,7 +97,7 @@ fn space_of_deleted_entries_is_not_in_use() {
 }
 
 #[test]
-fn keys_that_do_not_fit_are_refused_as_a_whole() {
+fn an_invalid_key_size_fails_the_whole_commit() {
     let dir = tempfile::tempdir().unwrap();
     let lmdb = LmdbBackend::open(dir.path(), options()).unwrap();
     let backends: [&dyn Backend; 2] = [&lmdb, &MemBackend::new()];
@@ -113,7 +114,7 @@ fn keys_that_do_not_fit_are_refused_as_a_whole() {
 }
 
 #[test]
-fn keys_longer_than_the_engine_takes_are_in_their_order() {
+fn keys_longer_than_lmdbs_limit_are_scanned_in_order() {
     let dir = tempfile::tempdir().unwrap();
     let lmdb = LmdbBackend::open(dir.path(), options()).unwrap();
     let memory = MemBackend::new();
@@ -132,7 +133,7 @@ fn keys_longer_than_the_engine_takes_are_in_their_order() {
     for backend in backends {
         let ops: Vec<Op> = keys.iter().map(|key| put(Bucket::AuthUsers, key, &key[..3])).collect();
         backend.commit(&ops).unwrap();
-        // An equal key in another bucket is another row.
+        // The same key in another bucket is a different row.
         backend.commit(&[put(Bucket::AuthRoles, &keys[1], b"role")]).unwrap();
         backend
             .commit(&[Op::Delete { bucket: Bucket::AuthUsers, key: keys[3].clone().into() }])
@@ -160,16 +161,16 @@ fn numbered(count: u64, bytes: usize) -> impl Iterator<Item = Result<Op, Error>>
 }
 
 #[test]
-fn a_replacement_is_seen_as_a_whole_or_not_at_all() {
+fn a_replacement_is_atomic() {
     let dir = tempfile::tempdir().unwrap();
-    // The map cannot grow while a view is open.
+    // The map cannot grow while a read transaction is open.
     let options = LmdbOptions { map_size: 256 << 20, max_readers: 16, compress: false };
     let lmdb = LmdbBackend::open(dir.path(), options).unwrap();
     let backends: [&dyn Backend; 2] = [&lmdb, &MemBackend::new()];
     for backend in backends {
         backend.commit(&[put(Bucket::Lease, b"old", b"1")]).unwrap();
         let before = backend.read().unwrap();
-        // More than one transaction's worth.
+        // This needs more than one transaction.
         backend.replace(&mut numbered(20_000, 1000)).unwrap();
         assert_eq!(before.get(Bucket::Lease, b"old").unwrap().as_deref(), Some(&b"1"[..]));
         drop(before);
@@ -187,7 +188,7 @@ fn a_replacement_is_seen_as_a_whole_or_not_at_all() {
         assert!(matches!(error, Error::KeySize { bytes: 0, .. }));
         assert_eq!(entries(&*backend.read().unwrap(), Bucket::Key, b"").len(), 20_000);
 
-        // The other way round, and commits go where reads look.
+        // Switches back to the first generation. Commits and reads must both use it.
         backend.replace(&mut numbered(1, 0)).unwrap();
         backend.commit(&[put(Bucket::Lease, b"new", b"2")]).unwrap();
         let view = backend.read().unwrap();
@@ -230,13 +231,13 @@ fn a_start_removes_an_unfinished_replacement() {
 const ETCD_3_5: &[u8] = include_bytes!("../bbolt/testdata/etcd-3.5.snap");
 
 #[test]
-fn the_store_of_an_etcd_is_adopted_once() {
+fn etcds_database_is_adopted_once() {
     let dir = tempfile::tempdir().unwrap();
     let (snap, options) = (dir.path(), options());
     let mut quiet = |_, _| {};
     assert_eq!(adopt(snap, options, &mut quiet).unwrap(), None);
 
-    // An etcd that runs, and a store that an interrupted start left.
+    // Simulates a running etcd, and the leftovers of an interrupted start.
     fs::write(snap.join(DB_NAME), ETCD_3_5).unwrap();
     fs::create_dir(snap.join("oxetcd.adopting")).unwrap();
     fs::write(snap.join("oxetcd.adopting/data.mdb"), b"half").unwrap();
@@ -258,7 +259,7 @@ fn the_store_of_an_etcd_is_adopted_once() {
     assert_eq!(entries(&*view, Bucket::Revision, b"").len(), 67);
     assert_eq!(entries(&*view, Bucket::AuthUsers, b"").len(), 1);
 
-    // A store is never replaced by a file that comes later.
+    // A `db` that appears later does not replace the backend.
     fs::write(snap.join(DB_NAME), ETCD_3_5).unwrap();
     assert_eq!(adopt(snap, options, &mut quiet).unwrap(), None);
 }
@@ -341,7 +342,7 @@ fn rows_stay_readable_when_a_scan_unmaps_their_pages() {
     assert_eq!((count, &*first), (2000, &[9; 1000][..]));
 }
 
-/// Bytes that the kernel says this process has locked.
+/// Returns the bytes that this process has locked in memory.
 fn locked_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmLck:")).unwrap();
@@ -357,13 +358,13 @@ fn locked_memory_grows_with_the_file() {
     lmdb.lock_memory().unwrap();
     let before = std::fs::metadata(&file).unwrap().len();
     assert_eq!(locked_bytes(), before);
-    // Past the first mapping of 1 MiB, which moves.
+    // This outgrows the initial map of 1 MiB, so the map moves.
     for number in 0..40_u64 {
         lmdb.commit(&[put(Bucket::Key, &number.to_be_bytes(), &[7; 60_000])]).unwrap();
         assert_eq!(locked_bytes(), std::fs::metadata(&file).unwrap().len());
     }
     assert!(locked_bytes() > 2 << 20);
-    // A view that lets go of its pages lets go of none that are locked.
+    // Unmapping scanned pages does not affect locked ones.
     crate::scrub::step(&lmdb, &Default::default(), u64::MAX).unwrap();
     assert_eq!(entries(&*lmdb.read().unwrap(), Bucket::Key, b"").len(), 40);
     drop(lmdb);
@@ -371,7 +372,7 @@ fn locked_memory_grows_with_the_file() {
 }
 
 #[test]
-fn a_large_bucket_of_revisions_is_read_as_any_other() {
+fn a_prefetching_scan_returns_the_same_rows() {
     let dir = tempfile::tempdir().unwrap();
     let backend = LmdbBackend::open(dir.path(), options()).unwrap();
     let key = |main: i64| {

@@ -1,4 +1,4 @@
-//! A bbolt file as the operations that fill a backend.
+//! Reads a bbolt file as a sequence of backend operations.
 
 use crate::bbolt::{Cursor, Db, Source};
 use api::{ids::Revision, kv::KeyValue};
@@ -10,8 +10,8 @@ use crate::{
     schema::{key, revision},
 };
 
-/// The operations that fill an empty backend with what `db` holds: etcd's ten buckets, and our
-/// revision bucket made from the `key` bucket. Buckets of other names are passed over.
+/// Returns the operations that fill an empty backend from `db`: etcd's ten buckets, and the
+/// `revision` bucket, which is derived from `key`. Other buckets are ignored.
 pub fn import<S: Source>(db: &Db<S>) -> Import<'_, S> {
     let mut left = Bucket::ALL.to_vec();
     left.retain(|bucket| bucket.is_of_etcd());
@@ -19,7 +19,7 @@ pub fn import<S: Source>(db: &Db<S>) -> Import<'_, S> {
     Import { db, left, open: None, pending: None, newest: None }
 }
 
-/// The operations that fill [`Bucket::V2`], if the file has that bucket.
+/// Returns the operations that fill [`Bucket::V2`], if the file has that bucket.
 pub fn import_v2<S: Source>(db: &Db<S>) -> Result<Option<Import<'_, S>>, Error> {
     if db.bucket(Bucket::V2.name().as_bytes())?.is_none() {
         return Ok(None);
@@ -27,13 +27,13 @@ pub fn import_v2<S: Source>(db: &Db<S>) -> Result<Option<Import<'_, S>>, Error> 
     Ok(Some(Import { db, left: vec![Bucket::V2], open: None, pending: None, newest: None }))
 }
 
-/// See [`import`]. Ends after its first error.
+/// The iterator that [`import`] returns. It stops after its first error.
 pub struct Import<'d, S> {
     db: &'d Db<S>,
-    /// Buckets to come, the next one last.
+    /// The remaining buckets, in reverse order.
     left: Vec<Bucket>,
     open: Option<(Bucket, Cursor<'d, S>)>,
-    /// The second operation of an entry of the `key` bucket.
+    /// The `revision` row for the `key` row that was just returned.
     pending: Option<Op>,
     /// The last revision of the `key` bucket.
     newest: Option<Revision>,
@@ -81,10 +81,10 @@ impl<S: Source> Import<'_, S> {
         }
     }
 
-    /// Checks an entry of the `key` bucket; returns the one of the revision bucket.
+    /// Validates a row of the `key` bucket, and returns its row for the `revision` bucket.
     fn record(&mut self, stored: &Bytes, value: &Bytes) -> Result<Op, Error> {
         let (revision, deleted, kv) = key_value(stored, value)?;
-        // Of one revision there is a put or a delete, not both.
+        // A revision is either a put or a delete, never both.
         if self.newest.is_some_and(|newest| newest >= revision) {
             return Err(corrupt("duplicate revision"));
         }
@@ -103,8 +103,8 @@ impl<S: Source> Import<'_, S> {
     }
 }
 
-/// An entry of the `key` bucket: its revision, whether it is a delete, and what was put. An empty
-/// value stands for itself: a restore that moves the revision up leaves one.
+/// Decodes a row of the `key` bucket into its revision, whether it is a tombstone, and the
+/// key-value. An empty value is valid, because a restore that bumps the revision writes one.
 pub fn key_value(stored: &[u8], value: &Bytes) -> Result<(Revision, bool, KeyValue), Error> {
     let (revision, deleted) =
         key::decode(stored).ok_or_else(|| corrupt("a key is not a revision"))?;

@@ -1,4 +1,4 @@
-//! Images are read back as they were written.
+//! Tests writing snapshots and importing them.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use crate::{
 };
 use api::{ids::Revision, kv::KeyValue};
 
-/// A put of `key` at a revision, as mvcc stores it.
+/// Returns the rows that `mvcc` stores for a put.
 fn entry(main: i64, name: &str, value: usize) -> [Op; 2] {
     let kv = KeyValue {
         key: Bytes::copy_from_slice(name.as_bytes()),
@@ -88,7 +88,7 @@ fn an_image_restores_every_bucket() {
 }
 
 #[test]
-fn a_gone_receiver_ends_the_image() {
+fn an_error_from_the_sink_stops_writing() {
     let backend = store(2000);
     let view = backend.read().unwrap();
     let image = Image::plan(&*view).unwrap();
@@ -101,7 +101,7 @@ fn a_gone_receiver_ends_the_image() {
     assert_eq!(chunks, 1);
 }
 
-/// A file whose `key` bucket has one entry.
+/// Returns a bbolt file whose `key` bucket has one entry.
 fn with_key(key: &[u8], value: &[u8]) -> Vec<u8> {
     let mut first = Writer::measure();
     first.begin(b"key").unwrap();
@@ -120,7 +120,7 @@ fn with_key(key: &[u8], value: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_key_bucket_that_no_etcd_wrote_is_refused_and_nothing_changes() {
+fn an_invalid_key_bucket_is_rejected_and_nothing_changes() {
     let good = RevisionKey::new(Revision { main: 5, sub: 0 }, false).to_bytes();
     let cases: [(&[u8], &[u8]); 3] =
         [(b"not a revision", b""), (&good[..16], b""), (&good, b"\x0a\x05k")];
@@ -143,7 +143,7 @@ fn a_key_bucket_that_no_etcd_wrote_is_refused_and_nothing_changes() {
 }
 
 #[test]
-fn v2_keys_are_in_an_image_only_where_they_are_wanted() {
+fn the_v2_bucket_is_included_only_on_request() {
     let backend = store(3);
     let v2 = Op::Put { bucket: Bucket::V2, key: "s".into(), value: "state".into() };
     backend.commit(std::slice::from_ref(&v2)).unwrap();
@@ -163,7 +163,7 @@ fn v2_keys_are_in_an_image_only_where_they_are_wanted() {
     assert!(import_v2(&plain).unwrap().is_none());
     let ops: Vec<Op> = import_v2(&whole).unwrap().unwrap().collect::<Result<_, _>>().unwrap();
     assert_eq!(ops, [v2]);
-    // Nobody else sees a difference.
+    // The other buckets are the same in both files.
     let all = |db| import(db).collect::<Result<Vec<_>, _>>().unwrap();
     assert_eq!(all(&whole), all(&plain));
 }

@@ -1,4 +1,4 @@
-//! Bucket `auth`: whether authentication is on, and the revision of the auth store.
+//! Bucket `auth`: whether authentication is enabled, and the revision of the auth store.
 
 use bytes::Bytes;
 
@@ -8,12 +8,11 @@ use crate::{Bucket, Error, Op, ReadTx};
 const ENABLED: &str = "authEnabled";
 const REVISION: &str = "authRevision";
 
-/// Turns authentication on or off.
 pub fn put_enabled(enabled: bool) -> Op {
     put(Bucket::Auth, ENABLED, Bytes::copy_from_slice(&[u8::from(enabled)]))
 }
 
-/// Whether authentication is on; off when it never was set.
+/// Returns false if authentication has never been enabled.
 pub fn read_enabled(tx: &dyn ReadTx) -> Result<bool, Error> {
     match tx.get(Bucket::Auth, ENABLED.as_bytes())?.as_deref() {
         None | Some([0]) => Ok(false),
@@ -22,12 +21,11 @@ pub fn read_enabled(tx: &dyn ReadTx) -> Result<bool, Error> {
     }
 }
 
-/// Records the revision of the auth store.
 pub fn put_revision(revision: u64) -> Op {
     put(Bucket::Auth, REVISION, Bytes::copy_from_slice(&revision.to_be_bytes()))
 }
 
-/// The revision of the auth store; 0 when it never was set.
+/// Returns 0 if no revision is stored.
 pub fn read_revision(tx: &dyn ReadTx) -> Result<u64, Error> {
     match tx.get(Bucket::Auth, REVISION.as_bytes())? {
         None => Ok(0),

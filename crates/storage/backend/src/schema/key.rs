@@ -1,24 +1,23 @@
-//! Bucket `key`: revision keys, and entries by revision.
+//! Bucket `key`: key-values by revision.
 //!
-//! A revision key has 17 bytes: main revision (u64, big-endian), `_`, sub revision (u64, big-endian);
-//! that of a delete has a `t` more. So byte order is the order of revisions.
+//! A revision key has 17 bytes: the main revision (u64, big-endian), `_`, and the sub revision
+//! (u64, big-endian). A tombstone's key ends with an extra `t`. Byte order is therefore revision
+//! order.
 
 use api::ids::Revision;
 use bytes::Bytes;
 
 use crate::{Bucket, Op};
 
-/// Length of the revision key of a put.
 pub const KEY_BYTES: usize = 17;
-/// Length of the revision key of a delete.
 pub const TOMBSTONE_BYTES: usize = 18;
-/// The highest main revision that is accepted from a file. It leaves room for further writes, so that
-/// arithmetic on revisions cannot overflow.
+/// The highest main revision that is accepted from a file. It leaves a margin for further writes,
+/// so that arithmetic on revisions cannot overflow.
 pub const REVISION_MAX: i64 = i64::MAX - (1 << 40);
 /// The highest sub revision that the key index can hold.
 const SUB_MAX: i64 = u32::MAX as i64;
 
-/// A revision key, on the stack.
+/// An encoded revision key that needs no allocation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct RevisionKey {
     bytes: [u8; TOMBSTONE_BYTES],
@@ -26,7 +25,6 @@ pub struct RevisionKey {
 }
 
 impl RevisionKey {
-    /// The key of a put, or of a delete.
     pub fn new(revision: Revision, tombstone: bool) -> RevisionKey {
         debug_assert!(revision.main >= 0 && revision.sub >= 0, "revisions are not negative");
         let mut bytes = [0; TOMBSTONE_BYTES];
@@ -38,7 +36,6 @@ impl RevisionKey {
         RevisionKey { bytes, len: len as u8 }
     }
 
-    /// The bytes as a key to store.
     pub fn to_bytes(self) -> Bytes {
         Bytes::copy_from_slice(&self)
     }
@@ -66,12 +63,12 @@ pub fn decode(key: &[u8]) -> Option<(Revision, bool)> {
     (key[8] == b'_' && in_range).then_some((Revision { main, sub }, tombstone))
 }
 
-/// Stores an encoded `mvccpb.KeyValue`, or of a delete one with only the key.
+/// Stores an encoded `mvccpb.KeyValue`. That of a tombstone has only the key.
 pub fn put(revision: &Bytes, value: Bytes) -> Op {
     Op::Put { bucket: Bucket::Key, key: revision.clone(), value }
 }
 
-/// Forgets a revision, here and in [`Bucket::Revision`].
+/// Deletes a revision from this bucket and from [`Bucket::Revision`].
 pub fn delete(revision: Revision, tombstone: bool) -> [Op; 2] {
     let key = RevisionKey::new(revision, tombstone).to_bytes();
     [

@@ -1,4 +1,4 @@
-//! Bucket `meta`: how far the log is applied, how far history is compacted, and the schema's version.
+//! Bucket `meta`: the consistent index, the compaction revisions and the storage version.
 
 use api::ids::{RaftIndex, Revision, Term};
 use bytes::Bytes;
@@ -24,8 +24,8 @@ pub fn put_consistent(index: RaftIndex, term: Term) -> [Op; 2] {
     [put(Bucket::Meta, CONSISTENT_INDEX, number(index.0)), put(Bucket::Meta, TERM, number(term.0))]
 }
 
-/// The last entry that is applied in the backend; `None` in a new one. The term is 0 when an old
-/// etcd (before 3.5) wrote the index without.
+/// Returns the last applied entry, or `None` in a new backend. The term is 0 if etcd before 3.5
+/// wrote the index.
 pub fn read_consistent(tx: &dyn ReadTx) -> Result<Option<(RaftIndex, Term)>, Error> {
     let number = |key: &str| {
         let value = tx.get(Bucket::Meta, key.as_bytes())?;
@@ -35,32 +35,28 @@ pub fn read_consistent(tx: &dyn ReadTx) -> Result<Option<(RaftIndex, Term)>, Err
     Ok(Some((RaftIndex(index), Term(number(TERM)?.unwrap_or(0)))))
 }
 
-/// Records the raft configuration, as JSON.
 pub fn put_conf_state(json: Bytes) -> Op {
     put(Bucket::Meta, CONF_STATE, json)
 }
 
-/// The raft configuration, as JSON.
 pub fn read_conf_state(tx: &dyn ReadTx) -> Result<Option<Bytes>, Error> {
     Ok(tx.get(Bucket::Meta, CONF_STATE.as_bytes())?.map(to_bytes))
 }
 
-/// Records that everything below `main` is to be compacted.
+/// Records that a compaction up to `main` has started.
 pub fn put_scheduled_compact(main: i64) -> Op {
     put(Bucket::Meta, SCHEDULED_COMPACT, mark(main))
 }
 
-/// Records that everything below `main` is compacted.
+/// Records that a compaction up to `main` has finished.
 pub fn put_finished_compact(main: i64) -> Op {
     put(Bucket::Meta, FINISHED_COMPACT, mark(main))
 }
 
-/// The last compaction that was begun.
 pub fn read_scheduled_compact(tx: &dyn ReadTx) -> Result<Option<i64>, Error> {
     read_mark(tx, SCHEDULED_COMPACT)
 }
 
-/// The last compaction that was finished.
 pub fn read_finished_compact(tx: &dyn ReadTx) -> Result<Option<i64>, Error> {
     read_mark(tx, FINISHED_COMPACT)
 }
@@ -76,18 +72,17 @@ fn read_mark(tx: &dyn ReadTx, name: &str) -> Result<Option<i64>, Error> {
     Ok(Some(revision.main))
 }
 
-/// Records the version of the schema, such as `3.7.0`.
+/// Stores the storage version, such as `3.7.0`.
 pub fn put_storage_version(version: &str) -> Op {
     put(Bucket::Meta, STORAGE_VERSION, version.to_owned())
 }
 
-/// Takes the version of the schema off the record, as before 3.6.
+/// Deletes the storage version, which etcd before 3.6 does not have.
 pub fn delete_storage_version() -> Op {
     Op::Delete { bucket: Bucket::Meta, key: Bytes::from_static(STORAGE_VERSION.as_bytes()) }
 }
 
-/// Refuses a store of a later release than this one: its schema may have changed. Patch releases have
-/// the same schema.
+/// Rejects a backend of a later minor release, whose schema may differ.
 pub fn check_storage_version(tx: &dyn ReadTx) -> Result<(), Error> {
     let minor = |version: &str| -> Option<(u64, u64)> {
         let mut parts = version.split('.');
@@ -102,7 +97,7 @@ pub fn check_storage_version(tx: &dyn ReadTx) -> Result<(), Error> {
     }
 }
 
-/// The version of the schema; `None` before 3.6.
+/// Returns `None` for a backend from before 3.6.
 pub fn read_storage_version(tx: &dyn ReadTx) -> Result<Option<String>, Error> {
     let Some(value) = tx.get(Bucket::Meta, STORAGE_VERSION.as_bytes())? else { return Ok(None) };
     match String::from_utf8(value.into_owned()) {

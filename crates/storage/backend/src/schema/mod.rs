@@ -1,7 +1,7 @@
-//! The contents of the buckets: one file per bucket, with the encoding of its keys and values.
+//! The encoding of keys and values, with one module per bucket.
 //!
-//! Writers take values and return [`Op`]s; readers take a [`ReadTx`]. The formats are etcd's
-//! (`server/storage/schema`), but for [`revision`].
+//! Writers take values and return [`Op`]s, and readers take a [`ReadTx`]. The formats are etcd's
+//! (`server/storage/schema`), except for [`revision`].
 
 pub mod alarm;
 pub mod auth;
@@ -26,17 +26,15 @@ use crate::{Bucket, Error, Op, ReadTx};
 
 pub use meta::read_consistent;
 
-/// A put of bytes that are at hand.
 fn put(bucket: Bucket, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Op {
     Op::Put { bucket, key: key.into(), value: value.into() }
 }
 
-/// A delete.
 fn delete(bucket: Bucket, key: impl Into<Bytes>) -> Op {
     Op::Delete { bucket, key: key.into() }
 }
 
-/// Everything in a bucket, each entry decoded by `entry`; the first failure ends it.
+/// Decodes every row of a bucket with `entry`, and fails at the first for which it returns `None`.
 fn all<T>(
     tx: &dyn ReadTx,
     bucket: Bucket,
@@ -57,12 +55,10 @@ fn all<T>(
     if intact { Ok(found) } else { Err(corrupt(bucket, "entry cannot be decoded")) }
 }
 
-/// Every value of a bucket as a message.
 fn all_messages<M: Message + Default>(tx: &dyn ReadTx, bucket: Bucket) -> Result<Vec<M>, Error> {
     all(tx, bucket, |_, value| M::decode(value).ok())
 }
 
-/// Eight bytes, big-endian.
 fn decode_u64(bucket: Bucket, value: &[u8]) -> Result<u64, Error> {
     let bytes = value.try_into().map_err(|_| corrupt(bucket, "expected an 8-byte integer"))?;
     Ok(u64::from_be_bytes(bytes))

@@ -1,9 +1,8 @@
-//! Bucket `revision`, which etcd does not have: what the key index needs of each revision, so that
-//! it is rebuilt without reading values.
+//! Bucket `revision`, which etcd does not have. It holds what the key index needs of each revision,
+//! so that the index can be rebuilt without reading values.
 //!
-//! The key is the revision key of bucket `key`. The value, varints as in protobuf:
-//! `create_revision`, `version`, `lease`, then the user key to the end. Of a delete the three
-//! numbers are 0.
+//! Keys are those of the `key` bucket. A value has `create_revision`, `version` and `lease` as
+//! protobuf varints, followed by the user key. The three numbers are 0 for a tombstone.
 
 use bytes::{Bytes, BytesMut};
 use prost::encoding::{decode_varint, encode_varint};
@@ -16,21 +15,20 @@ const NUMBERS_BYTES_MAX: usize = 30;
 /// The size of a buffer that the rows of consecutive revisions share.
 const SHARED_BYTES: usize = 8 << 10;
 
-/// The index's view of one revision.
+/// The fields of a revision that the key index needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
     /// The user key.
     pub key: &'a [u8],
-    /// Main revision of the put that began the generation; 0 of a delete.
+    /// The revision that created the key, or 0 for a tombstone.
     pub create_revision: i64,
-    /// Count of puts in the generation; 0 of a delete.
+    /// The number of puts since the key was created, or 0 for a tombstone.
     pub version: i64,
-    /// The lease that this version attached the key to; 0 for none.
+    /// The key's lease, or 0 for none.
     pub lease: i64,
 }
 
 impl Record<'_> {
-    /// The stored form.
     pub fn encode(&self) -> Bytes {
         [self.numbers(&mut [0; NUMBERS_BYTES_MAX]), self.key].concat().into()
     }
@@ -70,7 +68,6 @@ impl RowBuilder {
     }
 }
 
-/// Reads a stored record.
 pub fn decode(mut value: &[u8]) -> Option<Record<'_>> {
     let create_revision = decode_varint(&mut value).ok()? as i64;
     let version = decode_varint(&mut value).ok()? as i64;
@@ -78,7 +75,6 @@ pub fn decode(mut value: &[u8]) -> Option<Record<'_>> {
     Some(Record { key: value, create_revision, version, lease })
 }
 
-/// Stores the record of a revision.
 pub fn put(revision: &Bytes, record: &Record<'_>) -> Op {
     Op::Put { bucket: Bucket::Revision, key: revision.clone(), value: record.encode() }
 }

@@ -1,4 +1,4 @@
-//! Encoded rows are read back, and bytes that no encoder wrote are errors.
+//! Tests that rows round-trip, and that malformed rows are errors.
 
 use api::{
     authpb::{Role, User},
@@ -18,7 +18,7 @@ fn backend(ops: impl IntoIterator<Item = Op>) -> MemBackend {
 }
 
 #[test]
-fn a_new_store_has_nothing() {
+fn a_new_backend_reads_as_empty() {
     let empty = backend([]);
     let tx = &*empty.read().unwrap();
     assert_eq!(read_consistent(tx).unwrap(), None);

@@ -1,5 +1,5 @@
-//! Files that others wrote: snapshots of real etcd 3.5 and 3.7, and a file of bbolt 1.5 with what etcd
-//! does not use (a freelist, buckets within buckets). `testdata/README.md` says how they were made.
+//! Tests reading snapshots of real etcd 3.5 and 3.7, and a bbolt 1.5 file with features that etcd
+//! does not use (a freelist and nested buckets). `testdata/README.md` describes how they were made.
 
 use super::*;
 
@@ -26,7 +26,7 @@ fn snapshots_of_etcd_are_read() {
     for (file, meta) in [(ETCD_3_5, 5), (ETCD_3_7, 6)] {
         let db = Db::open(file).unwrap();
         assert_eq!(faults(&db), Vec::<String>::new());
-        // Behind the pages is the snapshot's hash.
+        // The snapshot's SHA-256 follows the pages.
         assert_eq!(db.size(), file.len() as u64 - 32);
         let content = read(&db).unwrap();
         let counts: Vec<_> = content.iter().map(|(k, v)| (k.clone(), v.len())).collect();
@@ -37,7 +37,7 @@ fn snapshots_of_etcd_are_read() {
         let users = db.bucket(b"authUsers").unwrap().unwrap();
         assert!(users.get(b"u").unwrap().is_some());
         assert_eq!(users.get(b"v").unwrap(), None);
-        // What the writer makes of it reads the same.
+        // Rewriting the file preserves its contents.
         let rewritten = Db::open(write(&content)).unwrap();
         assert_eq!(read(&rewritten).unwrap(), content);
     }
@@ -51,7 +51,7 @@ fn a_freelist_and_nested_buckets_are_read() {
     let outer = db.bucket(b"outer").unwrap().unwrap();
     assert_eq!(outer.sequence(), 7);
     assert_eq!(outer.get(b"plain").unwrap(), Some(b"x".to_vec()));
-    // A bucket is not a value, nor the other way round.
+    // A bucket cannot be read as a value, nor a value as a bucket.
     assert_eq!(outer.get(b"inner").unwrap(), None);
     assert!(outer.bucket(b"plain").unwrap().is_none());
     let inner = outer.bucket(b"inner").unwrap().unwrap();

@@ -1,7 +1,8 @@
-//! A tree that is filled from the left: one open page per level, closed ones are on their way out.
+//! Builds a B+tree from sorted input, with one open page per level. Closed pages are written at
+//! once.
 //!
-//! Pages are filled to the end. An entry that does not fit starts the next page, unless the page
-//! would stay emptier than seven eighths: then it grows by overflow pages, so that values of just over
+//! An entry that does not fit starts the next page, unless the current page would be less than
+//! seven eighths full. In that case the page grows by overflow pages, so that values of just over
 //! half a page do not take a page each.
 
 use crate::bbolt::{
@@ -10,15 +11,15 @@ use crate::bbolt::{
     writer::{PAGE_BYTES, Sink},
 };
 
-/// A bucket of at most these bytes is inline; bbolt's limit.
+/// bbolt's size limit for an inline bucket.
 const INLINE_BYTES_MAX: usize = thresholds::INLINE_BUCKET_BYTES_MAX;
-/// A page of at least these bytes is closed however much room it wastes.
+/// A page of this size is closed regardless of how much space that wastes.
 const NODE_BYTES_FULL: usize = thresholds::SNAPSHOT_NODE_BYTES;
-/// A branch page has at least as many children, but for the last of a level: with one each, of long keys,
-/// a tree would never come to its root.
+/// The fewest children of a branch page, except the last of a level. With long keys and one child
+/// per page, the tree would never converge to a root.
 const CHILDREN_MIN: usize = 4;
 
-/// Where pages go, and which id is next.
+/// The destination of pages, and the next page ID.
 pub(super) struct Out<'s> {
     sink: Option<&'s mut Sink<'s>>,
     next_page: u64,
@@ -34,48 +35,47 @@ impl<'s> Out<'s> {
     }
 }
 
-/// What became of a bucket.
+/// Where a finished bucket is stored.
 pub(super) enum Finished {
     /// The id of its root page.
     Page(u64),
-    /// The image of its only page.
+    /// The bytes of its inline page.
     Inline(Vec<u8>),
 }
 
-/// A tree under construction.
 pub(super) struct Tree {
-    /// Leaves first.
+    /// The open page of each level, starting with the leaves.
     levels: Vec<Open>,
-    /// Whether contents are kept, or only counted.
-    keeps: bool,
+    /// Whether contents are kept. The first pass only counts them.
+    keeps_data: bool,
 }
 
 /// The open page of a level.
 struct Open {
     elements: Vec<Element>,
-    /// How many there are, kept or not.
+    /// The number of elements, which is also maintained in the first pass.
     count: usize,
     /// Keys and values.
     data: Vec<u8>,
-    /// Bytes of the page so far, its header included.
+    /// The size of the page so far, including its header.
     bytes: usize,
-    /// The key by which the level above finds the page.
+    /// The key of this page in its parent.
     first_key: Vec<u8>,
 }
 
 struct Element {
     key: u32,
     value: u32,
-    /// Flags of a leaf element, the page below of a branch element.
+    /// The flags of a leaf element, or the child's page ID in a branch element.
     tag: u64,
 }
 
 impl Tree {
-    pub(super) fn new(keeps: bool) -> Tree {
-        Tree { levels: vec![Open::new()], keeps }
+    pub(super) fn new(keeps_data: bool) -> Tree {
+        Tree { levels: vec![Open::new()], keeps_data }
     }
 
-    /// Adds a leaf element. The value is the pieces after one another.
+    /// Adds a leaf element whose value is the concatenation of the slices.
     pub(super) fn entry(
         &mut self,
         key: &[u8],
@@ -86,7 +86,7 @@ impl Tree {
         self.add(0, key, value, u64::from(flags), out)
     }
 
-    /// Ends the tree of a bucket.
+    /// Finishes a bucket's tree, which is stored inline if it is small.
     pub(super) fn finish_bucket(self, out: &mut Out<'_>) -> Result<Finished, Error> {
         let leaf = &self.levels[0];
         if self.levels.len() == 1 && leaf.bytes <= INLINE_BYTES_MAX {
@@ -99,7 +99,7 @@ impl Tree {
         self.finish(out).map(Finished::Page)
     }
 
-    /// Ends a tree; returns the id of its root page.
+    /// Writes the remaining pages, and returns the ID of the root.
     pub(super) fn finish(mut self, out: &mut Out<'_>) -> Result<u64, Error> {
         let mut level = 0;
         // Closing a page may add a level above.
@@ -131,7 +131,7 @@ impl Tree {
         }
         open.bytes += bytes;
         open.count += 1;
-        if self.keeps {
+        if self.keeps_data {
             open.elements.push(Element { key: key.len() as u32, value: value_bytes as u32, tag });
             open.data.extend_from_slice(key);
             value.iter().for_each(|piece| open.data.extend_from_slice(piece));
@@ -139,7 +139,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Emits the open page of a level and enters it into the level above.
+    /// Writes the open page of a level and adds it to its parent.
     fn close(&mut self, level: usize, out: &mut Out<'_>) -> Result<(), Error> {
         let id = self.emit(level, out)?;
         if level + 1 == self.levels.len() {
@@ -165,7 +165,7 @@ impl Tree {
         }
         open.elements.clear();
         open.data.clear();
-        // The memory of a large value is not kept for small ones.
+        // Releases the memory that a large value needed.
         open.data.shrink_to(NODE_BYTES_FULL);
         (open.count, open.bytes) = (0, HEADER_BYTES);
         Ok(id)
@@ -178,14 +178,14 @@ impl Open {
         Open { elements, count: 0, data, bytes: HEADER_BYTES, first_key }
     }
 
-    /// Whether the page is to be closed before an element of that size is added.
+    /// Whether the page must be closed before an element of `bytes` is added.
     fn is_full_for(&self, bytes: usize, count_min: usize) -> bool {
-        let room = self.bytes.next_multiple_of(PAGE_BYTES);
-        let is_filled = self.bytes >= NODE_BYTES_FULL || self.bytes * 8 >= room * 7;
-        self.count >= count_min && self.bytes + bytes > room && is_filled
+        let capacity = self.bytes.next_multiple_of(PAGE_BYTES);
+        let is_filled = self.bytes >= NODE_BYTES_FULL || self.bytes * 8 >= capacity * 7;
+        self.count >= count_min && self.bytes + bytes > capacity && is_filled
     }
 
-    /// The header of the page and its elements: what stands before `data`.
+    /// Encodes the page header and the element table, which precede `data`.
     fn table(&self, flags: u16, id: u64, overflow: u32) -> Vec<u8> {
         let len = HEADER_BYTES + self.elements.len() * ELEMENT_BYTES;
         let count = u16::try_from(self.elements.len()).expect("a full page has fewer elements");
@@ -209,5 +209,5 @@ impl Open {
     }
 }
 
-/// A page of that size has fewer elements than its header can count.
+/// The number of elements in a full page fits in the header's count.
 const _: () = assert!(NODE_BYTES_FULL / ELEMENT_BYTES < u16::MAX as usize);

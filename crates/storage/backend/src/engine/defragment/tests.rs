@@ -1,5 +1,5 @@
-//! What a defragmentation does to files, read transactions and concurrent commits. The model test in
-//! `engine/tests/model.rs` interleaves its steps with all other operations.
+//! Tests the effects of defragmentation on files, read transactions and concurrent commits. The
+//! model test in `engine/tests/model.rs` interleaves its steps with all other operations.
 
 use std::{
     io::Read,
@@ -35,7 +35,7 @@ fn run_until(backend: &LmdbBackend, last: Defragmented) -> Vec<Defragmented> {
     steps
 }
 
-/// A store of 5,000 rows of which every fifth is left.
+/// Returns a backend that had 5,000 rows, of which every fifth remains.
 fn thinned() -> (TempDir, LmdbBackend) {
     let dir = tempfile::tempdir().unwrap();
     let options = LmdbOptions { map_size: 256 << 20, ..options() };
@@ -54,7 +54,7 @@ fn rows(backend: &LmdbBackend) -> usize {
 }
 
 #[test]
-fn the_file_shrinks_to_its_rows_and_a_reader_of_the_old_one_gets_all_of_it() {
+fn the_file_shrinks_and_the_old_file_stays_readable() {
     let (dir, backend) = thinned();
     let before = backend.size().unwrap().allocated;
     let content = fs::read(dir.path().join(DATA_NAME)).unwrap();
@@ -72,7 +72,7 @@ fn the_file_shrinks_to_its_rows_and_a_reader_of_the_old_one_gets_all_of_it() {
 }
 
 #[test]
-fn a_view_keeps_the_old_file_and_goes_on_ageing() {
+fn a_read_transaction_keeps_the_old_file_and_its_pinned_bytes_grow() {
     let (_dir, backend) = thinned();
     let view = backend.read().unwrap();
     assert!(run_until(&backend, Defragmented::Held).contains(&Defragmented::Swapped));
@@ -86,7 +86,7 @@ fn a_view_keeps_the_old_file_and_goes_on_ageing() {
 }
 
 #[test]
-fn a_damaged_row_is_still_damaged_afterwards() {
+fn a_corrupt_row_is_still_detected_afterwards() {
     let (_dir, backend) = thinned();
     let file = backend.file();
     let bucket = file.buckets(0)[Bucket::Lease as usize];
@@ -135,7 +135,7 @@ fn a_copy_that_falls_too_far_behind_is_abandoned() {
         defragmenter.step(&current, STEP).unwrap();
     }
     let backlog = vec![(Bucket::Key, Vec::new()); CHANGED_ROWS_MAX];
-    *current.changes.lock() = Changes::Noted { rows: backlog, bytes: 0 };
+    *current.changes.lock() = Changes::Tracked { rows: backlog, bytes: 0 };
     current.commit(&[put(Bucket::Key, b"new", b"row")]).unwrap();
     let error = defragmenter.step(&current, STEP).unwrap_err();
     assert!(error.to_string().contains("changing faster"), "{error}");

@@ -1,4 +1,4 @@
-//! Stores with damaged pages: the walk says what the engine would meet.
+//! Tests that the page check finds the corruption that would crash LMDB.
 
 use super::*;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     scrub::{self, Position, Step},
 };
 
-/// A store with branches, long values, free pages and a database that is empty again.
+/// Creates a backend with branch, overflow and free pages.
 fn store(dir: &Path) {
     let backend = LmdbBackend::open(dir, LmdbOptions::default()).unwrap();
     let put = |bucket, number: u64, bytes: usize| Op::Put {
@@ -34,7 +34,7 @@ fn faults(dir: &Path) -> Vec<String> {
 }
 
 #[test]
-fn a_sound_store_has_no_fault() {
+fn an_intact_file_has_no_faults() {
     let dir = tempfile::tempdir().unwrap();
     drop(LmdbBackend::open(dir.path(), LmdbOptions::default()).unwrap());
     assert_eq!(faults(dir.path()), [""; 0]);
@@ -52,19 +52,19 @@ fn a_value_that_shrinks_within_a_commit_is_not_a_fault() {
     assert_eq!(faults(dir.path()), [""; 0]);
 }
 
-/// The engine reads a store in which no fault was found to its end, whichever bit of a header or an entry
-/// has turned over: otherwise a signal ends this test.
+/// Flips random bits in page and entry headers. If the check passes, LMDB must be able to read the
+/// whole file; otherwise this test dies from a signal.
 #[test]
 fn a_file_that_passes_the_check_can_be_read() {
     let dir = tempfile::tempdir().unwrap();
     store(dir.path());
     let path = dir.path().join("data.mdb");
-    let sound = std::fs::read(&path).unwrap();
+    let intact = std::fs::read(&path).unwrap();
     let is_tree = |page: &usize| {
-        let page = &sound[page * 4096..];
+        let page = &intact[page * 4096..];
         matches!(u16_at(page, 10), BRANCH | LEAF) && u16_at(page, 12) as usize > HEADER
     };
-    let pages: Vec<usize> = (2..sound.len() / 4096).filter(is_tree).collect();
+    let pages: Vec<usize> = (2..intact.len() / 4096).filter(is_tree).collect();
     assert!(pages.len() > 50);
     let mut seed = 7_usize;
     let mut random = |below: usize| {
@@ -74,10 +74,10 @@ fn a_file_that_passes_the_check_can_be_read() {
     let (mut found, mut passed) = (0, 0);
     for _ in 0..400 {
         let page = pages[random(pages.len())] * 4096;
-        let lower = usize::from(u16_at(&sound, page + 12));
-        let entry = usize::from(u16_at(&sound, page + HEADER + 2 * random((lower - HEADER) / 2)));
+        let lower = usize::from(u16_at(&intact, page + 12));
+        let entry = usize::from(u16_at(&intact, page + HEADER + 2 * random((lower - HEADER) / 2)));
         let at = page + [random(lower), entry + random(ENTRY)][random(2)];
-        let mut damaged = sound.clone();
+        let mut damaged = intact.clone();
         damaged[at] ^= 1 << random(8);
         std::fs::write(&path, &damaged).unwrap();
         if !faults(dir.path()).is_empty() {
@@ -95,13 +95,13 @@ fn a_file_that_passes_the_check_can_be_read() {
 }
 
 #[test]
-fn a_file_that_was_cut_off_or_is_none_is_told() {
+fn a_truncated_invalid_or_missing_file_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     store(dir.path());
     let path = dir.path().join("data.mdb");
-    let sound = std::fs::read(&path).unwrap();
-    for length in [0, 100, 5000, 8192, 40_000, sound.len() / 2] {
-        std::fs::write(&path, &sound[..length]).unwrap();
+    let intact = std::fs::read(&path).unwrap();
+    for length in [0, 100, 5000, 8192, 40_000, intact.len() / 2] {
+        std::fs::write(&path, &intact[..length]).unwrap();
         assert!(!faults(dir.path()).is_empty(), "{length}");
     }
     std::fs::write(&path, vec![0x55; 100_000]).unwrap();
@@ -110,17 +110,17 @@ fn a_file_that_was_cut_off_or_is_none_is_told() {
     assert!(matches!(check_pages(dir.path(), &mut |_| {}), Err(Error::Io { .. })));
 }
 
-/// A leaf that is of no kind any more is an error of the engine, and no row of it can be passed.
+/// A leaf with an invalid page type makes LMDB return an error, so none of its rows can be read.
 #[test]
-fn a_walk_over_all_rows_goes_on_behind_a_page_that_cannot_be_read() {
+fn a_scrub_continues_after_an_unreadable_page() {
     let dir = tempfile::tempdir().unwrap();
     store(dir.path());
     let path = dir.path().join("data.mdb");
-    let sound = std::fs::read(&path).unwrap();
-    let leaves = (2..sound.len() / 4096).filter(|page| u16_at(&sound[page * 4096..], 10) == LEAF);
+    let intact = std::fs::read(&path).unwrap();
+    let leaves = (2..intact.len() / 4096).filter(|page| u16_at(&intact[page * 4096..], 10) == LEAF);
     let mut damaged = 0;
     for page in leaves {
-        let mut file = sound.clone();
+        let mut file = intact.clone();
         file[page * 4096 + 10] = 0;
         std::fs::write(&path, &file).unwrap();
         let Ok(backend) = LmdbBackend::open(dir.path(), LmdbOptions::default()) else { continue };

@@ -1,4 +1,4 @@
-//! Rows with flipped bits, and stores without checksums.
+//! Tests rows with flipped bits, and backends with rows that have no checksums.
 
 use std::{fs, ops::ControlFlow, path::Path};
 
@@ -33,7 +33,7 @@ fn revision(main: i64) -> RevisionKey {
     RevisionKey::new(Revision { main, sub: 0 }, false)
 }
 
-/// A row that is found in the file by its value.
+/// Returns a unique value that can be located in the file.
 fn value(number: i64) -> Vec<u8> {
     format!("<value number {number:04}>").into_bytes()
 }
@@ -48,7 +48,7 @@ fn fill(backend: &DataFile, revisions: std::ops::Range<i64>) {
     }
 }
 
-/// Flips a bit of each copy of `bytes` in the file, `skip` bytes behind its beginning.
+/// Flips a bit at offset `skip` in every occurrence of `bytes` in the file.
 fn flip(dir: &Path, bytes: &[u8], skip: usize) {
     let path = dir.join("data.mdb");
     let mut file = fs::read(&path).unwrap();
@@ -77,7 +77,7 @@ fn a_flipped_bit_is_found_by_every_read() {
     fill(&backend, 1..30);
     backend.commit(&[put(Bucket::Lease, b"lease", b"<some lease>")]).unwrap();
     drop(backend);
-    // In a value, in the checksum behind one, in a small bucket.
+    // Corrupts a value, a checksum, and a row of a small bucket.
     flip(dir.path(), &value(7), 3);
     flip(dir.path(), &value(9), value(9).len() + 2);
     flip(dir.path(), b"<some lease>", 0);
@@ -97,15 +97,15 @@ fn a_flipped_bit_is_found_by_every_read() {
     assert!(hash_all(&*tx).unwrap_err().is_damage());
     drop(tx);
 
-    let told: Vec<String> = backend.take_damage().iter().map(ToString::to_string).collect();
+    let reported: Vec<String> = backend.take_damage().iter().map(ToString::to_string).collect();
     let key = "bucket key, revision";
     let all = [format!("{key} 7.0"), format!("{key} 9.0"), r#"bucket lease, key "lease""#.into()];
-    assert_eq!(told, all);
+    assert_eq!(reported, all);
     assert!(backend.take_damage().is_empty());
 }
 
 #[test]
-fn a_walk_finds_all_that_is_damaged_in_pieces() {
+fn an_incremental_scrub_finds_every_corrupt_row() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path());
     fill(&backend, 1..100);
@@ -127,7 +127,7 @@ fn a_walk_finds_all_that_is_damaged_in_pieces() {
 }
 
 #[test]
-fn a_row_under_another_key_does_not_pass() {
+fn a_row_under_the_wrong_key_fails_its_checksum() {
     let seals = Seals::new();
     let mut row = Vec::new();
     seals.seal(Bucket::Key, b"key", b"value", &mut row);
@@ -140,7 +140,7 @@ fn a_row_under_another_key_does_not_pass() {
     }
 }
 
-/// A backend of format 1 after an earlier version upgraded it to format 2.
+/// Creates a backend of format 1 that an earlier version has upgraded to format 2.
 fn plain_store(dir: &Path) {
     let backend = open(dir);
     let mut txn = backend.env().write_txn().unwrap();
@@ -193,7 +193,7 @@ fn old_rows_without_checksums_are_read_and_new_rows_get_them() {
     // A defragmentation keeps both kinds of rows as they are.
     compact(dir.path()).unwrap();
     assert_eq!(scan(&*open(dir.path()).read().unwrap(), Bucket::Key).0, 22);
-    // New rows and small buckets have checksums; an old row has none, and damage is not seen.
+    // New rows and small buckets have checksums. Corruption of an old row would go undetected.
     flip(dir.path(), &value(21), 3);
     flip(dir.path(), b"lease a", 1);
     let backend = open(dir.path());
@@ -202,7 +202,7 @@ fn old_rows_without_checksums_are_read_and_new_rows_get_them() {
     assert!(tx.get(Bucket::Lease, b"a").unwrap_err().is_damage());
     drop(tx);
 
-    // A replacement has checksums everywhere, also where the old store had none.
+    // After a replacement, every row has a checksum.
     let rows = (1..6).map(|number| Ok(put(Bucket::Key, &revision(number), &value(number))));
     backend.replace(&mut rows.into_iter()).unwrap();
     assert!(backend.take_damage().is_empty());

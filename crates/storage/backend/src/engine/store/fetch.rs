@@ -1,9 +1,9 @@
-//! Reading a bucket of revisions from a disk that has to be asked for every page of it.
+//! Prefetches a bucket of revisions when the page cache is cold.
 //!
-//! Its pages lie between those of other buckets, and the kernel reads what is around a page with it:
-//! of a store with large values nearly all, for the hundredth part that is wanted. So that is turned
-//! off, and threads ask for the pages ahead of the one that reads them, many at a time, as disks and
-//! the storage of clouds want it. They fetch what they look up and keep nothing of it.
+//! The bucket's pages are interleaved with those of other buckets. With large values, the kernel's
+//! readahead would load nearly the whole file for the 1% that is needed. So readahead is turned
+//! off, and threads look up keys ahead of the scan. This keeps many reads in flight, which suits
+//! SSDs and cloud disks.
 
 use std::{
     sync::atomic::{AtomicI64, Ordering},
@@ -19,15 +19,16 @@ use crate::{
     schema::key::{self, RevisionKey},
 };
 
-/// Buckets with fewer revisions than this are read as they are.
+/// Fewer revisions than this are read without prefetching.
 const REVISIONS_MIN: i64 = 20_000;
-/// How many pages are asked for at once.
+/// The number of concurrent page reads.
 const THREADS: usize = 16;
-/// Every so many revisions one is looked up: a page has some dozens of them.
+/// The distance between the revisions that are looked up. A page holds a few dozen.
 const STRIDE: i64 = 16;
 
 impl LmdbRead<'_> {
-    /// Does work that reads a bucket of revisions from main revision `from` to its end.
+    /// Runs `work`, which scans a bucket from main revision `from`, while threads prefetch its
+    /// pages.
     pub(super) fn with_pages_fetched<T>(
         &self,
         bucket: Bucket,
@@ -35,7 +36,7 @@ impl LmdbRead<'_> {
         work: impl FnOnce() -> T,
     ) -> T {
         let database = self.buckets[bucket as usize];
-        // Errors are ignored here: the work meets them itself.
+        // Errors are ignored here, because the scan will report them.
         let ends = [database.first(&self.txn), database.last(&self.txn)];
         let [first, last] = ends.map(|row| {
             let (revision, _) = key::decode(row.ok().flatten()?.0)?;
@@ -45,28 +46,28 @@ impl LmdbRead<'_> {
         if last - first < REVISIONS_MIN {
             return work();
         }
-        self.backend.read_around(false);
+        self.backend.set_readahead(false);
         let (env, next) = (&self.backend.env, AtomicI64::new(first));
         let done = thread::scope(|scope| {
             for _ in 0..THREADS {
                 let work = || {
-                    let _as_far_as_it_went = fetch(env, database, &next, last);
+                    let _best_effort = fetch(env, database, &next, last);
                 };
-                // Without a thread the work does it all.
+                // If the thread cannot start, the scan is only slower.
                 let _started =
                     thread::Builder::new().name("fetch".to_owned()).spawn_scoped(scope, work);
             }
             let done = work();
-            // Nothing is left to be ahead of.
+            // Stops the prefetching threads.
             next.store(i64::MAX, Ordering::Relaxed);
             done
         });
-        self.backend.read_around(true);
+        self.backend.set_readahead(true);
         done
     }
 }
 
-/// Looks up one revision after another, each the next that nobody has looked up.
+/// Looks up revisions up to `last`. The threads share the position `next`.
 fn fetch(
     env: &Env<WithoutTls>,
     database: Database<Bytes, Bytes>,

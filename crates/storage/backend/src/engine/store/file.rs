@@ -1,4 +1,4 @@
-//! One file of LMDB as a backend: opening, views, commits and sizes.
+//! Opens an LMDB file, and implements [`Backend`] for it.
 
 use std::{
     fs::{self, File},
@@ -25,22 +25,21 @@ use crate::{
     },
 };
 
-/// The file of a store, in its folder.
+/// The name of LMDB's file in the backend's directory.
 pub const DATA_NAME: &str = "data.mdb";
 /// The name of the database with the engine's own records.
 const STATE: &str = "engine";
 
-/// Between two attempts to open a view, while as many are open as may be.
+/// The delay between attempts to open a read transaction while all reader slots are taken.
 const FULL_PAUSE: Duration = Duration::from_millis(1);
 
-/// How to open the engine.
 #[derive(Clone, Copy, Debug)]
 pub struct LmdbOptions {
     /// Address space to reserve, in bytes. It is raised when the file needs more.
     pub map_size: usize,
-    /// How many views may be open at once; one more waits.
+    /// The most concurrent read transactions. Further ones wait.
     pub max_readers: u32,
-    /// Whether new values are compressed where that saves pages. Compressed ones are read in any case.
+    /// Whether new values are compressed if that saves pages. Compressed values can always be read.
     pub compress: bool,
 }
 
@@ -51,12 +50,12 @@ impl Default for LmdbOptions {
 }
 
 impl DataFile {
-    /// Opens the file of the store in `dir`, or makes it. The caller holds the lock of the directory.
+    /// Opens or creates the file in `dir`. The caller must hold the directory's lock.
     pub(in crate::engine) fn open(dir: &Path, options: LmdbOptions) -> Result<DataFile, Error> {
         let path = dir.join(DATA_NAME);
         let used = fs::metadata(&path).map_or(0, |file| file.len() as usize);
         let file = DataFile::of(open_env(dir, EnvFlags::empty(), options, used)?, &path, options)?;
-        // A process that was killed may have left a commit that is in the page cache alone.
+        // A killed process may have left a commit that is only in the page cache.
         file.env.force_sync().map_err(engine)?;
         sync_directories(dir)?;
         file.clear_unfinished()?;
@@ -65,7 +64,7 @@ impl DataFile {
         Ok(file)
     }
 
-    /// Makes an empty file at `path` that is to take the place of this one.
+    /// Creates an empty file at `path` that will replace this one.
     pub(in crate::engine) fn open_successor(
         &self,
         path: &Path,
@@ -74,13 +73,13 @@ impl DataFile {
         let mut file =
             DataFile::of(open_env(path, EnvFlags::NO_SUB_DIR, options, 0)?, path, options)?;
         let own = self.data.metadata().map_err(io("stat", &self.data_file))?;
-        // Some file systems have one mode for all files, and refuse.
-        let _as_it_was_made = file.data.set_permissions(own.permissions());
+        // This fails on file systems that have one mode for all files.
+        let _best_effort = file.data.set_permissions(own.permissions());
         let mut readers = path.as_os_str().to_owned();
         readers.push("-lock");
         for made in [path, Path::new(&readers)] {
-            // After `sudo etcdutl defrag` the member must still open them.
-            let _only_root_may = lchown(made, Some(own.uid()), Some(own.gid()));
+            // The member must still be able to open the files after `sudo etcdutl defrag`.
+            let _needs_root = lchown(made, Some(own.uid()), Some(own.gid()));
         }
         file.data_file.clone_from(&self.data_file);
         file.damage = self.damage.clone();
@@ -127,12 +126,13 @@ impl DataFile {
         })
     }
 
-    /// Opens a view of the last commit.
+    /// Opens a read transaction on the last commit.
     pub(in crate::engine) fn view(&self) -> Result<LmdbRead<'_>, Error> {
-        // Recursive: a thread may open a second view while growing waits for its first.
+        // The lock is recursive, because a thread may open a second transaction while `grow` waits
+        // for its first.
         let gate = self.gate.read_recursive();
         self.check_mapped()?;
-        // Before the view is opened: it pins what a commit in between gives back.
+        // This is read first, so that a concurrent commit counts as pinned.
         let freed_before = self.freed.load(Ordering::Acquire);
         let txn = loop {
             match self.env.read_txn() {
@@ -156,8 +156,8 @@ impl DataFile {
         })
     }
 
-    /// How many bytes of the file can be mapped as it is: fewer than were asked for where the process
-    /// may not have so many addresses.
+    /// Returns the size of the memory map, which is less than requested if address space is
+    /// limited.
     pub(in crate::engine) fn map_bytes(&self) -> u64 {
         self.check_mapped().map_or(0, |()| self.env.info().map_size as u64)
     }
@@ -186,30 +186,30 @@ impl Backend for DataFile {
         let txn = self.env.read_txn().map_err(engine)?;
         let main = self.env.stat();
         let page_bytes = u64::from(main.page_size);
-        // Two meta pages and the tree of databases; then what the databases have.
+        // Counts the two meta pages and the main database, and then the named databases.
         let of_main = [main.branch_pages, main.leaf_pages, main.overflow_pages];
         let mut pages = of_main.into_iter().fold(2, usize::saturating_add);
         let active = self.active(&txn).map_err(engine)?;
         for bucket in self.databases(active) {
             let stat = bucket.stat(&txn).map_err(engine)?;
-            // These numbers have no checksum.
+            // These counts have no checksum, so the sum must not overflow.
             let all = stat
                 .branch_pages
                 .saturating_add(stat.leaf_pages)
                 .saturating_add(stat.overflow_pages);
-            // A bucket that fits into one page is not counted: in etcd's file it has no page of its own.
+            // A bucket of one page is not counted, because bbolt would store it inline.
             pages = pages.saturating_add(if all > 1 { all } else { 0 });
         }
         let file = self.data.metadata().map_err(io("stat", &self.data_file))?;
         let allocated = file.len();
         let in_use = allocated.min((pages as u64).saturating_mul(page_bytes));
-        // Without a valid logical size, the quota goes by the pages in use.
+        // Without a valid logical size, the quota counts the pages in use.
         let logical = self.logical_size(&txn, active).ok().flatten().unwrap_or(in_use);
         Ok(Size { allocated, in_use, logical, room: self.room(allocated) })
     }
 }
 
-/// Opens the file with as large a map as was asked for, or as there are addresses for.
+/// Opens the file with a map of the requested size, or a smaller one if address space is limited.
 fn open_env(
     path: &Path,
     flags: EnvFlags,
@@ -220,12 +220,12 @@ fn open_env(
     let map_size = space::affordable(options.map_size.max(least), least);
     let mut open = EnvOpenOptions::new().read_txn_without_tls();
     open.map_size(round_up(map_size)).max_readers(options.max_readers).max_dbs(DATABASES_MAX);
-    // SAFETY: the file is touched by this process alone (`LOCK`) and only through this map; no unsafe
-    // flag is set.
+    // SAFETY: Nothing else may modify the file while it is mapped. This process holds `LOCK` and
+    // writes only through LMDB, and no unsafe flag is set.
     unsafe { open.flags(flags).open(path) }.map_err(engine)
 }
 
-/// Makes a database for each generation, unless they are there.
+/// Opens or creates one database per generation.
 fn create(
     env: &Env<WithoutTls>,
     txn: &mut RwTxn<'_>,
@@ -235,7 +235,7 @@ fn create(
     Ok([first?, second?])
 }
 
-/// Up to a multiple of 64 KiB, the largest page of any system that matters.
+/// Rounds up to 64 KiB, the largest page size of the supported systems.
 fn round_up(bytes: usize) -> usize {
     bytes.next_multiple_of(1 << 16)
 }

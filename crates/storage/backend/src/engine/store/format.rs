@@ -10,16 +10,17 @@ use heed::{Database, RwTxn, types::Bytes};
 use super::DataFile;
 use crate::{Error, engine::error::engine};
 
-/// The format of a new store.
+/// The format of a new backend.
 pub(super) const FORMAT: u8 = 2;
-/// The format of a store that has, or had, values in pieces.
+/// The format of a backend that has ever stored a value in pieces.
 pub(in crate::engine) const FORMAT_WITH_PIECES: u8 = 3;
-/// The format of a store that has, or had, compressed values.
+/// The format of a backend that has ever stored a compressed value.
 pub(in crate::engine) const FORMAT_COMPRESSED: u8 = 4;
 /// The key of the format among the engine's records.
 pub(in crate::engine) const FORMAT_KEY: &[u8] = b"format";
 
-/// Raises the format, unless it is higher: releases that do not know it must not open the store.
+/// Raises the format number to at least `format`, so that releases without that format refuse the
+/// file.
 pub(super) fn raise(
     state: Database<Bytes, Bytes>,
     txn: &mut RwTxn<'_>,

@@ -134,7 +134,7 @@ impl DataFile {
             && let Ok(size) = view.add_up_rows()
         {
             drop(view);
-            let _or_at_the_next_start = self.write(|txn| self.set_logical_size(txn, active, size));
+            let _retried_at_startup = self.write(|txn| self.set_logical_size(txn, active, size));
         }
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! The memory that a view has read: pages of the file that the process has mapped.
+//! Manages the memory map: unmaps scanned pages, controls readahead, and locks the file in memory
+//! (`--memory-mlock`).
 
 use std::{collections::BTreeSet, ops::Range};
 
@@ -7,19 +8,20 @@ use heed::{Database, types::Bytes};
 use super::{DataFile, LmdbRead};
 use crate::engine::layout::{ENTRY, HEADER, KIND, LEAF, u16_at, u64_at};
 
-/// The addresses of one page table. A fault maps pages around the one that is read, but none beyond.
+/// The range that one page table covers. A fault maps neighbouring pages too, but only in this
+/// range.
 const REGION_BYTES: usize = 2 << 20;
 
-/// The regions of the map in which the scans of a view have found rows, by their numbers.
+/// The numbers of the regions that a read transaction has scanned.
 #[derive(Default)]
 pub(super) struct Scanned {
     regions: BTreeSet<usize>,
-    /// The one that was added last; most rows lie in it.
+    /// The region that was added last, which usually contains the next row too.
     last: Option<usize>,
 }
 
 impl LmdbRead<'_> {
-    /// Notes bytes of the map for [`LmdbRead::forget_pages`].
+    /// Records mapped bytes for [`LmdbRead::forget_pages`].
     pub(super) fn note_scanned(&self, bytes: &[u8]) {
         let (start, mut scanned) = (bytes.as_ptr().addr(), self.scanned.borrow_mut());
         for region in start / REGION_BYTES..(start + bytes.len()).div_ceil(REGION_BYTES) {
@@ -29,8 +31,8 @@ impl LmdbRead<'_> {
         }
     }
 
-    /// Unmaps the pages around the rows that were scanned; the page cache keeps them, and locked ones
-    /// stay. The rest of the map stays too: a get that must map its pages again costs twice as much.
+    /// Unmaps the scanned regions, except for locked pages. They stay in the page cache. The rest
+    /// of the map is kept, because a get that has to map its pages again takes twice as long.
     pub(super) fn forget_pages(&self) {
         let regions = Vec::from_iter(self.scanned.take().regions);
         let runs = regions.chunk_by(|one, next| one + 1 == *next);
@@ -40,23 +42,23 @@ impl LmdbRead<'_> {
 }
 
 impl DataFile {
-    /// Whether what lies around a page that is read and not in memory is read with it, as it is at
-    /// first. The caller holds the gate.
-    pub(super) fn read_around(&self, around: bool) {
-        let advice = if around { libc::MADV_NORMAL } else { libc::MADV_RANDOM };
+    /// Turns the kernel's readahead on, which is the default, or off. The caller holds the gate.
+    pub(super) fn set_readahead(&self, enabled: bool) {
+        let advice = if enabled { libc::MADV_NORMAL } else { libc::MADV_RANDOM };
         self.advise(std::iter::once(0..usize::MAX), advice);
     }
 
-    /// Advises the kernel on addresses, as far as the file is mapped there. The caller holds the gate.
+    /// Calls `madvise` on the parts of the address ranges that lie in the map. The caller holds the
+    /// gate.
     fn advise(&self, addresses: impl Iterator<Item = Range<usize>>, advice: libc::c_int) {
         let info = self.env.info();
         let used = (info.last_page_number + 1) * self.env.stat().page_size as usize;
         let Some(start) = self.map_start() else { return };
         let end = start + used.min(info.map_size);
         for part in addresses.map(|part| part.start.max(start)..part.end.min(end)) {
-            // SAFETY: the part is empty or lies where the file is mapped, shared and only read: neither
-            // dropping pages of such a mapping nor how they are read changes a byte that can be read
-            // through it. A failure leaves everything as it was.
+            // SAFETY: The range is empty or lies within the map, which cannot move while the gate
+            // is held. The map is shared and read-only, so neither dropping its pages nor changing
+            // readahead alters its contents. A failure changes nothing.
             unsafe { libc::madvise(part.start as *mut libc::c_void, part.len(), advice) };
         }
     }
@@ -103,7 +105,7 @@ mod tests {
         engine::{DATA_NAME, LmdbBackend, layout},
     };
 
-    /// Where the kernel says that the file is mapped.
+    /// Returns the address of the map according to `/proc/self/maps`.
     fn listed(backend: &DataFile) -> usize {
         let inode = std::fs::metadata(&backend.data_file).unwrap().ino().to_string();
         let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
@@ -112,7 +114,7 @@ mod tests {
         usize::from_str_radix(line[0].split('-').next().unwrap(), 16).unwrap()
     }
 
-    /// The MiB of the file that the process has mapped.
+    /// Returns the resident size of the map in MiB.
     fn mapped_mib(backend: &DataFile) -> usize {
         let maps = std::fs::read_to_string("/proc/self/smaps").unwrap();
         let own = maps.split_once(&format!("\n{:x}-", listed(backend))).unwrap().1;
@@ -122,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_scan_unmaps_its_own_pages_and_leaves_those_of_gets() {
-        // Rows in their leaves, on pages of their own, and in pieces.
+        // These sizes are stored in leaves, on overflow pages, and in pieces.
         for bytes in [1000, 12_000, 4 << 20] {
             let dir = tempfile::tempdir().unwrap();
             let options = LmdbOptions { compress: false, ..LmdbOptions::default() };
@@ -159,7 +161,7 @@ mod tests {
             // The free list has integer keys.
             set(HEADER + layout::FREE_LIST + 4, &[8]);
             for tree in [layout::FREE_LIST, layout::DATABASES] {
-                set(HEADER + tree + layout::ROOT, &layout::NOWHERE.to_le_bytes());
+                set(HEADER + tree + layout::ROOT, &layout::NO_PAGE.to_le_bytes());
             }
             set(HEADER + layout::LAST_PAGE, &[1]);
         }
@@ -167,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_from_a_system_with_another_page_size_is_found_in_memory_and_keeps_its_size() {
+    fn the_map_address_and_logical_size_are_right_for_any_page_size() {
         for page_bytes in [4 << 10, 16 << 10, 32 << 10] {
             let dir = tempfile::tempdir().unwrap();
             create_with_pages_of(dir.path(), page_bytes);
@@ -188,12 +190,12 @@ mod tests {
     }
 
     #[test]
-    fn the_map_is_found_wherever_the_engine_puts_it() {
+    fn the_map_address_is_right_after_the_map_grows() {
         let dir = tempfile::tempdir().unwrap();
         let options = LmdbOptions { map_size: 1 << 20, compress: false, ..LmdbOptions::default() };
         let backend = DataFile::open(dir.path(), options).unwrap();
         assert_eq!(backend.map_start(), Some(listed(&backend)));
-        // More than fits: the map grows, and the list of databases is on another page.
+        // This exceeds the map, which grows. The main database also moves to another page.
         let value = bytes::Bytes::from_static(&[9; 1000]);
         let key = |number: u64| number.to_be_bytes().to_vec().into();
         let put = |number| Op::Put { bucket: Bucket::Key, key: key(number), value: value.clone() };

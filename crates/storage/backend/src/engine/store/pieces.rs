@@ -1,17 +1,17 @@
-//! Large values, cut into pieces that fill a page each.
+//! Splits large values into pieces of one page each.
 //!
-//! A value of several pages needs adjacent ones, and LMDB looks for them through its whole list of free
-//! pages, again for each record of that list: with gigabytes of scattered free pages a commit with one
-//! value of 1 MB takes a second. For a piece any free page will do.
+//! An unsplit value needs contiguous pages, and LMDB searches its whole free list for them once per
+//! free list record. With gigabytes of scattered free pages, committing one value of 1 MB takes a
+//! second. A piece can use any free page.
 //!
-//! The row in the bucket is a head: length and checksum of the value, and a checksum of its own, which
-//! is the complement of what a whole row would have; so no row is both. The pieces are in a database
-//! beside the buckets, under number of the bucket, key and number of the piece. The first large value
-//! makes the store one of format 3, which earlier releases refuse to open.
+//! The bucket holds a *head* row with the value's length and checksum. The head's own checksum is
+//! the complement of an ordinary row's, so the two cannot be confused. The pieces have a separate
+//! database, keyed by bucket number, row key and piece number. The first large value raises the
+//! backend to format 3, which earlier releases refuse to open.
 //!
-//! The key of a piece does not contain the length of the row key. A range from the first to the last
-//! piece of `team1` therefore also contains the pieces of `team10`. Use [`pieces_of`] to find the pieces
-//! of one row.
+//! The key of a piece does not contain the length of the row key. A range from the first to the
+//! last piece of `team1` therefore also contains the pieces of `team10`. Use [`pieces_of`] to find
+//! the pieces of one row.
 
 use std::{borrow::Cow, ops::Bound};
 
@@ -28,38 +28,38 @@ use crate::{
     },
 };
 
-/// The names of the databases, one a generation.
+/// The database name for each generation.
 pub(super) const NAMES: [&str; 2] = ["pieces", "pieces'"];
-/// Bytes that LMDB itself puts in front of a value on pages of its own.
+/// The size of the header of LMDB's overflow pages.
 const PAGE_HEADER_BYTES: usize = 16;
-/// Length of a head: the three numbers of [`Head`] and its own checksum.
+/// The size of a head: the three fields of [`Head`] and its own checksum.
 const HEAD_BYTES: usize = 16;
-/// Length of what a piece's key has beside the key of the row.
-const PLACE_BYTES: usize = 5;
-const _: () = assert!(thresholds::PIECES_KEY_BYTES_MAX + PLACE_BYTES == SHORT_BYTES_MAX);
+/// The bytes that a piece's key adds to the row key.
+const KEY_OVERHEAD_BYTES: usize = 5;
+const _: () = assert!(thresholds::PIECES_KEY_BYTES_MAX + KEY_OVERHEAD_BYTES == SHORT_BYTES_MAX);
 
-/// The longest piece that takes one page.
+/// Returns the length of a piece that fills one page.
 pub(super) fn piece_bytes(env: &Env<WithoutTls>) -> usize {
     env.stat().page_size as usize - PAGE_HEADER_BYTES
 }
 
-/// Whether a value is cut. Of rows with the longest keys, which are names of users and roles, it is not.
+/// Whether a value is split. It is not if the keys of its pieces would be too long for LMDB, which
+/// happens only with user and role names.
 pub(super) fn is_large(key: &[u8], value: &[u8]) -> bool {
-    value.len() > WHOLE_BYTES_MAX && key.len() + PLACE_BYTES <= SHORT_BYTES_MAX
+    value.len() > WHOLE_BYTES_MAX && key.len() + KEY_OVERHEAD_BYTES <= SHORT_BYTES_MAX
 }
 
 /// The row that describes a value in pieces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
-    /// Of all pieces. No request can carry 4 GiB.
+    /// The total length of the pieces. No request can carry 4 GiB.
     bytes: u32,
-    /// Of the value, if the pieces are its compressed form; else 0.
+    /// The uncompressed length if the value is compressed, and otherwise 0.
     uncompressed: u32,
     checksum: u32,
 }
 
 impl Head {
-    /// The head of a value as it is stored.
     pub(super) fn of(
         seals: &Seals,
         bucket: Bucket,
@@ -79,7 +79,7 @@ impl Head {
         (if self.uncompressed > 0 { self.uncompressed } else { self.bytes }) as usize
     }
 
-    /// The row.
+    /// Encodes the head as a row.
     pub(in crate::engine) fn seal(
         self,
         seals: &Seals,
@@ -95,7 +95,7 @@ impl Head {
         row
     }
 
-    /// The head that a row is; `None` for a whole row, or damage.
+    /// Decodes a head. Returns `None` for an ordinary or corrupt row.
     pub(in crate::engine) fn open(
         seals: &Seals,
         bucket: Bucket,
@@ -110,13 +110,12 @@ impl Head {
     }
 }
 
-/// The key of a piece.
-pub(in crate::engine) fn place(bucket: Bucket, key: &[u8], number: u32) -> Vec<u8> {
-    let mut place = Vec::with_capacity(key.len() + PLACE_BYTES);
-    place.push(bucket as u8);
-    place.extend_from_slice(key);
-    place.extend_from_slice(&number.to_be_bytes());
-    place
+pub(in crate::engine) fn lmdb_key(bucket: Bucket, key: &[u8], number: u32) -> Vec<u8> {
+    let mut lmdb_key = Vec::with_capacity(key.len() + KEY_OVERHEAD_BYTES);
+    lmdb_key.push(bucket as u8);
+    lmdb_key.extend_from_slice(key);
+    lmdb_key.extend_from_slice(&number.to_be_bytes());
+    lmdb_key
 }
 
 pub(in crate::engine) fn between<'k>(
@@ -135,15 +134,15 @@ fn pieces_of<'t>(
     txn: &'t RoTxn<'_, WithoutTls>,
     (bucket, key): (Bucket, &[u8]),
 ) -> Result<impl Iterator<Item = heed::Result<Piece<'t>>> + use<'t>, heed::Error> {
-    let (first, last) = (place(bucket, key, 0), place(bucket, key, u32::MAX));
+    let (first, last) = (lmdb_key(bucket, key, 0), lmdb_key(bucket, key, u32::MAX));
     let range = pieces.range(txn, &between(&first, &last))?;
     let length = first.len();
     let is_foreign =
-        move |place: &[u8]| place.len() != length && !is_on(Mutant::PiecesOfLongerKeys);
-    Ok(range.filter(move |entry| !matches!(entry, Ok((place, _)) if is_foreign(place))))
+        move |lmdb_key: &[u8]| lmdb_key.len() != length && !is_on(Mutant::PiecesOfLongerKeys);
+    Ok(range.filter(move |entry| !matches!(entry, Ok((lmdb_key, _)) if is_foreign(lmdb_key))))
 }
 
-/// Puts a row behind the last one; `false` when its key is not above that.
+/// Appends a row. Returns false if its key does not sort after the last one.
 pub(super) fn append(
     database: Database<Bytes, Bytes>,
     txn: &mut RwTxn<'_>,
@@ -157,7 +156,7 @@ pub(super) fn append(
 }
 
 impl DataFile {
-    /// Writes the pieces of a value, of which there are none yet.
+    /// Writes the pieces of a value. The row must have no pieces yet.
     pub(super) fn put_pieces(
         &self,
         txn: &mut RwTxn<'_>,
@@ -166,30 +165,29 @@ impl DataFile {
     ) -> Result<(), heed::Error> {
         format::raise(self.state, txn, format::FORMAT_WITH_PIECES)?;
         for (number, piece) in (0..).zip(value.chunks(self.piece_bytes)) {
-            let place = place(bucket, key, number);
-            if !append(self.pieces[to], txn, &place, piece)? {
-                self.pieces[to].put(txn, &place, piece)?;
+            let lmdb_key = lmdb_key(bucket, key, number);
+            if !append(self.pieces[to], txn, &lmdb_key, piece)? {
+                self.pieces[to].put(txn, &lmdb_key, piece)?;
             }
         }
         Ok(())
     }
 
-    /// Removes the pieces of a row.
     pub(super) fn delete_pieces(
         &self,
         txn: &mut RwTxn<'_>,
         to: usize,
         (bucket, key): (Bucket, &[u8]),
     ) -> Result<(), heed::Error> {
-        let places = pieces_of(self.pieces[to], txn, (bucket, key))?
-            .map(|entry| entry.map(|(place, _)| place.to_vec()))
+        let lmdb_keys = pieces_of(self.pieces[to], txn, (bucket, key))?
+            .map(|entry| entry.map(|(lmdb_key, _)| lmdb_key.to_vec()))
             .collect::<Result<Vec<_>, _>>()?;
-        places.iter().try_for_each(|place| self.pieces[to].delete(txn, place).map(drop))
+        lmdb_keys.iter().try_for_each(|lmdb_key| self.pieces[to].delete(txn, lmdb_key).map(drop))
     }
 }
 
 impl LmdbRead<'_> {
-    /// The value of a row, if the row is what was written: as it lies in the file, or put together.
+    /// Verifies a row and returns its value, decompressed and reassembled if necessary.
     pub(in crate::engine) fn open<'v>(
         &self,
         bucket: Bucket,
@@ -211,7 +209,7 @@ impl LmdbRead<'_> {
         value.map(Cow::Owned).ok_or_else(|| self.backend.damage.add(bucket, key))
     }
 
-    /// The value of a head; `None` when its pieces are not what was written.
+    /// Reassembles a value. Returns `None` if its pieces are corrupt.
     fn assemble(&self, bucket: Bucket, key: &[u8], head: Head) -> Result<Option<Vec<u8>>, Error> {
         let failed = |error| self.backend.read_error(bucket, key, error);
         let bytes = head.bytes as usize;
@@ -224,8 +222,8 @@ impl LmdbRead<'_> {
             }
             value.extend_from_slice(piece);
         }
-        let is_right = self.backend.seals.checksum(bucket, key, &value) == head.checksum;
-        if value.len() != bytes || !is_right {
+        let is_intact = self.backend.seals.checksum(bucket, key, &value) == head.checksum;
+        if value.len() != bytes || !is_intact {
             return Ok(None);
         }
         Ok(if head.uncompressed > 0 { lz4::decompress(&value) } else { Some(value) })

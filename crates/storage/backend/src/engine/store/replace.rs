@@ -1,9 +1,8 @@
-//! All content exchanged for other, through the generation that is not in use.
+//! Replaces the backend's contents by filling the inactive generation.
 //!
-//! It is filled in transactions of bounded size; one more makes it the store and empties the other.
-//! A single transaction would hold every changed page in memory, large values even past the
-//! engine's own limit. A crash before the last one leaves a generation that the next start
-//! empties.
+//! It is filled in transactions of bounded size, and a final transaction activates it and empties
+//! the other. A single transaction would keep every dirty page in memory, and with large values
+//! even exceed LMDB's own limit. After a crash, the next start empties a partly filled generation.
 
 use heed::RwTxn;
 
@@ -15,9 +14,9 @@ use crate::{
 
 use super::{ACTIVE, DataFile};
 
-/// A transaction is committed when it holds so many bytes of keys and values.
+/// A transaction is committed once it has this many bytes of keys and values.
 const BATCH_BYTES: usize = thresholds::REPLACE_BATCH_BYTES;
-/// Or so many operations.
+/// A transaction is also committed once it has this many operations.
 const BATCH_OPS: usize = thresholds::REPLACE_BATCH_OPS;
 
 /// See [`crate::Backend::replace`].
@@ -30,7 +29,7 @@ pub(in crate::engine) fn replace(
     backend.clear(spare)?;
     let filled = backend.fill(spare, ops);
     if filled.is_err() {
-        // The unfinished generation takes room; the error of the content says more than one of this.
+        // Frees the space of the unfinished generation. The original error is the more useful one.
         let _ = backend.clear(spare);
         return filled;
     }
@@ -43,7 +42,7 @@ pub(in crate::engine) fn replace(
 }
 
 impl DataFile {
-    /// Empties what an unfinished [`replace`] of an earlier process left.
+    /// Empties a generation that an earlier process left partly filled.
     pub(super) fn clear_unfinished(&self) -> Result<(), Error> {
         let spare = self.spare()?;
         let is_left = {
@@ -58,7 +57,7 @@ impl DataFile {
         if is_left { self.clear(spare) } else { Ok(()) }
     }
 
-    /// The generation that is not the store.
+    /// Returns the inactive generation.
     fn spare(&self) -> Result<usize, Error> {
         let _shared = self.gate.read();
         self.check_mapped()?;

@@ -1,4 +1,4 @@
-//! How far the file can grow: address space for its map, and room on its disk.
+//! Grows the memory map, and determines how much address space and disk space is left.
 
 use std::{ptr, sync::atomic::Ordering};
 
@@ -13,10 +13,10 @@ use crate::{
     },
 };
 
-/// A disk with less than this is full: what is left may be the last part of a page.
+/// A disk with less free space than this counts as full.
 const DISK_FULL_BYTES: u64 = 1 << 20;
 
-/// As much of `wanted` as there are addresses for, and not less than `least`.
+/// Halves `wanted` until that much address space is available, but never returns less than `least`.
 pub(super) fn affordable(wanted: usize, least: usize) -> usize {
     let mut bytes = wanted;
     while bytes > least && !are_addresses_free(bytes) {
@@ -25,17 +25,17 @@ pub(super) fn affordable(wanted: usize, least: usize) -> usize {
     bytes
 }
 
-/// By how much a map of this size can grow: to the double if that can be, else by less.
+/// Returns how much a map of `size` can grow. It doubles if address space allows.
 fn step(size: usize) -> Option<usize> {
     let steps = std::iter::successors(Some(size), |step| Some(step / 2));
     let mut steps = steps.take_while(|step| *step >= MAP_STEP_BYTES.min(size));
     steps.find(|step| are_addresses_free(*step)).map(|step| step.next_multiple_of(1 << 16))
 }
 
-/// Whether so much could be mapped, and the process still have addresses for itself.
+/// Whether `bytes` can be mapped and still leave [`ADDRESSES_LEFT_BYTES`] for the process.
 fn are_addresses_free(bytes: usize) -> bool {
     let Some(bytes) = bytes.checked_add(ADDRESSES_LEFT_BYTES) else { return false };
-    // SAFETY: the kernel chooses where; nothing is read or written there, and all of it goes at once.
+    // SAFETY: The kernel chooses an unused range, which is never accessed and is unmapped at once.
     unsafe {
         let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
         let start = libc::mmap(ptr::null_mut(), bytes, libc::PROT_NONE, flags, -1, 0);
@@ -44,15 +44,16 @@ fn are_addresses_free(bytes: usize) -> bool {
 }
 
 impl DataFile {
-    /// Makes the map larger, once no transaction is open. Views that are asked meanwhile what they pin
-    /// say everything, so that long ones make way.
+    /// Grows the map once no transaction is open. Meanwhile `pinned_bytes` returns the maximum, so
+    /// that long read transactions end.
     pub(super) fn grow(&self) -> Result<(), Error> {
         self.growing.store(true, Ordering::Relaxed);
-        let _alone = self.gate.write();
+        let _exclusive = self.gate.write();
         self.growing.store(false, Ordering::Relaxed);
         let size = self.env.info().map_size;
         let step = step(size).ok_or(Error::AddressSpace { bytes: size })?;
-        // SAFETY: no transaction is open: each holds the gate shared while it lives.
+        // SAFETY: No transaction may be open. Each holds the gate shared, and it is held
+        // exclusively here.
         if let Err(error) = unsafe { self.env.resize(size + step) } {
             // LMDB has already released the old map, so the file must not be accessed again.
             self.unmapped.store(true, Ordering::Release);
@@ -70,7 +71,7 @@ impl DataFile {
         }
     }
 
-    /// Counts what the last commit gave back. Nobody else commits meanwhile.
+    /// Adds the pages that the last commit freed to `freed`. The caller must block commits.
     pub(super) fn count_freed(&self) {
         let page_bytes = self.env.stat().page_size as usize;
         let Some(last) = freed::by_last_commit(&self.data, page_bytes) else { return };
@@ -79,7 +80,7 @@ impl DataFile {
         }
     }
 
-    /// By how many bytes the file can still grow.
+    /// Returns the bytes by which the file can still grow.
     pub(super) fn room(&self, file_bytes: u64) -> u64 {
         let map = self.env.info().map_size;
         let mut room = (map as u64).saturating_sub(file_bytes);
@@ -89,7 +90,7 @@ impl DataFile {
         disk_room(&self.data_file).map_or(room, |disk| room.min(disk))
     }
 
-    /// The error of a write. LMDB calls a disk that took only a part of one faulty (`EIO`).
+    /// Converts the error of a write. LMDB reports a short write to a full disk as `EIO`.
     pub(super) fn write_error(&self, error: heed::Error) -> Error {
         let heed::Error::Io(source) = &error else { return engine(error) };
         let is_full = match source.raw_os_error() {

@@ -1,4 +1,4 @@
-//! Reading: a transaction of LMDB as a view of the store.
+//! Implements [`ReadTx`] on an LMDB read transaction.
 
 use std::{borrow::Cow, ops::Bound, sync::atomic::Ordering};
 
@@ -61,7 +61,7 @@ impl ReadTx for LmdbRead<'_> {
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
         let mut long = self.scan_long(bucket, from)?.into_iter().peekable();
         let failed = |error| self.backend.read_error(bucket, from, error);
-        // Only the start of a long key can be looked up: what is before the key itself is passed over.
+        // LMDB can seek only to a prefix of a long key, so the loop skips the rows before `from`.
         let start = &from[..from.len().min(long::SHORT_BYTES_MAX)];
         let start = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
         let entries = self.buckets[bucket as usize].range(&self.txn, &(start, Bound::Unbounded));
@@ -110,9 +110,9 @@ impl ReadTx for LmdbRead<'_> {
         if self.backend.growing.load(Ordering::Relaxed) {
             return u64::MAX;
         }
-        // A view of a file that was replaced ages as it would have in that file.
+        // If the file was replaced, the commits to its successor count too.
         let successor = self.backend.successor.get();
-        let is_short = |room| room < crate::engine::limits::REPLACED_ROOM_BYTES_MIN;
+        let is_short = |free| free < crate::engine::limits::REPLACED_FREE_BYTES_MIN;
         if successor.is_some()
             && crate::engine::disk_room(&self.backend.data_file).is_some_and(is_short)
         {

@@ -1,4 +1,4 @@
-//! Write transactions, and what a change of a row does.
+//! Write transactions, and how each operation changes the stored rows.
 
 use heed::{MdbError, RwTxn};
 
@@ -13,8 +13,8 @@ use crate::{
 };
 
 impl DataFile {
-    /// One write transaction, again in a larger map as long as that is full. The caller holds
-    /// `writer`.
+    /// Runs `work` in a write transaction. If the map is full, grows it and retries. The caller
+    /// holds `writer`.
     pub(in crate::engine) fn write(
         &self,
         mut work: impl FnMut(&mut RwTxn<'_>) -> Result<(), heed::Error>,
@@ -41,8 +41,8 @@ impl DataFile {
     /// Commits changes. Returns the bytes by which compression has shortened their values.
     pub(in crate::engine) fn store(&self, ops: &[Op]) -> Result<usize, Error> {
         ops.iter().try_for_each(check_key)?;
-        // Bucket by bucket, so that what is read together lies together: pages are taken from the file
-        // in the order in which they are filled. Within a bucket the order stays.
+        // LMDB allocates pages in the order in which they are filled, so sorting by bucket keeps
+        // each bucket's pages adjacent. The sort is stable.
         let mut ordered: Vec<&Op> = ops.iter().collect();
         ordered.sort_by_key(|op| op.bucket() as usize);
         let _one_writer = self.writer.lock();

@@ -1,4 +1,5 @@
-//! Compressed values beside the twin in memory, their count, the format, and damage.
+//! Tests compressed values: equivalence with the in-memory backend, sizes, the format number and
+//! corruption.
 
 use std::path::Path;
 
@@ -23,7 +24,7 @@ fn key(main: i64) -> Bytes {
     RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes()
 }
 
-/// Puts a value that is noise for `percent` of its bytes.
+/// Puts a value of which `percent` is incompressible.
 fn put(main: i64, bytes: usize, percent: usize) -> Op {
     let noise = (0_u32..).flat_map(|n| Sha256::digest(n.to_le_bytes()));
     let mut value: Vec<u8> = noise.take(bytes * percent / 100).collect();
@@ -47,21 +48,21 @@ fn hash_and_image(backend: &dyn Backend) -> (u32, Vec<Bytes>) {
 }
 
 #[test]
-fn hashes_images_and_the_count_hold_through_every_kind_of_change() {
-    let (dir, twin) = (tempfile::tempdir().unwrap(), MemBackend::new());
+fn compression_does_not_change_hashes_snapshots_or_the_logical_size() {
+    let (dir, memory) = (tempfile::tempdir().unwrap(), MemBackend::new());
     let lengths = [0, 383, 384, 2100, 9000, 17_000, 90_000];
     let mut kinds: Vec<_> = lengths.into_iter().flat_map(|n| [(n, 0), (n, 30), (n, 100)]).collect();
     let mut counts = Vec::new();
     for compress in [true, true, false, true] {
         let store = open(dir.path(), compress);
-        assert!(hash_and_image(&store) == hash_and_image(&twin));
+        assert!(hash_and_image(&store) == hash_and_image(&memory));
         kinds.rotate_left(4);
         let ops: Vec<_> = (1..).zip(&kinds).map(|(main, kind)| put(main, kind.0, kind.1)).collect();
-        store.commit(&ops).and_then(|()| twin.commit(&ops)).unwrap();
+        store.commit(&ops).and_then(|()| memory.commit(&ops)).unwrap();
         counts.push(store.size().unwrap().logical);
         while store.defragment(50_000).unwrap() != Defragmented::Done {}
         counts.push(store.size().unwrap().logical);
-        assert!(hash_and_image(&store) == hash_and_image(&twin));
+        assert!(hash_and_image(&store) == hash_and_image(&memory));
         store.replace(&mut ops.into_iter().map(Ok)).unwrap();
         counts.push(store.size().unwrap().logical);
     }
@@ -99,7 +100,7 @@ fn values_that_are_left_compressed_decompress_to_what_was_stored() {
 }
 
 #[test]
-fn the_file_shrinks_and_the_quota_counts_as_before() {
+fn compression_shrinks_the_file_but_not_the_quota_usage() {
     for (bytes, percent) in [(1000, 0), (2100, 30), (4000, 35), (8100, 26), (100_000, 30)] {
         let ops: Vec<_> = (1..=1_000_000 / bytes).map(|n| put(n as i64, bytes, percent)).collect();
         let [plain, small] = [false, true].map(|compress| {
@@ -125,7 +126,7 @@ fn the_format_rises_with_the_first_value_that_saves_pages() {
 }
 
 #[test]
-fn a_changed_byte_of_a_compressed_row_is_damage() {
+fn a_changed_byte_of_a_compressed_row_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path(), true);
     store.commit(&[put(1, 1000, 1), put(2, 100_000, 30)]).unwrap();
@@ -145,14 +146,14 @@ fn a_changed_byte_of_a_compressed_row_is_damage() {
 }
 
 #[test]
-fn the_longest_whole_row_leaves_the_count_when_it_goes() {
+fn deleting_the_longest_unsplit_row_subtracts_its_logical_size() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path(), true);
     let noise = |bytes| match put(0, bytes, 100) {
         Op::Put { value, .. } => [&value[..], &[0; 20_000]].concat(),
         Op::Delete { .. } => unreachable!(),
     };
-    // Compressed, these have every length around that of the longest whole value.
+    // The compressed lengths of these values cover the range around the limit for unsplit values.
     for (main, bytes) in (1..).zip(WHOLE_BYTES_MAX - 250..WHOLE_BYTES_MAX - 100) {
         let value = noise(bytes).into();
         store.commit(&[Op::Put { bucket: Bucket::Key, key: key(main), value }]).unwrap();

@@ -1,4 +1,4 @@
-//! The logical size compared with a bbolt file, and after an earlier release.
+//! Compares the logical size with that of a bbolt file, and tests recounting it.
 
 use std::path::Path;
 

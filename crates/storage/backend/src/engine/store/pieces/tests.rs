@@ -1,4 +1,5 @@
-//! Values of every length beside the twin in memory, damage within them, and what they cost.
+//! Tests values that are stored in pieces: equivalence with the in-memory backend, corruption and
+//! space use.
 
 use std::{fs, ops::ControlFlow, path::Path};
 
@@ -37,13 +38,13 @@ fn rows(tx: &dyn ReadTx, bucket: Bucket) -> Vec<(Vec<u8>, Vec<u8>)> {
     rows
 }
 
-/// Pieces of all rows of both generations.
+/// Counts the pieces in both generations.
 fn pieces(backend: &DataFile) -> u64 {
     let txn = backend.env.read_txn().unwrap();
     backend.pieces.iter().map(|pieces| pieces.len(&txn).unwrap()).sum()
 }
 
-/// Lengths around those where something changes.
+/// Returns value lengths around each threshold.
 fn lengths(page: usize) -> Vec<usize> {
     let around = |bytes: usize| [bytes - 1, bytes, bytes + 1];
     let mut lengths = vec![0, 1, 12, 16, 2000, 300_000];
@@ -70,7 +71,7 @@ fn values_of_all_lengths_are_put_replaced_and_deleted_as_in_memory() {
         assert_eq!(hash_all(&*a).unwrap(), hash_all(&*b).unwrap());
     };
     let buckets = [Bucket::Key, Bucket::V2, Bucket::AuthRoles];
-    // Each length in the place of each other one, in one transaction and in many.
+    // Overwrites each length with every other, within a transaction and across transactions.
     for round in 0..lengths.len() {
         let mut ops = Vec::new();
         for (at, key) in (0..lengths.len()).zip(1..) {
@@ -115,12 +116,12 @@ fn pieces_fill_their_pages_and_are_replaced_with_the_store() {
 }
 
 #[test]
-fn damage_in_a_piece_or_a_head_is_found() {
+fn corruption_in_a_piece_or_a_head_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let lmdb = open(dir.path());
     let key = revision(7);
     let commit = || lmdb.commit(&[put(Bucket::Key, &key, value(100_000, 1))]).unwrap();
-    let is_damaged = || {
+    let is_corrupt = || {
         let view = lmdb.read().unwrap();
         let got = view.get(Bucket::Key, &key);
         let mut scanned = view.scan(Bucket::Key, b"", &mut |_, _| ControlFlow::Continue(()));
@@ -129,8 +130,8 @@ fn damage_in_a_piece_or_a_head_is_found() {
         got.is_err_and(|error| error.is_damage())
     };
     commit();
-    assert!(!is_damaged());
-    let middle = place(Bucket::Key, &key, 3);
+    assert!(!is_corrupt());
+    let middle = lmdb_key(Bucket::Key, &key, 3);
     let write = |change: &dyn Fn(&mut RwTxn<'_>)| {
         lmdb.write(|txn| {
             change(txn);
@@ -146,7 +147,7 @@ fn damage_in_a_piece_or_a_head_is_found() {
             piece[77] ^= 1;
             pieces.put(txn, &middle, &piece).unwrap();
         },
-        &|txn| pieces.put(txn, &place(Bucket::Key, &key, 90), b"one too many").unwrap(),
+        &|txn| pieces.put(txn, &lmdb_key(Bucket::Key, &key, 90), b"one too many").unwrap(),
         &|txn| pieces.clear(txn).unwrap(),
         &|txn| {
             let bucket = lmdb.generations[0][Bucket::Key as usize];
@@ -157,30 +158,30 @@ fn damage_in_a_piece_or_a_head_is_found() {
     ];
     for change in changes {
         write(change);
-        assert!(is_damaged());
-        // A value that is written again is whole, whichever pieces were left.
+        assert!(is_corrupt());
+        // Rewriting the value repairs it.
         write(&|txn| pieces.clear(txn).unwrap());
         commit();
-        assert!(!is_damaged());
+        assert!(!is_corrupt());
     }
 }
 
 #[test]
-fn no_row_is_both_whole_and_a_head() {
+fn a_head_cannot_be_confused_with_an_ordinary_row() {
     let seals = Seals::new();
     let (key, value) = (revision(9), value(20_000, 0));
     let head = Head::of(&seals, Bucket::Key, &key, (&value, Encoding::Plain));
     let row = head.seal(&seals, Bucket::Key, &key);
     assert_eq!(Head::open(&seals, Bucket::Key, &key, &row), Some(head));
     assert_eq!(seals.open(Bucket::Key, &key, &row), None);
-    // A value that looks like a head, for instance one that was read from a file and stored as a value.
+    // A value that has the same bytes as a head is still an ordinary row.
     let mut whole = Vec::new();
     seals.seal(Bucket::Key, &key, &row[..12], &mut whole);
     assert_eq!(Head::open(&seals, Bucket::Key, &key, &whole), None);
     assert_eq!(seals.open(Bucket::Key, &key, &whole), Some(&row[..12]));
 }
 
-/// The format tells earlier releases, and only when there is something they do not know.
+/// The format number rises only when earlier releases could no longer read the file.
 #[test]
 fn the_first_large_value_changes_the_format() {
     let dir = tempfile::tempdir().unwrap();
@@ -197,9 +198,9 @@ fn the_first_large_value_changes_the_format() {
     assert_eq!(rows(&*open(dir.path()).read().unwrap(), Bucket::Key).len(), 2);
 }
 
-/// Large values that an earlier release wrote whole are read, replaced and deleted.
+/// Earlier releases stored large values unsplit.
 #[test]
-fn whole_large_values_stay_readable() {
+fn unsplit_large_values_can_be_read_replaced_and_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let lmdb = open(dir.path());
     let (key, large) = (revision(5), value(90_000, 3));
@@ -215,7 +216,6 @@ fn whole_large_values_stay_readable() {
     assert_eq!((read(), pieces(&lmdb)), (None, 0));
 }
 
-/// Scattered free pages are used for large values: the file does not grow.
 #[test]
 fn a_large_value_fits_into_scattered_free_pages() {
     let dir = tempfile::tempdir().unwrap();
@@ -225,7 +225,7 @@ fn a_large_value_fits_into_scattered_free_pages() {
     lmdb.commit(&(1..=rows).map(small).collect::<Vec<_>>()).unwrap();
     let delete = |n| Op::Delete { bucket: Bucket::Key, key: revision(n) };
     lmdb.commit(&(1..=rows).step_by(2).map(delete).collect::<Vec<_>>()).unwrap();
-    // Pages are free for use from the commit after the next on.
+    // Freed pages become reusable two commits later.
     lmdb.commit(&[small(rows + 1)]).unwrap();
     lmdb.commit(&[small(rows + 2)]).unwrap();
     let before = fs::metadata(&lmdb.data_file).unwrap().len();

@@ -1,4 +1,4 @@
-//! Address space, what views pin, and the limits of the engine, each tried beyond.
+//! Tests address space, pinned pages, and exceeding LMDB's limits.
 
 use std::{path::Path, sync::mpsc, thread};
 
@@ -23,9 +23,9 @@ fn delete(main: i64) -> Op {
 }
 
 #[test]
-fn a_map_gets_what_there_are_addresses_for() {
+fn the_map_is_limited_by_the_available_address_space() {
     assert_eq!(affordable(1 << 30, 1 << 20), 1 << 30);
-    // More than a process can have.
+    // This is more address space than a process can have.
     let some = affordable(1 << 50, 1 << 20);
     assert!((1 << 30..1 << 48).contains(&some), "{some}");
     assert_eq!(affordable(1 << 50, 1 << 49), 1 << 49);
@@ -35,10 +35,10 @@ fn a_map_gets_what_there_are_addresses_for() {
 }
 
 #[test]
-fn a_view_says_what_it_keeps_from_being_used_again() {
+fn a_read_transaction_reports_the_bytes_that_it_pins() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path(), 16);
-    // Of small rows, and of so many that the list of free pages needs pages of its own.
+    // The second case frees so many pages that the free list record needs overflow pages.
     for (rows, bytes) in [(3, 3000), (3000, 3000), (4, 1 << 20)] {
         backend.commit(&(1..=rows).map(|n| put(n, bytes)).collect::<Vec<_>>()).unwrap();
         let view = backend.read().unwrap();
@@ -51,7 +51,7 @@ fn a_view_says_what_it_keeps_from_being_used_again() {
 }
 
 #[test]
-fn the_file_grows_by_what_a_view_pins_and_no_more() {
+fn the_file_grows_by_at_most_the_pinned_bytes() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path(), 16);
     let overwrite = |rounds: i64| {
@@ -76,7 +76,7 @@ fn the_file_grows_by_what_a_view_pins_and_no_more() {
 }
 
 #[test]
-fn one_view_too_many_waits() {
+fn a_read_transaction_waits_for_a_free_reader_slot() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path(), 2);
     let views = [backend.read().unwrap(), backend.read().unwrap()];
@@ -93,9 +93,8 @@ fn one_view_too_many_waits() {
     });
 }
 
-/// A map that is full grows once the views have gone, and asks them to go.
 #[test]
-fn a_view_in_the_way_of_the_map_is_told() {
+fn growing_the_map_asks_read_transactions_to_end() {
     let dir = tempfile::tempdir().unwrap();
     let options = LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false };
     let backend = DataFile::open(dir.path(), options).unwrap();
@@ -113,7 +112,7 @@ fn a_view_in_the_way_of_the_map_is_told() {
 }
 
 #[test]
-fn the_room_for_growth_is_that_of_the_disk() {
+fn growth_is_limited_by_free_disk_space() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path(), 16);
     let (size, disk) = (backend.size().unwrap(), disk_room(dir.path()).unwrap());
@@ -121,8 +120,8 @@ fn the_room_for_growth_is_that_of_the_disk() {
     assert_eq!(disk_room(Path::new("/nowhere/at/all")), None);
 }
 
-/// LMDB keeps 131,071 changed pages in memory; what is beyond goes to the file early. Run it with
-/// `--ignored`: it writes 700 MB.
+/// LMDB keeps 131,071 dirty pages in memory and spills the rest to the file. This test writes 700
+/// MB.
 #[test]
 #[ignore = "needs disk space"]
 fn a_commit_larger_than_the_engine_keeps_in_memory() {

@@ -16,7 +16,7 @@ use crate::{
 };
 
 const VALUE_BYTES_MAX: usize = 128 << 10;
-/// What follows the stem of a name. Some look like the number of a piece.
+/// The suffixes of generated names. Some look like the number of a piece.
 const SUFFIXES: [&[u8]; 7] =
     [b"", b"1", b"10", b"\0", b"\0\0\0\0", b"\0\0\0\x01", b"\xff\xff\xff\xff"];
 

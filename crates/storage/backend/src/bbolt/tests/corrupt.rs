@@ -1,14 +1,14 @@
-//! Files that are cut, empty, of another kind, or have wrong bits.
+//! Tests reading truncated, corrupt and foreign files.
 
 use super::*;
 use crate::bbolt::page::{HEADER_BYTES, Header, LEAF};
 
-/// Everything that can be asked of a file. It ends, without a panic.
+/// Runs every read operation on a file. They must terminate without a panic.
 fn exercise(file: &[u8]) {
     let Ok(db) = Db::open(file) else { return };
     let mut faults = 0_u64;
     let _ = db.check(&mut |_| faults += 1);
-    // Buckets in the root that are none would fail the assertion in `read`.
+    // `read` cannot be used, because it asserts that every entry of the root is a bucket.
     let mut names = db.root().cursor();
     while let Ok(Some(name)) = names.next() {
         let Ok(Some(bucket)) = db.bucket(name.key) else { continue };
@@ -42,7 +42,7 @@ fn with_meta(file: &[u8], change: impl Fn(&mut Meta)) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_no_database_is_named_as_bbolt_names_it() {
+fn invalid_files_fail_with_bbolts_messages() {
     let good = sample();
     let text = |file: &[u8]| Db::open(file).unwrap_err().to_string();
     assert_eq!(text(b""), "invalid database");
@@ -69,7 +69,7 @@ fn what_is_no_database_is_named_as_bbolt_names_it() {
 }
 
 #[test]
-fn one_meta_page_is_enough_and_the_newer_counts() {
+fn one_valid_meta_page_is_enough() {
     let good = sample();
     for page in [0, PAGE_BYTES] {
         let mut file = good.clone();
@@ -81,7 +81,7 @@ fn one_meta_page_is_enough_and_the_newer_counts() {
 }
 
 #[test]
-fn meta_records_that_lead_outside_are_refused() {
+fn out_of_range_meta_records_are_rejected() {
     let good = sample();
     let refused = |change: &dyn Fn(&mut Meta)| Db::open(with_meta(&good, change)).is_err();
     assert!(refused(&|meta| meta.root = 1));
@@ -97,7 +97,8 @@ fn meta_records_that_lead_outside_are_refused() {
     assert!(!refused(&|meta| meta.txid = 9));
 }
 
-/// Pages 2 and on, each given as a branch (children with their keys).
+/// Builds a file with the given branch pages, starting at page 2. Each is a list of keys and child
+/// IDs.
 fn branches(pages: &[&[(&[u8], u64)]]) -> Vec<u8> {
     let meta = Meta {
         page_size: PAGE_BYTES as u32,
@@ -131,7 +132,7 @@ fn branches(pages: &[&[(&[u8], u64)]]) -> Vec<u8> {
 fn cycles_and_pages_with_two_parents_end_in_an_error() {
     let to_itself: &[&[(&[u8], u64)]] = &[&[(b"a", 2), (b"b", 2)]];
     let one_to_another: &[&[(&[u8], u64)]] = &[&[(b"a", 3)], &[(b"a", 2)]];
-    // Each page twice in the page above: walking it would take 2^20 steps.
+    // Each page references its child twice, so a naive walk would take 2^20 steps.
     let ladder: Vec<[(&[u8], u64); 2]> =
         (3..23).map(|below| [(&b"a"[..], below), (&b"b"[..], below)]).collect();
     let mut diamond: Vec<&[(&[u8], u64)]> = ladder.iter().map(|page| &page[..]).collect();
@@ -146,9 +147,9 @@ fn cycles_and_pages_with_two_parents_end_in_an_error() {
 }
 
 #[test]
-fn the_check_finds_what_iterating_does_not() {
+fn the_check_finds_a_wrong_branch_key_that_iteration_misses() {
     let good = sample();
-    // A page whose keys are not those that its branch tells of: seeks would miss them.
+    // Changes a branch key so that it does not match its child, whose keys a seek would then miss.
     let db = Db::open(&good).unwrap();
     assert!(faults(&db).is_empty());
     let (mut found, pages) = (0, good.len() / PAGE_BYTES);
@@ -170,14 +171,14 @@ fn the_check_finds_what_iterating_does_not() {
 }
 
 #[test]
-fn every_damaged_byte_is_survived() {
+fn corrupt_and_truncated_files_do_not_panic() {
     let good = sample();
     let mut seed = 1_u64;
     for _ in 0..1000 {
         let mut file = good.clone();
         for _ in 0..2 {
             seed = seed.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-            // Mostly in headers and elements: there is more to break.
+            // Headers and elements are favoured, because errors there do the most harm.
             let page = (seed >> 33) as usize % (good.len() / PAGE_BYTES);
             let within = (seed >> 20) as usize % if seed & 1 == 0 { 64 } else { PAGE_BYTES };
             file[page * PAGE_BYTES + within] = (seed >> 12) as u8;
@@ -195,7 +196,7 @@ fn an_empty_page_below_a_branch_is_a_fault() {
     let db = Db::open(&file).unwrap();
     assert!(read(&db).is_err());
     assert_eq!(faults(&db), ["page 3: an empty page is not the root of its tree"]);
-    // As the root of a tree it is a bucket without entries.
+    // An empty root page is valid: it is an empty bucket.
     let db = Db::open(branches(&[&[]])).unwrap();
     assert!(read(&db).unwrap().is_empty() && faults(&db).is_empty());
 }
