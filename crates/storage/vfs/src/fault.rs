@@ -1,8 +1,8 @@
-//! A file system that fails on demand.
+//! A file system that injects faults.
 //!
-//! [`FaultFs`] wraps another one and counts operations by kind. A plan names the n-th operation of
-//! a kind, from now on, and what happens to it. A plan is used once; what follows it succeeds
-//! again, so that a test sees whether its subject really stopped.
+//! [`FaultFs`] wraps another file system and counts operations by kind. A test schedules a fault
+//! for the nth next operation of a kind. Each fault happens once, and later operations succeed, so
+//! the test can see whether the code under test really stopped.
 
 use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
@@ -10,38 +10,31 @@ use parking_lot::Mutex;
 
 use crate::{File, Fs, OpenMode};
 
-/// The kinds of operations a plan can name.
+/// The kinds of operations that can be made to fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
-    /// [`Fs::open`].
     Open,
-    /// [`File::read_at`].
     Read,
-    /// [`File::write_at`], also as part of `append` and `zero`.
+    /// [`File::write_at`], including the calls from `append` and `zero`.
     Write,
-    /// [`File::preallocate`].
     Preallocate,
-    /// [`File::truncate`].
     Truncate,
     /// [`File::sync_data`] and [`File::sync_all`].
     Sync,
-    /// [`Fs::sync_dir`].
     SyncDir,
-    /// [`Fs::rename`].
     Rename,
     /// [`Fs::remove`] and [`Fs::remove_dir_all`].
     Remove,
-    /// [`File::try_lock`].
     Lock,
 }
 
-/// The way in which a planned operation fails.
+/// How an operation fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// It does nothing and gives this error of the operating system (`libc::EIO`, ...).
+    /// It has no effect and returns this OS error, such as `libc::EIO`.
     Error(i32),
-    /// A write writes only its first bytes, at most this many, then gives "no space left".
-    /// On any other operation the same as that error.
+    /// A write stores at most this many bytes and returns `ENOSPC`. Other operations only return
+    /// the error.
     ShortWrite(usize),
 }
 
@@ -51,7 +44,7 @@ struct State {
     plans: BTreeMap<(Operation, u64), Fault>,
 }
 
-/// A wrapper that fails the operations it was told to fail. Clones share plans and counts.
+/// A wrapper that fails the scheduled operations. Clones share the schedule and the counts.
 #[derive(Clone)]
 pub struct FaultFs {
     inner: Arc<dyn Fs>,
@@ -64,12 +57,11 @@ struct FaultFile {
 }
 
 impl FaultFs {
-    /// Wraps `inner`, with no plan.
     pub fn new(inner: Arc<dyn Fs>) -> FaultFs {
         FaultFs { inner, state: Arc::default() }
     }
 
-    /// Plans `fault` for the `nth` operation of that kind from now on; 1 is the next one.
+    /// Schedules `fault` for the `nth` operation of this kind from now. The next one is 1.
     pub fn fail(&self, operation: Operation, nth: u64, fault: Fault) {
         assert!(nth > 0, "operations are counted from 1");
         let mut state = self.state.lock();
@@ -77,12 +69,12 @@ impl FaultFs {
         state.plans.insert((operation, count + nth), fault);
     }
 
-    /// How many operations of that kind there were so far, failed ones included.
+    /// Returns the number of operations of this kind so far, including failed ones.
     pub fn count(&self, operation: Operation) -> u64 {
         self.state.lock().counts.get(&operation).copied().unwrap_or(0)
     }
 
-    /// Whether every plan was used.
+    /// Whether every scheduled fault has happened.
     pub fn exhausted(&self) -> bool {
         self.state.lock().plans.is_empty()
     }
@@ -96,7 +88,7 @@ impl State {
     }
 }
 
-/// Counts the operation; gives its planned error, if any.
+/// Counts the operation, and returns its scheduled error if it has one.
 fn check(state: &Mutex<State>, operation: Operation) -> io::Result<()> {
     match state.lock().next(operation) {
         None => Ok(()),

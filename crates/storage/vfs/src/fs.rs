@@ -1,75 +1,73 @@
 //! The traits [`Fs`] and [`File`].
 //!
-//! Errors are `std::io::Error` with the kinds the operating system gives (`NotFound`,
-//! `AlreadyExists`, ...), in every implementation alike.
+//! All implementations return the same kinds of `std::io::Error` as the operating system, such as
+//! `NotFound` and `AlreadyExists`.
 
 use std::{io, path::Path};
 
-/// How [`Fs::open`] treats a file that is there or is not there.
+/// How [`Fs::open`] opens a file. Every mode except `Read` allows both reading and writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// The file must exist; only reading is allowed.
+    /// The file must exist.
     Read,
-    /// The file must exist; reading and writing.
+    /// The file must exist.
     Write,
-    /// Created when absent, kept as it is when present; reading and writing.
+    /// Creates the file if it is missing, and otherwise keeps its contents.
     Create,
-    /// Created when absent, emptied when present; reading and writing.
+    /// Creates the file if it is missing, and otherwise empties it.
     Truncate,
-    /// Must not exist yet; reading and writing.
+    /// The file must not exist.
     CreateNew,
 }
 
-/// A file system. Paths are used as given; implementations know no working directory of their own.
+/// A file system. Paths are used as given.
 pub trait Fs: Send + Sync {
-    /// Opens a file. New files are readable and writable by their owner alone (0600).
+    /// Opens a file. New files have mode 0600.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn File>>;
 
-    /// Makes the names in `dir` durable: files created, renamed and removed in it.
+    /// Makes the creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Renames a file or a directory. A file at `to` is replaced, and so is an empty directory by
-    /// a directory. Open files and their locks stay as they are.
+    /// Renames a file or directory. It replaces a file at `to`, and a directory replaces an empty
+    /// one. Open handles and their locks are unaffected.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes a file. Whoever has it open keeps it.
+    /// Removes a file. Open handles stay valid.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a directory and all in it; no error when it does not exist.
+    /// Removes a directory and its contents. Succeeds if the directory does not exist.
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
 
-    /// Creates a directory and its parents where absent, for their owner alone (0700).
+    /// Creates a directory and any missing parents with mode 0700.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
 
-    /// The names in a directory, sorted. Names that are not UTF-8 are left out.
+    /// Returns the sorted names in a directory, omitting those that are not UTF-8.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// Whether a file or directory is there.
     fn exists(&self, path: &Path) -> io::Result<bool>;
 
-    /// The length of a file in bytes.
     fn len(&self, path: &Path) -> io::Result<u64> {
         self.open(path, OpenMode::Read)?.len()
     }
 
-    /// The whole content of a file.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         self.open(path, OpenMode::Read)?.read_all()
     }
 }
 
-/// An open file. There is no position: every read and write names its offset.
+/// An open file. It has no cursor, so every read and write takes an offset.
 pub trait File: Send {
-    /// Reads at `offset` into `buf`; returns the bytes read, fewer than asked or 0 at the end.
+    /// Reads at `offset`, and returns the number of bytes read. That may be less than requested,
+    /// and is 0 at the end of the file.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
 
     /// Writes all of `data` at `offset`, extending the file as needed.
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Reserves space up to `len` and extends the file to it with zeros; never shortens it.
+    /// Reserves space and extends the file with zeros up to `len`. It never shortens the file.
     fn preallocate(&self, len: u64) -> io::Result<()>;
 
-    /// Cuts or extends the file to `len`; new bytes are zeros.
+    /// Sets the file's length, extending it with zeros if necessary.
     fn truncate(&self, len: u64) -> io::Result<()>;
 
     /// Makes content and length durable.
@@ -78,7 +76,7 @@ pub trait File: Send {
     /// Makes content, length and all other attributes durable.
     fn sync_all(&self) -> io::Result<()>;
 
-    /// Has the disk begin with what was written in a range: a hint, after which nothing is durable.
+    /// Hints that the disk should start writing a range. It does not make anything durable.
     fn write_back(&self, _from: u64, _bytes: u64) {}
 
     /// Returns whether a sync is cheaper for blocks that were written before than for reserved ones.
@@ -86,19 +84,18 @@ pub trait File: Send {
         true
     }
 
-    /// The length in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Takes the exclusive lock of the file, held until this handle is dropped; `false` when
-    /// another handle holds it, in this process or another. The handle must be open for writing.
+    /// Takes an exclusive lock until this handle is dropped. Returns false if another handle holds
+    /// it, in any process. The handle must be open for writing.
     fn try_lock(&self) -> io::Result<bool>;
 
-    /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// Reads at `offset` until `buf` is full or the file ends; returns the bytes read.
+    /// Reads at `offset` until `buf` is full or the file ends, and returns the number of bytes
+    /// read.
     fn read_full_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut done = 0;
         while done < buf.len() {
@@ -110,7 +107,6 @@ pub trait File: Send {
         Ok(done)
     }
 
-    /// The whole content.
     fn read_all(&self) -> io::Result<Vec<u8>> {
         let mut content = vec![0; usize::try_from(self.len()?).map_err(io::Error::other)?];
         let read = self.read_full_at(&mut content, 0)?;
@@ -118,16 +114,15 @@ pub trait File: Send {
         Ok(content)
     }
 
-    /// Writes `data` at the end.
     fn append(&self, data: &[u8]) -> io::Result<()> {
         self.write_at(data, self.len()?)
     }
 
-    /// Writes zeros from `from` to `to`, as real writes: the blocks are in use afterwards, so that
-    /// later writes into them change no metadata of the file system.
+    /// Writes zeros to `from..to`. This allocates the blocks, so that later writes to them change
+    /// no file system metadata.
     fn zero(&self, from: u64, to: u64) -> io::Result<()> {
-        // Page by page: the page cache keeps what one large write filled as one piece, and then
-        // writes all of the piece back for every small record that is put into it.
+        // This writes one page at a time. After a large write the page cache would use one large
+        // folio, and write all of it back for every small record.
         static ZEROS: [u8; 4 << 10] = [0; 4 << 10];
         let mut at = from;
         while at < to {

@@ -1,12 +1,12 @@
-//! The file system as a trait: the real one, one in memory that can lose power, and one that fails
-//! on demand.
+//! A file system trait with three implementations: the real one, an in-memory one that simulates
+//! power loss, and a wrapper that injects faults.
 //!
-//! **Architecture invariant:** depends on no other crate of the workspace. The crates above never
-//! name the files of the standard library; whoever owns a disk passes an [`Fs`] down.
+//! This crate depends on no other crate of the workspace. The deterministic crates never use
+//! `std::fs`, and take an [`Fs`] instead.
 //!
-//! What may be relied on after a power loss, and no more: bytes of a file whose `sync_data` or
-//! `sync_all` returned, at the length it then had; and the names of a directory whose `sync_dir`
-//! returned. Everything later may be there, not be there, or be there in part.
+//! After a power loss, only the following is guaranteed. A file has the contents and length that it
+//! had at its last `sync_data` or `sync_all`, and a directory has the entries that it had at its
+//! last `sync_dir`. Any later change may be present, absent or partly present.
 
 pub mod fault;
 mod fs;

@@ -1,14 +1,14 @@
-//! A file system in memory that can lose power.
+//! An in-memory file system that simulates power loss.
 //!
-//! [`MemFs::crash_clone`] returns one of the states a power loss may leave, chosen by a seed:
-//! - what was synced is there;
-//! - of a file's unsynced writes each 512-byte sector is there or not on its own; a sector itself
-//!   is never half written, as disks promise; the unsynced length is the old or the new one;
-//! - of the unsynced changes of a directory (create, rename, remove) each is there or not on its
-//!   own, but a rename is never half done.
+//! [`MemFs::crash_clone`] uses a seed to choose one of the states that a power loss could leave:
+//! - Everything that was synced is present.
+//! - Each 512-byte sector of an unsynced write is independently present or absent, but never half
+//!   written. An unsynced length is either the old or the new one.
+//! - Each unsynced creation, rename or removal is independently present or absent. A rename is
+//!   atomic.
 //!
-//! A file that was synced has its bytes, but no name, until its directory is synced too.
-//! The root directory always exists; there are no links.
+//! A synced file can still lose its name until its directory is synced too. The root directory
+//! always exists, and there are no links.
 
 mod content;
 mod tree;
@@ -28,7 +28,7 @@ use crate::{File, Fs, OpenMode};
 use content::Content;
 use tree::Tree;
 
-/// The size of a sector: what a disk writes whole or not at all.
+/// The bytes that a disk writes atomically.
 pub const SECTOR_BYTES: usize = 512;
 
 /// The file system. Clones share the files.
@@ -44,13 +44,12 @@ struct MemFile {
 }
 
 impl MemFs {
-    /// A file system with an empty root directory.
     pub fn new() -> MemFs {
         MemFs::default()
     }
 
-    /// Copies a state that a power loss now may leave. The same seed gives the same state. Locks are
-    /// gone; this file system and its open files are not touched.
+    /// Returns a copy in a state that a power loss could leave now, without any locks. The same
+    /// seed gives the same state. This file system is not changed.
     pub fn crash_clone(&self, seed: u64) -> MemFs {
         let tree = self.tree.lock().after_crash(&mut Random(seed));
         MemFs { tree: Arc::new(Mutex::new(tree)) }
@@ -121,27 +120,27 @@ impl MemFile {
     }
 }
 
-fn place(offset: u64) -> io::Result<usize> {
+fn to_usize(offset: u64) -> io::Result<usize> {
     usize::try_from(offset).map_err(io::Error::other)
 }
 
 impl File for MemFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        Ok(self.content.lock().read(buf, place(offset)?))
+        Ok(self.content.lock().read(buf, to_usize(offset)?))
     }
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        let at = place(offset)?;
+        let at = to_usize(offset)?;
         self.changed(|content| content.write(data, at))
     }
 
     fn preallocate(&self, len: u64) -> io::Result<()> {
-        let len = place(len)?;
+        let len = to_usize(len)?;
         self.changed(|content| content.truncate(len.max(content.len())))
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
-        let len = place(len)?;
+        let len = to_usize(len)?;
         self.changed(|content| content.truncate(len))
     }
 
@@ -180,7 +179,7 @@ impl Drop for MemFile {
     }
 }
 
-/// A small generator (splitmix64), so that the crate needs no other and a seed stays a seed.
+/// The splitmix64 generator. It is implemented here so that the result for a seed never changes.
 struct Random(u64);
 
 impl Random {
@@ -196,8 +195,8 @@ impl Random {
         self.next() & 1 == 1
     }
 
-    /// How often things are kept, of 8 times. The ends are as likely as all between: "nothing
-    /// reached the disk" and "everything did" are the common crashes.
+    /// Returns the probability, in eighths, that an unsynced change survives. The extremes are
+    /// likely, because real crashes often lose everything or nothing.
     fn odds(&mut self) -> u64 {
         [0, 1, 4, 7, 8][(self.next() % 5) as usize]
     }

@@ -1,8 +1,7 @@
-//! The real file system, through `std::fs` and two system calls std does not have.
+//! The real file system.
 //!
-//! Locks are open file description locks, as etcd takes them on Linux: they exclude a real etcd on
-//! the same files, and a second handle of this process. They belong to the handle and survive a
-//! rename.
+//! Locks are open file description locks, as in etcd on Linux. They exclude etcd and also other
+//! handles in this process. A lock belongs to its handle and survives a rename.
 
 use std::{
     fs::{self, DirBuilder, OpenOptions},
@@ -14,9 +13,13 @@ use std::{
     path::Path,
 };
 
+use rustix::{
+    fs::{FallocateFlags, FlockOperation},
+    io::Errno,
+};
+
 use crate::{File, Fs, OpenMode};
 
-/// The file system of the operating system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsFs;
 
@@ -37,7 +40,7 @@ impl Fs for OsFs {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        // The parent of a bare name is the empty path, which stands for the working directory.
+        // The parent of a bare file name is the empty path, which means the working directory.
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
         fs::File::open(dir)?.sync_all()
     }
@@ -97,20 +100,13 @@ impl File for OsFile {
         if len == 0 {
             return Ok(());
         }
-        let length = libc::off_t::try_from(len).map_err(io::Error::other)?;
         loop {
-            // SAFETY: a plain system call on a descriptor this handle keeps open.
-            let result = unsafe { libc::fallocate(self.0.as_raw_fd(), 0, 0, length) };
-            if result == 0 {
-                return Ok(());
-            }
-            let error = io::Error::last_os_error();
-            match error.raw_os_error() {
-                Some(libc::EINTR) => {}
-                // The file system cannot reserve: at least give the file its length.
-                Some(libc::EOPNOTSUPP) if self.len()? < len => return self.0.set_len(len),
-                Some(libc::EOPNOTSUPP) => return Ok(()),
-                _ => return Err(error),
+            match rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, len) {
+                Err(Errno::INTR) => {}
+                // The file system cannot reserve space, so only the length is set.
+                Err(Errno::OPNOTSUPP) if self.len()? < len => return self.0.set_len(len),
+                Err(Errno::OPNOTSUPP) => return Ok(()),
+                result => return Ok(result?),
             }
         }
     }
@@ -129,8 +125,8 @@ impl File for OsFile {
 
     fn write_back(&self, from: u64, bytes: u64) {
         let (Ok(from), Ok(bytes)) = (i64::try_from(from), i64::try_from(bytes)) else { return };
-        // SAFETY: a plain system call on a descriptor this handle keeps open. A failure shows in the
-        // sync at the end.
+        // SAFETY: The call takes no pointers, and the descriptor is open. Neither std nor `rustix`
+        // wraps it. The final sync reports any failure.
         unsafe {
             libc::sync_file_range(self.0.as_raw_fd(), from, bytes, libc::SYNC_FILE_RANGE_WRITE);
         }
@@ -154,11 +150,16 @@ impl File for OsFile {
     }
 
     fn try_lock(&self) -> io::Result<bool> {
-        // SAFETY: all zeros is a valid `flock`: whole file, no owner, as this kind of lock wants.
-        let mut lock: libc::flock = unsafe { std::mem::zeroed() };
-        lock.l_type = libc::F_WRLCK as libc::c_short;
-        lock.l_whence = libc::SEEK_SET as libc::c_short;
-        // SAFETY: a plain system call; `lock` outlives it.
+        // A length of 0 covers the whole file, and this kind of lock requires a PID of 0.
+        let lock = libc::flock {
+            l_type: libc::F_WRLCK as libc::c_short,
+            l_whence: libc::SEEK_SET as libc::c_short,
+            l_start: 0,
+            l_len: 0,
+            l_pid: 0,
+        };
+        // SAFETY: The descriptor is open and `lock` is valid during the call. `rustix` has only
+        // process-wide `fcntl` locks, which any `close` of the file would release.
         let result = unsafe { libc::fcntl(self.0.as_raw_fd(), libc::F_OFD_SETLK, &lock) };
         if result == 0 {
             return Ok(true);
@@ -166,8 +167,7 @@ impl File for OsFile {
         let error = io::Error::last_os_error();
         match error.raw_os_error() {
             Some(libc::EAGAIN | libc::EACCES) => Ok(false),
-            // Sandboxes and old kernels do not know this kind. All processes on one kernel then use the
-            // other, as etcd does.
+            // Some sandboxes and old kernels lack these locks. Like etcd, fall back to `flock`.
             Some(libc::EINVAL) => self.try_flock(),
             _ => Err(error),
         }
@@ -183,14 +183,12 @@ impl OsFile {
         Some(fs::read_to_string(task).ok()?.trim() != "<none>")
     }
 
-    /// Takes the older kind of lock, which also belongs to the open file.
+    /// Takes a `flock` lock, which also belongs to the open file description.
     fn try_flock(&self) -> io::Result<bool> {
-        // SAFETY: a plain system call on a descriptor this handle keeps open.
-        if unsafe { libc::flock(self.0.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } == 0 {
-            return Ok(true);
+        match rustix::fs::flock(&self.0, FlockOperation::NonBlockingLockExclusive) {
+            Err(Errno::WOULDBLOCK) => Ok(false),
+            result => Ok(result.map(|()| true)?),
         }
-        let error = io::Error::last_os_error();
-        if error.kind() == ErrorKind::WouldBlock { Ok(false) } else { Err(error) }
     }
 }
 

@@ -1,13 +1,13 @@
-//! The bytes of one file: as they are, and what the disk has of them.
+//! The current and the durable contents of one in-memory file.
 
 use std::collections::BTreeMap;
 
 use super::{Random, SECTOR_BYTES};
 
-/// The content of a file.
+/// The contents of a file.
 ///
-/// `before` holds, for each sector that was changed since the last sync, what is on the disk; all
-/// other sectors are on the disk as in `data`, up to `durable_len`.
+/// `before` holds the durable bytes of each sector that has changed since the last sync. All other
+/// sectors up to `durable_len` are durable as they are in `data`.
 #[derive(Default)]
 pub(super) struct Content {
     data: Vec<u8>,
@@ -41,7 +41,6 @@ impl Content {
         self.data[at..end].copy_from_slice(bytes);
     }
 
-    /// Cuts the file, or extends it with zeros.
     pub(super) fn truncate(&mut self, len: usize) {
         if len < self.data.len() {
             self.remember(len, self.data.len());
@@ -54,7 +53,7 @@ impl Content {
         self.durable_len = self.data.len();
     }
 
-    /// Keeps the durable bytes of the sectors of a range that is about to change.
+    /// Saves the durable bytes of the sectors in a range that is about to change.
     fn remember(&mut self, from: usize, to: usize) {
         for sector in from / SECTOR_BYTES..to.div_ceil(SECTOR_BYTES) {
             let data = &self.data;
@@ -68,7 +67,7 @@ impl Content {
         }
     }
 
-    /// Content that the disk may hold after a power loss; all of it durable.
+    /// Returns contents that a power loss could leave. They count as fully durable.
     pub(super) fn after_crash(&self, random: &mut Random) -> Content {
         let len = if random.coin() { self.data.len() } else { self.durable_len };
         let mut data = self.data.clone();

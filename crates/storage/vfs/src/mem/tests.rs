@@ -1,4 +1,4 @@
-//! Tests of the file system in memory.
+//! Tests of the in-memory file system.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ fn write(fs: &MemFs, name: &str, data: &[u8]) -> Box<dyn File> {
     file
 }
 
-/// The outcomes of many crashes, without repetition.
+/// Returns the distinct results of `look` after many different crashes.
 fn outcomes<T: Ord>(fs: &MemFs, look: impl Fn(&MemFs) -> T) -> std::collections::BTreeSet<T> {
     (0..200).map(|seed| look(&fs.crash_clone(seed))).collect()
 }
@@ -34,7 +34,7 @@ fn open_modes() {
 }
 
 #[test]
-fn synced_bytes_survive_and_unsynced_sectors_go_each_its_way() {
+fn synced_bytes_survive_and_unsynced_sectors_are_lost_independently() {
     let fs = MemFs::new();
     let file = write(&fs, "/a", &[1; 1500]);
     file.sync_data().unwrap();
@@ -43,7 +43,7 @@ fn synced_bytes_survive_and_unsynced_sectors_go_each_its_way() {
 
     file.write_at(&[2; 1000], 300).unwrap();
     let seen = outcomes(&fs, |fs| fs.read(path("/a")).unwrap());
-    // Three sectors, each old or new; nothing in between.
+    // Each of three sectors is either entirely old or entirely new.
     assert_eq!(seen.len(), 8);
     for data in seen {
         assert_eq!((&data[..300], &data[1300..]), (&[1; 300][..], &[1; 200][..]));
@@ -77,7 +77,7 @@ fn names_are_durable_with_their_directory() {
     write(&fs, "/d/e/a", b"x").sync_all().unwrap();
     let there = |fs: &MemFs| fs.exists(path("/d/e/a")).unwrap();
     assert_eq!(Vec::from_iter(outcomes(&fs, there)), [false, true]);
-    // The name is durable in its directory, but not yet that directory in its own.
+    // The file's name is durable now, but its directory's name is not.
     fs.sync_dir(path("/d/e")).unwrap();
     assert_eq!(Vec::from_iter(outcomes(&fs, there)), [false, true]);
     fs.sync_dir(path("/d")).unwrap();
@@ -88,7 +88,7 @@ fn names_are_durable_with_their_directory() {
 }
 
 #[test]
-fn a_rename_is_whole_or_not_at_all() {
+fn a_rename_is_atomic() {
     let fs = MemFs::new();
     write(&fs, "/old", b"old").sync_all().unwrap();
     write(&fs, "/new", b"new").sync_all().unwrap();

@@ -1,8 +1,8 @@
-//! The directories: as they are, and what the disk has of them.
+//! The current and the durable directories of the in-memory file system.
 //!
-//! Every change is made in the names of now at once, and waits in one ordered list until its
-//! directory is synced. A crash applies some of the waiting changes to the durable names; one whose
-//! ground is missing (a rename of a file whose creation was lost) is lost with it.
+//! A change takes effect at once, and stays in an ordered list until its directory is synced. A
+//! crash applies a random subset of that list to the durable entries. A change that depends on a
+//! lost one, such as the rename of a file whose creation was lost, is lost too.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,14 +26,14 @@ enum Node {
     Dir(DirId),
 }
 
-/// A directory with its names of now and those on the disk.
+/// A directory's current and durable entries.
 #[derive(Default)]
 struct Directory {
     now: Names,
     durable: Names,
 }
 
-/// A change of directories that is not durable yet.
+/// A directory change that is not durable yet.
 #[derive(Clone)]
 enum Change {
     Link { dir: DirId, name: String, node: Node },
@@ -46,8 +46,8 @@ impl Change {
     fn touches(&self) -> [DirId; 2] {
         match self {
             Change::Link { dir, .. } => [*dir; 2],
-            // A directory goes after what is in it.
-            Change::Unlink { dir, node: Node::Dir(gone), .. } => [*dir, *gone],
+            // A directory can be removed only after its contents.
+            Change::Unlink { dir, node: Node::Dir(removed), .. } => [*dir, *removed],
             Change::Unlink { dir, .. } => [*dir; 2],
             Change::Rename { from, to } => [from.0, to.0],
         }
@@ -57,13 +57,13 @@ impl Change {
 pub(super) struct Tree {
     dirs: BTreeMap<DirId, Directory>,
     next: DirId,
-    waiting: Vec<Change>,
+    unsynced: Vec<Change>,
 }
 
 impl Default for Tree {
     fn default() -> Tree {
         let dirs = BTreeMap::from([(ROOT, Directory::default())]);
-        Tree { dirs, next: ROOT + 1, waiting: Vec::new() }
+        Tree { dirs, next: ROOT + 1, unsynced: Vec::new() }
     }
 }
 
@@ -71,7 +71,7 @@ fn error<T>(kind: ErrorKind) -> io::Result<T> {
     Err(kind.into())
 }
 
-/// The names on the way from the root.
+/// Returns the components of a path.
 fn parts(path: &Path) -> io::Result<Vec<&str>> {
     let mut parts = Vec::new();
     for component in path.components() {
@@ -111,7 +111,7 @@ impl Tree {
         }
     }
 
-    /// The directory that holds the last name of a path, and that name.
+    /// Returns a path's parent directory and file name.
     fn parent(&self, path: &Path) -> io::Result<(DirId, String)> {
         let parts = parts(path)?;
         let Some(name) = parts.last() else { return error(ErrorKind::InvalidInput) };
@@ -180,7 +180,7 @@ impl Tree {
     }
 
     pub(super) fn remove_dir_all(&mut self, path: &Path) -> io::Result<()> {
-        let gone = self.dir(path)?;
+        let removed = self.dir(path)?;
         let (dir, name) = self.parent(path)?;
         for child in self.list(path)? {
             let child = path.join(child);
@@ -189,45 +189,46 @@ impl Tree {
                 Node::Dir(_) => self.remove_dir_all(&child)?,
             }
         }
-        self.change(Change::Unlink { dir, name, node: Node::Dir(gone) });
+        self.change(Change::Unlink { dir, name, node: Node::Dir(removed) });
         Ok(())
     }
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         let moved = self.node(from)?;
-        let (from_place, to_place) = (self.parent(from)?, self.parent(to)?);
-        if from_place == to_place {
+        let (from_entry, to_entry) = (self.parent(from)?, self.parent(to)?);
+        if from_entry == to_entry {
             return Ok(());
         }
         if matches!(moved, Node::Dir(_)) && to.starts_with(from) {
             return error(ErrorKind::InvalidInput);
         }
-        match (moved, self.now(to_place.0).get(&to_place.1)) {
+        match (moved, self.now(to_entry.0).get(&to_entry.1)) {
             (_, None) | (Node::File(_), Some(Node::File(_))) => {}
             (Node::Dir(_), Some(Node::Dir(old))) if self.now(*old).is_empty() => {}
             (Node::Dir(_), Some(Node::Dir(_))) => return error(ErrorKind::DirectoryNotEmpty),
             (Node::Dir(_), Some(Node::File(_))) => return error(ErrorKind::NotADirectory),
             (Node::File(_), Some(Node::Dir(_))) => return error(ErrorKind::IsADirectory),
         }
-        self.change(Change::Rename { from: from_place, to: to_place });
+        self.change(Change::Rename { from: from_entry, to: to_entry });
         Ok(())
     }
 
-    /// Makes a change now; it is durable later.
+    /// Applies a change to the current entries, and queues it for the next sync.
     fn change(&mut self, change: Change) {
         apply(&mut self.dirs, |directory| &mut directory.now, &change);
-        self.waiting.push(change);
+        self.unsynced.push(change);
     }
 
-    /// Makes the names of a directory durable, with those other directories that a rename ties to
-    /// it.
+    /// Makes a directory's entries durable, and those of any directory that a pending rename
+    /// connects to it.
     pub(super) fn sync(&mut self, path: &Path) -> io::Result<()> {
         let mut together = BTreeSet::from([self.dir(path)?]);
         loop {
             let known = together.len();
-            for change in &self.waiting {
+            for change in &self.unsynced {
                 let touched = change.touches();
-                // The entries of a new directory are not synced with its parent, so a link ties nothing.
+                // Syncing a parent does not sync a new directory's entries, so a link connects
+                // nothing.
                 if touched.iter().any(|dir| together.contains(dir)) {
                     together.extend(touched);
                 }
@@ -236,24 +237,24 @@ impl Tree {
                 break;
             }
         }
-        for change in std::mem::take(&mut self.waiting) {
+        for change in std::mem::take(&mut self.unsynced) {
             if together.contains(&change.touches()[0]) {
                 apply(&mut self.dirs, |directory| &mut directory.durable, &change);
             } else {
-                self.waiting.push(change);
+                self.unsynced.push(change);
             }
         }
         Ok(())
     }
 
-    /// A tree that the disk may hold after a power loss; all of it durable.
+    /// Returns a tree that a power loss could leave. It counts as fully durable.
     pub(super) fn after_crash(&self, random: &mut Random) -> Tree {
         let names = |(id, directory): (&DirId, &Directory)| {
             (*id, Directory { now: directory.durable.clone(), durable: Names::new() })
         };
         let mut dirs: BTreeMap<DirId, Directory> = self.dirs.iter().map(names).collect();
         let odds = random.odds();
-        for change in &self.waiting {
+        for change in &self.unsynced {
             if random.keeps(odds) {
                 apply(&mut dirs, |directory| &mut directory.now, change);
             }
@@ -264,7 +265,8 @@ impl Tree {
     }
 }
 
-/// Makes a change in one of the two sets of names, if its ground is there.
+/// Applies a change to the entries that `names` selects, unless its precondition does not hold
+/// there.
 fn apply(
     dirs: &mut BTreeMap<DirId, Directory>,
     names: impl Fn(&mut Directory) -> &mut Names,
@@ -279,8 +281,8 @@ fn apply(
         }
         Change::Unlink { dir, name, node } => {
             let mut empty = true;
-            if let Node::Dir(gone) = node {
-                of(gone, &mut |names| empty = names.is_empty());
+            if let Node::Dir(removed) = node {
+                of(removed, &mut |names| empty = names.is_empty());
             }
             if empty {
                 of(dir, &mut |names| drop(names.remove(name)));
@@ -296,8 +298,8 @@ fn apply(
     }
 }
 
-/// Copies a directory and what it reaches, files as a crash leaves them. There are no links, but
-/// lost changes can leave a file under two names; it becomes two files.
+/// Copies a directory recursively, with its files as a crash leaves them. Lost changes can leave a
+/// file under two names, and it then becomes two files.
 fn copy(
     from: &BTreeMap<DirId, Directory>,
     dir: DirId,
