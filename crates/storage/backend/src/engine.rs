@@ -20,24 +20,22 @@
 
 mod adopt;
 mod backend;
-mod compact;
 mod copy;
 mod db_file;
 mod defragment;
 mod error;
 mod free_space;
-mod freed;
 mod layout;
 mod limits;
 pub(crate) mod lz4;
 mod pages;
+mod raw;
 mod seal;
 mod signals;
 mod store;
 
 pub use adopt::{ADOPTED_NAME, Adopted, Adoption, DB_NAME, EXPORTED_NAME, STORE_NAME, adopt};
-pub use backend::{LmdbBackend, hold};
-pub use compact::compact;
+pub use backend::{LmdbBackend, compact, hold};
 pub use db_file::{DbFile, Share, open_db, read_cluster_buckets};
 pub use free_space::disk_room;
 pub use pages::check_pages;

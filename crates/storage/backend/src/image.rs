@@ -10,7 +10,7 @@
 
 mod import;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::{io, ops::ControlFlow};
 

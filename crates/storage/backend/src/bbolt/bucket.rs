@@ -10,7 +10,8 @@ use crate::bbolt::{
 pub struct Bucket<'d, S> {
     pub(crate) db: &'d Db<S>,
     pub(crate) root: Root,
-    pub(crate) sequence: u64,
+    /// The bucket's sequence, which etcd does not use.
+    pub sequence: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -59,10 +60,5 @@ impl<'d, S: Source> Bucket<'d, S> {
         };
         let (root, sequence) = Root::decode(entry.page, entry.value)?;
         Ok(Some(Bucket { db: self.db, root, sequence }))
-    }
-
-    /// Returns the bucket's sequence, which etcd does not use.
-    pub fn sequence(&self) -> u64 {
-        self.sequence
     }
 }

@@ -76,7 +76,7 @@ impl<S: Source> Walk<'_, S> {
         let id = meta.freelist;
         let page_size = u64::from(meta.page_size);
         let mut bytes = [0; HEADER_BYTES + 8];
-        self.db.source().read_at(id * page_size, &mut bytes)?;
+        self.db.source.read_at(id * page_size, &mut bytes)?;
         let header = Header::decode(&bytes);
         let mut freed = Pages::new(meta.high_water);
         let pages = u64::from(header.overflow) + 1;
@@ -101,7 +101,7 @@ impl<S: Source> Walk<'_, S> {
         for start in (0..count).step_by(piece.len() / 8) {
             let some = (count - start).min(piece.len() as u64 / 8) as usize * 8;
             let at = id * page_size + first + start * 8;
-            self.db.source().read_at(at, &mut piece[..some])?;
+            self.db.source.read_at(at, &mut piece[..some])?;
             for free in piece[..some].chunks_exact(8).map(|bytes| u64_at(bytes, 0)) {
                 if free < 2 || free >= meta.high_water {
                     (self.report)(format!("page {free}: free page is out of bounds"));

@@ -13,7 +13,7 @@ const PAGE_SIZES: std::ops::RangeInclusive<u32> = 1 << 10..=1 << 24;
 /// A bbolt file that is open for reading. Only the meta record is kept in memory.
 #[derive(Debug)]
 pub struct Db<S> {
-    source: S,
+    pub(crate) source: S,
     meta: Meta,
 }
 
@@ -44,10 +44,6 @@ impl<S: Source> Db<S> {
         let older = read_meta(&self.source, self.meta.page_size.into());
         self.meta.txid == crate::bbolt::writer::TXID
             && older.is_ok_and(|it| it.root == self.meta.root)
-    }
-
-    pub(crate) fn source(&self) -> &S {
-        &self.source
     }
 
     /// Returns the size of all pages, which is the size of a copy of the file.

@@ -36,7 +36,7 @@ mod source;
 mod writer;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use bucket::Bucket;
 pub use cursor::{Cursor, Entry};

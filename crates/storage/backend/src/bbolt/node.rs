@@ -35,7 +35,7 @@ impl Node {
         }
         let mut bytes = spare.bytes;
         bytes.resize(page_size as usize, 0);
-        db.source().read_at(id * page_size, &mut bytes)?;
+        db.source.read_at(id * page_size, &mut bytes)?;
         let header = Header::decode(&bytes);
         if header.id != id {
             return Err(corrupt(id, "the page header has the wrong page ID"));
@@ -50,7 +50,7 @@ impl Node {
                 return Err(corrupt(id, "the page is too large"));
             }
             bytes.resize(len as usize, 0);
-            db.source().read_at((id + 1) * page_size, &mut bytes[page_size as usize..])?;
+            db.source.read_at((id + 1) * page_size, &mut bytes[page_size as usize..])?;
         }
         Node::check(header, bytes)
     }

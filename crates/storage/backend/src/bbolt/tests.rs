@@ -22,7 +22,7 @@ fn feed(writer: &mut Writer<'_>, content: &Content) {
 }
 
 /// Runs both passes of the writer, and returns the file.
-fn write(content: &Content) -> Vec<u8> {
+pub(crate) fn write(content: &Content) -> Vec<u8> {
     let mut first = Writer::measure();
     feed(&mut first, content);
     let plan = first.finish().unwrap();

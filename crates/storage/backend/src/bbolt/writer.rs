@@ -113,7 +113,7 @@ impl<'s> Writer<'s> {
     pub fn finish(mut self) -> Result<Plan, Error> {
         self.end_bucket()?;
         let root = std::mem::replace(&mut self.root, Tree::new(false)).finish(&mut self.out)?;
-        let plan = Plan { root, high_water: self.out.next_page() };
+        let plan = Plan { root, high_water: self.out.next_page };
         match self.plan {
             Some(first) if first != plan => Err(Error::Changed),
             _ => Ok(plan),

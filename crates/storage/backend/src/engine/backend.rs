@@ -2,12 +2,12 @@
 
 use std::{
     fs::{self, File},
-    os::fd::AsRawFd,
     path::Path,
     sync::Arc,
 };
 
 use parking_lot::Mutex;
+use rustix::{fs::FlockOperation, io::Errno};
 
 use super::{
     defragment::{Current, Defragmenter},
@@ -62,12 +62,7 @@ impl LmdbBackend {
 
 impl Backend for LmdbBackend {
     fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error> {
-        let file = self.file();
-        // SAFETY: the file does not move, and lives as long as the view: that owns it in its last
-        // field, which is dropped after all that borrow from it, and lends nothing beyond its own life.
-        let mut view = unsafe { &*Arc::as_ptr(&file) }.view()?;
-        view.file = Some(file);
-        Ok(Box::new(view))
+        Ok(Box::new(self.file().view()?))
     }
 
     fn commit(&self, ops: &[Op]) -> Result<(), Error> {
@@ -102,13 +97,18 @@ pub fn hold(dir: &Path) -> Result<File, Error> {
     let mut open = File::options();
     let file = open.read(true).write(true).create(true).truncate(false).open(&path);
     let file = file.map_err(io("open", &path))?;
-    // SAFETY: the descriptor is open for the whole call.
-    if unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } == 0 {
-        return Ok(file);
+    match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(file),
+        Err(Errno::WOULDBLOCK) => Err(Error::Locked(dir.to_owned())),
+        Err(error) => Err(io("lock", &path)(error.into())),
     }
-    let error = std::io::Error::last_os_error();
-    if error.kind() == std::io::ErrorKind::WouldBlock {
-        return Err(Error::Locked(dir.to_owned()));
-    }
-    Err(io("lock", &path)(error))
+}
+
+/// Defragments the backend in `dir`, which must not be in use.
+pub fn compact(dir: &Path) -> Result<(), Error> {
+    // No request waits for the disk, so only memory limits the size of a step.
+    const STEP_BYTES: usize = 32 << 20;
+    let backend = LmdbBackend::open(dir, LmdbOptions::default())?;
+    while backend.defragment(STEP_BYTES)? != Defragmented::Done {}
+    Ok(())
 }

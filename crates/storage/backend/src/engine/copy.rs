@@ -46,8 +46,8 @@ struct Table {
 
 impl Copy {
     /// Starts copying the active generation into an empty file.
-    pub(super) fn new(source: &DataFile, target: DataFile) -> Result<Copy, Error> {
-        let generation = source.active(&source.view()?.txn).map_err(engine)?;
+    pub(super) fn new(source: &Arc<DataFile>, target: DataFile) -> Result<Copy, Error> {
+        let generation = source.view()?.generation;
         let both = source.databases(generation).zip(target.databases(generation));
         let tables = both.map(|(&from, &to)| Table { from, to, mark: Vec::new() }).collect();
         Ok(Copy { target: Arc::new(target), tables })
@@ -61,7 +61,7 @@ impl Copy {
     /// transaction. Returns the size of the new rows, which is less than `budget` if none are left.
     pub(super) fn advance(
         &mut self,
-        source: &DataFile,
+        source: &Arc<DataFile>,
         changed: &[Row],
         budget: usize,
     ) -> Result<usize, Error> {
@@ -94,12 +94,11 @@ impl Copy {
 
     /// Copies the remaining rows and the engine's own records, and compares the row counts. The
     /// source must not change meanwhile.
-    pub(super) fn finish(&mut self, source: &DataFile, changed: &[Row]) -> Result<(), Error> {
+    pub(super) fn finish(&mut self, source: &Arc<DataFile>, changed: &[Row]) -> Result<(), Error> {
         self.advance(source, changed, usize::MAX)?;
         let view = source.view()?;
         self.target.write(|txn| {
-            let mut state =
-                Table { from: source.state(), to: self.target.state(), mark: Vec::new() };
+            let mut state = Table { from: source.state, to: self.target.state, mark: Vec::new() };
             state.extend(&view.txn, txn, usize::MAX).map(drop)
         })?;
         let copy = self.target.view()?;

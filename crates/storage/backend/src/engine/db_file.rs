@@ -3,17 +3,20 @@
 use std::{
     fs::File,
     io,
-    os::fd::AsRawFd,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::OnceLock,
 };
 
-use crate::bbolt::{Db, Source};
-
-use crate::{Error, image, mem::MemBackend};
+use rustix::{fs::FlockOperation, io::Errno};
 
 use super::error::io as io_error;
+use crate::{
+    Error,
+    bbolt::{Db, Source},
+    image,
+    mem::MemBackend,
+};
 
 #[derive(Debug)]
 pub struct DbFile {
@@ -49,16 +52,14 @@ impl DbFile {
     /// Takes bbolt's lock until the file is dropped. Returns false if another process holds it.
     pub fn try_lock(&self, share: Share) -> io::Result<bool> {
         let (file, kind) = match share {
-            Share::Readers => (&self.file, libc::LOCK_SH),
-            Share::Nobody => (self.writable().unwrap_or(&self.file), libc::LOCK_EX),
+            Share::Readers => (&self.file, FlockOperation::NonBlockingLockShared),
+            Share::Nobody => {
+                (self.writable().unwrap_or(&self.file), FlockOperation::NonBlockingLockExclusive)
+            }
         };
-        // SAFETY: the descriptor is open for the whole call.
-        if unsafe { libc::flock(file.as_raw_fd(), kind | libc::LOCK_NB) } == 0 {
-            return Ok(true);
-        }
-        match io::Error::last_os_error() {
-            error if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
-            error => Err(error),
+        match rustix::fs::flock(file, kind) {
+            Err(Errno::WOULDBLOCK) => Ok(false),
+            result => Ok(result.map(|()| true)?),
         }
     }
 

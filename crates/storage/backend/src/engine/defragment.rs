@@ -57,8 +57,8 @@ enum Changes {
 }
 
 impl Current {
-    pub(super) fn new(file: DataFile) -> Current {
-        let file = RwLock::new(Arc::new(file));
+    pub(super) fn new(file: Arc<DataFile>) -> Current {
+        let file = RwLock::new(file);
         Current { file, write_lock: Mutex::new(None), changes: Mutex::new(Changes::Ignored) }
     }
 

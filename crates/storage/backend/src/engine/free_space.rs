@@ -1,12 +1,6 @@
 //! Measures the free space of a file system. Every check of disk space uses [`disk_room`].
 
-use std::{
-    collections::BTreeMap,
-    ffi::CString,
-    fs,
-    os::unix::{ffi::OsStrExt, fs::MetadataExt},
-    path::Path,
-};
+use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
 
 use parking_lot::Mutex;
 
@@ -17,12 +11,7 @@ const EXT4_OWN_BLOCKS_MAX: u64 = 4096;
 /// Returns the bytes that the calling thread can still write to the file system of `path`. Returns `None`
 /// if that is unknown, which must never be treated as a full disk.
 pub fn disk_room(path: &Path) -> Option<u64> {
-    let name = CString::new(path.as_os_str().as_bytes()).ok()?;
-    // SAFETY: the name ends with a zero byte, and the structure is valid when it is all zeros.
-    let stat = unsafe {
-        let mut stat: libc::statvfs = std::mem::zeroed();
-        (libc::statvfs(name.as_ptr(), &mut stat) == 0).then_some(stat)
-    }?;
+    let stat = rustix::fs::statvfs(path).ok()?;
     // ramfs, a tmpfs without a limit, and some FUSE file systems report no blocks at all.
     if stat.f_blocks == 0 {
         return None;
@@ -45,7 +34,7 @@ fn may_use_reserve(path: &Path) -> Option<bool> {
         if ids.is_some_and(|ids| !ids.split_whitespace().eq(["0", "0", "4294967295"])) {
             return None;
         }
-        let device = format!("{}:{}", libc::major(device), libc::minor(device));
+        let device = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
         reserved_for(&read("/proc/self/mountinfo")?, &device)
     }))?;
     // The last ID is the one for files. It differs from the others while root repairs a user's data dir.

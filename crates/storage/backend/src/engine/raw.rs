@@ -3,8 +3,8 @@
 use std::{fs::File, os::unix::fs::FileExt};
 
 use super::layout::{
-    BRANCH, DEPTH_MAX, ENTRY, FREE_LIST, HEADER, IS_OVERFLOW, LEAF, MAGIC, NO_PAGE, ROOT,
-    TRANSACTION, VERSION,
+    BRANCH, DATABASES, DEPTH_MAX, ENTRY, FREE_LIST, HEADER, IS_OVERFLOW, KIND, LEAF, MAGIC,
+    NO_PAGE, ROOT, TRANSACTION, VERSION,
 };
 
 /// The number of pages that a commit freed. Older read transactions prevent their reuse.
@@ -16,7 +16,7 @@ pub(super) struct Freed {
 
 /// Returns the pages that the last commit freed, from the newest record of the free list. The
 /// caller must block commits. Returns `None` if the file does not have the expected layout.
-pub(super) fn by_last_commit(file: &File, page_bytes: usize) -> Option<Freed> {
+pub(super) fn freed_by_last_commit(file: &File, page_bytes: usize) -> Option<Freed> {
     let metas = [0, 1].map(|number| Page::read(file, page_bytes, number));
     let metas = metas.into_iter().flatten().filter_map(|page| page.meta());
     let (commit, root) = metas.max()?;
@@ -27,12 +27,8 @@ pub(super) fn by_last_commit(file: &File, page_bytes: usize) -> Option<Freed> {
     let mut page = Page::read(file, page_bytes, root)?;
     for _ in 0..DEPTH_MAX {
         let node = page.last_node()?;
-        match page.u16(10)? & (BRANCH | LEAF) {
-            BRANCH => {
-                // A branch entry stores its child's page number in the length and flags fields.
-                let low = u64::from(page.u32(node)?);
-                page = Page::read(file, page_bytes, low | u64::from(page.u16(node + 4)?) << 32)?;
-            }
+        match page.u16(KIND)? & (BRANCH | LEAF) {
+            BRANCH => page = Page::read(file, page_bytes, page.child(node)?)?,
             LEAF => {
                 let (flags, key_bytes) = (page.u16(node + 4)?, usize::from(page.u16(node + 6)?));
                 if page.u64(node + ENTRY)? != commit {
@@ -44,6 +40,24 @@ pub(super) fn by_last_commit(file: &File, page_bytes: usize) -> Option<Freed> {
                 }
                 return Some(Freed { commit, pages });
             }
+            _ => return None,
+        }
+    }
+    None
+}
+
+/// Returns the file offset of the first key of the main database, as transaction `txn_id` sees it. The
+/// caller must block commits.
+pub(super) fn first_name_offset(file: &File, page_bytes: usize, txn_id: usize) -> Option<usize> {
+    // LMDB selects a transaction's meta page in the same way.
+    let meta = Page::read(file, page_bytes, txn_id as u64 % 2)?;
+    let mut number = meta.u64(HEADER + DATABASES + ROOT)?;
+    for _ in 0..DEPTH_MAX {
+        let page = Page::read(file, page_bytes, number)?;
+        let node = usize::from(page.u16(HEADER)?);
+        match page.u16(KIND)? & (BRANCH | LEAF) {
+            BRANCH => number = page.child(node)?,
+            LEAF => return Some(usize::try_from(number).ok()? * page_bytes + node + ENTRY),
             _ => return None,
         }
     }
@@ -73,6 +87,11 @@ impl Page {
         let pointers_end = usize::from(self.u16(12)?);
         let last = pointers_end.checked_sub(2).filter(|last| *last >= HEADER)?;
         Some(usize::from(self.u16(last)?))
+    }
+
+    /// Returns the page number in a branch entry, which is stored in the length and flags fields.
+    fn child(&self, node: usize) -> Option<u64> {
+        Some(u64::from(self.u32(node)?) | u64::from(self.u16(node + 4)?) << 32)
     }
 
     fn bytes<const N: usize>(&self, at: usize) -> Option<[u8; N]> {

@@ -4,7 +4,6 @@ mod compressed;
 mod fetch;
 pub(super) mod file;
 pub(super) mod format;
-mod lock;
 mod logical;
 pub(super) mod long;
 mod map;
@@ -25,7 +24,7 @@ use std::{
 };
 
 use heed::{Database, Env, MdbError, RoTxn, WithoutTls, types::Bytes};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{ArcRwLockReadGuard, Mutex, RawRwLock, RwLock};
 
 use super::{
     error::engine,
@@ -38,7 +37,7 @@ use crate::{Bucket, Error, damage::CorruptionLog};
 pub(super) const ACTIVE: &[u8] = b"active";
 
 pub(super) struct DataFile {
-    env: Env<WithoutTls>,
+    pub(super) env: Env<WithoutTls>,
     /// The buckets of both generations.
     generations: [Vec<Database<Bytes, Bytes>>; 2],
     /// The rows with long keys of both generations.
@@ -48,9 +47,9 @@ pub(super) struct DataFile {
     /// The length of a piece that fills a page.
     piece_bytes: usize,
     /// The engine's own records. [`ACTIVE`] is absent for generation 0.
-    state: Database<Bytes, Bytes>,
+    pub(super) state: Database<Bytes, Bytes>,
     /// Held shared by transactions, and exclusively while the map grows.
-    gate: RwLock<()>,
+    gate: Arc<RwLock<()>>,
     /// Whether a writer is waiting for the gate in order to grow the map.
     growing: AtomicBool,
     /// Whether a failed attempt to grow the map has left the file without one.
@@ -60,8 +59,11 @@ pub(super) struct DataFile {
     freed: AtomicU64,
     /// The last commit that `freed` includes.
     freed_until: AtomicU64,
-    /// The part of the map that is locked in memory, if any.
-    locked: Mutex<Option<Locked>>,
+    /// The address of the map, or `None` if it could not be determined. It changes only during a
+    /// write, while `gate` is held exclusively.
+    map_start: Mutex<Option<usize>>,
+    /// The length of the map's prefix that is locked in memory, or `None` if locking is off.
+    locked_bytes: Mutex<Option<usize>>,
     seals: Seals,
     /// `None` if compression is off.
     compressor: Option<Box<Mutex<Compressor>>>,
@@ -74,46 +76,27 @@ pub(super) struct DataFile {
     successor: OnceLock<(Arc<DataFile>, u64)>,
 }
 
-/// The prefix of the mapping that is locked.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Locked {
-    /// Where the file is mapped; `None` once that may have changed.
-    pub(super) start: Option<usize>,
-    pub(super) bytes: usize,
+/// A read transaction. Fields are dropped in order, so it ends before the gate is released.
+pub(super) struct LmdbRead {
+    /// The generation that was active when the transaction began.
+    pub(super) generation: usize,
+    /// The rows of that generation that have no checksum.
+    plain: UnsealedUpTo,
+    /// The value of [`DataFile::freed`] when the transaction began.
+    freed_before: u64,
+    scanned: RefCell<map::Scanned>,
+    pub(super) txn: RoTxn<'static, WithoutTls>,
+    _gate: ArcRwLockReadGuard<RawRwLock, ()>,
+    file: Arc<DataFile>,
 }
 
-/// A view. The transaction ends before the gate opens.
-pub(super) struct LmdbRead<'a> {
-    pub(super) backend: &'a DataFile,
-    /// Of the generation that was the store when the view was opened.
-    pub(super) buckets: &'a [Database<Bytes, Bytes>],
-    /// Its rows with long keys.
-    pub(super) long: Database<Bytes, Bytes>,
-    /// Its pieces of large values.
-    pub(super) pieces: Database<Bytes, Bytes>,
-    /// The rows of it that have no checksum.
-    pub(super) plain: UnsealedUpTo,
-    /// Bytes that commits had freed when the view was opened.
-    pub(super) freed_before: u64,
-    scanned: RefCell<map::Scanned>,
-    pub(super) txn: RoTxn<'a, WithoutTls>,
-    pub(super) _gate: RwLockReadGuard<'a, ()>,
-    /// Keeps `backend` open. It must be the last field.
-    pub(super) file: Option<Arc<DataFile>>,
+impl LmdbRead {
+    fn bucket(&self, bucket: Bucket) -> Database<Bytes, Bytes> {
+        self.file.generations[self.generation][bucket as usize]
+    }
 }
 
 impl DataFile {
-    /// Returns the database of the engine's own records.
-    pub(super) fn state(&self) -> Database<Bytes, Bytes> {
-        self.state
-    }
-
-    /// Returns the LMDB environment, for tests that bypass the checksums.
-    #[cfg(test)]
-    pub(super) fn env(&self) -> &Env<WithoutTls> {
-        &self.env
-    }
-
     #[cfg(test)]
     pub(super) fn buckets(&self, generation: usize) -> &[Database<Bytes, Bytes>] {
         &self.generations[generation]

@@ -4,13 +4,27 @@ mod model;
 
 use std::{fs, ops::ControlFlow};
 
+use api::ids::Revision;
 use bytes::Bytes;
 
 use super::*;
-use crate::{Backend, Bucket, Error, KEY_BYTES_MAX, Op, ReadTx, hash_all, mem::MemBackend};
+use crate::{
+    Backend, Bucket, Error, KEY_BYTES_MAX, Op, ReadTx, hash_all,
+    image::{Image, tests::to_vec},
+    mem::MemBackend,
+    schema::key::RevisionKey,
+};
 
 pub(super) fn options() -> LmdbOptions {
     LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false }
+}
+
+pub(super) fn revision(main: i64) -> Bytes {
+    RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes()
+}
+
+pub(super) fn delete(bucket: Bucket, key: &[u8]) -> Op {
+    Op::Delete { bucket, key: Bytes::copy_from_slice(key) }
 }
 
 pub(super) fn put(bucket: Bucket, key: &[u8], value: &[u8]) -> Op {
@@ -88,8 +102,7 @@ fn space_of_deleted_entries_is_not_in_use() {
     // page.
     assert!(full.in_use < 1_300_000, "pages are not full: {full:?}");
 
-    let delete =
-        |number| Op::Delete { bucket: Bucket::Key, key: Bytes::copy_from_slice(&key(number)) };
+    let delete = |number| delete(Bucket::Key, &key(number));
     backend.commit(&(0..890).map(delete).collect::<Vec<_>>()).unwrap();
     let less = backend.size().unwrap();
     assert!(less.in_use < 100_000, "{less:?}");
@@ -220,7 +233,7 @@ fn a_start_removes_an_unfinished_replacement() {
     drop(backend);
     let backend = LmdbBackend::open(dir.path(), options()).unwrap();
     let file = backend.file();
-    let txn = file.env().read_txn().unwrap();
+    let txn = file.env.read_txn().unwrap();
     assert!(file.buckets(1)[Bucket::Key as usize].is_empty(&txn).unwrap());
     assert_eq!(
         backend.read().unwrap().get(Bucket::Lease, b"a").unwrap().as_deref(),
@@ -287,16 +300,7 @@ fn the_db_of_a_later_release_is_not_adopted() {
             let backend = LmdbBackend::open(made.path(), options()).unwrap();
             let ops = vec![crate::schema::meta::put_storage_version(version)];
             backend.commit(&ops).unwrap();
-            let view = backend.read().unwrap();
-            let mut file = Vec::new();
-            let image = crate::image::Image::plan(&*view).unwrap();
-            image
-                .write(&mut |chunk| {
-                    file.extend_from_slice(&chunk);
-                    Ok(())
-                })
-                .unwrap();
-            file
+            to_vec(&Image::plan(&*backend.read().unwrap()).unwrap())
         };
         fs::write(snap.join(DB_NAME), &written).unwrap();
         let adopted = adopt(snap, options(), &mut |_, _| {});
@@ -375,9 +379,7 @@ fn locked_memory_grows_with_the_file() {
 fn a_prefetching_scan_returns_the_same_rows() {
     let dir = tempfile::tempdir().unwrap();
     let backend = LmdbBackend::open(dir.path(), options()).unwrap();
-    let key = |main: i64| {
-        crate::schema::key::RevisionKey::new(api::ids::Revision { main, sub: 0 }, main % 7 == 0)
-    };
+    let key = |main: i64| RevisionKey::new(Revision { main, sub: 0 }, main % 7 == 0);
     let ops = (2..25_000).map(|main| put(Bucket::Revision, &key(main), b"record"));
     backend.commit(&ops.collect::<Vec<_>>()).unwrap();
     let tx = backend.read().unwrap();
@@ -402,11 +404,10 @@ fn a_prefetching_scan_returns_the_same_rows() {
 fn a_commit_keeps_the_order_within_a_bucket() {
     let dir = tempfile::tempdir().unwrap();
     let backend = LmdbBackend::open(dir.path(), options()).unwrap();
-    let delete = |key: &'static [u8]| Op::Delete { bucket: Bucket::Meta, key: key.into() };
     let ops = [
         put(Bucket::Meta, b"a", b"1"),
         put(Bucket::Key, b"k", b"1"),
-        delete(b"a"),
+        delete(Bucket::Meta, b"a"),
         put(Bucket::Key, b"k", b"2"),
         put(Bucket::Meta, b"b", b"1"),
         put(Bucket::Meta, b"b", b"2"),

@@ -42,9 +42,8 @@ fn store(entries: i64) -> MemBackend {
     backend
 }
 
-fn bytes_of(backend: &dyn Backend) -> Vec<u8> {
-    let view = backend.read().unwrap();
-    let image = Image::plan(&*view).unwrap();
+/// Writes a snapshot to memory, and checks its size and that of its chunks.
+pub(crate) fn to_vec(image: &Image<'_>) -> Vec<u8> {
     let mut file = Vec::new();
     let mut last = CHUNK_BYTES;
     image
@@ -76,7 +75,8 @@ fn all(backend: &dyn Backend) -> Vec<(Bucket, Vec<u8>, Vec<u8>)> {
 fn an_image_restores_every_bucket() {
     for entries in [0, 3, 2000] {
         let written = store(entries);
-        let db = crate::bbolt::Db::open(bytes_of(&written)).unwrap();
+        let file = to_vec(&Image::plan(&*written.read().unwrap()).unwrap());
+        let db = crate::bbolt::Db::open(file).unwrap();
         db.check(&mut |fault| panic!("{fault}")).unwrap();
         let read = MemBackend::new();
         read.commit(&entry(99, "old", 3)).unwrap();
@@ -103,20 +103,8 @@ fn an_error_from_the_sink_stops_writing() {
 
 /// Returns a bbolt file whose `key` bucket has one entry.
 fn with_key(key: &[u8], value: &[u8]) -> Vec<u8> {
-    let mut first = Writer::measure();
-    first.begin(b"key").unwrap();
-    first.entry(key, value).unwrap();
-    let plan = first.finish().unwrap();
-    let mut file = Vec::new();
-    let mut sink = |piece: &[u8]| {
-        file.extend_from_slice(piece);
-        Ok(())
-    };
-    let mut second = Writer::stream(&plan, &mut sink).unwrap();
-    second.begin(b"key").unwrap();
-    second.entry(key, value).unwrap();
-    second.finish().unwrap();
-    file
+    let entries = [(key.to_vec(), value.to_vec())].into();
+    crate::bbolt::tests::write(&[(b"key".to_vec(), entries)].into())
 }
 
 #[test]
@@ -148,16 +136,7 @@ fn the_v2_bucket_is_included_only_on_request() {
     let v2 = Op::Put { bucket: Bucket::V2, key: "s".into(), value: "state".into() };
     backend.commit(std::slice::from_ref(&v2)).unwrap();
     let view = backend.read().unwrap();
-    let file = |image: Image<'_>| {
-        let mut file = Vec::new();
-        let mut sink = |chunk: Bytes| {
-            file.extend_from_slice(&chunk);
-            Ok(())
-        };
-        image.write(&mut sink).unwrap();
-        assert_eq!(file.len() as u64, image.bytes());
-        crate::bbolt::Db::open(file).unwrap()
-    };
+    let file = |image: Image<'_>| crate::bbolt::Db::open(to_vec(&image)).unwrap();
     let (plain, whole) =
         (file(Image::plan(&*view).unwrap()), file(Image::plan_with_v2(&*view).unwrap()));
     assert!(import_v2(&plain).unwrap().is_none());

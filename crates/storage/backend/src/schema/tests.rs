@@ -1,12 +1,6 @@
 //! Tests that rows round-trip, and that malformed rows are errors.
 
-use api::{
-    authpb::{Role, User},
-    etcdserverpb::AlarmMember,
-    ids::{LeaseId, MemberId, RaftIndex, Term},
-    leasepb::Lease,
-};
-use bytes::Bytes;
+use api::ids::{RaftIndex, Term};
 
 use super::*;
 use crate::{Backend, mem::MemBackend};

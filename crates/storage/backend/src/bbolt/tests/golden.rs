@@ -49,7 +49,7 @@ fn a_freelist_and_nested_buckets_are_read() {
     assert_eq!(faults(&db), Vec::<String>::new());
     assert_ne!(db.meta().freelist, NO_FREELIST);
     let outer = db.bucket(b"outer").unwrap().unwrap();
-    assert_eq!(outer.sequence(), 7);
+    assert_eq!(outer.sequence, 7);
     assert_eq!(outer.get(b"plain").unwrap(), Some(b"x".to_vec()));
     // A bucket cannot be read as a value, nor a value as a bucket.
     assert_eq!(outer.get(b"inner").unwrap(), None);

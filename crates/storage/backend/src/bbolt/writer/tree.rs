@@ -22,16 +22,12 @@ const CHILDREN_MIN: usize = 4;
 /// The destination of pages, and the next page ID.
 pub(super) struct Out<'s> {
     sink: Option<&'s mut Sink<'s>>,
-    next_page: u64,
+    pub(super) next_page: u64,
 }
 
 impl<'s> Out<'s> {
     pub(super) fn new(sink: Option<&'s mut Sink<'s>>) -> Out<'s> {
         Out { sink, next_page: 2 }
-    }
-
-    pub(super) fn next_page(&self) -> u64 {
-        self.next_page
     }
 }
 

@@ -1,36 +1,23 @@
 //! Tests rows with flipped bits, and backends with rows that have no checksums.
 
-use std::{fs, ops::ControlFlow, path::Path};
-
-use api::ids::Revision;
-use bytes::Bytes as Buf;
+use std::{fs, ops::ControlFlow, path::Path, sync::Arc};
 
 use super::*;
 use crate::{
-    Backend, Error, Op, ReadTx,
+    Backend, Error, ReadTx,
     engine::{
-        LmdbOptions, compact,
+        compact,
         store::{
             DataFile,
             format::{FORMAT_COMPRESSED, FORMAT_KEY},
         },
+        tests::{options, put, revision},
     },
-    hash_all,
-    schema::key::RevisionKey,
-    scrub,
+    hash_all, scrub,
 };
 
-fn open(dir: &Path) -> DataFile {
-    DataFile::open(dir, LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false })
-        .unwrap()
-}
-
-fn put(bucket: Bucket, key: &[u8], value: &[u8]) -> Op {
-    Op::Put { bucket, key: Buf::copy_from_slice(key), value: Buf::copy_from_slice(value) }
-}
-
-fn revision(main: i64) -> RevisionKey {
-    RevisionKey::new(Revision { main, sub: 0 }, false)
+fn open(dir: &Path) -> Arc<DataFile> {
+    DataFile::open(dir, options()).unwrap()
 }
 
 /// Returns a unique value that can be located in the file.
@@ -38,7 +25,7 @@ fn value(number: i64) -> Vec<u8> {
     format!("<value number {number:04}>").into_bytes()
 }
 
-fn fill(backend: &DataFile, revisions: std::ops::Range<i64>) {
+fn fill(backend: &dyn Backend, revisions: std::ops::Range<i64>) {
     for number in revisions {
         let ops = [
             put(Bucket::Key, &revision(number), &value(number)),
@@ -143,7 +130,7 @@ fn a_row_under_the_wrong_key_fails_its_checksum() {
 /// Creates a backend of format 1 that an earlier version has upgraded to format 2.
 fn plain_store(dir: &Path) {
     let backend = open(dir);
-    let mut txn = backend.env().write_txn().unwrap();
+    let mut txn = backend.env.write_txn().unwrap();
     let mut lease = Vec::new();
     Seals::new().seal(Bucket::Lease, b"a", b"lease a", &mut lease);
     backend.buckets(0)[Bucket::Lease as usize].put(&mut txn, b"a", &lease).unwrap();
@@ -152,7 +139,7 @@ fn plain_store(dir: &Path) {
         buckets[Bucket::Key as usize].put(&mut txn, &revision(number), &value(number)).unwrap();
         buckets[Bucket::Revision as usize].put(&mut txn, &revision(number), b"r").unwrap();
     }
-    backend.state().put(&mut txn, PLAIN_KEYS[0], &revision(19)).unwrap();
+    backend.state.put(&mut txn, PLAIN_KEYS[0], &revision(19)).unwrap();
     txn.commit().unwrap();
 }
 
@@ -161,13 +148,12 @@ fn a_backend_of_format_1_is_refused_and_keeps_its_format() {
     let dir = tempfile::tempdir().unwrap();
     plain_store(dir.path());
     let backend = open(dir.path());
-    let mut txn = backend.env().write_txn().unwrap();
-    backend.state().delete(&mut txn, FORMAT_KEY).unwrap();
+    let mut txn = backend.env.write_txn().unwrap();
+    backend.state.delete(&mut txn, FORMAT_KEY).unwrap();
     txn.commit().unwrap();
     drop(backend);
     for _again in 0..2 {
-        let options = LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false };
-        let error = DataFile::open(dir.path(), options).err().unwrap().to_string();
+        let error = DataFile::open(dir.path(), options()).err().unwrap().to_string();
         assert!(error.contains("the backend has format 1"), "{error}");
     }
 }
@@ -218,11 +204,10 @@ fn old_rows_without_checksums_are_read_and_new_rows_get_them() {
 fn a_store_of_a_later_format_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path());
-    let mut txn = backend.env().write_txn().unwrap();
-    backend.state().put(&mut txn, FORMAT_KEY, &[FORMAT_COMPRESSED + 1]).unwrap();
+    let mut txn = backend.env.write_txn().unwrap();
+    backend.state.put(&mut txn, FORMAT_KEY, &[FORMAT_COMPRESSED + 1]).unwrap();
     txn.commit().unwrap();
     drop(backend);
-    let options = LmdbOptions { map_size: 1 << 20, max_readers: 16, compress: false };
-    let error = DataFile::open(dir.path(), options).err().unwrap().to_string();
+    let error = DataFile::open(dir.path(), options()).err().unwrap().to_string();
     assert!(error.contains("format"), "{error}");
 }

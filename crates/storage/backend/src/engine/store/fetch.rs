@@ -26,7 +26,7 @@ const THREADS: usize = 16;
 /// The distance between the revisions that are looked up. A page holds a few dozen.
 const STRIDE: i64 = 16;
 
-impl LmdbRead<'_> {
+impl LmdbRead {
     /// Runs `work`, which scans a bucket from main revision `from`, while threads prefetch its
     /// pages.
     pub(super) fn with_pages_fetched<T>(
@@ -35,7 +35,7 @@ impl LmdbRead<'_> {
         from: i64,
         work: impl FnOnce() -> T,
     ) -> T {
-        let database = self.buckets[bucket as usize];
+        let database = self.bucket(bucket);
         // Errors are ignored here, because the scan will report them.
         let ends = [database.first(&self.txn), database.last(&self.txn)];
         let [first, last] = ends.map(|row| {
@@ -46,8 +46,8 @@ impl LmdbRead<'_> {
         if last - first < REVISIONS_MIN {
             return work();
         }
-        self.backend.set_readahead(false);
-        let (env, next) = (&self.backend.env, AtomicI64::new(first));
+        self.file.set_readahead(false);
+        let (env, next) = (&self.file.env, AtomicI64::new(first));
         let done = thread::scope(|scope| {
             for _ in 0..THREADS {
                 let work = || {
@@ -62,7 +62,7 @@ impl LmdbRead<'_> {
             next.store(i64::MAX, Ordering::Relaxed);
             done
         });
-        self.backend.set_readahead(true);
+        self.file.set_readahead(true);
         done
     }
 }

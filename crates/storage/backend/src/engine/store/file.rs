@@ -12,7 +12,7 @@ use std::{
 };
 
 use heed::{Database, Env, EnvFlags, EnvOpenOptions, MdbError, RwTxn, WithoutTls, types::Bytes};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 
 use super::{DataFile, LmdbRead, format, long, pieces, replace, space};
 use crate::{
@@ -51,7 +51,10 @@ impl Default for LmdbOptions {
 
 impl DataFile {
     /// Opens or creates the file in `dir`. The caller must hold the directory's lock.
-    pub(in crate::engine) fn open(dir: &Path, options: LmdbOptions) -> Result<DataFile, Error> {
+    pub(in crate::engine) fn open(
+        dir: &Path,
+        options: LmdbOptions,
+    ) -> Result<Arc<DataFile>, Error> {
         let path = dir.join(DATA_NAME);
         let used = fs::metadata(&path).map_or(0, |file| file.len() as usize);
         let file = DataFile::of(open_env(dir, EnvFlags::empty(), options, used)?, &path, options)?;
@@ -60,6 +63,7 @@ impl DataFile {
         sync_directories(dir)?;
         file.clear_unfinished()?;
         format::check(&file)?;
+        let file = Arc::new(file);
         file.recount_if_stale()?;
         Ok(file)
     }
@@ -83,7 +87,7 @@ impl DataFile {
         }
         file.data_file.clone_from(&self.data_file);
         file.damage = self.damage.clone();
-        if self.locked.lock().is_some() {
+        if self.locked_bytes.lock().is_some() {
             file.lock_memory()?;
         }
         Ok(file)
@@ -103,56 +107,55 @@ impl DataFile {
         let pieces = create(&env, &mut txn, pieces::NAMES).map_err(engine)?;
         txn.commit().map_err(engine)?;
         let data = File::options().read(true).write(true).open(path).map_err(io("open", path))?;
-        Ok(DataFile {
+        let file = DataFile {
             generations,
             long,
             pieces,
             piece_bytes: pieces::piece_bytes(&env),
             env,
             state,
-            gate: RwLock::new(()),
+            gate: Arc::default(),
             growing: AtomicBool::new(false),
             unmapped: AtomicBool::new(false),
             writer: Mutex::new(()),
             freed: AtomicU64::new(0),
             freed_until: AtomicU64::new(0),
-            locked: Mutex::new(None),
+            map_start: Mutex::new(None),
+            locked_bytes: Mutex::new(None),
             seals: Seals::new(),
             compressor: options.compress.then(|| Box::new(Mutex::new(Compressor::new()))),
             damage: Arc::default(),
             data_file: path.to_owned(),
             data,
             successor: OnceLock::new(),
-        })
+        };
+        file.locate_map();
+        Ok(file)
     }
 
     /// Opens a read transaction on the last commit.
-    pub(in crate::engine) fn view(&self) -> Result<LmdbRead<'_>, Error> {
+    pub(in crate::engine) fn view(self: &Arc<Self>) -> Result<LmdbRead, Error> {
         // The lock is recursive, because a thread may open a second transaction while `grow` waits
         // for its first.
-        let gate = self.gate.read_recursive();
+        let gate = self.gate.read_arc_recursive();
         self.check_mapped()?;
         // This is read first, so that a concurrent commit counts as pinned.
         let freed_before = self.freed.load(Ordering::Acquire);
         let txn = loop {
-            match self.env.read_txn() {
+            match self.env.clone().static_read_txn() {
                 Err(heed::Error::Mdb(MdbError::ReadersFull)) => std::thread::sleep(FULL_PAUSE),
                 txn => break txn.map_err(engine)?,
             }
         };
-        let active = self.active(&txn).map_err(engine)?;
-        let plain = UnsealedUpTo::read(self.state, &txn, active).map_err(engine)?;
+        let generation = self.active(&txn).map_err(engine)?;
         Ok(LmdbRead {
-            backend: self,
-            buckets: &self.generations[active],
-            long: self.long[active],
-            pieces: self.pieces[active],
-            plain,
+            generation,
+            plain: UnsealedUpTo::read(self.state, &txn, generation).map_err(engine)?,
             freed_before,
             scanned: Default::default(),
             txn,
             _gate: gate,
-            file: None,
+            file: self.clone(),
         })
     }
 
@@ -163,7 +166,7 @@ impl DataFile {
     }
 }
 
-impl Backend for DataFile {
+impl Backend for Arc<DataFile> {
     fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error> {
         Ok(Box::new(self.view()?))
     }

@@ -14,6 +14,8 @@
 //! A row that is corrupt when it is deleted is subtracted with its stored length, unless that is longer
 //! than the file. A size that would become negative is discarded.
 
+use std::sync::Arc;
+
 use heed::{RoTxn, RwTxn, WithoutTls};
 
 use super::{DataFile, LmdbRead, long, pieces::Head};
@@ -21,7 +23,6 @@ use crate::{
     Bucket, Error,
     backend::ELEMENT_BYTES,
     engine::{
-        error::engine,
         limits::WHOLE_BYTES_MAX,
         lz4,
         seal::{Encoding, SEAL_BYTES},
@@ -125,9 +126,9 @@ impl DataFile {
     }
 
     /// Computes the logical size from the rows unless the record is valid. The file is not shared yet.
-    pub(super) fn recount_if_stale(&self) -> Result<(), Error> {
+    pub(super) fn recount_if_stale(self: &Arc<Self>) -> Result<(), Error> {
         let view = self.view()?;
-        let active = self.active(&view.txn).map_err(engine)?;
+        let active = view.generation;
         // The backend must open even if it has a corrupt page or the disk is full. Reads and commits
         // report those, and the next start tries again.
         if let Ok(None) = self.logical_size(&view.txn, active)
@@ -140,22 +141,22 @@ impl DataFile {
     }
 }
 
-impl LmdbRead<'_> {
+impl LmdbRead {
     fn add_up_rows(&self) -> Result<u64, heed::Error> {
         let (mut size, mut forgotten) = (0, 0);
         for bucket in Bucket::ALL.into_iter().filter(|bucket| is_counted(*bucket)) {
-            for entry in self.buckets[bucket as usize].iter(&self.txn)? {
+            for entry in self.bucket(bucket).iter(&self.txn)? {
                 let (key, row) = entry?;
                 self.note_scanned(key);
                 self.note_scanned(row);
                 size +=
-                    self.backend.logical_size_of(bucket, key, row, !self.plain.has(bucket, key), 0);
+                    self.file.logical_size_of(bucket, key, row, !self.plain.has(bucket, key), 0);
                 if size - forgotten >= FORGET_BYTES {
                     forgotten = size;
                     self.forget_pages();
                 }
             }
-            for entry in self.long.prefix_iter(&self.txn, &[bucket as u8])? {
+            for entry in self.file.long[self.generation].prefix_iter(&self.txn, &[bucket as u8])? {
                 size += long::logical_size_of(bucket, entry?.1);
             }
         }

@@ -4,7 +4,7 @@
 //! starts with the full key. Such rows are rare, so a scan loads those of its bucket into memory
 //! and merges them in.
 
-use heed::{RoTxn, RwTxn, WithoutTls};
+use heed::RwTxn;
 use sha2::{Digest, Sha256};
 
 use super::{DataFile, LmdbRead, logical};
@@ -65,19 +65,21 @@ impl DataFile {
     }
 }
 
-impl LmdbRead<'_> {
+impl LmdbRead {
     pub(super) fn get_long(&self, bucket: Bucket, key: &[u8]) -> Result<Option<&[u8]>, Error> {
-        let row = self.long.get(&self.txn, &lmdb_key(bucket, key));
-        let row = row.map_err(|error| self.backend.read_error(bucket, key, error))?;
+        let row = self.file.long[self.generation].get(&self.txn, &lmdb_key(bucket, key));
+        let row = row.map_err(|error| self.file.read_error(bucket, key, error))?;
         row.map(|row| self.open_long(bucket, key, row).map(|(_, value)| value)).transpose()
     }
 
     /// Returns the rows with long keys from `from` on, sorted by key.
     pub(super) fn scan_long(&self, bucket: Bucket, from: &[u8]) -> Result<Vec<Row<'_>>, Error> {
-        let txn: &RoTxn<'_, WithoutTls> = &self.txn;
-        let failed = |error| self.backend.read_error(bucket, from, error);
+        let failed = |error| self.file.read_error(bucket, from, error);
         let mut rows = Vec::new();
-        for entry in self.long.prefix_iter(txn, &[bucket as u8]).map_err(failed)? {
+        for entry in self.file.long[self.generation]
+            .prefix_iter(&self.txn, &[bucket as u8])
+            .map_err(failed)?
+        {
             let (lmdb_key, row) = entry.map_err(failed)?;
             let (key, value) = self.open_long(bucket, lmdb_key, row)?;
             if key >= from {
@@ -92,7 +94,7 @@ impl LmdbRead<'_> {
     /// `shown`.
     fn open_long<'v>(&self, bucket: Bucket, shown: &[u8], row: &'v [u8]) -> Result<Row<'v>, Error> {
         let opened = split(row)
-            .and_then(|(key, sealed)| Some((key, self.backend.seals.open(bucket, key, sealed)?)));
-        opened.ok_or_else(|| self.backend.damage.add(bucket, shown))
+            .and_then(|(key, sealed)| Some((key, self.file.seals.open(bucket, key, sealed)?)));
+        opened.ok_or_else(|| self.file.damage.add(bucket, shown))
     }
 }

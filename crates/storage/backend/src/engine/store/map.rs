@@ -1,12 +1,15 @@
 //! Manages the memory map: unmaps scanned pages, controls readahead, and locks the file in memory
 //! (`--memory-mlock`).
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{collections::BTreeSet, io, ops::Range};
 
 use heed::{Database, types::Bytes};
 
 use super::{DataFile, LmdbRead};
-use crate::engine::layout::{ENTRY, HEADER, KIND, LEAF, u16_at, u64_at};
+use crate::{
+    Error,
+    engine::{error::io as io_error, raw},
+};
 
 /// The range that one page table covers. A fault maps neighbouring pages too, but only in this
 /// range.
@@ -20,7 +23,7 @@ pub(super) struct Scanned {
     last: Option<usize>,
 }
 
-impl LmdbRead<'_> {
+impl LmdbRead {
     /// Records mapped bytes for [`LmdbRead::forget_pages`].
     pub(super) fn note_scanned(&self, bytes: &[u8]) {
         let (start, mut scanned) = (bytes.as_ptr().addr(), self.scanned.borrow_mut());
@@ -37,7 +40,7 @@ impl LmdbRead<'_> {
         let regions = Vec::from_iter(self.scanned.take().regions);
         let runs = regions.chunk_by(|one, next| one + 1 == *next);
         let addresses = |run: &[usize]| run[0] * REGION_BYTES..(run[0] + run.len()) * REGION_BYTES;
-        self.backend.advise(runs.map(addresses), libc::MADV_DONTNEED);
+        self.file.advise(runs.map(addresses), libc::MADV_DONTNEED);
     }
 }
 
@@ -63,35 +66,57 @@ impl DataFile {
         }
     }
 
-    /// Returns the address at which the file is mapped. LMDB does not expose it, and on btrfs and overlayfs
-    /// the kernel's list of mappings names other devices and inodes than `stat` does. But every key that is
-    /// read lies in the map, on a page that begins with its own number. The caller holds the gate or
-    /// `writer`, so the map does not move.
     pub(in crate::engine) fn map_start(&self) -> Option<usize> {
-        let page_bytes = self.env.stat().page_size as usize;
-        // SAFETY: the call only returns a number.
-        let system = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?;
-        // The file may have been created on a system with larger pages. The map is aligned only to ours.
-        let alignment = page_bytes.min(system);
-        if !page_bytes.is_power_of_two() {
-            return None;
-        }
+        *self.map_start.lock()
+    }
+
+    /// Computes the address of the map. No commit may run meanwhile.
+    ///
+    /// LMDB reports the address only with `MDB_FIXEDMAP`. But it returns keys as pointers into the map,
+    /// so the address is that of a key minus the key's offset in the file.
+    fn compute_map_start(&self) -> Option<usize> {
         let txn = self.env.read_txn().ok()?;
-        let databases: Database<Bytes, Bytes> = self.env.open_database(&txn, None).ok()??;
-        let name = databases.first(&txn).ok()??.0.as_ptr() as usize;
-        let nearest = name & !(alignment - 1);
-        (0..page_bytes).step_by(alignment).find_map(|back| {
-            let page = nearest.checked_sub(back)?;
-            // SAFETY: the address is less than a page before the name, and at least two meta pages come
-            // before the name's page. So it is in the map, which is readable while `txn` lives.
-            let header = unsafe { (page as *const [u8; HEADER + 2]).read() };
-            // The page is a leaf whose first entry is the name.
-            let first = page + usize::from(u16_at(&header, HEADER)) + ENTRY;
-            if u16_at(&header, KIND) != LEAF || first != name {
-                return None;
-            }
-            page.checked_sub(usize::try_from(u64_at(&header, 0)).ok()?.checked_mul(page_bytes)?)
-        })
+        let main: Database<Bytes, Bytes> = self.env.open_database(&txn, None).ok()??;
+        let (name, _) = main.first(&txn).ok()??;
+        let page_bytes = self.env.stat().page_size as usize;
+        let offset = raw::first_name_offset(&self.data, page_bytes, txn.id())?;
+        name.as_ptr().addr().checked_sub(offset)
+    }
+
+    /// Records the address of a new map, of which nothing is locked yet.
+    pub(super) fn locate_map(&self) {
+        *self.map_start.lock() = self.compute_map_start();
+        if let Some(locked_bytes) = &mut *self.locked_bytes.lock() {
+            *locked_bytes = 0;
+        }
+    }
+
+    /// Locks the file in memory. Each commit then extends the lock to the file's new length.
+    pub(in crate::engine) fn lock_memory(&self) -> Result<(), Error> {
+        let _one_writer = self.writer.lock();
+        self.locked_bytes.lock().get_or_insert(0);
+        self.extend_lock()
+    }
+
+    /// Locks the part of the file that is not locked yet. The caller holds `writer`.
+    pub(super) fn extend_lock(&self) -> Result<(), Error> {
+        let mut locked = self.locked_bytes.lock();
+        let Some(locked) = &mut *locked else { return Ok(()) };
+        let file = self.data.metadata().map_err(io_error("stat", &self.data_file))?;
+        let bytes = usize::try_from(file.len()).unwrap_or(usize::MAX);
+        let bytes = bytes.min(self.env.info().map_size);
+        let refused = |source| Error::MemoryLock { bytes, source };
+        if bytes <= *locked {
+            return Ok(());
+        }
+        let start = self.map_start().ok_or_else(|| refused(io::ErrorKind::NotFound.into()))?;
+        // SAFETY: The range lies within the map, which cannot move while `writer` is held, and within
+        // the file, which never shrinks while it is open. Locking does not change memory.
+        if unsafe { libc::mlock((start + *locked) as *const libc::c_void, bytes - *locked) } != 0 {
+            return Err(refused(io::Error::last_os_error()));
+        }
+        *locked = bytes;
+        Ok(())
     }
 }
 
@@ -102,7 +127,10 @@ mod tests {
     use super::{super::file::LmdbOptions, *};
     use crate::{
         Backend, Bucket, Defragmented, Op,
-        engine::{DATA_NAME, LmdbBackend, layout},
+        engine::{
+            DATA_NAME, LmdbBackend,
+            layout::{self, HEADER, KIND},
+        },
     };
 
     /// Returns the address of the map according to `/proc/self/maps`.
@@ -170,7 +198,7 @@ mod tests {
 
     #[test]
     fn the_map_address_and_logical_size_are_right_for_any_page_size() {
-        for page_bytes in [4 << 10, 16 << 10, 32 << 10] {
+        for page_bytes in [2 << 10, 4 << 10, 16 << 10, 32 << 10] {
             let dir = tempfile::tempdir().unwrap();
             create_with_pages_of(dir.path(), page_bytes);
             let options = LmdbOptions { map_size: 16 << 20, ..LmdbOptions::default() };

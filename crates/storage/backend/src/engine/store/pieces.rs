@@ -186,7 +186,7 @@ impl DataFile {
     }
 }
 
-impl LmdbRead<'_> {
+impl LmdbRead {
     /// Verifies a row and returns its value, decompressed and reassembled if necessary.
     pub(in crate::engine) fn open<'v>(
         &self,
@@ -197,7 +197,7 @@ impl LmdbRead<'_> {
         if self.plain.has(bucket, key) {
             return Ok(Cow::Borrowed(row));
         }
-        let seals = &self.backend.seals;
+        let seals = &self.file.seals;
         let value = match seals.open_encoded(bucket, key, row) {
             Some((value, Encoding::Plain)) => return Ok(Cow::Borrowed(value)),
             Some((value, Encoding::Compressed)) => lz4::decompress(value),
@@ -206,15 +206,17 @@ impl LmdbRead<'_> {
                 None => None,
             },
         };
-        value.map(Cow::Owned).ok_or_else(|| self.backend.damage.add(bucket, key))
+        value.map(Cow::Owned).ok_or_else(|| self.file.damage.add(bucket, key))
     }
 
     /// Reassembles a value. Returns `None` if its pieces are corrupt.
     fn assemble(&self, bucket: Bucket, key: &[u8], head: Head) -> Result<Option<Vec<u8>>, Error> {
-        let failed = |error| self.backend.read_error(bucket, key, error);
+        let failed = |error| self.file.read_error(bucket, key, error);
         let bytes = head.bytes as usize;
         let mut value = Vec::with_capacity(bytes);
-        for entry in pieces_of(self.pieces, &self.txn, (bucket, key)).map_err(failed)? {
+        for entry in pieces_of(self.file.pieces[self.generation], &self.txn, (bucket, key))
+            .map_err(failed)?
+        {
             let (_, piece) = entry.map_err(failed)?;
             self.note_scanned(piece);
             if value.len() + piece.len() > bytes {
@@ -222,7 +224,7 @@ impl LmdbRead<'_> {
             }
             value.extend_from_slice(piece);
         }
-        let is_intact = self.backend.seals.checksum(bucket, key, &value) == head.checksum;
+        let is_intact = self.file.seals.checksum(bucket, key, &value) == head.checksum;
         if value.len() != bytes || !is_intact {
             return Ok(None);
         }

@@ -8,8 +8,8 @@ use crate::{
     engine::{
         disk_room,
         error::engine,
-        freed,
         limits::{ADDRESSES_LEFT_BYTES, MAP_STEP_BYTES},
+        raw,
     },
 };
 
@@ -59,7 +59,7 @@ impl DataFile {
             self.unmapped.store(true, Ordering::Release);
             return Err(Error::Engine(format!("failed to remap the backend file: {error}")));
         }
-        self.forget_lock();
+        self.locate_map();
         Ok(())
     }
 
@@ -74,7 +74,7 @@ impl DataFile {
     /// Adds the pages that the last commit freed to `freed`. The caller must block commits.
     pub(super) fn count_freed(&self) {
         let page_bytes = self.env.stat().page_size as usize;
-        let Some(last) = freed::by_last_commit(&self.data, page_bytes) else { return };
+        let Some(last) = raw::freed_by_last_commit(&self.data, page_bytes) else { return };
         if last.commit > self.freed_until.fetch_max(last.commit, Ordering::Relaxed) {
             self.freed.fetch_add(last.pages * page_bytes as u64, Ordering::Release);
         }

@@ -9,7 +9,7 @@ use crate::{
     engine::{lz4, seal::Encoding},
 };
 
-impl ReadTx for LmdbRead<'_> {
+impl ReadTx for LmdbRead {
     fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
             return Ok(None);
@@ -17,8 +17,8 @@ impl ReadTx for LmdbRead<'_> {
         if long::is_long(key) {
             return Ok(self.get_long(bucket, key)?.map(Cow::Borrowed));
         }
-        let row = self.buckets[bucket as usize].get(&self.txn, key);
-        let row = row.map_err(|error| self.backend.read_error(bucket, key, error))?;
+        let row = self.bucket(bucket).get(&self.txn, key);
+        let row = row.map_err(|error| self.file.read_error(bucket, key, error))?;
         row.map(|row| self.open(bucket, key, row)).transpose()
     }
 
@@ -26,11 +26,11 @@ impl ReadTx for LmdbRead<'_> {
         if key.is_empty() || long::is_long(key) || self.plain.has(bucket, key) {
             return Ok(self.get(bucket, key)?.map(Stored::Plain));
         }
-        let row = self.buckets[bucket as usize].get(&self.txn, key);
-        let Some(row) = row.map_err(|error| self.backend.read_error(bucket, key, error))? else {
+        let row = self.bucket(bucket).get(&self.txn, key);
+        let Some(row) = row.map_err(|error| self.file.read_error(bucket, key, error))? else {
             return Ok(None);
         };
-        let whole = match self.backend.seals.open_encoded(bucket, key, row) {
+        let whole = match self.file.seals.open_encoded(bucket, key, row) {
             Some((value, Encoding::Plain)) => Some(Stored::Plain(Cow::Borrowed(value))),
             Some((value, Encoding::Compressed)) => {
                 Compressed::copy_of(value).map(Stored::Compressed)
@@ -43,9 +43,9 @@ impl ReadTx for LmdbRead<'_> {
 
     fn length(&self, bucket: Bucket, key: &[u8]) -> Result<Option<usize>, Error> {
         if !key.is_empty() && !long::is_long(key) && !self.plain.has(bucket, key) {
-            let row = self.buckets[bucket as usize].get(&self.txn, key);
-            let row = row.map_err(|error| self.backend.read_error(bucket, key, error))?;
-            let seals = &self.backend.seals;
+            let row = self.bucket(bucket).get(&self.txn, key);
+            let row = row.map_err(|error| self.file.read_error(bucket, key, error))?;
+            let seals = &self.file.seals;
             let length = row.and_then(|row| match seals.open_encoded(bucket, key, row) {
                 Some((value, Encoding::Plain)) => Some(value.len()),
                 Some((value, Encoding::Compressed)) => lz4::length(value),
@@ -60,11 +60,11 @@ impl ReadTx for LmdbRead<'_> {
 
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
         let mut long = self.scan_long(bucket, from)?.into_iter().peekable();
-        let failed = |error| self.backend.read_error(bucket, from, error);
+        let failed = |error| self.file.read_error(bucket, from, error);
         // LMDB can seek only to a prefix of a long key, so the loop skips the rows before `from`.
         let start = &from[..from.len().min(long::SHORT_BYTES_MAX)];
         let start = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
-        let entries = self.buckets[bucket as usize].range(&self.txn, &(start, Bound::Unbounded));
+        let entries = self.bucket(bucket).range(&self.txn, &(start, Bound::Unbounded));
         for entry in entries.map_err(failed)? {
             let (key, row) = entry.map_err(failed)?;
             self.note_scanned(key);
@@ -99,7 +99,7 @@ impl ReadTx for LmdbRead<'_> {
     }
 
     fn count_revisions(&self) -> Result<u64, Error> {
-        self.buckets[Bucket::Revision as usize].len(&self.txn).map_err(crate::engine::error::engine)
+        self.bucket(Bucket::Revision).len(&self.txn).map_err(crate::engine::error::engine)
     }
 
     fn forget(&self) {
@@ -107,18 +107,18 @@ impl ReadTx for LmdbRead<'_> {
     }
 
     fn pinned_bytes(&self) -> u64 {
-        if self.backend.growing.load(Ordering::Relaxed) {
+        if self.file.growing.load(Ordering::Relaxed) {
             return u64::MAX;
         }
         // If the file was replaced, the commits to its successor count too.
-        let successor = self.backend.successor.get();
+        let successor = self.file.successor.get();
         let is_short = |free| free < crate::engine::limits::REPLACED_FREE_BYTES_MIN;
         if successor.is_some()
-            && crate::engine::disk_room(&self.backend.data_file).is_some_and(is_short)
+            && crate::engine::disk_room(&self.file.data_file).is_some_and(is_short)
         {
             return u64::MAX;
         }
         let since = successor.map_or(0, |(file, then)| file.freed.load(Ordering::Acquire) - then);
-        self.backend.freed.load(Ordering::Acquire) - self.freed_before + since
+        self.file.freed.load(Ordering::Acquire) - self.freed_before + since
     }
 }

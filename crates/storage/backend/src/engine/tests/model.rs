@@ -216,7 +216,7 @@ impl Case {
         if self.draw.below(2) == 0 {
             // An earlier release leaves no valid logical size, so the next start recounts.
             let file = self.lmdb.file();
-            let forget = |txn: &mut heed::RwTxn<'_>, key| file.state().delete(txn, key).map(drop);
+            let forget = |txn: &mut heed::RwTxn<'_>, key| file.state.delete(txn, key).map(drop);
             file.write(|txn| forget(txn, b"saved".as_slice()).and(forget(txn, b"saved'"))).unwrap();
         }
         let left = tempfile::tempdir().unwrap();
@@ -231,14 +231,7 @@ impl Case {
     }
 
     fn save_snapshot(&mut self) {
-        let (tx, mut file) = (self.lmdb.read().unwrap(), Vec::new());
-        let image = Image::plan_with_v2(&*tx).unwrap();
-        let written = image.write(&mut |chunk| {
-            file.extend_from_slice(&chunk);
-            Ok(())
-        });
-        written.unwrap();
-        assert_eq!(file.len() as u64, image.bytes());
+        let file = image::tests::to_vec(&Image::plan_with_v2(&*self.lmdb.read().unwrap()).unwrap());
         crate::bbolt::Db::open(&file).unwrap().check(&mut |fault| panic!("{fault:?}")).unwrap();
         let mut rows = self.committed.clone();
         rows[Bucket::Checkpoint as usize].clear();

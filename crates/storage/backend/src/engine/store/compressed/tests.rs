@@ -3,25 +3,21 @@
 
 use std::path::Path;
 
-use api::ids::Revision;
-use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
     Backend, Bucket, Defragmented, Op, Stored,
-    engine::{LmdbBackend, LmdbOptions, limits::WHOLE_BYTES_MAX, store::format::FORMAT_KEY},
+    engine::{
+        LmdbBackend, LmdbOptions, limits::WHOLE_BYTES_MAX, store::format::FORMAT_KEY,
+        tests::revision as key,
+    },
     hash_all,
-    image::Image,
+    image::{Image, tests::to_vec},
     mem::MemBackend,
-    schema::key::RevisionKey,
 };
 
 fn open(dir: &Path, compress: bool) -> LmdbBackend {
     LmdbBackend::open(dir, LmdbOptions { map_size: 1 << 20, max_readers: 16, compress }).unwrap()
-}
-
-fn key(main: i64) -> Bytes {
-    RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes()
 }
 
 /// Puts a value of which `percent` is incompressible.
@@ -37,14 +33,9 @@ fn format(backend: &LmdbBackend) -> u8 {
     file.state.get(&file.env.read_txn().unwrap(), FORMAT_KEY).unwrap().unwrap()[0]
 }
 
-fn hash_and_image(backend: &dyn Backend) -> (u32, Vec<Bytes>) {
-    let (view, mut chunks) = (backend.read().unwrap(), Vec::new());
-    let mut keep = |chunk| {
-        chunks.push(chunk);
-        Ok(())
-    };
-    Image::plan(&*view).unwrap().write(&mut keep).unwrap();
-    (hash_all(&*view).unwrap(), chunks)
+fn hash_and_image(backend: &dyn Backend) -> (u32, Vec<u8>) {
+    let view = backend.read().unwrap();
+    (hash_all(&*view).unwrap(), to_vec(&Image::plan(&*view).unwrap()))
 }
 
 #[test]

@@ -1,23 +1,24 @@
 //! Tests values that are stored in pieces: equivalence with the in-memory backend, corruption and
 //! space use.
 
-use std::{fs, ops::ControlFlow, path::Path};
+use std::{fs, ops::ControlFlow, path::Path, sync::Arc};
 
-use api::ids::Revision;
 use bytes::Bytes as Buf;
 
 use super::*;
 use crate::{
-    Backend, Op, ReadTx, engine::LmdbOptions, hash_all, mem::MemBackend, schema::key::RevisionKey,
+    Backend, Op,
+    engine::{
+        LmdbOptions,
+        tests::{entries, revision},
+    },
+    hash_all,
+    mem::MemBackend,
 };
 
-fn open(dir: &Path) -> DataFile {
+fn open(dir: &Path) -> Arc<DataFile> {
     DataFile::open(dir, LmdbOptions { map_size: 64 << 20, max_readers: 16, compress: false })
         .unwrap()
-}
-
-fn revision(main: i64) -> Buf {
-    RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes()
 }
 
 fn value(bytes: usize, seed: u8) -> Buf {
@@ -26,16 +27,6 @@ fn value(bytes: usize, seed: u8) -> Buf {
 
 fn put(bucket: Bucket, key: &Buf, value: Buf) -> Op {
     Op::Put { bucket, key: key.clone(), value }
-}
-
-fn rows(tx: &dyn ReadTx, bucket: Bucket) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let mut rows = Vec::new();
-    tx.scan(bucket, b"", &mut |key, value| {
-        rows.push((key.to_vec(), value.to_vec()));
-        ControlFlow::Continue(())
-    })
-    .unwrap();
-    rows
 }
 
 /// Counts the pieces in both generations.
@@ -62,7 +53,7 @@ fn values_of_all_lengths_are_put_replaced_and_deleted_as_in_memory() {
     let agree = || {
         let [a, b] = backends.map(|backend| backend.read().unwrap());
         for bucket in [Bucket::Key, Bucket::AuthRoles, Bucket::V2] {
-            assert_eq!(rows(&*a, bucket), rows(&*b, bucket));
+            assert_eq!(entries(&*a, bucket, b""), entries(&*b, bucket, b""));
             for number in 1..=lengths.len() as i64 {
                 let key = revision(number);
                 assert_eq!(a.get(bucket, &key).unwrap(), b.get(bucket, &key).unwrap());
@@ -108,7 +99,7 @@ fn pieces_fill_their_pages_and_are_replaced_with_the_store() {
     let in_use = lmdb.size().unwrap().in_use;
     assert!((4 << 20..(4 << 20) + 150_000).contains(&in_use), "{in_use}");
     lmdb.replace(&mut ops(2)).unwrap();
-    assert_eq!(rows(&*lmdb.read().unwrap(), Bucket::Key).len(), 2);
+    assert_eq!(entries(&*lmdb.read().unwrap(), Bucket::Key, b"").len(), 2);
     drop(lmdb);
     let lmdb = open(dir.path());
     assert_eq!(lmdb.read().unwrap().get(Bucket::Key, &revision(2)).unwrap().unwrap(), &large[..]);
@@ -195,7 +186,7 @@ fn the_first_large_value_changes_the_format() {
     lmdb.commit(&[put(Bucket::Key, &revision(3), value(WHOLE_BYTES_MAX + 1, 0))]).unwrap();
     assert_eq!(format(&lmdb), [3]);
     drop(lmdb);
-    assert_eq!(rows(&*open(dir.path()).read().unwrap(), Bucket::Key).len(), 2);
+    assert_eq!(entries(&*open(dir.path()).read().unwrap(), Bucket::Key, b"").len(), 2);
 }
 
 /// Earlier releases stored large values unsplit.
@@ -243,7 +234,10 @@ fn large_rows_whose_names_share_a_prefix_stay_separate() {
     open(dir.path()).commit(&ops).unwrap();
     let lmdb = open(dir.path());
     let role = |name: &Buf, seed| (name.to_vec(), value(20_000, seed).to_vec());
-    assert!(rows(&*lmdb.read().unwrap(), Bucket::AuthRoles) == [role(&short, 1), role(&long, 2)]);
+    assert!(
+        entries(&*lmdb.read().unwrap(), Bucket::AuthRoles, b"")
+            == [role(&short, 1), role(&long, 2)]
+    );
     lmdb.commit(&[Op::Delete { bucket: Bucket::AuthRoles, key: short }]).unwrap();
-    assert!(rows(&*lmdb.read().unwrap(), Bucket::AuthRoles) == [role(&long, 2)]);
+    assert!(entries(&*lmdb.read().unwrap(), Bucket::AuthRoles, b"") == [role(&long, 2)]);
 }

@@ -1,25 +1,33 @@
 //! Tests address space, pinned pages, and exceeding LMDB's limits.
 
-use std::{path::Path, sync::mpsc, thread};
+use std::{
+    path::Path,
+    sync::{Arc, mpsc},
+    thread,
+};
 
-use api::ids::Revision;
 use bytes::Bytes;
 
 use super::*;
-use crate::{Backend, Bucket, Op, engine::LmdbOptions, schema::key::RevisionKey};
+use crate::{
+    Backend, Bucket, Op,
+    engine::{LmdbOptions, tests::revision},
+};
 
-fn open(dir: &Path, max_readers: u32) -> DataFile {
+fn open(dir: &Path, max_readers: u32) -> Arc<DataFile> {
     DataFile::open(dir, LmdbOptions { map_size: 64 << 20, max_readers, compress: false }).unwrap()
 }
 
 fn put(main: i64, bytes: usize) -> Op {
-    let key = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();
-    Op::Put { bucket: Bucket::Key, key, value: Bytes::from(vec![main as u8; bytes]) }
+    Op::Put {
+        bucket: Bucket::Key,
+        key: revision(main),
+        value: Bytes::from(vec![main as u8; bytes]),
+    }
 }
 
 fn delete(main: i64) -> Op {
-    let key = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();
-    Op::Delete { bucket: Bucket::Key, key }
+    Op::Delete { bucket: Bucket::Key, key: revision(main) }
 }
 
 #[test]
@@ -131,7 +139,7 @@ fn a_commit_larger_than_the_engine_keeps_in_memory() {
     backend.commit(&(1..=700).map(|n| put(n, 1_000_000)).collect::<Vec<_>>()).unwrap();
     let view = backend.read().unwrap();
     for main in [1, 350, 700] {
-        let key = RevisionKey::new(Revision { main, sub: 0 }, false);
+        let key = revision(main);
         assert_eq!(view.get(Bucket::Key, &key).unwrap().unwrap(), vec![main as u8; 1_000_000]);
     }
 }
