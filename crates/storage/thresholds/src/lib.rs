@@ -2,6 +2,7 @@
 //!
 //! The product takes these constants from here, and the simulator and the model-based tests draw their
 //! sizes [`around`] them. A threshold that is added to this list is therefore tested from both sides.
+#![forbid(unsafe_code)]
 
 /// What a threshold is compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,14 +20,11 @@ pub enum Kind {
     Count,
 }
 
-/// One entry of [`ALL`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Threshold {
     /// The name of the constant.
     pub name: &'static str,
-    /// What it is compared with.
     pub kind: Kind,
-    /// The value of the constant.
     pub value: usize,
 }
 

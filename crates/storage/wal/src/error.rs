@@ -1,51 +1,28 @@
-//! Errors of a log, in etcd's words where etcd has them.
+//! The WAL's errors. Their messages are etcd's where etcd has one.
 
 use std::{io, path::Path};
 
-/// An error of the write-ahead log.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A record is not what was written: damage, not a torn write.
+    /// A record is corrupt, and is not a torn write.
     #[error(
         "walpb: crc mismatch: expected: {expected:x} computed: {computed:x}: \
          in file '{file}' at position: {position}"
     )]
-    CrcMismatch {
-        /// The checksum that the record carries.
-        expected: u32,
-        /// The checksum of what was read.
-        computed: u32,
-        /// The segment.
-        file: String,
-        /// Where the record begins.
-        position: u64,
-    },
-    /// A segment does not continue the one before it.
+    CrcMismatch { expected: u32, computed: u32, file: String, position: u64 },
+    /// A segment's initial checksum does not match the end of the previous segment.
     #[error("walpb: crc mismatch")]
     SegmentCrcMismatch,
-    /// The log ends within a record. At the end of the last segment that is a torn write and is
-    /// repaired when the log is opened.
+    /// A segment ends within a record. In the last segment this is a torn write, which is repaired
+    /// when the WAL is opened.
     #[error("unexpected EOF: in file '{file}' at position: {position}")]
-    UnexpectedEof {
-        /// The segment.
-        file: String,
-        /// Where the record begins.
-        position: u64,
-    },
-    /// A record has a right checksum or no checksum, and cannot be decoded.
+    UnexpectedEof { file: String, position: u64 },
+    /// A record cannot be decoded.
     #[error("wal: invalid record in file '{file}' at position: {position}: {source}")]
-    InvalidRecord {
-        /// The segment.
-        file: String,
-        /// Where the record begins.
-        position: u64,
-        /// The decoder's error.
-        source: prost::DecodeError,
-    },
-    /// A record is of a type that no etcd writes.
+    InvalidRecord { file: String, position: u64, source: prost::DecodeError },
+    /// A record has an unknown type.
     #[error("unexpected block type {0}")]
     UnexpectedBlockType(i64),
-    /// There is no segment.
     #[error("wal: file not found")]
     FileNotFound,
     /// All segments begin after the snapshot.
@@ -54,73 +31,54 @@ pub enum Error {
     /// A segment is missing.
     #[error("wal: file sequence numbers (starting from {0}) do not increase continuously")]
     SequenceGap(usize),
-    /// Segments name different members or clusters.
+    /// The segments belong to different members or clusters.
     #[error("wal: conflicting metadata found")]
     MetadataConflict,
-    /// No segment says whose log it is.
     #[error("wal: metadata not found")]
     MetadataNotFound,
-    /// The log does not know the snapshot it was to be opened at.
+    /// The WAL has no record of the snapshot at which it should be opened.
     #[error("wal: snapshot not found")]
     SnapshotNotFound,
-    /// The log knows a snapshot of that index, but of another term.
+    /// The WAL has a snapshot with that index, but with a different term.
     #[error("wal: snapshot mismatch")]
     SnapshotMismatch,
-    /// An entry leaves a gap after the one before it.
+    /// There is a gap before an entry.
     #[error(
         "wal: slice bounds out of range, snapshot[Index: {snapshot_index}, Term: {snapshot_term}], \
          current entry[Index: {index}, Term: {term}], len(ents): {entries}"
     )]
     SliceOutOfRange {
-        /// The index of the snapshot that the log was opened at.
         snapshot_index: u64,
-        /// The term of that snapshot.
         snapshot_term: u64,
-        /// The index of the entry.
         index: u64,
-        /// The term of the entry.
         term: u64,
-        /// How many entries there were before it.
+        /// The number of entries before the gap.
         entries: usize,
     },
-    /// A snapshot to be saved lacks its members.
+    /// A snapshot to be saved has no conf state.
     #[error("Saved (not-initial) snapshot is missing ConfState: index:{index} term:{term}")]
-    MissingConfState {
-        /// The index of the snapshot.
-        index: u64,
-        /// The term of the snapshot.
-        term: u64,
-    },
+    MissingConfState { index: u64, term: u64 },
     /// The last segment has the highest possible sequence number, or the last entry the highest index.
     #[error(
         "wal: cannot create the next file: the sequence number or entry index is at its maximum"
     )]
     NumbersExhausted,
-    /// A second reading did not find the entries of the first.
+    /// A second read did not find the entries of the first.
     #[error("wal: the files changed while they were being read")]
     Changed,
-    /// There is a log already.
     #[error("file already exists")]
     Exists,
-    /// Another process, or another part of this one, has the log open.
+    /// Another process, or another handle in this one, has the WAL open.
     #[error("fileutil: file already locked: {0}")]
     Locked(String),
-    /// An earlier write or sync failed; see the crate's invariants.
+    /// An earlier write or sync failed. See the crate's invariants.
     #[error("wal: stopped by an earlier failure: {0}")]
     Poisoned(String),
-    /// The file system refused.
     #[error("wal: failed to {action} {path}: {source}")]
-    Io {
-        /// The action that failed.
-        action: &'static str,
-        /// On which file or directory.
-        path: String,
-        /// Why not.
-        source: io::Error,
-    },
+    Io { action: &'static str, path: String, source: io::Error },
 }
 
-/// Adds to an error of the file system what was tried, and on what.
+/// Adds the action and the path to an I/O error.
 pub(crate) trait Attempt<T> {
     fn attempt(self, action: &'static str, path: &Path) -> Result<T, Error>;
 }

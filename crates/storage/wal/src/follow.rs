@@ -1,14 +1,13 @@
-//! Entries of a log that somebody else is writing, as they are committed.
+//! Reads committed entries from a WAL while it is being written.
 //!
-//! A record that stands in the log may still be overwritten: what a leader without a quorum has appended
-//! goes when another one leads. So an entry is given out only once the log itself, or the owner of the
-//! member, says that it is committed:
+//! An uncommitted entry can still be overwritten by a new leader. An entry is therefore returned
+//! only when one of these shows that it is committed:
 //!
-//! - a state record tells a commit index, and stands behind everything up to it;
-//! - the last applied entry, by index and term, is what a member has in its log when it applies it.
-//!   If the log reads so, then everything before it is what the cluster agreed on, too.
+//! - A later hard state record has a commit index that covers it.
+//! - The WAL has an entry at or after it with the index and term that the member has last applied.
+//!   By Raft's log matching property, all earlier entries are then committed too.
 //!
-//! What is read lies before the last synced record, where nobody writes any more.
+//! Returned entries lie before the last synced record, where the WAL no longer changes.
 
 use std::{
     collections::VecDeque,
@@ -31,45 +30,45 @@ use crate::{
     segment,
 };
 
-/// The outcome of reading on.
+/// The result of [`Follower::read`].
 #[derive(Debug, PartialEq)]
 pub enum Followed {
-    /// Committed entries, without gaps; none when there is nothing new.
+    /// Committed entries without gaps. It is empty if there is nothing new.
     Entries(Vec<Entry>),
-    /// The log does not have the next entry any more, or never had it: a snapshot of the leader took
-    /// its place.
+    /// The next entry was purged, or was replaced by a snapshot from the leader.
     Gone,
 }
 
-/// Reads on in a log, from one entry to the next.
+/// Tails a WAL.
 pub struct Follower {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
-    /// The next entry to give out.
+    /// The index of the next entry to return.
     next: RaftIndex,
-    /// Where to read on; `None` before the first time.
+    /// Where to continue reading, or `None` before the first read.
     position: Option<Position>,
-    /// Entries from `next` on that were read.
+    /// The entries from `next` on that have been read but not returned.
     read: VecDeque<Entry>,
-    /// How many of them are known to be committed, and the bytes of their data.
+    /// How many of those are known to be committed. The next field has the size of their data.
     committed: usize,
     committed_bytes: usize,
 }
 
 impl Follower {
-    /// Reads the log in `dir` from the entry `from` on, which is not 0.
+    /// Starts reading the WAL in `dir` at index `from`, which must not be 0.
     pub fn new(fs: Arc<dyn Fs>, dir: &Path, from: RaftIndex) -> Follower {
         let (dir, read) = (dir.to_owned(), VecDeque::new());
         Follower { fs, dir, next: from, position: None, read, committed: 0, committed_bytes: 0 }
     }
 
-    /// The next entry to be given out.
+    /// Returns the index of the next entry that [`Follower::read`] will return.
     pub fn next(&self) -> RaftIndex {
         self.next
     }
 
-    /// Gives out committed entries up to `to`, and no more once their data has `bytes_max` bytes.
-    /// `applied` is the last entry that the member has applied, or is about to, with its term.
+    /// Returns committed entries up to `to`, stopping once their data reaches `bytes_max`.
+    /// `applied` is the index and term of the last entry that the member has applied or is about to
+    /// apply.
     pub fn read(
         &mut self,
         applied: (RaftIndex, Term),
@@ -80,7 +79,7 @@ impl Follower {
         if to < self.next {
             return Ok(Followed::Entries(Vec::new()));
         }
-        if !self.has_enough(applied, bytes_max) && !self.read_on(applied, bytes_max)? {
+        if !self.has_enough(applied, bytes_max) && !self.read_more(applied, bytes_max)? {
             return Ok(Followed::Gone);
         }
         let mut entries = Vec::new();
@@ -96,7 +95,7 @@ impl Follower {
         Ok(Followed::Entries(entries))
     }
 
-    /// Whether nothing has to be read for the next answer.
+    /// Whether the buffered entries suffice for the next result.
     fn has_enough(&mut self, applied: (RaftIndex, Term), bytes_max: usize) -> bool {
         let is_last = |entry: &Entry| entry.term == applied.1.0;
         if self.entry(applied.0.0).is_some_and(is_last) {
@@ -110,7 +109,7 @@ impl Follower {
         self.read.get(usize::try_from(index.checked_sub(self.next.0)?).ok()?)
     }
 
-    /// Everything up to `index` is committed.
+    /// Marks the buffered entries up to `index` as committed.
     fn commit(&mut self, index: u64) {
         while let Some(entry) = self.read.get(self.committed).filter(|entry| entry.index <= index) {
             self.committed_bytes += entry.data.len();
@@ -118,8 +117,9 @@ impl Follower {
         }
     }
 
-    /// Reads records until there is enough, or no more. False if the next entry is not to be had.
-    fn read_on(&mut self, applied: (RaftIndex, Term), bytes_max: usize) -> Result<bool, Error> {
+    /// Reads records until enough are buffered or the WAL ends. Returns false if the next entry is
+    /// gone.
+    fn read_more(&mut self, applied: (RaftIndex, Term), bytes_max: usize) -> Result<bool, Error> {
         let mut names = segment::list(&*self.fs, &self.dir)?;
         let first = match &self.position {
             Some(position) => names.iter().position(|name| *name == position.segment),
@@ -132,20 +132,20 @@ impl Follower {
             Some(position) => Reader::resume(&segments, position),
             None => Reader::new(&segments),
         };
-        let mut follows = true;
-        while follows && !self.has_enough(applied, bytes_max) {
+        let mut is_contiguous = true;
+        while is_contiguous && !self.has_enough(applied, bytes_max) {
             match reader.next() {
-                Ok(Some((kind, record))) => follows = self.take(kind, record, &reader)?,
-                // The rest is being written.
+                Ok(Some((kind, record))) => is_contiguous = self.take(kind, record, &reader)?,
+                // The rest is still being written.
                 Ok(None) | Err(Error::UnexpectedEof { .. }) => break,
                 Err(error) => return Err(error),
             }
         }
         self.position = reader.position();
-        Ok(follows)
+        Ok(is_contiguous)
     }
 
-    /// Takes a record. False if the log does not go on from entry to entry.
+    /// Processes a record. Returns false if it shows a gap in the entries.
     fn take(&mut self, kind: Kind, record: Record, reader: &Reader<'_>) -> Result<bool, Error> {
         let invalid = |source| reader.invalid(source);
         match kind {
@@ -156,10 +156,10 @@ impl Follower {
             }
             Kind::Snapshot => {
                 let at = Snapshot::decode(record.data).map_err(invalid)?;
-                // One that was cut here stands behind its entries. One of the leader takes the place of
-                // entries that are missing, or that nobody agreed on.
-                let is_cut_here = |entry: &Entry| entry.term == at.term;
-                return Ok(at.index < self.next.0 || self.entry(at.index).is_some_and(is_cut_here));
+                // A local snapshot follows its entries. A snapshot from the leader replaces entries
+                // that are missing or were never committed.
+                let is_local = |entry: &Entry| entry.term == at.term;
+                return Ok(at.index < self.next.0 || self.entry(at.index).is_some_and(is_local));
             }
             Kind::Entry => {
                 let entry = Entry::decode(record.data).map_err(invalid)?;
@@ -169,21 +169,19 @@ impl Follower {
         Ok(true)
     }
 
-    /// An entry takes the place of the one of its index and of all after it.
+    /// Adds an entry, which overwrites any at or after its index. Returns false if it leaves a gap
+    /// or overwrites a committed entry.
     fn push(&mut self, entry: Entry) -> bool {
-        let Some(place) = entry.index.checked_sub(self.next.0) else {
+        let Some(position) = entry.index.checked_sub(self.next.0) else {
             self.read.clear();
             return self.committed == 0;
         };
-        let place = usize::try_from(place).unwrap_or(usize::MAX);
-        if place < self.committed || place > self.read.len() {
+        let position = usize::try_from(position).unwrap_or(usize::MAX);
+        if position < self.committed || position > self.read.len() {
             return false;
         }
-        self.read.truncate(place);
+        self.read.truncate(position);
         self.read.push_back(entry);
         true
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,7 +1,7 @@
-//! etcd's write-ahead log and `.snap` files, byte for byte.
+//! etcd's write-ahead log (WAL) and `.snap` files, in etcd's exact formats.
 //!
-//! A log is a directory of segments. Each is a file of framed records with one rolling checksum
-//! that runs on through all segments (`record.rs` draws the bytes):
+//! A WAL is a directory of segments. Each is a file of framed records (see `record.rs`), and one
+//! rolling checksum continues through all of them:
 //!
 //! ```text
 //! 0000000000000000-0000000000000000.wal   crc 0, metadata, snapshot 0, then entries, states,
@@ -11,20 +11,20 @@
 //! 0.tmp                                   the next segment, being prepared
 //! ```
 //!
-//! The first number of a name counts segments, the second is the index of the first entry that a
-//! segment can begin with. All segments but the last end at their last record.
+//! A segment's name has its sequence number and the index of its first entry. All segments except the
+//! last are truncated after their last record.
 //!
-//! **Architecture invariants:**
-//! - When [`Wal::save`] with entries or a new term or vote, or [`Wal::save_snapshot`], has
-//!   returned, a power loss cannot take back what it was given (unless syncing is switched off).
-//! - A write or sync that failed is final: the [`Wal`] refuses everything afterwards. What a disk
-//!   holds after a failed sync is unknown, and a second sync may succeed without having written.
-//! - Damage is never mistaken for a torn write: only an incomplete last record, one with a
-//!   sector that never arrived, is cut off, and a copy of the file is kept.
+//! Invariants:
+//! - Once [`Wal::save`] with entries or a new term or vote, or [`Wal::save_snapshot`], has returned,
+//!   its records survive a power loss (unless syncing is turned off).
+//! - After a failed write or sync, the [`Wal`] rejects all further calls. The state of the disk is
+//!   then unknown, and a second sync may succeed without having written anything.
+//! - Corruption is never mistaken for a torn write. Only a last record that is incomplete or has an
+//!   unwritten sector is truncated, and a copy of the file is kept.
 //!
-//! No clock and no thread here: [`Preparation`] is work that the owner may do on another thread.
-//! Answers to etcd's `server/storage/wal` and `server/etcdserver/api/snap`.
-
+//! This crate uses no clock or thread. The caller may run a [`Preparation`] on another thread. It
+//! corresponds to etcd's `server/storage/wal` and `server/etcdserver/api/snap`.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may use threads and files"))]
 
 mod entries;

@@ -13,43 +13,34 @@ use vfs::{File, Fs, OpenMode};
 
 use crate::{Error, Options, error::Attempt, segment};
 
-/// The name of a segment that is prepared ahead.
+/// The name of a segment that is prepared in advance.
 const AHEAD: &str = "0.tmp";
 
-/// The name of a segment that is made at the moment of its use.
+/// The name of a segment that is created when it is needed.
 pub(crate) const ON_DEMAND: &str = "1.tmp";
 
 /// The task of preparing a segment, which can run on another thread. See [`crate::Wal::preparation`].
 pub struct Preparation {
-    fs: Arc<dyn Fs>,
-    dir: PathBuf,
-    options: Options,
-    in_work: Arc<()>,
+    pub(crate) fs: Arc<dyn Fs>,
+    pub(crate) dir: PathBuf,
+    pub(crate) options: Options,
+    pub(crate) token: Arc<()>,
 }
 
-/// A segment ready for use: give it to [`crate::Wal::prepared`].
+/// A segment that is ready to be passed to [`crate::Wal::prepared`].
 pub struct Prepared {
     pub(crate) path: PathBuf,
     pub(crate) file: Box<dyn File>,
-    /// Told apart from preparations of another log, and kept alive while in work.
-    pub(crate) in_work: Arc<()>,
+    /// Identifies the WAL, which holds a weak reference to see whether a preparation is in
+    /// progress.
+    pub(crate) token: Arc<()>,
 }
 
 impl Preparation {
-    pub(crate) fn new(
-        fs: Arc<dyn Fs>,
-        dir: &Path,
-        options: Options,
-        in_work: Arc<()>,
-    ) -> Preparation {
-        Preparation { fs, dir: dir.to_owned(), options, in_work }
-    }
-
-    /// Does the work.
     pub fn run(self) -> Result<Prepared, Error> {
         let path = self.dir.join(AHEAD);
         let file = allocate(&*self.fs, &path, &self.options)?;
-        Ok(Prepared { path, file, in_work: self.in_work })
+        Ok(Prepared { path, file, token: self.token })
     }
 }
 
@@ -69,7 +60,7 @@ pub(crate) fn on_demand(
     Ok((path, file))
 }
 
-/// Makes an empty, locked file of the size of a segment; a leftover of that name is emptied.
+/// Creates an empty, locked file with the size of a segment. An existing file is emptied.
 pub(crate) fn allocate(
     fs: &dyn Fs,
     path: &Path,
@@ -78,7 +69,7 @@ pub(crate) fn allocate(
     let file = segment::open_locked(fs, path, OpenMode::Create)?;
     file.truncate(0).attempt("truncate", path)?;
     if let Err(error) = file.preallocate(options.segment_bytes) {
-        // A part may have been reserved, which others need.
+        // Frees whatever part was reserved.
         file.truncate(0).attempt("truncate", path)?;
         return Err(error).attempt("preallocate", path);
     }

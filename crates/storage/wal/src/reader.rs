@@ -1,11 +1,11 @@
-//! Reading records, segment by segment, and telling a torn write from damage.
+//! Reads records across segments, and distinguishes torn writes from corruption.
 //!
-//! The checksum of a record does not cover its length word. A bit that turns over there would be
-//! taken for what a crash leaves: a word that becomes zero for the end of the log, one that points
-//! into the zeros behind the log for a torn write. Both would drop acknowledged records without a
-//! word. So where a record cannot be read under its length word, the words that differ from it by
-//! one bit are tried, and the one under which the chain of checksums holds is the right one. After
-//! a torn write that does no harm: a record whose checksum holds is there as a whole.
+//! A record's checksum does not cover its length word. A flipped bit there could look like a crash:
+//! a word that becomes zero looks like the end of the WAL, and one that points into the zeros after
+//! the end looks like a torn write. Both would silently drop acknowledged records. So if a record
+//! cannot be read, the reader tries every length word that differs by one bit, and accepts the one
+//! with which the checksum matches. This is harmless after a real torn write, because a record
+//! whose checksum matches is complete.
 
 use api::walpb::Record;
 use prost::Message;
@@ -18,26 +18,26 @@ use crate::{
     torn::is_torn,
 };
 
-/// The least that a record takes: its type and a checksum of one byte.
+/// The smallest record, which has a type and a one-byte checksum.
 const RECORD_BYTES_MIN: u64 = 4;
 
-/// How much is read from a file at a time, at least.
+/// The minimum size of a read from the file.
 const WINDOW_BYTES: usize = thresholds::WAL_READ_BYTES;
 
 /// Reads the records of consecutive segments. The checksum of every record is verified.
 pub(crate) struct Reader<'a> {
     segments: &'a [Segment],
     /// The rolling checksum of all records read.
-    crc: u32,
+    pub(crate) crc: u32,
     /// Where the next record begins in the first of `segments`.
-    offset: u64,
+    pub(crate) offset: u64,
     /// The length of the file of the first of `segments`, once known.
     length: Option<u64>,
     window: Window,
-    turned: Vec<TurnedBit>,
+    flipped: Vec<FlippedBit>,
 }
 
-/// Where to read on in a log that grows.
+/// The position of a record, from which reading can be resumed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     pub(crate) segment: segment::Name,
@@ -45,17 +45,17 @@ pub(crate) struct Position {
     crc: u32,
 }
 
-/// A length word that had one bit turned over.
+/// A length word with one flipped bit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TurnedBit {
+pub(crate) struct FlippedBit {
     pub(crate) segment: segment::Name,
-    /// Where the word is in the segment.
+    /// The word's offset in the segment.
     pub(crate) position: u64,
     /// The corrected word.
     pub(crate) word: u64,
 }
 
-/// A record, and what reading it told.
+/// A record that has been read and verified.
 struct Found {
     kind: Kind,
     record: Record,
@@ -65,7 +65,7 @@ struct Found {
     end: u64,
 }
 
-/// A part of a file in memory.
+/// A buffered range of a file.
 #[derive(Default)]
 struct Window {
     start: u64,
@@ -80,16 +80,16 @@ impl<'a> Reader<'a> {
             offset: 0,
             length: None,
             window: Window::default(),
-            turned: vec![],
+            flipped: vec![],
         }
     }
 
-    /// Reads on where another reader was. The first segment is the one of the position.
+    /// Resumes reading at `position`, which must be in the first segment.
     pub(crate) fn resume(segments: &'a [Segment], position: &Position) -> Reader<'a> {
         Reader { offset: position.offset, crc: position.crc, ..Reader::new(segments) }
     }
 
-    /// Where the next record begins, or will begin.
+    /// Returns the position of the next record.
     pub(crate) fn position(&self) -> Option<Position> {
         let segment = self.segments.first()?.name;
         Some(Position { segment, offset: self.offset, crc: self.crc })
@@ -100,29 +100,20 @@ impl<'a> Reader<'a> {
         self.position().expect("a record was read from a segment")
     }
 
-    /// The length words that were read as they should be and not as they are.
-    pub(crate) fn take_turned(&mut self) -> Vec<TurnedBit> {
-        std::mem::take(&mut self.turned)
+    /// Takes the length words that were corrected while reading.
+    pub(crate) fn take_flipped(&mut self) -> Vec<FlippedBit> {
+        std::mem::take(&mut self.flipped)
     }
 
-    /// The checksum of all records read.
-    pub(crate) fn crc(&self) -> u32 {
-        self.crc
-    }
-
-    /// Where the last segment read ends: after its last good record.
-    pub(crate) fn offset(&self) -> u64 {
-        self.offset
-    }
-
-    /// The next record; `None` at the end of the last segment. After an error it is the same one.
+    /// Returns the next record, or `None` at the end of the last segment. An error does not advance
+    /// the reader.
     pub(crate) fn next(&mut self) -> Result<Option<(Kind, Record)>, Error> {
         loop {
             if let Some(record) = self.next_in_segment()? {
                 return Ok(Some(record));
             }
-            // The end of a file or space that was not written yet. The last segment stays, for its
-            // offset.
+            // This is the end of the file or of its written part. The reader stays in the last
+            // segment, so that its offset remains available.
             if self.segments.len() <= 1 {
                 return Ok(None);
             }
@@ -151,10 +142,10 @@ impl<'a> Reader<'a> {
         let found = match read {
             Ok(Some(found)) if is_canonical(word) => found,
             Err(error @ Error::Io { .. }) => return Err(error),
-            other => match self.with_one_bit_turned(word, length)? {
-                Some((right, found)) => {
+            other => match self.with_one_bit_flipped(word, length)? {
+                Some((corrected, found)) => {
                     let (segment, position) = (self.segments[0].name, self.offset);
-                    self.turned.push(TurnedBit { segment, position, word: right });
+                    self.flipped.push(FlippedBit { segment, position, word: corrected });
                     found
                 }
                 None => match other? {
@@ -168,7 +159,7 @@ impl<'a> Reader<'a> {
         Ok(Some((found.kind, found.record)))
     }
 
-    /// The next record, if its length word were `word`.
+    /// Reads the next record as if its length word were `word`.
     fn record(&mut self, word: u64, length: u64) -> Result<Found, Error> {
         let (size, padding) = parse_length_word(word);
         let body = self.offset + FRAME_BYTES;
@@ -184,7 +175,7 @@ impl<'a> Reader<'a> {
             Err(source) => return Err(self.invalid(source)),
         };
         let crc = match Kind::new(record.r#type) {
-            // A reader that has read nothing takes the sum it is told.
+            // A reader that starts at this segment adopts its initial checksum.
             Some(Kind::Crc) if self.crc != 0 && self.crc != record.crc => {
                 return Err(Error::SegmentCrcMismatch);
             }
@@ -203,9 +194,9 @@ impl<'a> Reader<'a> {
         Ok(Found { kind, record, crc, end: body + size + padding })
     }
 
-    /// The next record under a length word that differs from the one there by one bit, and that
-    /// word; `None` when there is none.
-    fn with_one_bit_turned(
+    /// Tries every length word that differs from `word` by one bit. Returns the one that yields a
+    /// valid record, with that record.
+    fn with_one_bit_flipped(
         &mut self,
         word: u64,
         length: u64,
@@ -214,7 +205,7 @@ impl<'a> Reader<'a> {
         if length - body < RECORD_BYTES_MIN {
             return Ok(None);
         }
-        // Space that was not written ends here, without reading it under each of the words.
+        // Checks that a record starts here, so that unwritten space is not read once per candidate.
         let start = self.window.bytes(&self.segments[0], body, RECORD_BYTES_MIN, length)?;
         if !(start[0] == 1 << 3 && Kind::new(i64::from(start[1])).is_some() && start[2] == 2 << 3) {
             return Ok(None);
@@ -233,30 +224,29 @@ impl<'a> Reader<'a> {
         Ok(None)
     }
 
-    fn place(&self) -> (String, u64) {
+    fn location(&self) -> (String, u64) {
         let file = self.segments.first().map(|segment| segment.name.to_string());
         (file.unwrap_or_default(), self.offset)
     }
 
     fn unexpected_eof(&self) -> Error {
-        let (file, position) = self.place();
+        let (file, position) = self.location();
         Error::UnexpectedEof { file, position }
     }
 
-    /// The error of a record that cannot be decoded.
     pub(crate) fn invalid(&self, source: prost::DecodeError) -> Error {
-        let (file, position) = self.place();
+        let (file, position) = self.location();
         Error::InvalidRecord { file, position, source }
     }
 
     fn mismatch(&self, expected: u32, computed: u32) -> Error {
-        let (file, position) = self.place();
+        let (file, position) = self.location();
         Error::CrcMismatch { expected, computed, file, position }
     }
 }
 
 impl Window {
-    /// The bytes of a file from `at`, within `length`.
+    /// Returns `count` bytes at offset `at` of a file that has `length` bytes.
     fn bytes(
         &mut self,
         segment: &Segment,
@@ -273,7 +263,7 @@ impl Window {
             let read = segment.file.read_full_at(&mut self.bytes, at);
             let read = read.attempt("read", &name(segment))?;
             if (read as u64) < count {
-                // Cut by someone else since its length was taken.
+                // Another process has truncated the file since its length was read.
                 let file = segment.name.to_string();
                 return Err(Error::UnexpectedEof { file, position: at });
             }
@@ -284,8 +274,7 @@ impl Window {
     }
 }
 
-/// Whether a length word is one that is written: the padding is what the size wants. Logs of etcd 2
-/// have others, without padding.
+/// Whether a length word has the padding that its size requires. WALs of etcd 2 have no padding.
 fn is_canonical(word: u64) -> bool {
     word == length_word(parse_length_word(word).0 as usize).0
 }

@@ -7,12 +7,11 @@
 //! padding                                zeros, up to a multiple of 8
 //! ```
 //!
-//! So a length word never lies across two sectors, and a word of zeros ends a segment. The crc of a
-//! record is that of the data of all records so far, CRC-32C; a crc record has no data and tells
-//! the sum that the segment starts from.
+//! A length word therefore never spans two sectors. A word of zeros ends a segment. A record's checksum
+//! is the CRC-32C of the data of all records so far. A checksum record has no data, and holds the
+//! value from which its segment continues.
 //!
-//! Messages are written as etcd 3.5 writes them, with their zero fields (proto2), which is why they
-//! are encoded here and not by prost.
+//! Messages are encoded here and not by prost, because etcd 3.5 also writes their zero fields (proto2).
 
 use api::{
     raftpb::{ConfState, Entry, HardState},
@@ -20,7 +19,7 @@ use api::{
 };
 use prost::encoding::encode_varint;
 
-/// Bytes of the length word; frames are a multiple of it.
+/// The size of the length word, and the alignment of frames.
 pub(crate) const FRAME_BYTES: u64 = 8;
 
 /// The type of a record.
@@ -41,40 +40,40 @@ impl Kind {
     }
 }
 
-/// The length word of a record of `size` bytes, and its padding.
+/// Returns the length word and the padding for a record of `size` bytes.
 pub(crate) fn length_word(size: usize) -> (u64, usize) {
     let padding = size.next_multiple_of(FRAME_BYTES as usize) - size;
     let flags = if padding == 0 { 0 } else { (0x80 | padding as u64) << 56 };
     (size as u64 | flags, padding)
 }
 
-/// The sizes that a length word tells: record and padding.
+/// Returns the record size and the padding that a length word encodes.
 pub(crate) fn parse_length_word(word: u64) -> (u64, u64) {
     let padding = if word >> 63 == 1 { (word >> 56) & 7 } else { 0 };
     (word & ((1 << 56) - 1), padding)
 }
 
-/// Encodes records behind each other into one buffer, and carries the rolling checksum.
+/// Encodes consecutive records into one buffer, and maintains the rolling checksum.
 #[derive(Default)]
 pub(crate) struct Encoder {
     pub(crate) buffer: Vec<u8>,
     pub(crate) crc: u32,
-    /// The start of a message, before its payload. Kept to be allocated once.
+    /// A reusable buffer for the part of a message that precedes its payload.
     head: Vec<u8>,
 }
 
 impl Encoder {
-    /// An encoder that continues a log whose records have the checksum `crc`.
+    /// Creates an encoder that continues from the rolling checksum `crc`.
     pub(crate) fn new(crc: u32) -> Encoder {
         Encoder { crc, ..Encoder::default() }
     }
 
-    /// The record every segment begins with.
+    /// Encodes the checksum record with which every segment begins.
     pub(crate) fn crc(&mut self) {
         self.frame(Kind::Crc, &[], None);
     }
 
-    /// Data that is encoded already.
+    /// Adds a record whose data is already encoded.
     pub(crate) fn encoded(&mut self, kind: Kind, data: &[u8]) {
         self.frame(kind, data, Some(&[]));
     }
@@ -120,7 +119,7 @@ impl Encoder {
         });
     }
 
-    /// A message that is written as its head and a payload.
+    /// Encodes a message as a head, which `write_head` writes, followed by `payload`.
     fn message(&mut self, kind: Kind, payload: &[u8], write_head: impl FnOnce(&mut Vec<u8>)) {
         let mut head = std::mem::take(&mut self.head);
         head.clear();
@@ -129,8 +128,8 @@ impl Encoder {
         self.head = head;
     }
 
-    /// A whole frame. The data is `head` and `payload`; `None` writes no data field at all. The
-    /// payload is copied once, into the buffer.
+    /// Encodes a frame whose data is `head` followed by `payload`. With `None`, the data field is
+    /// omitted. The payload is copied only once.
     fn frame(&mut self, kind: Kind, head: &[u8], payload: Option<&[u8]>) {
         let start = self.buffer.len();
         self.buffer.extend_from_slice(&[0; FRAME_BYTES as usize]);
@@ -157,13 +156,13 @@ fn state_fields(out: &mut Vec<u8>, state: &HardState) {
     field(out, 3, state.commit);
 }
 
-/// A number, zero or not.
+/// Encodes a varint field, even if it is zero.
 pub(crate) fn field(out: &mut Vec<u8>, tag: u8, value: u64) {
     out.push(tag << 3);
     encode_varint(value, out);
 }
 
-/// `raftpb.ConfState` with its zero fields.
+/// Encodes `raftpb.ConfState`, including its zero fields.
 pub(crate) fn conf_state_bytes(state: &ConfState) -> Vec<u8> {
     let mut out = Vec::new();
     let lists = [&state.voters, &state.learners, &state.voters_outgoing, &state.learners_next];
@@ -194,7 +193,7 @@ mod tests {
         }
     }
 
-    /// A frame taken apart by prost.
+    /// Decodes the encoder's only frame with prost.
     fn only_record(encoder: &Encoder) -> Record {
         let word = u64::from_le_bytes(encoder.buffer[..8].try_into().unwrap());
         let (size, padding) = parse_length_word(word);

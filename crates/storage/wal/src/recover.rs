@@ -1,4 +1,4 @@
-//! Reads a log: its owner, the last state, the entries after a snapshot.
+//! Reads a WAL's metadata, its last hard state, and the entries after a snapshot.
 
 use std::{
     io::ErrorKind,
@@ -15,19 +15,19 @@ use prost::Message;
 use vfs::Fs;
 
 use crate::{
-    Error, Repaired,
+    Error, Repaired, Wal,
     entries::{Keep, Kept, Outline},
-    reader::{Position, Reader, TurnedBit},
+    reader::{FlippedBit, Position, Reader},
     record::Kind,
     segment::{self, Segment},
 };
 
-/// The contents of a log after the snapshot it was read at.
+/// The contents of a WAL after the snapshot at which it was read.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recovered {
-    /// Whose log it is.
+    /// The member and cluster IDs.
     pub metadata: Metadata,
-    /// The last state that was saved; all zeros when none was.
+    /// The last saved hard state, or zeros if there is none.
     pub hard_state: HardState,
     /// The index and term before the first of `entries`: those of the snapshot, or of the last entry
     /// that was not kept.
@@ -39,23 +39,23 @@ pub struct Recovered {
     pub outline: Outline,
     /// The part that was cut off the end, if the last write was torn.
     pub repaired: Option<Repaired>,
-    /// The length words that had one bit turned over, by segment and position. They were read as
-    /// they should be; [`crate::Wal::open`] has also written them so.
+    /// The segment and offset of each length word that had a flipped bit. They were corrected while
+    /// reading, and [`Wal::open`] has also corrected them on disk.
     pub turned: Vec<(PathBuf, u64)>,
 }
 
-/// Collects what records say, in their order.
+/// Accumulates the state that a sequence of records describes.
 pub(crate) struct Collector<'a> {
     at: &'a Snapshot,
-    /// The metadata as it is written; later segments must repeat it byte for byte.
+    /// The encoded metadata, which later segments must repeat byte for byte.
     pub(crate) metadata: Option<Bytes>,
     pub(crate) hard_state: HardState,
     kept: Kept,
     outline: Outline,
-    /// The index of the last entry, or of a snapshot saved after it and above it.
+    /// The index of the last entry, or of a later snapshot with a higher index.
     pub(crate) last_index: u64,
     snapshot_seen: bool,
-    pub(crate) turned: Vec<TurnedBit>,
+    pub(crate) turned: Vec<FlippedBit>,
 }
 
 impl<'a> Collector<'a> {
@@ -72,12 +72,11 @@ impl<'a> Collector<'a> {
         }
     }
 
-    /// Takes all records of a reader.
     pub(crate) fn read(&mut self, reader: &mut Reader<'_>) -> Result<(), Error> {
         while let Some((kind, record)) = reader.next()? {
             self.take(kind, record, reader)?;
         }
-        self.turned = reader.take_turned();
+        self.turned = reader.take_flipped();
         Ok(())
     }
 
@@ -109,8 +108,8 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
-    /// An entry takes the place of the one of its index and of all after it (raft paper, figure 7),
-    /// also when it is covered by the snapshot and they are not: etcd forgets to drop them then.
+    /// Adds an entry, which overwrites any at or after its index (Raft paper, figure 7). Unlike
+    /// etcd, this also drops those entries if the snapshot covers the new entry but not them.
     fn entry(&mut self, entry: Entry, position: Position) -> Result<(), Error> {
         self.last_index = entry.index;
         if entry.index.saturating_sub(1) > self.outline.last().0.0 {
@@ -131,10 +130,10 @@ impl<'a> Collector<'a> {
         Ok(())
     }
 
-    /// Looks for the snapshot in all segments, if those that were read do not have it; returns
-    /// whether it had to. A snapshot from another member can be saved long before the entries up
-    /// to its index: when a crash came between it and the state that covers it, and another leader
-    /// sent the entries after all.
+    /// Searches all segments for the snapshot record if the selected ones lack it, and returns
+    /// whether that was necessary. A snapshot from another member can be saved long before the
+    /// entries up to its index, if a crash lost the hard state that covers it and another leader
+    /// then sent those entries.
     pub(crate) fn look_back(&mut self, fs: &dyn Fs, dir: &Path) -> Result<bool, Error> {
         if self.snapshot_seen {
             return Ok(false);
@@ -146,11 +145,12 @@ impl<'a> Collector<'a> {
         Ok(true)
     }
 
-    /// Ends the collection: the snapshot and the metadata must have been there.
+    /// Returns the result and the encoded metadata. Fails if the snapshot or the metadata was not
+    /// found.
     pub(crate) fn finish(mut self) -> Result<(Recovered, Bytes), Error> {
-        // Terms never fall along a log. An entry of an older term than the snapshot before it was
-        // in the log that a snapshot from another member has replaced; all after it were too. A
-        // member that kept them could vote for a log that lacks committed entries.
+        // Terms never decrease along a log. If the first entry's term is lower than the snapshot's,
+        // the entries belong to a log that a snapshot from another member has replaced. A member
+        // that kept them could vote for a candidate that lacks committed entries.
         let first_term = self.outline.term(RaftIndex(self.at.index.saturating_add(1)));
         if first_term.is_some_and(|term| term.0 < self.at.term) {
             self.outline = Outline::new((RaftIndex(self.at.index), Term(self.at.term)));
@@ -179,106 +179,118 @@ impl<'a> Collector<'a> {
     }
 }
 
-/// Reads a log without locking, repairing or changing it; a torn last record is left out.
-pub(crate) fn read_only(
-    fs: &dyn Fs,
-    dir: &Path,
-    at: &Snapshot,
-    keep: Keep,
-) -> Result<Recovered, Error> {
-    let names = segment::select(fs, dir, at.index)?;
-    let segments = segment::open_for_read(fs, dir, &names)?;
-    let mut collector = Collector::new(at, keep);
-    match collector.read(&mut Reader::new(&segments)) {
-        Ok(()) | Err(Error::UnexpectedEof { .. }) => {}
-        Err(error) => return Err(error),
+impl Wal {
+    /// Calls [`Wal::read_keeping`] with [`Keep::ALL`]. This is only for a WAL that is known to be small.
+    pub fn read_only(fs: &dyn Fs, dir: &Path, at: &Snapshot) -> Result<Recovered, Error> {
+        Wal::read_keeping(fs, dir, at, Keep::ALL)
     }
-    collector.look_back(fs, dir)?;
-    Ok(collector.finish()?.0)
-}
 
-/// Reads the outline of a WAL up to its first unreadable record.
-pub(crate) fn read_prefix(fs: &dyn Fs, dir: &Path, applied: RaftIndex) -> Result<Recovered, Error> {
-    let all = segment::open_for_read(fs, dir, &segment::list(fs, dir)?)?;
-    let mut records = all.chunks(1).rev().flat_map(|one| snapshots(one).0.into_iter().rev());
-    let at = records.find(|record| record.index <= applied.0).ok_or(Error::SnapshotNotFound)?;
-    let segments = segment::open_for_read(fs, dir, &segment::select(fs, dir, at.index)?)?;
-    let mut collector = Collector { snapshot_seen: true, ..Collector::new(&at, Keep::NONE) };
-    // The caller knows that the WAL is corrupt.
-    let _ = collector.read(&mut Reader::new(&segments));
-    Ok(collector.finish()?.0)
-}
-
-/// The snapshot records that the last state covers, in the order of the log.
-pub(crate) fn valid_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<Snapshot>, Error> {
-    // A running server may remove old segments between the listing and the opening.
-    const ATTEMPTS: usize = 3;
-    let mut attempt = 1;
-    let segments = loop {
-        let names = segment::list(fs, dir)?;
-        match segment::open_for_read(fs, dir, &names) {
-            Err(Error::Io { source, .. })
-                if source.kind() == ErrorKind::NotFound && attempt < ATTEMPTS =>
-            {
-                attempt += 1;
-            }
-            other => break other?,
+    /// Reads a WAL from one of its snapshots without locking or changing it. A torn last record is
+    /// ignored.
+    pub fn read_keeping(
+        fs: &dyn Fs,
+        dir: &Path,
+        at: &Snapshot,
+        keep: Keep,
+    ) -> Result<Recovered, Error> {
+        let names = segment::select(fs, dir, at.index)?;
+        let segments = segment::open_for_read(fs, dir, &names)?;
+        let mut collector = Collector::new(at, keep);
+        match collector.read(&mut Reader::new(&segments)) {
+            Ok(()) | Err(Error::UnexpectedEof { .. }) => {}
+            Err(error) => return Err(error),
         }
-    };
-    let (mut snapshots, commit) = match snapshots(&segments) {
-        (snapshots, commit, Ok(()) | Err(Error::UnexpectedEof { .. })) => (snapshots, commit),
-        (_, _, Err(error)) => return Err(error),
-    };
-    let commit = commit.unwrap_or(0);
-    snapshots.retain(|snapshot| snapshot.index <= commit);
-    Ok(snapshots)
-}
-
-/// The snapshot records that the last state covers of the newest segment that has any, in the order of
-/// the log; older segments are not read. So long as what is read is sound: otherwise as
-/// [`valid_snapshots`], which tells what is not.
-pub(crate) fn newest_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<Snapshot>, Error> {
-    let names = segment::list(fs, dir)?;
-    let mut commit = None;
-    for (at, name) in names.iter().enumerate().rev() {
-        let Ok(segment) = segment::open_for_read(fs, dir, std::slice::from_ref(name)) else {
-            break;
-        };
-        let (mut snapshots, last_commit, end) = snapshots(&segment);
-        let is_last = at + 1 == names.len();
-        let torn = matches!(end, Err(Error::UnexpectedEof { .. }));
-        if end.is_err() && !(is_last && torn) {
-            break;
-        }
-        commit = commit.or(last_commit);
-        snapshots.retain(|snapshot| Some(snapshot.index) <= commit);
-        if !snapshots.is_empty() {
-            return Ok(snapshots);
-        }
+        collector.look_back(fs, dir)?;
+        Ok(collector.finish()?.0)
     }
-    valid_snapshots(fs, dir)
-}
 
-/// The metadata of the first segment that has it.
-pub(crate) fn owner(fs: &dyn Fs, dir: &Path) -> Result<Metadata, Error> {
-    let segments = segment::open_for_read(fs, dir, &segment::list(fs, dir)?)?;
-    let mut outcome = Err(Error::MetadataNotFound);
-    for segment in segments.chunks(1) {
-        let mut reader = Reader::new(segment);
-        while let Ok(Some((kind, record))) = reader.next() {
-            if kind == Kind::Metadata {
-                match Metadata::decode(record.data).map_err(|source| reader.invalid(source)) {
-                    Ok(metadata) => return Ok(metadata),
-                    unsound => outcome = unsound,
+    /// Reads a corrupt WAL up to its first unreadable record, from the newest snapshot that is not above
+    /// `applied`. The unread part may have overwritten entries that are not known to be committed.
+    pub fn read_prefix(fs: &dyn Fs, dir: &Path, applied: RaftIndex) -> Result<Recovered, Error> {
+        let all = segment::open_for_read(fs, dir, &segment::list(fs, dir)?)?;
+        let mut records = all.chunks(1).rev().flat_map(|one| snapshots(one).0.into_iter().rev());
+        let at = records.find(|record| record.index <= applied.0).ok_or(Error::SnapshotNotFound)?;
+        let segments = segment::open_for_read(fs, dir, &segment::select(fs, dir, at.index)?)?;
+        let mut collector = Collector { snapshot_seen: true, ..Collector::new(&at, Keep::NONE) };
+        // The caller knows that the WAL is corrupt.
+        let _ = collector.read(&mut Reader::new(&segments));
+        Ok(collector.finish()?.0)
+    }
+
+    /// Returns the snapshot records up to the last commit index, in the order in which they were saved.
+    /// Every record of the WAL is verified.
+    pub fn valid_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<Snapshot>, Error> {
+        // A running server may purge old segments between listing and opening them.
+        const ATTEMPTS: usize = 3;
+        let mut attempt = 1;
+        let segments = loop {
+            let names = segment::list(fs, dir)?;
+            match segment::open_for_read(fs, dir, &names) {
+                Err(Error::Io { source, .. })
+                    if source.kind() == ErrorKind::NotFound && attempt < ATTEMPTS =>
+                {
+                    attempt += 1;
                 }
+                other => break other?,
+            }
+        };
+        let (mut snapshots, commit) = match snapshots(&segments) {
+            (snapshots, commit, Ok(()) | Err(Error::UnexpectedEof { .. })) => (snapshots, commit),
+            (_, _, Err(error)) => return Err(error),
+        };
+        let commit = commit.unwrap_or(0);
+        snapshots.retain(|snapshot| snapshot.index <= commit);
+        Ok(snapshots)
+    }
+
+    /// Works like [`Wal::valid_snapshots`], but returns only the records of the newest segment that has
+    /// any. A WAL is opened at one of these. Earlier segments that are not read are not verified
+    /// either.
+    pub fn newest_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<Snapshot>, Error> {
+        let names = segment::list(fs, dir)?;
+        let mut commit = None;
+        for (at, name) in names.iter().enumerate().rev() {
+            let Ok(segment) = segment::open_for_read(fs, dir, std::slice::from_ref(name)) else {
+                break;
+            };
+            let (mut snapshots, last_commit, end) = snapshots(&segment);
+            let is_last = at + 1 == names.len();
+            let torn = matches!(end, Err(Error::UnexpectedEof { .. }));
+            if end.is_err() && !(is_last && torn) {
                 break;
             }
+            commit = commit.or(last_commit);
+            snapshots.retain(|snapshot| Some(snapshot.index) <= commit);
+            if !snapshots.is_empty() {
+                return Ok(snapshots);
+            }
         }
+        // This reports any corruption that stopped the search.
+        Wal::valid_snapshots(fs, dir)
     }
-    outcome
+
+    /// Returns the member and cluster IDs from any segment whose header is intact. This identifies a
+    /// WAL whose other records are corrupt.
+    pub fn owner(fs: &dyn Fs, dir: &Path) -> Result<Metadata, Error> {
+        let segments = segment::open_for_read(fs, dir, &segment::list(fs, dir)?)?;
+        let mut outcome = Err(Error::MetadataNotFound);
+        for segment in segments.chunks(1) {
+            let mut reader = Reader::new(segment);
+            while let Ok(Some((kind, record))) = reader.next() {
+                if kind == Kind::Metadata {
+                    match Metadata::decode(record.data).map_err(|source| reader.invalid(source)) {
+                        Ok(metadata) => return Ok(metadata),
+                        error => outcome = error,
+                    }
+                    break;
+                }
+            }
+        }
+        outcome
+    }
 }
 
-/// All snapshot records, the last commit index, if there is a state, and how reading ended.
+/// Returns all snapshot records, the last commit index, and the error that stopped reading, if any.
 pub(crate) fn snapshots(segments: &[Segment]) -> (Vec<Snapshot>, Option<u64>, Result<(), Error>) {
     let mut reader = Reader::new(segments);
     let (mut snapshots, mut commit) = (Vec::new(), None);

@@ -1,7 +1,7 @@
-//! Cutting off a torn last record, and turning back a bit of a length word.
+//! Truncates a torn last record, and corrects flipped bits in length words.
 //!
-//! A crash in the middle of a save leaves some sectors of its records on the disk and others not.
-//! Nobody was told that those records are safe, so the log is cut after its last good record.
+//! A crash during a save leaves only some of its sectors on disk. Those records were never
+//! acknowledged, so the WAL can be truncated after its last valid record.
 
 use std::path::{Path, PathBuf};
 
@@ -10,24 +10,22 @@ use vfs::{File, Fs, OpenMode};
 use crate::{
     Error,
     error::Attempt,
-    reader::{Reader, TurnedBit},
+    reader::{FlippedBit, Reader},
     segment::{self, Segment},
 };
 
-/// The outcome of a repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repaired {
-    /// The segment that was cut.
+    /// The segment that was truncated.
     pub file: PathBuf,
-    /// The copy of it as it was found.
+    /// A copy of the segment from before the repair.
     pub broken: PathBuf,
-    /// Where it ends now.
+    /// The segment's new length.
     pub length: u64,
-    /// Where it ended.
     pub length_before: u64,
 }
 
-/// Repairs the last segment; `None` when there is nothing to repair in it.
+/// Repairs the last segment. Returns `None` if it is not torn.
 pub(crate) fn repair(fs: &dyn Fs, dir: &Path) -> Result<Option<Repaired>, Error> {
     let name = *segment::list(fs, dir)?.last().expect("a list of segments is not empty");
     let path = dir.join(name.to_string());
@@ -42,7 +40,7 @@ pub(crate) fn repair(fs: &dyn Fs, dir: &Path) -> Result<Option<Repaired>, Error>
             Err(error) => return Err(error),
         }
     }
-    let length = reader.offset();
+    let length = reader.offset;
     let [Segment { file, .. }] = segments;
     let broken = dir.join(format!("{name}.broken"));
     let length_before = file.len().attempt("measure", &path)?;
@@ -53,14 +51,14 @@ pub(crate) fn repair(fs: &dyn Fs, dir: &Path) -> Result<Option<Repaired>, Error>
     Ok(Some(Repaired { file: path, broken, length, length_before }))
 }
 
-/// Writes length words as they should be, durably. A word lies within one sector, so a crash leaves
-/// it as it was or as it should be.
-pub(crate) fn turn_back(
+/// Durably writes the corrected length words. A word lies within one sector, so each write is
+/// atomic.
+pub(crate) fn correct_length_words(
     segments: &[Segment],
     dir: &Path,
-    turned: &[TurnedBit],
+    flipped: &[FlippedBit],
 ) -> Result<(), Error> {
-    for bit in turned {
+    for bit in flipped {
         let segment = segments.iter().find(|segment| segment.name == bit.segment);
         let segment = segment.expect("a bit is of a segment that was read");
         let path = dir.join(segment.name.to_string());

@@ -6,26 +6,26 @@ use vfs::{File, Fs, OpenMode};
 
 use crate::{Error, error::Attempt};
 
-/// The name of a segment, `%016x-%016x.wal`. The order of names is the order of segments.
+/// The name of a segment, `%016x-%016x.wal`. Names sort in segment order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name {
-    /// Counts the segments of a log from 0.
+    /// The segment's number, starting at 0.
     pub(crate) sequence: u64,
-    /// The index of the first entry the segment was made for: one more than the last entry (or
-    /// snapshot) saved before it. After an overwritten tail of the log it can be lower than that
-    /// of the segment before.
+    /// One more than the index of the last entry or snapshot that was saved before this segment. If
+    /// entries were overwritten, it can be lower than in the previous segment.
     pub(crate) first_index: u64,
 }
 
 impl Name {
-    /// Takes a file name apart; `None` for anything but a segment.
+    /// Returns `None` for a file that is not a segment.
     pub(crate) fn parse(name: &str) -> Option<Name> {
         let (sequence, first_index) = name.strip_suffix(".wal")?.split_once('-')?;
         Some(Name { sequence: hex(sequence)?, first_index: hex(first_index)? })
     }
 }
 
-/// 16 lower-case hex digits, as names have them; `from_str_radix` alone would take signs and more.
+/// Parses exactly 16 lowercase hex digits. `from_str_radix` alone would also accept signs and
+/// uppercase.
 fn hex(digits: &str) -> Option<u64> {
     let plain = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     if digits.len() != 16 || !digits.as_bytes().iter().all(plain) {
@@ -40,13 +40,12 @@ impl fmt::Display for Name {
     }
 }
 
-/// A segment that is open.
 pub(crate) struct Segment {
     pub(crate) name: Name,
     pub(crate) file: Box<dyn File>,
 }
 
-/// The segments of a directory in order. Other files there are nobody's business.
+/// Returns the segments in a directory in order, ignoring other files.
 pub(crate) fn list(fs: &dyn Fs, dir: &Path) -> Result<Vec<Name>, Error> {
     let names = match fs.list(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Err(Error::FileNotFound),
@@ -57,8 +56,8 @@ pub(crate) fn list(fs: &dyn Fs, dir: &Path) -> Result<Vec<Name>, Error> {
     if segments.is_empty() { Err(Error::FileNotFound) } else { Ok(segments) }
 }
 
-/// The segments that hold what follows a snapshot: from the last one made for an index not above
-/// the snapshot's.
+/// Returns the segments that hold the entries after `index`, starting with the last one whose first
+/// index is not above it.
 pub(crate) fn select(fs: &dyn Fs, dir: &Path, index: u64) -> Result<Vec<Name>, Error> {
     let mut names = list(fs, dir)?;
     let Some(start) = names.iter().rposition(|name| name.first_index <= index) else {
@@ -69,7 +68,7 @@ pub(crate) fn select(fs: &dyn Fs, dir: &Path, index: u64) -> Result<Vec<Name>, E
     if names.windows(2).all(follows) { Ok(names) } else { Err(Error::SequenceGap(start)) }
 }
 
-/// Opens segments for reading, which bothers no one who has them open for writing.
+/// Opens segments without locking them.
 pub(crate) fn open_for_read(
     fs: &dyn Fs,
     dir: &Path,

@@ -5,7 +5,7 @@
 //! crc = CRC-32C of data, data = raftpb.Snapshot, with its zero fields as etcd 3.5 writes them
 //! ```
 //!
-//! In etcd the payload is the membership as JSON of the v2 store; this module does not look at it.
+//! The payload, which is the v2 store as JSON, is opaque to this module.
 
 use std::{io, path::Path};
 
@@ -19,32 +19,26 @@ use vfs::{Fs, OpenMode};
 
 use crate::record::{conf_state_bytes, field};
 
-/// An error of snapshot files.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No file could be read, or none was asked for.
+    /// No readable file matches.
     #[error("snap: no available snapshot")]
     NoSnapshot,
     /// The file, or the snapshot in it, is empty.
     #[error("snap: empty snapshot")]
     EmptySnapshot,
-    /// The file is not what was written.
     #[error("snap: crc mismatch")]
     CrcMismatch,
-    /// The file cannot be decoded.
     #[error("snap: invalid snapshot: {0}")]
     Invalid(#[from] prost::DecodeError),
-    /// The file system refused.
     #[error("snap: {0}")]
     Io(#[from] io::Error),
 }
 
-/// The name of the file of a snapshot.
 pub fn name(term: Term, index: RaftIndex) -> String {
     format!("{:016x}-{:016x}.snap", term.0, index.0)
 }
 
-/// The content of the file of a snapshot.
 pub fn encode(snapshot: &Snapshot) -> Vec<u8> {
     let metadata = snapshot.metadata.clone().unwrap_or_default();
     let conf_state = conf_state_bytes(&metadata.conf_state.unwrap_or_default());
@@ -63,14 +57,13 @@ pub fn encode(snapshot: &Snapshot) -> Vec<u8> {
     out
 }
 
-/// Bytes with their length.
+/// Encodes a length-delimited field.
 fn block(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.push(tag << 3 | 2);
     encode_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }
 
-/// The snapshot of a file's content.
 pub fn decode(content: &[u8]) -> Result<Snapshot, Error> {
     let framed = snappb::Snapshot::decode(content)?;
     if framed.data.is_empty() || framed.crc == 0 {
@@ -82,7 +75,7 @@ pub fn decode(content: &[u8]) -> Result<Snapshot, Error> {
     Ok(Snapshot::decode(framed.data)?)
 }
 
-/// Writes a snapshot to its file, durably. What a failure has left of it is removed.
+/// Durably writes a snapshot to its file. After a failure, the partial file is removed.
 pub fn save(fs: &dyn Fs, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
     let metadata = snapshot.metadata.as_ref().ok_or(Error::EmptySnapshot)?;
     let path = dir.join(name(Term(metadata.term), RaftIndex(metadata.index)));
@@ -93,13 +86,13 @@ pub fn save(fs: &dyn Fs, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
         fs.sync_dir(dir)
     };
     write().map_err(|error| {
-        // The first error is the one to tell; a file left behind does not pass its checksum.
+        // The first error is the one to report. A file that remains fails its checksum.
         let _ = fs.remove(&path);
         Error::Io(error)
     })
 }
 
-/// The names of the snapshot files of a directory, newest first.
+/// Returns the names of the snapshot files in a directory, newest first.
 pub fn list(fs: &dyn Fs, dir: &Path) -> Result<Vec<String>, Error> {
     let mut names = fs.list(dir)?;
     names.retain(|name| name.ends_with(".snap"));
@@ -107,8 +100,8 @@ pub fn list(fs: &dyn Fs, dir: &Path) -> Result<Vec<String>, Error> {
     Ok(names)
 }
 
-/// The newest snapshot that can be read and is wanted, such as one of
-/// [`crate::Wal::valid_snapshots`]. A file that cannot be read gets `.broken` behind its name.
+/// Returns the newest readable snapshot that `wanted` accepts, such as one of
+/// [`crate::Wal::valid_snapshots`]. Unreadable files are renamed with the suffix `.broken`.
 pub fn newest(
     fs: &dyn Fs,
     dir: &Path,

@@ -11,8 +11,8 @@ use prost::Message;
 const SECTOR_BYTES: usize = thresholds::SECTOR_BYTES;
 /// The most bytes that precede the data of a record.
 const HEADER_BYTES: usize = 16;
-/// The most sectors that are searched for a flipped bit. By chance, a torn record of this size passes for a
-/// corrupt one once in 8,000 times, and the risk grows with the size.
+/// The most sectors that are searched for a flipped bit. A torn record of this size is mistaken for
+/// a corrupt one once in 8,000 times, and the risk grows with the size.
 const SEARCHED_SECTORS_MAX: usize = (64 << 10) / SECTOR_BYTES;
 /// The polynomial of CRC-32C, with its bits reversed.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_bit_in_a_record_with_a_sector_of_zeros_is_no_torn_write() {
+    fn a_flipped_bit_in_a_record_with_a_zero_sector_is_not_a_torn_write() {
         let mut data = vec![0; 1200];
         data[..100].fill(7);
         data[1100] = 4;

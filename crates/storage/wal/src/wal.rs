@@ -23,7 +23,7 @@ use crate::{
     prepare::{self, Preparation, Prepared},
     reader::Reader,
     record::{self, Encoder},
-    recover::{self, Collector},
+    recover::Collector,
     repair,
     segment::{self, Name, Segment},
 };
@@ -88,7 +88,7 @@ pub struct Wal {
     last_index: u64,
     prepared: Option<Prepared>,
     /// A token that is alive while a segment is being prepared.
-    in_work: Weak<()>,
+    preparation_token: Weak<()>,
     stats: Stats,
     /// Entries from this index on are retained, even if a restart would not need them.
     held_from: Option<RaftIndex>,
@@ -208,9 +208,9 @@ impl Wal {
         let mut reader = Reader::new(&segments);
         collector.read(&mut reader)?;
         let looked_back = collector.look_back(&*fs, dir)?;
-        let (crc, offset) = (reader.crc(), reader.offset());
+        let (crc, offset) = (reader.crc, reader.offset);
         let last_index = collector.last_index;
-        repair::turn_back(&segments, dir, &collector.turned)?;
+        repair::correct_length_words(&segments, dir, &collector.turned)?;
         let (recovered, metadata) = collector.finish()?;
         let mut wal = Wal::new(fs, dir, options, metadata, segments);
         wal.encoder.crc = crc;
@@ -254,52 +254,11 @@ impl Wal {
             hard_state: HardState::default(),
             last_index: 0,
             prepared: None,
-            in_work: Weak::new(),
+            preparation_token: Weak::new(),
             stats: Stats::default(),
             held_from: None,
             poison: None,
         }
-    }
-
-    /// Calls [`Wal::read_keeping`] with [`Keep::ALL`]. This is only for a WAL that is known to be small.
-    pub fn read_only(fs: &dyn Fs, dir: &Path, at: &walpb::Snapshot) -> Result<Recovered, Error> {
-        Wal::read_keeping(fs, dir, at, Keep::ALL)
-    }
-
-    /// Reads a WAL from one of its snapshots without locking or changing it. A torn last record is
-    /// ignored.
-    pub fn read_keeping(
-        fs: &dyn Fs,
-        dir: &Path,
-        at: &walpb::Snapshot,
-        keep: Keep,
-    ) -> Result<Recovered, Error> {
-        recover::read_only(fs, dir, at, keep)
-    }
-
-    /// Reads a corrupt WAL up to its first unreadable record, from the newest snapshot that is not above
-    /// `applied`. The unread part may have overwritten entries that are not known to be committed.
-    pub fn read_prefix(fs: &dyn Fs, dir: &Path, applied: RaftIndex) -> Result<Recovered, Error> {
-        recover::read_prefix(fs, dir, applied)
-    }
-
-    /// Returns the snapshot records up to the last commit index, in the order in which they were saved.
-    /// Every record of the WAL is verified.
-    pub fn valid_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<walpb::Snapshot>, Error> {
-        recover::valid_snapshots(fs, dir)
-    }
-
-    /// Works like [`Wal::valid_snapshots`], but returns only the records of the newest segment that has
-    /// any. A WAL is opened at one of these. Earlier segments that are not read are not verified
-    /// either.
-    pub fn newest_snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<walpb::Snapshot>, Error> {
-        recover::newest_snapshots(fs, dir)
-    }
-
-    /// Returns the member and cluster IDs from any segment whose header is intact. This identifies a
-    /// WAL whose other records are corrupt.
-    pub fn owner(fs: &dyn Fs, dir: &Path) -> Result<walpb::Metadata, Error> {
-        recover::owner(fs, dir)
     }
 
     /// Appends entries and then the hard state in one write. It syncs before returning if there are
@@ -430,22 +389,25 @@ impl Wal {
     /// Returns the task that prepares the next segment, unless that has been started already. Without
     /// it, the write that fills a segment creates the next one itself, which takes longer.
     pub fn preparation(&mut self) -> Option<Preparation> {
-        if self.prepared.is_some() || self.in_work.strong_count() > 0 || self.poison.is_some() {
+        if self.prepared.is_some()
+            || self.preparation_token.strong_count() > 0
+            || self.poison.is_some()
+        {
             return None;
         }
         let token = Arc::new(());
-        self.in_work = Arc::downgrade(&token);
-        Some(Preparation::new(Arc::clone(&self.fs), &self.dir, self.options.clone(), token))
+        self.preparation_token = Arc::downgrade(&token);
+        let (fs, dir) = (Arc::clone(&self.fs), self.dir.clone());
+        Some(Preparation { fs, dir, options: self.options.clone(), token })
     }
 
     /// Accepts the next segment from a [`Preparation`] of this WAL.
     pub fn prepared(&mut self, prepared: Prepared) {
-        let token = Arc::downgrade(&prepared.in_work);
-        assert!(self.in_work.ptr_eq(&token), "a segment prepared for another log");
+        let token = Arc::downgrade(&prepared.token);
+        assert!(self.preparation_token.ptr_eq(&token), "a segment prepared for another log");
         self.prepared = Some(prepared);
     }
 
-    /// Returns the counters since the WAL was opened.
     pub fn stats(&self) -> Stats {
         self.stats
     }

@@ -15,7 +15,7 @@ fn snapshot(term: u64, index: u64, data: &'static [u8]) -> Snapshot {
 }
 
 #[test]
-fn a_file_of_etcd_is_read_and_written_alike() {
+fn a_file_from_etcd_round_trips_byte_for_byte() {
     let snapshot = decode(GOLDEN).unwrap();
     let metadata = snapshot.metadata.clone().unwrap();
     assert_eq!(
@@ -28,7 +28,7 @@ fn a_file_of_etcd_is_read_and_written_alike() {
 }
 
 #[test]
-fn files_that_are_none() {
+fn invalid_files_fail_with_etcds_messages() {
     let text = |content: &[u8]| decode(content).unwrap_err().to_string();
     assert_eq!(text(b""), "snap: empty snapshot");
     assert_eq!(text(&[8, 1]), "snap: empty snapshot");
@@ -38,7 +38,7 @@ fn files_that_are_none() {
 }
 
 #[test]
-fn the_newest_that_can_be_read() {
+fn the_newest_readable_snapshot_is_returned() {
     let fs = MemFs::new();
     let dir = Path::new("/snap");
     assert!(matches!(newest(&fs, dir, |_| true), Err(Error::Io(_))));
@@ -72,10 +72,10 @@ proptest! {
     }
 
     #[test]
-    fn damage_is_noticed(at in 0..GOLDEN.len(), bit in 0..8u32) {
+    fn a_flipped_bit_is_detected(at in 0..GOLDEN.len(), bit in 0..8u32) {
         let mut bytes = GOLDEN.to_vec();
         bytes[at] ^= 1 << bit;
-        // The upper bits of a varint's fifth byte mean nothing.
+        // The upper bits of a varint's fifth byte are ignored.
         let unharmed = |snapshot| snapshot == decode(GOLDEN).unwrap();
         prop_assert!(decode(&bytes).map_or(true, unharmed));
     }

@@ -1,9 +1,10 @@
-//! Tests of the log, and what they share.
+//! Helpers for the tests of the WAL.
 
 mod blocks;
 mod crash;
 mod entries;
 mod faults;
+mod follow;
 mod golden;
 mod log;
 mod torn;
@@ -39,7 +40,7 @@ fn snapshot(index: u64, term: u64) -> walpb::Snapshot {
     walpb::Snapshot { index, term, conf_state: (index > 0).then_some(conf_state) }
 }
 
-/// A file system with the directory above the log, durably.
+/// Returns a file system in which the WAL's parent directory durably exists.
 fn disk() -> MemFs {
     let fs = MemFs::new();
     fs.create_dir_all(Path::new("/data/member")).unwrap();

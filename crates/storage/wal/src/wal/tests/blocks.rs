@@ -24,7 +24,7 @@ fn a_first_segment_that_was_created_small_is_zero_filled_in_pieces() {
     let recovered = Wal::read_only(&memory.crash_clone(1), dir(), &snapshot(0, 0)).unwrap();
     assert_eq!(recovered.entries.len(), 200);
 
-    // A full disk ends the zero-filling, and not the WAL.
+    // A full disk stops zero-filling, but saves still succeed.
     drop(wal);
     let (mut wal, _) =
         Wal::open(Arc::new(fs.clone()), dir(), &snapshot(0, 0), options(1 << 20)).unwrap();

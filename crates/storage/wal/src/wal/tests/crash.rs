@@ -1,14 +1,14 @@
-//! Random histories with power losses, against a model.
+//! Runs random sequences of operations and power losses, and compares the WAL with a model.
 
 use proptest::prelude::*;
 use vfs::fault::{Fault, FaultFs, Operation};
 
 use super::*;
 
-/// A step of a history. Numbers are taken modulo what makes sense at that moment.
+/// A step of a test. Its numbers are clamped to what is valid when it runs.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Appends entries of these sizes, over the last `overwritten` uncommitted ones.
+    /// Appends entries of these sizes, overwriting the last `overwritten` uncommitted ones.
     Append {
         overwritten: u64,
         sizes: Vec<usize>,
@@ -22,7 +22,7 @@ enum Step {
         back: u64,
     },
     /// A snapshot from another member, beyond the last entry.
-    Leap {
+    RemoteSnapshot {
         ahead: u64,
     },
     Prepare,
@@ -33,7 +33,7 @@ enum Step {
     Crash {
         seed: u64,
     },
-    /// Lets an operation of the file system fail, now or later.
+    /// Schedules the failure of a file system operation.
     Fail {
         operation: Operation,
         nth: u64,
@@ -46,7 +46,7 @@ fn step() -> impl Strategy<Value = Step> {
     let size = prop_oneof![3 => 0..40usize, 2 => 100..900usize, 1 => 1000..4000usize];
     let sizes = proptest::collection::vec(size, 1..5);
     let operation = prop_oneof![
-        // Not `Truncate`: it takes back a short write, and nothing is promised for both failing.
+        // `Truncate` is omitted. It undoes a short write, and there is no guarantee if both fail.
         Just(Write),
         Just(Sync),
         Just(Rename),
@@ -59,7 +59,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => (0..5u64).prop_map(|ahead| Step::Commit { ahead }),
         1 => Just(Step::Vote),
         2 => (0..4u64).prop_map(|back| Step::Snapshot { back }),
-        1 => (1..9u64).prop_map(|ahead| Step::Leap { ahead }),
+        1 => (1..9u64).prop_map(|ahead| Step::RemoteSnapshot { ahead }),
         1 => Just(Step::Prepare),
         1 => (1..4usize).prop_map(|keep| Step::Purge { keep }),
         1 => Just(Step::Reopen),
@@ -69,22 +69,23 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A state of the log as a reader may find it.
+/// A state of the WAL that recovery may find.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Image {
+struct Model {
     state: HardState,
-    /// The index before the first of `entries`: 0, or that of the last snapshot leapt to.
+    /// The index before the first of `entries`: 0, or that of the last snapshot from another
+    /// member.
     base: u64,
     entries: Vec<Entry>,
     snapshots: Vec<walpb::Snapshot>,
 }
 
-impl Image {
+impl Model {
     fn last(&self) -> u64 {
         self.base + self.entries.len() as u64
     }
 
-    /// The highest term so far. Terms never fall along a log.
+    /// Returns the highest term so far. Terms never decrease along a log.
     fn term(&self) -> u64 {
         let entry = self.entries.last().map_or(1, |entry| entry.term);
         let snapshot = self.snapshots.last().map_or(1, |snapshot| snapshot.term);
@@ -96,8 +97,8 @@ impl Image {
         self.entries.push(entry);
     }
 
-    /// Whether this is what was read at a snapshot. All snapshot records of the segments that are
-    /// left are `snapshots`.
+    /// Whether this state matches what was recovered at snapshot `at`. `snapshots` are the snapshot
+    /// records of all remaining segments.
     fn matches(
         &self,
         at: &walpb::Snapshot,
@@ -118,10 +119,10 @@ struct History {
     faults: FaultFs,
     wal: Option<Wal>,
     segment_bytes: u64,
-    /// States that may be found after a crash, oldest first: the first was synced, the last has
-    /// all that was asked for.
-    images: Vec<Image>,
-    /// The snapshot saved last, or opened at.
+    /// The states that a crash may leave, oldest first. The first is synced, and the last includes
+    /// every requested write.
+    models: Vec<Model>,
+    /// The snapshot that was last saved, or at which the WAL was opened.
     newest: walpb::Snapshot,
     crashes: usize,
 }
@@ -132,32 +133,32 @@ impl History {
         let faults = FaultFs::new(Arc::new(disk.clone()));
         let shared: Arc<dyn Fs> = Arc::new(faults.clone());
         let wal = Wal::create(shared, dir(), &METADATA, options(segment_bytes)).unwrap();
-        let images = vec![Image { snapshots: vec![snapshot(0, 0)], ..Image::default() }];
+        let models = vec![Model { snapshots: vec![snapshot(0, 0)], ..Model::default() }];
         History {
             disk,
             faults,
             wal: Some(wal),
             segment_bytes,
-            images,
+            models,
             newest: snapshot(0, 0),
             crashes: 0,
         }
     }
 
-    fn image(&self) -> &Image {
-        self.images.last().unwrap()
+    fn model(&self) -> &Model {
+        self.models.last().unwrap()
     }
 
-    /// Changes the newest image record by record, as the log is written.
-    fn record(&mut self, change: impl FnOnce(&mut Image)) {
-        let mut image = self.image().clone();
-        change(&mut image);
-        self.images.push(image);
+    /// Adds the state that results from writing one more record.
+    fn record(&mut self, change: impl FnOnce(&mut Model)) {
+        let mut model = self.model().clone();
+        change(&mut model);
+        self.models.push(model);
     }
 
     /// Notes that all saves so far are durable.
     fn synced(&mut self) {
-        self.images.drain(..self.images.len() - 1);
+        self.models.drain(..self.models.len() - 1);
     }
 
     fn wal(&mut self) -> &mut Wal {
@@ -170,16 +171,16 @@ impl History {
                 self.append(overwritten, &sizes, with_state);
             }
             Step::Commit { ahead } => {
-                let image = self.image();
-                let commit = (image.state.commit + ahead).min(image.last());
-                self.save_state(HardState { commit, ..image.state });
+                let model = self.model();
+                let commit = (model.state.commit + ahead).min(model.last());
+                self.save_state(HardState { commit, ..model.state });
             }
             Step::Vote => {
-                let state = self.image().state;
+                let state = self.model().state;
                 self.save_state(HardState { term: state.term + 1, vote: 8, ..state });
             }
             Step::Snapshot { back } => self.snapshot(back),
-            Step::Leap { ahead } => self.leap(ahead),
+            Step::RemoteSnapshot { ahead } => self.remote_snapshot(ahead),
             Step::Prepare => {
                 let prepared = self.wal().preparation().map(|work| work.run());
                 if let Some(Ok(prepared)) = prepared {
@@ -187,7 +188,7 @@ impl History {
                 }
             }
             Step::Purge { keep } => {
-                if self.newest.index <= self.images[0].state.commit {
+                if self.newest.index <= self.models[0].state.commit {
                     let index = RaftIndex(self.newest.index);
                     self.wal().release_to(index);
                     if self.wal().purge(keep, drop).is_err() {
@@ -212,21 +213,21 @@ impl History {
     }
 
     fn append(&mut self, overwritten: u64, sizes: &[usize], with_state: bool) {
-        let image = self.image();
-        let snapshot = image.snapshots.last().unwrap().clone();
-        let fixed = image.state.commit.max(image.base).max(snapshot.index);
-        let first = image.last() + 1 - overwritten.min(image.last().saturating_sub(fixed));
-        let term = image.term() + overwritten;
-        // Entries that a snapshot covers were committed, so they cannot be of another term.
+        let model = self.model();
+        let snapshot = model.snapshots.last().unwrap().clone();
+        let fixed = model.state.commit.max(model.base).max(snapshot.index);
+        let first = model.last() + 1 - overwritten.min(model.last().saturating_sub(fixed));
+        let term = model.term() + overwritten;
+        // Entries that a snapshot covers were committed, so they keep their term.
         let term_at = |index| if index <= snapshot.index { snapshot.term } else { term };
         let batch: Vec<Entry> =
             (first..).zip(sizes).map(|(index, size)| entry(index, term_at(index), *size)).collect();
-        let state = with_state.then_some(HardState { term, vote: 7, ..image.state });
+        let state = with_state.then_some(HardState { term, vote: 7, ..model.state });
         for entry in batch.clone() {
-            self.record(|image| image.append(entry));
+            self.record(|model| model.append(entry));
         }
         if let Some(state) = state {
-            self.record(|image| image.state = state);
+            self.record(|model| model.state = state);
         }
         match self.wal().save(state.as_ref(), &batch) {
             Ok(()) => self.synced(),
@@ -235,8 +236,8 @@ impl History {
     }
 
     fn save_state(&mut self, state: HardState) {
-        let before = self.image().state;
-        self.record(|image| image.state = state);
+        let before = self.model().state;
+        self.record(|model| model.state = state);
         match self.wal().save(Some(&state), &[]) {
             Ok(()) if (before.term, before.vote) != (state.term, state.vote) => self.synced(),
             Ok(()) => {}
@@ -255,32 +256,32 @@ impl History {
     }
 
     fn snapshot(&mut self, back: u64) {
-        let image = self.image();
-        let newest = image.snapshots.last().map_or(0, |known| known.index);
-        let index = image.state.commit.saturating_sub(back);
-        if index > newest && index > image.base {
-            let at = snapshot(index, image.entries[(index - image.base - 1) as usize].term);
-            self.record(|image| image.snapshots.push(at.clone()));
+        let model = self.model();
+        let newest = model.snapshots.last().map_or(0, |known| known.index);
+        let index = model.state.commit.saturating_sub(back);
+        if index > newest && index > model.base {
+            let at = snapshot(index, model.entries[(index - model.base - 1) as usize].term);
+            self.record(|model| model.snapshots.push(at.clone()));
             self.save_snapshot(at);
         }
     }
 
-    fn leap(&mut self, ahead: u64) {
-        let image = self.image();
-        let index = image.last().max(image.snapshots.last().unwrap().index) + ahead;
-        let at = snapshot(index, image.term());
-        self.record(|image| image.snapshots.push(at.clone()));
+    fn remote_snapshot(&mut self, ahead: u64) {
+        let model = self.model();
+        let index = model.last().max(model.snapshots.last().unwrap().index) + ahead;
+        let at = snapshot(index, model.term());
+        self.record(|model| model.snapshots.push(at.clone()));
         let crashes = self.crashes;
         self.save_snapshot(at);
         if self.crashes > crashes {
             return;
         }
-        self.record(|image| {
-            image.state = HardState { commit: index, ..image.state };
-            image.base = index;
-            image.entries.clear();
+        self.record(|model| {
+            model.state = HardState { commit: index, ..model.state };
+            model.base = index;
+            model.entries.clear();
         });
-        let state = self.image().state;
+        let state = self.model().state;
         let saved = self.wal().save(Some(&state), &[]).and_then(|()| self.wal().sync());
         match saved {
             Ok(()) => self.synced(),
@@ -295,7 +296,7 @@ impl History {
         self.reopen();
     }
 
-    /// Opens the log at its newest snapshot: it must hold one of the possible images.
+    /// Opens the WAL at its newest snapshot, and checks that it is in one of the possible states.
     fn reopen(&mut self) {
         self.faults = FaultFs::new(Arc::new(self.disk.clone()));
         let snapshots = Wal::valid_snapshots(&self.disk, dir()).unwrap();
@@ -305,18 +306,17 @@ impl History {
         assert_eq!(recovered.metadata, METADATA);
         let names = segment::list(&self.disk, dir()).unwrap();
         let segments = segment::open_for_read(&self.disk, dir(), &names).unwrap();
-        let (mut all, _, end) = recover::snapshots(&segments);
+        let (mut all, _, end) = crate::recover::snapshots(&segments);
         end.unwrap();
-        // One may have been saved again when the log was opened.
+        // Opening the WAL may have repeated a snapshot record.
         all.dedup();
-        let matches = |image: &Image| image.matches(at, &recovered, &all);
-        let found = self.images.iter().rposition(matches);
+        let matches = |model: &Model| model.matches(at, &recovered, &all);
+        let found = self.models.iter().rposition(matches);
         let Some(found) = found else {
-            panic!("none of {:#?}\nis {recovered:#?}\nat {at:?}", self.images)
+            panic!("none of {:#?}\nis {recovered:#?}\nat {at:?}", self.models)
         };
-        // The state that was read is written; the next crash must not take it back if it was synced, and may
-        // if it was not. A save that syncs decides that.
-        self.images.drain(found + 1..);
+        // The later states are lost. The earlier ones remain possible until a save syncs.
+        self.models.drain(found + 1..);
         self.wal = Some(wal);
         self.newest = at.clone();
     }
@@ -325,8 +325,8 @@ impl History {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 150, max_shrink_iters: 2000, ..ProptestConfig::default() })]
 
-    /// After every crash the log opens, and holds what was acknowledged and nothing that was not
-    /// asked for.
+    /// After every crash the WAL opens, with every acknowledged record and none that was never
+    /// written.
     #[test]
     fn nothing_acknowledged_is_lost(
         segment_bytes in prop_oneof![Just(600u64), Just(2048), Just(20_000)],

@@ -5,8 +5,9 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Writes a WAL in steps that each go back some entries and append some, and returns its final entries.
-/// The term does not always grow, because `--force-new-cluster` overwrites entries within a term.
+/// Writes a WAL in steps that each overwrite some entries and append others, and returns its final
+/// entries. The term does not always increase, because `--force-new-cluster` overwrites entries
+/// within a term.
 fn write(fs: &MemFs, steps: &[(usize, usize, u64)], size: usize) -> Vec<Entry> {
     let mut wal = create(fs, 4096);
     let (mut model, mut term) = (Vec::new(), 1);

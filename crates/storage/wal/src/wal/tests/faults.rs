@@ -1,4 +1,4 @@
-//! After a failed write or sync nothing is written any more.
+//! Tests the WAL under injected I/O errors.
 
 use super::*;
 use vfs::fault::{Fault, FaultFs, Operation};
@@ -20,9 +20,9 @@ fn every_call_fails(wal: &mut Wal, fs: &FaultFs) {
     assert_eq!((fs.count(Operation::Write), fs.count(Operation::Sync)), before);
 }
 
-/// Fails every operation of every kind that a cut makes, one at a time.
+/// Fails each file system operation of a segment cut in turn.
 #[test]
-fn a_failure_is_final() {
+fn after_a_failed_write_every_call_fails() {
     use Operation::*;
     let mut failed = 0;
     for operation in [Open, Lock, Write, Preallocate, Truncate, Sync, SyncDir, Rename] {
@@ -48,7 +48,7 @@ fn a_failure_is_final() {
                     }
                 }
                 assert!(saved == 4 || fs.exhausted());
-                // Acknowledged entries are there in every state of the disk.
+                // Acknowledged entries survive every crash.
                 for seed in 0..6 {
                     let crashed = disk.crash_clone(seed);
                     let (_, recovered) = open(&crashed, &snapshot(0, 0)).unwrap();
@@ -108,17 +108,17 @@ fn a_failed_preparation_can_be_tried_again() {
     wal.prepared(prepared);
     wal.save(None, &[entry(1, 1, 3000)]).unwrap();
     assert_eq!(wal.stats().segments_cut, 1);
-    // One in work does not stand in the way of a cut.
-    let in_work = wal.preparation().unwrap();
+    // A preparation in progress does not block a cut.
+    let pending = wal.preparation().unwrap();
     wal.save(None, &[entry(2, 1, 3000)]).unwrap();
     wal.save(None, &[entry(3, 1, 3000)]).unwrap();
-    let prepared = in_work.run().unwrap();
+    let prepared = pending.run().unwrap();
     wal.prepared(prepared);
     wal.save(None, &[entry(4, 1, 3000)]).unwrap();
     assert_eq!(wal.stats().segments_cut, 4);
 }
 
-/// A process that was killed between a write and its sync: what the next one finds, it relies on.
+/// A process can be killed between a write and its sync, and the next one relies on what it reads.
 #[test]
 fn opening_makes_the_found_entries_durable() {
     let disk = disk();

@@ -1,51 +1,29 @@
-//! Followers of a log in memory, while it is written, cut and overwritten.
+//! Tests following a WAL while it is appended to, cut and overwritten.
 
-use api::{
-    raftpb::{ConfState, HardState},
-    walpb::{self, Metadata},
-};
-use vfs::mem::MemFs;
+use api::ids::Term;
 
 use super::*;
-use crate::{Options, Wal};
-
-const DIR: &str = "/data/member/wal";
+use crate::{Followed, Follower};
 
 fn log(segment_bytes: u64) -> (MemFs, Wal) {
-    let fs = MemFs::new();
-    fs.create_dir_all(Path::new("/data/member")).unwrap();
-    let options = Options { segment_bytes, sync: true, zero_fill: true };
-    let metadata = Metadata { node_id: 7, cluster_id: 9 };
-    let wal = Wal::create(Arc::new(fs.clone()), Path::new(DIR), &metadata, options).unwrap();
+    let fs = disk();
+    let wal = create(&fs, segment_bytes);
     (fs, wal)
 }
 
 fn follower(fs: &MemFs, from: u64) -> Follower {
-    Follower::new(Arc::new(fs.clone()), Path::new(DIR), RaftIndex(from))
-}
-
-fn entry(index: u64, term: u64) -> Entry {
-    Entry { term, index, r#type: 0, data: vec![index as u8; 100].into() }
+    Follower::new(Arc::new(fs.clone()), dir(), RaftIndex(from))
 }
 
 fn entries(indexes: std::ops::RangeInclusive<u64>, term: u64) -> Vec<Entry> {
-    indexes.map(|index| entry(index, term)).collect()
-}
-
-fn state(term: u64, commit: u64) -> HardState {
-    HardState { term, vote: 7, commit }
-}
-
-fn snapshot(index: u64, term: u64) -> walpb::Snapshot {
-    let conf_state = Some(ConfState { voters: vec![7], ..ConfState::default() });
-    walpb::Snapshot { index, term, conf_state }
+    indexes.map(|index| entry(index, term, 100)).collect()
 }
 
 fn at(index: u64, term: u64) -> (RaftIndex, Term) {
     (RaftIndex(index), Term(term))
 }
 
-/// Reads the entries that are there, up to an applied entry.
+/// Reads the available entries up to an applied entry.
 fn read(follower: &mut Follower, index: u64, term: u64) -> Vec<Entry> {
     match follower.read(at(index, term), RaftIndex(u64::MAX), usize::MAX).unwrap() {
         Followed::Entries(entries) => entries,
@@ -65,12 +43,12 @@ fn entries_are_read_as_they_are_applied_across_segments() {
         assert_eq!(read(&mut follower, round * 3 + 3, 1), new[2..]);
     }
     assert!(wal.stats().segments_cut > 3);
-    // Somebody who comes later finds the same.
+    // A follower that starts later gets the same entries.
     assert_eq!(read(&mut self::follower(&fs, 17), 60, 1), entries(17..=60, 1));
 }
 
 #[test]
-fn an_answer_has_the_size_that_is_asked_for() {
+fn a_read_stops_at_the_requested_size() {
     let (fs, mut wal) = log(1 << 20);
     wal.save(Some(&state(1, 40)), &entries(1..=40, 1)).unwrap();
     wal.save(Some(&state(1, 50)), &entries(41..=50, 1)).unwrap();
@@ -87,12 +65,12 @@ fn an_answer_has_the_size_that_is_asked_for() {
 }
 
 #[test]
-fn overwritten_entries_are_never_given_out() {
+fn overwritten_entries_are_never_returned() {
     let (fs, mut wal) = log(2000);
     let mut follower = follower(&fs, 1);
     wal.save(Some(&state(1, 2)), &entries(1..=30, 1)).unwrap();
     assert_eq!(read(&mut follower, 2, 1), entries(1..=2, 1));
-    // Read, but not agreed on.
+    // Entry 3 has been read, but is not committed.
     assert_eq!(
         follower.read(at(3, 2), RaftIndex(3), usize::MAX).unwrap(),
         Followed::Entries(Vec::new())
@@ -115,9 +93,9 @@ fn a_snapshot_of_the_leader_is_a_gap() {
         follower.read(at(12, 3), RaftIndex(12), usize::MAX).unwrap()
     };
     let whole = [entries(1..=8, 1), entries(9..=12, 3)].concat();
-    let cut_here = gone(|log| log.save_snapshot(&snapshot(4, 1)).unwrap());
-    assert_eq!(cut_here, Followed::Entries(whole));
-    // Entries 6 to 8 were others than here.
+    let local = gone(|log| log.save_snapshot(&snapshot(4, 1)).unwrap());
+    assert_eq!(local, Followed::Entries(whole));
+    // The leader's entries 6 to 8 differed from the local ones.
     assert_eq!(gone(|log| log.save_snapshot(&snapshot(8, 2)).unwrap()), Followed::Gone);
 
     let (fs, mut log) = log(1 << 20);
@@ -135,7 +113,7 @@ fn a_snapshot_of_the_leader_is_a_gap() {
 fn entries_of_segments_that_were_removed_are_gone() {
     let (fs, mut wal) = log(1000);
     for index in 1..=40 {
-        wal.save(Some(&state(1, index - 1)), &[entry(index, 1)]).unwrap();
+        wal.save(Some(&state(1, index - 1)), &[entry(index, 1, 100)]).unwrap();
     }
     let mut early = follower(&fs, 1);
     assert_eq!(

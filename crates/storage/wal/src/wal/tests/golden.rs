@@ -1,8 +1,8 @@
-//! Bytes that etcd wrote.
+//! Tests with WALs that etcd wrote.
 //!
-//! `etcd-3.5.wal`: a 3.5.30 server with `--snapshot-count 6`: puts, a delete, a lease; its zero
-//! tail is left out. `etcd-3.7/`: two segments made by the WAL package of 3.7.1 with a segment
-//! size of 4096.
+//! `etcd-3.5.wal` is from etcd 3.5.30 with `--snapshot-count 6`. It has puts, a delete and a lease,
+//! and its trailing zeros are removed. `etcd-3.7/` has two segments of 4096 bytes from the WAL
+//! package of etcd 3.7.1.
 
 use api::etcdserverpb::InternalRaftRequest;
 use proptest::prelude::*;
@@ -38,7 +38,7 @@ fn disk_35() -> MemFs {
 
 /// Decodes every record of a segment and encodes it again.
 #[track_caller]
-fn written_alike(name: &str, golden: &[u8]) {
+fn assert_round_trips(name: &str, golden: &[u8]) {
     let fs = disk_with(&[(name, golden)]);
     let segments = segment::open_for_read(&fs, dir(), &[Name::parse(name).unwrap()]).unwrap();
     let mut reader = Reader::new(&segments);
@@ -57,21 +57,21 @@ fn written_alike(name: &str, golden: &[u8]) {
             Kind::Snapshot => encoder.snapshot(&walpb::Snapshot::decode(record.data).unwrap()),
         }
     }
-    assert_eq!(reader.offset() as usize, golden.len(), "all of it was read");
+    assert_eq!(reader.offset as usize, golden.len(), "all of it was read");
     assert!(encoder.buffer == golden, "the same bytes");
     assert!(kinds.len() >= 4 && kinds[&2] > 5, "{kinds:?}");
 }
 
 #[test]
-fn every_record_is_written_alike() {
-    written_alike("0000000000000000-0000000000000000.wal", GOLDEN_35);
+fn every_record_is_encoded_as_etcd_encodes_it() {
+    assert_round_trips("0000000000000000-0000000000000000.wal", GOLDEN_35);
     for (name, bytes) in GOLDEN_37 {
-        written_alike(name, bytes);
+        assert_round_trips(name, bytes);
     }
 }
 
 #[test]
-fn a_new_log_begins_with_the_bytes_of_etcd() {
+fn a_new_wal_has_etcds_header() {
     let fs = disk();
     drop(create(&fs, 8192));
     let ours = fs.read(&dir().join(GOLDEN_37[0].0)).unwrap();
@@ -80,7 +80,7 @@ fn a_new_log_begins_with_the_bytes_of_etcd() {
 }
 
 #[test]
-fn a_log_of_etcd_3_5() {
+fn a_wal_of_etcd_3_5_is_read() {
     let fs = disk_35();
     let snapshots = Wal::valid_snapshots(&fs, dir()).unwrap();
     let points: Vec<_> = snapshots.iter().map(|snap| (snap.index, snap.term)).collect();
@@ -95,7 +95,7 @@ fn a_log_of_etcd_3_5() {
         .entries
         .iter()
         .filter(|entry| entry.r#type == 0)
-        // The first entries are requests of the v2 API, which are something else.
+        // The first entries are v2 requests, which do not decode as this type.
         .filter_map(|entry| InternalRaftRequest::decode(entry.data.clone()).ok()?.put)
         .map(|put| String::from_utf8(put.key.to_vec()).unwrap())
         .collect();
@@ -107,7 +107,7 @@ fn a_log_of_etcd_3_5() {
     assert_eq!(snapshots[2].conf_state.as_ref().unwrap().voters, [recovered.metadata.node_id]);
 }
 
-/// Appends behind what etcd wrote; the old bytes stay and the checksum goes on.
+/// Appending to etcd's WAL keeps the existing bytes and continues the checksum.
 #[test]
 fn etcd_logs_are_continued() {
     let fs = disk_with(&GOLDEN_37);
@@ -134,10 +134,10 @@ fn etcd_logs_are_continued() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// Reading damaged bytes ends with an answer, and without gaps. (The
-    /// format does not protect the type of a record, so more cannot be asked.)
+    /// Reading corrupt bytes returns an error or entries without gaps. A record's type has no
+    /// checksum, so no more can be guaranteed.
     #[test]
-    fn damage_never_panics(
+    fn corruption_never_panics(
         changes in proptest::collection::vec((0..GOLDEN_35.len(), any::<u8>()), 1..4),
         length in prop_oneof![Just(GOLDEN_35.len()), 0..GOLDEN_35.len()],
     ) {

@@ -1,13 +1,13 @@
-//! Saved entries come back, from the segments that they should be in.
+//! Tests saving, cutting, purging and reopening a WAL.
 
 use super::*;
 use vfs::os::OsFs;
 
 #[test]
-fn a_new_log() {
+fn a_new_wal_is_empty_and_durable() {
     let fs = disk();
     assert!(!Wal::exists(&fs, dir()).unwrap());
-    // Leftovers that are no log do not matter.
+    // A leftover temporary directory is ignored.
     fs.create_dir_all(Path::new("/data/member/wal.tmp")).unwrap();
     let wal = create(&fs, 8192);
     assert_eq!(wal.stats().syncs, 1);
@@ -42,7 +42,7 @@ fn an_existing_directory_is_not_replaced_and_its_leftovers_are_overwritten() {
 }
 
 #[test]
-fn one_write_and_one_sync_a_save() {
+fn a_save_takes_one_write_and_at_most_one_sync() {
     let fs = vfs::fault::FaultFs::new(Arc::new(disk()));
     let counts = || (fs.count(vfs::fault::Operation::Write), fs.count(vfs::fault::Operation::Sync));
     let plain = Options { zero_fill: false, ..options(1 << 20) };
@@ -52,16 +52,16 @@ fn one_write_and_one_sync_a_save() {
     wal.save(Some(&state(1, 0)), &batch).unwrap();
     assert_eq!(counts(), (2, 2));
     wal.save(Some(&state(1, 100)), &[]).unwrap();
-    assert_eq!(counts(), (2, 2), "a commit index waits");
+    assert_eq!(counts(), (2, 2), "a commit index is buffered");
     wal.save(None, &[entry(101, 1, 7)]).unwrap();
     assert_eq!(counts(), (3, 3));
     wal.save(Some(&state(2, 100)), &[]).unwrap();
-    assert_eq!(counts(), (4, 4), "a new term does not");
+    assert_eq!(counts(), (4, 4), "a new term is synced");
     wal.save(Some(&HardState { vote: 8, ..state(2, 100) }), &[]).unwrap();
-    assert_eq!(counts(), (5, 5), "nor does a vote");
+    assert_eq!(counts(), (5, 5), "a new vote is synced");
     wal.save(None, &[]).unwrap();
     wal.save(Some(&HardState::default()), &[]).unwrap();
-    assert_eq!(counts(), (5, 5), "nothing is nothing");
+    assert_eq!(counts(), (5, 5), "an empty save writes nothing");
     wal.save_snapshot(&snapshot(50, 1)).unwrap();
     assert_eq!(counts(), (6, 6));
     assert_eq!((wal.stats().entries, wal.stats().syncs), (101, 6));
@@ -89,7 +89,7 @@ fn without_sync_nothing_is_synced() {
 }
 
 #[test]
-fn later_entries_take_the_place_of_earlier_ones() {
+fn later_entries_overwrite_earlier_ones() {
     let fs = disk();
     let mut wal = create(&fs, 1 << 20);
     wal.save(None, &[entry(1, 1, 1), entry(2, 1, 1), entry(3, 1, 1)]).unwrap();
@@ -101,19 +101,19 @@ fn later_entries_take_the_place_of_earlier_ones() {
 
 #[test]
 #[should_panic(expected = "entry 3 would leave a gap in the log after 1")]
-fn a_gap_is_a_broken_invariant() {
+fn saving_an_entry_after_a_gap_panics() {
     let fs = disk();
     let mut wal = create(&fs, 1 << 20);
     wal.save(None, &[entry(1, 1, 1), entry(3, 1, 1)]).unwrap();
 }
 
-/// A log over many segments, with a snapshot at 60.
+/// Writes a WAL of many segments, with a snapshot at index 60.
 fn long_log(fs: &MemFs) -> Wal {
     let mut wal = create(fs, 4096);
     for index in 1..=100 {
         // Every third segment is prepared ahead.
         if index % 24 == 0 {
-            let prepared = wal.preparation().expect("none is in work").run().unwrap();
+            let prepared = wal.preparation().expect("no preparation is in progress").run().unwrap();
             assert!(wal.preparation().is_none());
             wal.prepared(prepared);
             assert!(wal.preparation().is_none());
@@ -141,24 +141,24 @@ fn the_newest_snapshot_is_found_without_the_segments_before_it() {
     let fs = disk();
     let mut wal = long_log(&fs);
     let newest = || Wal::newest_snapshots(&fs, dir());
-    // Segments after its own have none; what is before is not looked at.
+    // Later segments have no snapshot record, and earlier ones are not read.
     assert_eq!(newest().unwrap(), [snapshot(60, 1)]);
     flip(&fs, &segments(&fs)[0]);
     assert_eq!(newest().unwrap(), [snapshot(60, 1)]);
     assert!(Wal::valid_snapshots(&fs, dir()).is_err());
-    // One that no state covers does not count.
+    // A snapshot above the commit index is ignored.
     wal.save_snapshot(&snapshot(101, 1)).unwrap();
     assert_eq!(newest().unwrap(), [snapshot(60, 1)]);
     wal.save(Some(&state(1, 101)), &[entry(101, 1, 500)]).unwrap();
     assert_eq!(newest().unwrap(), [snapshot(101, 1)]);
-    // Damage on the way to it is told.
+    // Corruption in a segment that has to be read is reported.
     let fs = disk();
     drop(long_log(&fs));
     let segments = segments(&fs);
     flip(&fs, &segments[segments.len() - 2]);
     let error = |found: Result<Vec<walpb::Snapshot>, Error>| found.unwrap_err().to_string();
-    let told = error(Wal::newest_snapshots(&fs, dir()));
-    assert_eq!(told, error(Wal::valid_snapshots(&fs, dir())));
+    let reported = error(Wal::newest_snapshots(&fs, dir()));
+    assert_eq!(reported, error(Wal::valid_snapshots(&fs, dir())));
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn segments_are_cut() {
     }
 }
 
-/// A segment made larger than it is now wanted ends at its last record all the same.
+/// A segment that was created with a larger size is still truncated after its last record.
 #[test]
 fn a_full_segment_is_cut_to_its_records() {
     let fs = disk();
@@ -231,7 +231,7 @@ fn released_segments_are_purged() {
     assert_eq!(recovered.entries.len(), 40);
     assert!(matches!(open(&fs, &snapshot(60, 1)), Err(Error::Locked(_))));
     assert!(matches!(open(&fs, &snapshot(0, 0)), Err(Error::NoFileForSnapshot(0))));
-    // Segments before the snapshot are nobody's; but a lock of someone else stops the purge.
+    // Released segments can be purged, but another handle's lock stops the purge.
     wal.release_to(RaftIndex(90));
     let other = fs.open(&dir().join(&names(&fs)[1]), OpenMode::Write).unwrap();
     assert!(other.try_lock().unwrap());
@@ -255,7 +255,7 @@ fn held_segments_are_not_purged() {
 }
 
 #[test]
-fn snapshots_that_are_unknown_or_not_covered() {
+fn unknown_and_uncommitted_snapshots_are_rejected() {
     let fs = disk();
     let mut wal = create(&fs, 4096);
     wal.save(Some(&state(1, 2)), &[entry(1, 1, 1), entry(2, 1, 1), entry(3, 1, 1)]).unwrap();
@@ -275,7 +275,7 @@ fn snapshots_that_are_unknown_or_not_covered() {
     assert_eq!(recovered.entries, [entry(3, 1, 1), entry(4, 1, 1)]);
 }
 
-/// A snapshot from another member leaps over entries this one never had.
+/// A snapshot from another member skips entries that this member never had.
 #[test]
 fn a_snapshot_beyond_the_last_entry() {
     let fs = disk();
@@ -296,9 +296,9 @@ fn a_snapshot_beyond_the_last_entry() {
     assert_eq!(error, text);
 }
 
-/// Entries of a log that was overwritten or replaced do not come back behind a snapshot.
+/// Entries that were overwritten or replaced do not reappear after a snapshot.
 #[test]
-fn stale_entries_behind_a_snapshot_are_dropped() {
+fn stale_entries_after_a_snapshot_are_dropped() {
     let fs = disk();
     let mut wal = create(&fs, 1 << 20);
     let old: Vec<Entry> = (1..=6).map(|index| entry(index, 1, 1)).collect();
@@ -309,7 +309,7 @@ fn stale_entries_behind_a_snapshot_are_dropped() {
     wal.save(Some(&state(2, 4)), &[]).unwrap();
     wal.close().unwrap();
     assert_eq!(open(&fs, &snapshot(4, 2)).unwrap().1.entries, []);
-    // The snapshot of another member replaces a longer log.
+    // A snapshot from another member replaces a longer log.
     let (mut wal, _) = open(&replaced, &snapshot(0, 0)).unwrap();
     wal.save_snapshot(&snapshot(4, 2)).unwrap();
     wal.save(Some(&state(2, 4)), &[]).unwrap();
@@ -330,7 +330,7 @@ fn a_snapshot_saved_long_before_its_entries() {
     let mut wal = create(&fs, 1024);
     wal.save(Some(&state(1, 0)), &[entry(1, 1, 1), entry(2, 1, 1)]).unwrap();
     wal.save_snapshot(&snapshot(4, 1)).unwrap();
-    // The state that covers it is lost in a crash; the entries come one by one.
+    // A crash loses the hard state that covers the snapshot. The entries then arrive one by one.
     let fs = fs.crash_clone(0);
     let (mut wal, _) = open(&fs, &snapshot(0, 0)).unwrap();
     wal.options.segment_bytes = 1024;
@@ -344,7 +344,7 @@ fn a_snapshot_saved_long_before_its_entries() {
     assert_eq!(Wal::read_only(&fs, dir(), &at).unwrap().entries, [entry(5, 1, 1000)]);
     let (mut wal, recovered) = open(&fs, &at).unwrap();
     assert_eq!(recovered.entries, [entry(5, 1, 1000)]);
-    // It was saved again, so the segment that had it can go.
+    // The snapshot record was repeated, so its original segment can be purged.
     assert_eq!(wal.purge(1, drop).unwrap(), 2);
     drop(wal);
     assert_eq!(Wal::valid_snapshots(&fs, dir()).unwrap(), std::slice::from_ref(&at));
@@ -367,7 +367,7 @@ fn segments_of_different_logs_do_not_mix() {
     fs.open(&name, OpenMode::Truncate).unwrap().write_at(&bytes, 0).unwrap();
     let error = open(&fs, &snapshot(0, 0)).map(drop).unwrap_err();
     assert_eq!(error.to_string(), "walpb: crc mismatch");
-    // With a checksum that continues, the metadata is what tells.
+    // If the checksums are continuous, the metadata reveals the mismatch.
     let mut encoder = Encoder::new(0);
     encoder.crc();
     encoder.encoded(Kind::Metadata, &[8, 7, 16, 9]);

@@ -1,15 +1,14 @@
-//! The last record lost from any byte on.
+//! Tests torn writes and corruption at every byte of the last record.
 
 use super::*;
 
-/// The verdict of etcd's rule on a record that begins at `start` and ends at `end`, in a file of which
-/// `bytes` are left. Written apart from the reader, byte by byte.
+/// How etcd classifies the last record. `verdict` computes this independently of the reader.
 #[derive(Debug, PartialEq)]
 enum Verdict {
     Absent,
     Whole,
     Torn,
-    Damaged,
+    Corrupt,
 }
 
 fn verdict(bytes: &[u8], before: &[u8], start: usize) -> Verdict {
@@ -34,11 +33,11 @@ fn verdict(bytes: &[u8], before: &[u8], start: usize) -> Verdict {
     let lost = |sector: &usize| {
         (body..body + size + padding).filter(|at| at / 512 == *sector).all(|at| bytes[at] == 0)
     };
-    if sectors.iter().any(lost) { Verdict::Torn } else { Verdict::Damaged }
+    if sectors.iter().any(lost) { Verdict::Torn } else { Verdict::Corrupt }
 }
 
-/// A log whose last record holds entry 2; its only segment without zeros behind, and where the last
-/// record begins.
+/// Writes a WAL whose last record is entry 2. Returns its segment without trailing zeros, and the
+/// offset of that record.
 fn log(first: usize, size: usize) -> (MemFs, PathBuf, Vec<u8>, usize) {
     let fs = disk();
     let mut wal = create(&fs, 16384);
@@ -53,19 +52,19 @@ fn log(first: usize, size: usize) -> (MemFs, PathBuf, Vec<u8>, usize) {
     (fs, path, bytes, start)
 }
 
-/// Opens a log with this content, compares with the verdict, and writes on.
+/// Opens a WAL with these bytes, checks the result against the verdict, and appends to it.
 #[track_caller]
 fn check(fs: &MemFs, path: &Path, bytes: &[u8], wanted: &Verdict, start: usize) {
     let fs = fs.crash_clone(0);
     fs.open(path, OpenMode::Truncate).unwrap().write_at(bytes, 0).unwrap();
     let entries = if *wanted == Verdict::Whole { 2 } else { 1 };
-    if *wanted != Verdict::Damaged {
+    if *wanted != Verdict::Corrupt {
         let read = Wal::read_only(&fs, dir(), &snapshot(0, 0)).unwrap();
         assert_eq!(read.entries.len(), entries);
     }
     match open(&fs, &snapshot(0, 0)) {
         Ok((mut wal, recovered)) => {
-            assert_ne!(*wanted, Verdict::Damaged);
+            assert_ne!(*wanted, Verdict::Corrupt);
             assert_eq!(recovered.entries.len(), entries);
             assert_eq!(recovered.repaired.is_some(), *wanted == Verdict::Torn);
             if let Some(repaired) = recovered.repaired {
@@ -79,10 +78,11 @@ fn check(fs: &MemFs, path: &Path, bytes: &[u8], wanted: &Verdict, start: usize) 
             assert_eq!(again.repaired, None);
         }
         Err(error) => {
-            assert_eq!(*wanted, Verdict::Damaged, "{error}");
-            let damage = matches!(error, Error::CrcMismatch { .. } | Error::InvalidRecord { .. });
-            assert!(damage, "{error}");
-            assert_eq!(fs.list(dir()).unwrap().len(), 1, "damage is left as it is");
+            assert_eq!(*wanted, Verdict::Corrupt, "{error}");
+            let is_corrupt =
+                matches!(error, Error::CrcMismatch { .. } | Error::InvalidRecord { .. });
+            assert!(is_corrupt, "{error}");
+            assert_eq!(fs.list(dir()).unwrap().len(), 1, "a corrupt WAL is not repaired");
         }
     }
 }
@@ -125,7 +125,7 @@ fn zeros_from_any_byte_on() {
 }
 
 #[test]
-fn one_lost_sector_is_torn_and_one_lost_bit_is_damage() {
+fn a_lost_sector_is_torn_and_a_flipped_bit_is_corruption() {
     let (fs, path, whole, start) = log(100, 1700);
     for sector in start / 512 + 1..whole.len() / 512 {
         let mut bytes = whole.clone();
@@ -133,13 +133,13 @@ fn one_lost_sector_is_torn_and_one_lost_bit_is_damage() {
         check(&fs, &path, &bytes, &Verdict::Torn, start);
         let mut bytes = whole.clone();
         bytes[sector * 512 + 100] ^= 4;
-        check(&fs, &path, &bytes, &Verdict::Damaged, start);
+        check(&fs, &path, &bytes, &Verdict::Corrupt, start);
     }
 }
 
-/// A record that is not the last is never torn, whatever its sectors say.
+/// Only the last segment can be torn.
 #[test]
-fn lost_sectors_of_a_full_segment_are_damage() {
+fn a_lost_sector_of_a_full_segment_is_corruption() {
     let fs = disk();
     let mut wal = create(&fs, 4096);
     for index in 1..=12 {
@@ -158,16 +158,16 @@ fn lost_sectors_of_a_full_segment_are_damage() {
     assert!(names(&fs).iter().all(|name| !name.ends_with(".broken")));
 }
 
-/// Sectors of an unfinished save can lie behind a hole; they must not be read after the hole fills.
+/// Sectors of an unfinished save can follow a hole. They must not be read once new records fill it.
 #[test]
-fn sectors_behind_a_hole_are_cleared() {
+fn sectors_after_a_hole_are_cleared() {
     let (fs, path, whole, start) = log(100, 3000);
     let mut bytes = whole.clone();
     bytes[start..1024].fill(0);
     fs.open(&path, OpenMode::Truncate).unwrap().write_at(&bytes, 0).unwrap();
     let (mut wal, recovered) = open(&fs, &snapshot(0, 0)).unwrap();
     assert_eq!((recovered.entries.len(), recovered.repaired), (1, None));
-    // Not written again, and durably so.
+    // They are durably zeroed.
     for seed in 0..20 {
         let bytes = fs.crash_clone(seed).read(&path).unwrap();
         assert!(bytes[start..].iter().all(|byte| *byte == 0));
@@ -180,7 +180,7 @@ fn sectors_behind_a_hole_are_cleared() {
 }
 
 #[test]
-fn a_damaged_log_still_says_whose_it_is() {
+fn the_owner_of_a_corrupt_wal_can_be_read() {
     let fs = disk();
     let mut wal = create(&fs, 16384);
     for index in 1..60 {
@@ -195,7 +195,7 @@ fn a_damaged_log_still_says_whose_it_is() {
         file.read_at(&mut byte, at).unwrap();
         file.write_at(&[byte[0] ^ 4], at).unwrap();
     };
-    // In an entry, then in what the first segment and the next begin with.
+    // Corrupts an entry, and then the metadata of the first two segments.
     for (path, at) in [(&paths[0], 5000), (&paths[0], 36), (&paths[1], 36)] {
         flip(path, at);
         assert!(Wal::valid_snapshots(&fs, dir()).is_err());
@@ -207,7 +207,7 @@ fn a_damaged_log_still_says_whose_it_is() {
     assert!(Wal::owner(&fs, dir()).is_err());
 }
 
-/// Where the records of a segment begin, after its length words.
+/// Returns the offset and the length word of each record in a segment.
 fn words(bytes: &[u8]) -> Vec<(usize, u64)> {
     let mut found = Vec::new();
     let mut at = 0;
@@ -223,14 +223,14 @@ fn words(bytes: &[u8]) -> Vec<(usize, u64)> {
     found
 }
 
-/// No checksum covers a length word, and none of its bits may take records away: not one that
-/// makes it zero, nor one that makes it point behind the log.
+/// Length words have no checksum. A flipped bit must not drop records, even if it makes the word
+/// zero or points past the end.
 #[test]
-fn any_bit_of_any_length_word_is_turned_back() {
+fn any_flipped_bit_of_a_length_word_is_corrected() {
     let fs = disk();
     let mut wal = create(&fs, 4096);
     for index in 1..=14 {
-        // A state alone is a record of 16 bytes: one bit from zero.
+        // A hard state record has 16 bytes, so its length word is one bit from zero.
         let state = state(1, index - 1);
         wal.save(Some(&state), &[entry(index, 1, 300 + index as usize)]).unwrap();
     }
@@ -262,8 +262,8 @@ fn any_bit_of_any_length_word_is_turned_back() {
     assert!(one_from_zero > 5, "{one_from_zero}");
 }
 
-/// A save that a crash left without the sector of its first word is whole when everything behind
-/// that word is there, whether or not the word was one bit from zero.
+/// If only the length word is zeroed, the record is recovered if that is a single flipped bit, and
+/// is otherwise absent.
 #[test]
 fn a_record_without_its_length_word() {
     for size in 0..40 {
