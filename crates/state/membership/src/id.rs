@@ -1,10 +1,10 @@
-//! How ids of members and clusters are made: SHA-1 of what makes them unique, cut to 8 bytes.
+//! Computes member and cluster IDs as etcd does: the first 8 bytes of a SHA-1 hash.
 
 use api::ids::{ClusterId, MemberId};
 use sha1::{Digest, Sha1};
 
-/// The id of a member: of its sorted peer URLs and the cluster's token, or, for a member added to a
-/// running cluster, an empty token and the time of the request.
+/// Hashes the sorted peer URLs and the cluster token. For a member that is added to a running
+/// cluster, the token is empty and the time of the request is hashed too.
 pub fn member_id(peer_urls: &[String], token: &str, time: Option<i64>) -> MemberId {
     let mut sorted: Vec<&str> = peer_urls.iter().map(String::as_str).collect();
     sorted.sort_unstable();
@@ -19,7 +19,7 @@ pub fn member_id(peer_urls: &[String], token: &str, time: Option<i64>) -> Member
     MemberId(first_eight(hash))
 }
 
-/// The id of a cluster: of the ids of its first members, in ascending order.
+/// Hashes the sorted IDs of the initial members.
 pub fn cluster_id(members: impl IntoIterator<Item = MemberId>) -> ClusterId {
     let mut sorted: Vec<MemberId> = members.into_iter().collect();
     sorted.sort_unstable();

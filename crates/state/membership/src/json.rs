@@ -1,7 +1,7 @@
-//! The JSON forms of members: in the members bucket, in conf changes and on the peer HTTP API.
+//! The JSON encoding of members, for the `members` bucket, conf changes and the peer HTTP API.
 //!
-//! Byte for byte what Go's encoder writes for etcd's types: fixed field order, ids as numbers,
-//! empty optional fields left out, and `<`, `>`, `&` as `\u` escapes.
+//! It matches Go's encoding of etcd's types byte for byte: the field order is fixed, IDs are
+//! numbers, empty optional fields are omitted, and `<`, `>` and `&` are escaped.
 
 use api::ids::MemberId;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -24,7 +24,7 @@ struct MemberJson {
         deserialize_with = "null_is_empty"
     )]
     client_urls: Vec<String>,
-    /// Only in the context of adding and promoting.
+    /// Present only in the context of a conf change that adds or promotes a member.
     #[serde(rename = "isPromote", skip_serializing_if = "Option::is_none")]
     is_promote: Option<bool>,
     /// The proposer's learner limit, only in the context of adding a learner. etcd ignores it.
@@ -88,30 +88,30 @@ fn null_is_empty<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::E
     Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
-/// A member as in the members bucket and in the context of an update.
+/// Encodes a member for the `members` bucket or the context of an update.
 pub fn member_to_json(member: &Member) -> Vec<u8> {
     encode(&MemberJson::new(member, None))
 }
 
-/// Reads a member; unknown fields are passed over.
+/// Decodes a member, ignoring unknown fields.
 pub fn member_from_json(json: &[u8]) -> Result<Member, serde_json::Error> {
     Ok(serde_json::from_slice::<MemberJson>(json)?.member())
 }
 
-/// A list of members, as the peer listener shows it.
+/// Encodes the member list that the peer listener serves.
 pub fn members_to_json<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<u8> {
     let members: Vec<MemberJson> =
         members.into_iter().map(|member| MemberJson::new(member, None)).collect();
     encode(&members)
 }
 
-/// Reads such a list.
 pub fn members_from_json(json: &[u8]) -> Result<Vec<Member>, serde_json::Error> {
     let members: Option<Vec<MemberJson>> = serde_json::from_slice(json)?;
     Ok(members.unwrap_or_default().into_iter().map(MemberJson::member).collect())
 }
 
-/// The context of a conf change that adds a member or, with `is_promote`, promotes a learner.
+/// Returns the context of a conf change that adds a member or, with `is_promote`, promotes a
+/// learner.
 pub fn change_context(member: &Member, is_promote: bool) -> Vec<u8> {
     encode(&MemberJson::new(member, Some(is_promote)))
 }
@@ -131,7 +131,6 @@ pub(crate) fn read_change_context(
     Ok((read.member(), is_promote, max_learners))
 }
 
-/// The downgrade record of the cluster bucket.
 pub(crate) fn downgrade_to_json(downgrade: &Downgrade) -> Vec<u8> {
     encode(&DowngradeJson {
         target_version: downgrade.target_version.clone(),
@@ -139,13 +138,12 @@ pub(crate) fn downgrade_to_json(downgrade: &Downgrade) -> Vec<u8> {
     })
 }
 
-/// Reads the downgrade record.
 pub(crate) fn downgrade_from_json(json: &[u8]) -> Result<Downgrade, serde_json::Error> {
     let read: DowngradeJson = serde_json::from_slice(json)?;
     Ok(Downgrade { enabled: read.enabled, target_version: read.target_version })
 }
 
-/// The conf state record of the meta bucket.
+/// Encodes the `confState` row of the `meta` bucket.
 pub fn conf_state(voters: &[MemberId], learners: &[MemberId]) -> Vec<u8> {
     let voters: Vec<u64> = voters.iter().map(|id| id.0).collect();
     let learners: Vec<u64> = learners.iter().map(|id| id.0).collect();
@@ -162,7 +160,7 @@ fn encode(value: &impl Serialize) -> Vec<u8> {
     let mut escaped = Vec::with_capacity(json.len() + 10);
     for byte in json {
         match byte {
-            // Outside of strings JSON has none of these.
+            // These characters can only occur inside JSON strings.
             b'<' | b'>' | b'&' => escaped.extend(format!("\\u{byte:04x}").bytes()),
             _ => escaped.push(byte),
         }
@@ -200,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_says_whether_it_promotes() {
+    fn a_context_records_whether_it_is_a_promotion() {
         let member = Member { id: MemberId(7), ..Member::default() };
         let json = text(change_context(&member, true));
         assert_eq!(json, r#"{"id":7,"peerURLs":[],"isPromote":true}"#);

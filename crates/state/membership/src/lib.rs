@@ -1,13 +1,14 @@
-//! Who belongs to the cluster: members, learners, those removed for ever, and the cluster version.
+//! The cluster's membership: voters, learners, removed members and the cluster version.
 //!
-//! Pure data and rules. Changes come as applied raft entries; what must be stored leaves as
-//! [`backend::Op`]s. Identifiers and JSON forms are etcd's (`docs/internals/spec/storage.md`, sections 2 and
-//! 8).
+//! This crate does no I/O. Changes arrive as applied Raft entries, and are stored by returning
+//! [`backend::Op`]s. IDs and JSON encodings are etcd's (`docs/internals/spec/storage.md`, sections
+//! 2 and 8).
 //!
-//! **Invariants**
-//! - A removed id never belongs to a member again.
+//! Invariants:
+//! - A removed ID is never used again.
 //! - No peer URL belongs to two members.
-//! - What is in memory is what the backend holds once all ops so far are committed.
+//! - The state in memory equals the backend's once all returned operations are committed.
+#![forbid(unsafe_code)]
 
 mod id;
 mod json;

@@ -2,28 +2,25 @@
 
 use api::{etcdserverpb, ids::MemberId};
 
-/// A member: what raft must know of it, and what it publishes of itself.
+/// A member's Raft configuration and published attributes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Its identity for ever.
     pub id: MemberId,
-    /// Where its peers reach it.
     pub peer_urls: Vec<String>,
-    /// Whether it receives the log without a vote.
+    /// Whether the member replicates the log without voting.
     pub is_learner: bool,
-    /// Its name; empty until it has started and published itself.
+    /// Empty until the member has started and published its attributes.
     pub name: String,
-    /// Where clients reach it; empty until published.
+    /// Empty until the member has published its attributes.
     pub client_urls: Vec<String>,
 }
 
 impl Member {
-    /// Whether the member has started once, that is, published its name.
+    /// Whether the member has ever started, which is when it publishes its name.
     pub fn is_started(&self) -> bool {
         !self.name.is_empty()
     }
 
-    /// The form that clients see.
     pub fn to_proto(&self) -> etcdserverpb::Member {
         etcdserverpb::Member {
             id: self.id.0,

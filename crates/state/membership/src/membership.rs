@@ -1,4 +1,4 @@
-//! The members of the cluster and its version, in memory and as ops for the backend.
+//! The cluster's members and version, and the backend operations that store them.
 
 mod autopilot;
 pub(super) mod change;
@@ -19,27 +19,24 @@ use backend::{Op, schema};
 
 use crate::{Change, Member, Version, json};
 
-/// Whether the cluster is on its way to an older version.
+/// The state of a cluster downgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Downgrade {
-    /// Whether a downgrade is under way.
     pub enabled: bool,
-    /// Where to; empty when none is under way.
+    /// Empty if no downgrade is in progress.
     pub target_version: String,
 }
 
-/// What became of published attributes.
+/// The result of [`Membership::set_attributes`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AttributesOutcome {
-    /// The member has them now.
     Updated,
-    /// The member was removed meanwhile; nothing changed.
+    /// The member has been removed, so nothing changed.
     Removed,
-    /// There never was such a member; nothing changed.
+    /// The member never existed, so nothing changed.
     Unknown,
 }
 
-/// The members of one cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Membership {
     cluster_id: ClusterId,
@@ -53,12 +50,11 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// A cluster without members.
     pub fn new(cluster_id: ClusterId, max_learners: usize) -> Membership {
         Membership { cluster_id, max_learners, ..Membership::default() }
     }
 
-    /// A cluster of these members, as answered by a peer or given at the first start.
+    /// Creates a cluster from the initial configuration or from a peer's member list.
     pub fn from_members(
         cluster_id: ClusterId,
         max_learners: usize,
@@ -68,62 +64,55 @@ impl Membership {
         Membership { members, ..Membership::new(cluster_id, max_learners) }
     }
 
-    /// The cluster's id.
     pub fn cluster_id(&self) -> ClusterId {
         self.cluster_id
     }
 
-    /// How many learners the cluster may have at most.
     pub fn max_learners(&self) -> usize {
         self.max_learners
     }
 
-    /// All members, by ascending id.
+    /// Returns all members, ordered by ID.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
     }
 
-    /// The members with a vote, by ascending id.
     pub fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members().filter(|member| !member.is_learner)
     }
 
-    /// The members without a vote, by ascending id.
     pub fn learners(&self) -> impl Iterator<Item = &Member> {
         self.members().filter(|member| member.is_learner)
     }
 
-    /// A member.
     pub fn member(&self, id: MemberId) -> Option<&Member> {
         self.members.get(&id)
     }
 
-    /// Whether there is this member and no other. One that was removed is not alone: others go on.
+    /// Whether `id` is the cluster's only member. It is false for a removed member.
     pub fn is_only(&self, id: MemberId) -> bool {
         self.members.len() == 1 && self.members.contains_key(&id)
     }
 
-    /// The member of this name, the one with the lowest id if several have it.
+    /// Returns the member with this name. If several have it, returns the one with the lowest ID.
     pub fn member_by_name(&self, name: &str) -> Option<&Member> {
         self.members().find(|member| member.name == name)
     }
 
-    /// Whether a member of this id was removed.
     pub fn is_removed(&self, id: MemberId) -> bool {
         self.removed.contains(&id)
     }
 
-    /// The ids of removed members, ascending.
+    /// Returns the IDs of removed members in ascending order.
     pub fn removed(&self) -> impl Iterator<Item = MemberId> + '_ {
         self.removed.iter().copied()
     }
 
-    /// The cluster version, once decided.
+    /// Returns the cluster version, or `None` until it has been decided.
     pub fn cluster_version(&self) -> Option<Version> {
         self.version
     }
 
-    /// The members as raft counts them.
     pub fn conf_state(&self) -> ConfState {
         ConfState {
             voters: self.voters().map(|member| member.id.0).collect(),
@@ -132,25 +121,25 @@ impl Membership {
         }
     }
 
-    /// The state of a downgrade.
     pub fn downgrade(&self) -> &Downgrade {
         &self.downgrade
     }
 
-    /// Whether enough members have started that one more voter cannot cost the quorum. A cluster of
-    /// one started member may always grow: that is how a cluster is restored.
+    /// Whether the started members would still be a quorum after adding a voter. A cluster of one
+    /// started member may always grow, because that is how a cluster is restored.
     pub fn is_ready_to_add_voter(&self) -> bool {
         let (voters, started) = self.count_voters(None);
         (started == 1 && voters == 1) || started >= quorum(voters + 1)
     }
 
-    /// Whether the voters that remain without `id` are started to a quorum of their number.
+    /// Whether the started voters would still be a quorum after removing `id`.
     pub fn is_ready_to_remove_voter(&self, id: MemberId) -> bool {
         let (voters, started) = self.count_voters(Some(id));
         started >= quorum(voters)
     }
 
-    /// Whether enough members have started to make a learner a voter; it counts as started itself.
+    /// Whether the started voters would be a quorum after promoting a learner, which counts as
+    /// started.
     pub fn is_ready_to_promote(&self) -> bool {
         let (voters, started) = self.count_voters(None);
         started + 1 >= quorum(voters + 1)
@@ -161,7 +150,7 @@ impl Membership {
         (counted().count(), counted().filter(|member| member.is_started()).count())
     }
 
-    /// Carries out a change that [`Membership::validate`] let pass.
+    /// Applies a change that [`Membership::validate`] has accepted.
     pub fn apply(&mut self, change: &Change, ops: &mut Vec<Op>) {
         match change {
             Change::Add(member) => {
@@ -190,7 +179,7 @@ impl Membership {
         ops.push(schema::members_removed::put(id));
     }
 
-    /// Sets what a member has published of itself.
+    /// Sets the name and client URLs that a member has published.
     pub fn set_attributes(
         &mut self,
         id: MemberId,
@@ -208,7 +197,7 @@ impl Membership {
         AttributesOutcome::Updated
     }
 
-    /// Sets the cluster version, and in the same transaction the storage version that goes with it.
+    /// Sets the cluster version, and the matching storage version in the same transaction.
     pub fn set_version(&mut self, version: Version, ops: &mut Vec<Op>) {
         self.version = Some(version);
         ops.push(schema::cluster::put_version(&version.to_string()));
@@ -220,13 +209,12 @@ impl Membership {
         }
     }
 
-    /// Sets the state of a downgrade.
     pub fn set_downgrade(&mut self, downgrade: Downgrade, ops: &mut Vec<Op>) {
         ops.push(schema::cluster::put_downgrade(json::downgrade_to_json(&downgrade).into()));
         self.downgrade = downgrade;
     }
 
-    /// Everything as ops, for a store that has none of it yet.
+    /// Adds the operations that write the whole membership to an empty backend.
     pub fn store_all(&self, ops: &mut Vec<Op>) {
         for id in self.members.keys() {
             self.store(*id, ops);

@@ -1,10 +1,9 @@
-//! Peer and client URLs: which texts are URLs to etcd, and what it says of others.
+//! Validates peer and client URLs with etcd's rules and error messages.
 //!
-//! Follows what Go's `net/url` and `net.SplitHostPort` make of the text, as far as a member's
-//! address can differ by it.
+//! It follows Go's `net/url` and `net.SplitHostPort` wherever they affect a member's address.
 
-/// Checks URLs of a member and returns them sorted, without surrounding blanks and with the scheme
-/// in lower case. The error is etcd's text.
+/// Validates a member's URLs, and returns them sorted, trimmed and with lowercase schemes. The
+/// error is etcd's message.
 pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Vec<String>, String> {
     let mut urls = texts.into_iter().map(parse_one).collect::<Result<Vec<String>, String>>()?;
     if urls.is_empty() {
@@ -44,7 +43,7 @@ fn parse_one(text: &str) -> Result<String, String> {
     Ok(format!("{scheme}:{rest}"))
 }
 
-/// The scheme and what follows its colon; an empty scheme when the text has none.
+/// Splits a URL at the colon after its scheme. The scheme is empty if there is none.
 fn split_scheme(text: &str) -> Result<(&str, &str), &'static str> {
     let is_scheme_byte = |(at, byte): (usize, u8)| {
         byte.is_ascii_alphabetic() || (at > 0 && (byte.is_ascii_digit() || b"+-.".contains(&byte)))
@@ -63,7 +62,7 @@ fn split_scheme(text: &str) -> Result<(&str, &str), &'static str> {
     Ok(("", text))
 }
 
-/// Go's rules for the host part: no blanks or brackets out of place, a numeric port.
+/// Applies Go's rules for the host: no spaces or misplaced brackets, and a numeric port.
 fn check_host(host: &str) -> Result<(), String> {
     let port_at = match host.strip_prefix('[') {
         Some(inner) => match inner.find(']') {
@@ -83,7 +82,7 @@ fn check_host(host: &str) -> Result<(), String> {
     }
 }
 
-/// Whether the text is `host:port`; both may be empty, an IPv6 host needs brackets.
+/// Whether the text has the form `host:port`. Both may be empty, and an IPv6 host needs brackets.
 fn is_host_port(text: &str) -> bool {
     let Some((host, _)) = text.rsplit_once(':') else { return false };
     match host.strip_prefix('[') {
@@ -97,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn good_urls_come_back_sorted() {
+    fn valid_urls_are_normalized_and_sorted() {
         let good =
             ["http://b:2380", " https://a:2380 ", "HTTP://[::1]:1", "unix://s:0", "http://:1"];
         let sorted =
@@ -106,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_urls_get_the_text_of_etcd() {
+    fn invalid_urls_fail_with_etcds_messages() {
         let cases = [
             (
                 "127.0.0.1:2380",

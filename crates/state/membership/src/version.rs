@@ -3,17 +3,16 @@
 /// A version of a server or a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
-    /// Changes with the protocol.
     pub major: u64,
-    /// Clusters agree on major and minor.
+    /// The members of a cluster agree on the major and minor version.
     pub minor: u64,
-    /// 0 in cluster versions.
+    /// Always 0 in a cluster version.
     pub patch: u64,
 }
 
 impl Version {
-    /// Reads `X.Y` or `X.Y.Z` in decimal, with a suffix after `-` or `+` and the `v` that etcd 3.8 may
-    /// put before it passed over.
+    /// Parses `X.Y` or `X.Y.Z`. Ignores a suffix after `-` or `+`, and the leading `v` that etcd
+    /// 3.8 may add.
     pub fn parse(text: &str) -> Option<Version> {
         let core =
             text.strip_prefix('v').unwrap_or(text).split(['-', '+']).next().unwrap_or_default();

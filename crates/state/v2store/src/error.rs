@@ -1,8 +1,7 @@
-//! The errors of the v2 API, by etcd's numbers.
+//! The errors of the v2 API, with etcd's codes.
 
 use crate::text;
 
-/// The number of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u16)]
 pub enum Code {
@@ -26,7 +25,6 @@ pub enum Code {
 }
 
 impl Code {
-    /// What clients read.
     pub fn message(self) -> &'static str {
         match self {
             Code::KeyNotFound => "Key not found",
@@ -49,7 +47,6 @@ impl Code {
         }
     }
 
-    /// The HTTP status that goes with it.
     pub fn status(self) -> u16 {
         match self {
             Code::KeyNotFound => 404,
@@ -62,25 +59,22 @@ impl Code {
     }
 }
 
-/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} ({cause})", .code.message())]
 pub struct Error {
-    /// Its number.
     pub code: Code,
-    /// What it is about: often a path.
+    /// The subject of the error, which is often a path.
     pub cause: String,
-    /// The index of the store then.
+    /// The store's index at the time of the error, or 0 for an invalid request.
     pub index: u64,
 }
 
 impl Error {
-    /// An error at an index of the store; 0 for one of a request.
     pub fn new(code: Code, cause: impl Into<String>, index: u64) -> Error {
         Error { code, cause: cause.into(), index }
     }
 
-    /// The body of the answer, without a line end. A prefix of the cause is taken away.
+    /// Returns the response body, without a trailing newline. `prefix` is stripped from the cause.
     pub fn to_json(&self, prefix: &str) -> String {
         let mut json = String::from("{\"errorCode\":");
         json.push_str(&(self.code as u16).to_string());

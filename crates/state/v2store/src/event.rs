@@ -1,10 +1,9 @@
-//! Events: what a request did, or what it read. Also the answers of the keys API.
+//! Events, which describe the result of a request and are the responses of the keys API.
 
 use serde::{Deserialize, Serialize};
 
 use crate::text;
 
-/// What was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Action {
@@ -19,7 +18,6 @@ pub enum Action {
 }
 
 impl Action {
-    /// Its name in answers.
     pub fn name(self) -> &'static str {
         match self {
             Action::Get => "get",
@@ -34,40 +32,35 @@ impl Action {
     }
 }
 
-/// A node as it was at a time, without those below it.
+/// A copy of a node without its children.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeView {
-    /// Its path.
+    /// The node's path.
     pub key: String,
-    /// Its value, if it is a file.
+    /// `None` for a directory.
     pub value: Option<String>,
-    /// Whether it is said to be a directory.
     pub dir: bool,
-    /// When it expires.
     pub expiration: Option<i64>,
-    /// The seconds that were left until then, rounded up.
+    /// The seconds until the expiration, rounded up.
     pub ttl: i64,
-    /// The index of its last change.
     pub modified_index: u64,
-    /// The index that made it.
     pub created_index: u64,
 }
 
-/// What a request did or read.
+/// The result of a read or a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// What was done.
     pub action: Action,
-    /// The node afterwards.
+    /// The node after the change.
     pub node: NodeView,
-    /// What a read found below the node: each with its depth below, those of one directory in the
-    /// order of their names, each followed by what is below it.
+    /// The descendants that a read returns, each with its depth. They are in depth-first order, and
+    /// siblings are sorted by name.
     pub below: Vec<(u32, NodeView)>,
-    /// The node before.
+    /// The node before the change.
     pub prev: Option<NodeView>,
-    /// The index of the store after this.
+    /// The store's index after this event.
     pub etcd_index: u64,
-    /// Whether only the time to live was renewed, which watchers are not told of.
+    /// Whether only the TTL was renewed. Watchers are not notified of that.
     pub refresh: bool,
 }
 
@@ -76,7 +69,7 @@ impl Event {
         Event { action, node, below: Vec::new(), prev: None, etcd_index, refresh: false }
     }
 
-    /// Whether this made a node that was not there.
+    /// Whether the node did not exist before.
     pub fn is_created(&self) -> bool {
         match self.action {
             Action::Create => true,
@@ -85,13 +78,12 @@ impl Event {
         }
     }
 
-    /// The index of the change.
     pub(crate) fn index(&self) -> u64 {
         self.node.modified_index
     }
 
-    /// As an answer of the keys API, without a line end: paths lose `prefix`, and without
-    /// `with_nodes` only the action is said.
+    /// Returns the response body, without a trailing newline. `prefix` is stripped from paths.
+    /// Unless `with_nodes` is set, the body has only the action.
     pub fn to_json(&self, prefix: &str, with_nodes: bool) -> String {
         let mut out = format!("{{\"action\":\"{}\"", self.action.name());
         if with_nodes {
@@ -113,7 +105,7 @@ impl Event {
         for (depth, node) in &self.below {
             let depth = *depth as usize;
             if open.len() == depth {
-                // The first below its directory.
+                // This is the first child of its directory.
                 push_name(out, "nodes");
                 out.push('[');
             }
@@ -146,7 +138,7 @@ fn push_name(out: &mut String, name: &str) {
     out.push_str("\":");
 }
 
-/// Everything that comes before the nodes below.
+/// Writes the fields of a node that precede its children.
 fn push_open(out: &mut String, node: &NodeView, prefix: &str) {
     out.push('{');
     let key = node.key.strip_prefix(prefix).unwrap_or(&node.key);
@@ -172,7 +164,7 @@ fn push_open(out: &mut String, node: &NodeView, prefix: &str) {
     }
 }
 
-/// Everything that comes after them.
+/// Writes the fields of a node that follow its children.
 fn push_close(out: &mut String, node: &NodeView) {
     for (name, index) in
         [("modifiedIndex", node.modified_index), ("createdIndex", node.created_index)]
@@ -201,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_those_of_etcd() {
+    fn responses_match_etcds() {
         let mut event = Event::new(Action::Set, node("/1/a", Some("<v>")), 3);
         assert_eq!(
             event.to_json("/1", true),

@@ -1,4 +1,4 @@
-//! Watchers of paths, and who is told of an event.
+//! Routes events to the watchers of paths.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -8,13 +8,13 @@ use std::{
 
 use crate::{Event, path};
 
-/// Where a watcher's events go. Called while the store changes: it must not wait.
+/// The destination of a watcher's events. It is called while the store changes, so it must not
+/// block.
 pub trait Sink: Send + Sync {
-    /// Takes an event; false when there is no room, which ends the watcher.
+    /// Delivers an event. Returns false if the sink is full, which removes the watcher.
     fn send(&self, event: &Arc<Event>) -> bool;
 }
 
-/// Names a watcher, to remove it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct WatcherId(u64);
 
@@ -22,18 +22,17 @@ struct Watcher {
     id: WatcherId,
     recursive: bool,
     stream: bool,
-    /// The first index it wants.
+    /// The lowest index to deliver.
     since: u64,
     sink: Box<dyn Sink>,
 }
 
-/// All watchers, by their paths.
 #[derive(Default)]
 pub(crate) struct Hub {
     watchers: BTreeMap<String, Vec<Watcher>>,
     paths: HashMap<WatcherId, String>,
     next: u64,
-    /// How many have asked for a watcher.
+    /// The number of watch requests so far.
     pub(crate) requests: u64,
 }
 
@@ -64,7 +63,6 @@ impl Hub {
         id
     }
 
-    /// Forgets a watcher, if it is still there.
     pub(crate) fn remove(&mut self, id: WatcherId) {
         let Some(path) = self.paths.remove(&id) else { return };
         let Some(watchers) = self.watchers.get_mut(&path) else { return };
@@ -74,7 +72,7 @@ impl Hub {
         }
     }
 
-    /// Tells those who watch the changed path or one above it.
+    /// Notifies the watchers of the changed path and of its ancestors.
     pub(crate) fn notify(&mut self, event: &Arc<Event>) {
         if self.watchers.is_empty() {
             return;
@@ -87,8 +85,8 @@ impl Hub {
         self.notify_at(event, &key, false);
     }
 
-    /// Tells those who watch one path. `deleted` says that it has gone with a directory above it, or
-    /// with the changed node.
+    /// Notifies the watchers of the path `at`. `deleted` is set if that path was removed, either
+    /// itself or with an ancestor.
     pub(crate) fn notify_at(&mut self, event: &Arc<Event>, at: &str, deleted: bool) {
         let Some(watchers) = self.watchers.get_mut(at) else { return };
         let key = event.node.key.as_str();

@@ -1,21 +1,21 @@
-//! The store of etcd's v2 API: a tree of directories and files with an index of its own, times to
-//! live, a history of its last thousand events, and watchers.
+//! The store of etcd's v2 API: a tree of directories and files with its own index, TTLs, a history
+//! of the last 1,000 events, and watchers.
 //!
-//! Everything that changes the tree comes through raft and is applied in order, so that members agree
-//! on every index. Time is passed in: as nanoseconds since 1970. A node whose time is up stays until
-//! [`Store::expire`] is told a time, which etcd's leader proposes.
+//! All changes come through Raft and are applied in order, so members agree on every index. Time is
+//! passed in as nanoseconds since 1970. An expired node remains until [`Store::expire`] is called
+//! with a time that the leader has proposed.
 //!
-//! **Invariants**
-//! - [`Store::index`] grows by one with every event, and each event is in the history: the history
-//!   has no gaps.
-//! - The nodes of `/0`, the members, are kept by the `membership` crate; here their changes count and
-//!   are events ([`Store::outside`]), no more.
-//! - What changed since the last [`Store::take_ops`] is what that returns: rows that go into the
-//!   backend together with the index of the entry that they came of. No row is written twice in one
-//!   call, and a change of one node does not write others.
-//! - Nothing here recurses along a path: a path may be as long as an entry.
+//! Invariants:
+//! - [`Store::index`] increases by one with every event, so the history has no gaps.
+//! - The `membership` crate owns the nodes under `/0`. Here their changes only advance the index
+//!   and enter the history ([`Store::outside`]).
+//! - [`Store::take_ops`] returns the rows that changed since its last call, each at most once. They
+//!   are committed together with the index of their Raft entry. Changing one node rewrites no
+//!   other.
+//! - No function recurses along a path, because a path can be as long as a Raft entry.
 //!
-//! Source: etcd 3.4, behaviour of its v2 keys API (`docs/internals/spec/http.md`, section 5).
+//! Source: the v2 keys API of etcd 3.4 (`docs/internals/spec/http.md`, section 5).
+#![forbid(unsafe_code)]
 
 mod error;
 mod event;

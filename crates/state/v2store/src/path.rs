@@ -1,35 +1,36 @@
-//! Paths as Go's `path` package treats them.
+//! Path handling that matches Go's `path` package.
 
 pub use go_text::path::clean;
 
-/// `path` below `prefix`, cleaned.
+/// Joins two paths and cleans the result.
 pub fn join(prefix: &str, path: &str) -> String {
     clean(&format!("{prefix}/{path}"))
 }
 
-/// The parts of a clean path.
+/// Returns the components of a clean path.
 pub(crate) fn parts(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|part| !part.is_empty())
 }
 
-/// The directory and the name of a clean path that is not the root.
+/// Splits a clean path other than the root into its directory and name.
 pub(crate) fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or(("", path))
 }
 
-/// A name below a directory.
 pub(crate) fn child(directory: &str, name: &str) -> String {
     if directory == "/" { format!("/{name}") } else { format!("{directory}/{name}") }
 }
 
-/// Whether a listing leaves a node of this name out.
+/// Whether listings omit a node with this name.
 pub(crate) fn is_hidden_name(name: &str) -> bool {
     name.starts_with('_')
 }
 
-/// Whether `path` is hidden from who watches `watched`: below it, something begins with `_`.
+/// Whether `path` is hidden from a watcher of `watched`, because a component below that starts with
+/// `_`.
 pub(crate) fn is_hidden_from(watched: &str, path: &str) -> bool {
-    // Of a directory that goes, those who watch below it are told, too.
+    // `watched` can be the longer path, because deleting a directory notifies the watchers below
+    // it.
     let below = path.get(watched.len()..);
     below.is_some_and(|below| parts(below).any(is_hidden_name))
 }
@@ -48,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_is_what_is_hidden_below_the_watched_path() {
+    fn only_components_below_the_watched_path_hide_a_node() {
         assert!(is_hidden_from("/", "/_a"));
         assert!(is_hidden_from("/a", "/a/_b"));
         assert!(is_hidden_from("/a", "/a/_b/c"));

@@ -1,4 +1,4 @@
-//! Counters of what was asked of the store, as `/v2/stats/store` shows them.
+//! Request counters, for `/v2/stats/store` and metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -42,33 +42,29 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// As a JSON object.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("counters have names")
     }
 }
 
-/// Counts by action, for metrics: the action, how often it succeeded and how often it failed.
+/// The counters for metrics. Each tuple has an action, its successes and its failures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counts {
-    /// Reads of this member.
+    /// The reads that this member has served.
     pub reads: [(&'static str, u64, u64); 2],
-    /// Writes.
     pub writes: [(&'static str, u64, u64); 6],
-    /// Nodes that expired.
     pub expired: u64,
-    /// Requests to watch.
     pub watch_requests: u64,
-    /// Watchers now.
+    /// The current number of watchers.
     pub watchers: u64,
 }
 
-/// Reads, counted under a shared lock. Members count their own, so they are not stored.
+/// Counts reads, which hold only a shared lock. Each member counts its own, so they are not stored.
 #[derive(Debug, Default)]
 pub(crate) struct Gets {
     success: AtomicU64,
     fail: AtomicU64,
-    /// Of both, how many were recursive.
+    /// The recursive reads, which the counters above include.
     recursive_success: AtomicU64,
     recursive_fail: AtomicU64,
 }
@@ -85,7 +81,6 @@ impl Gets {
         }
     }
 
-    /// Reads by action.
     pub(crate) fn reads(&self) -> [(&'static str, u64, u64); 2] {
         let load = |counter: &AtomicU64| counter.load(Relaxed);
         let (success, fail) = (load(&self.recursive_success), load(&self.recursive_fail));

@@ -1,4 +1,4 @@
-//! The operations on the tree, with etcd's rules, errors and counts.
+//! The operations of the v2 store, with etcd's rules, errors and counters.
 
 pub(super) mod rows;
 pub(super) mod save;
@@ -15,33 +15,31 @@ use crate::{
     tree::{Content, NodeId, Tree},
 };
 
-/// Times before 2000 are taken for the absence of one, where a node is made.
+/// When a node is created, an expiration before the year 2000 means that it never expires.
 const EXPIRE_MIN: i64 = 946_684_800 * crate::text::SECOND_NS;
 
-/// The paths that nobody may change.
 const READ_ONLY: [&str; 3] = ["/", "/0", "/1"];
 
-/// The time to live that a write gives.
+/// The TTL options of a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ttl {
-    /// When the node expires; `None` for never.
+    /// When the node expires, or `None` for never.
     pub expire: Option<i64>,
-    /// Whether the value stays and watchers are not told.
+    /// Whether to renew only the TTL, without changing the value or notifying watchers.
     pub refresh: bool,
-    /// The time now, from which answers tell the seconds that are left.
+    /// The current time, from which responses compute the remaining TTL.
     pub now: i64,
 }
 
-/// What a node is compared with. Both must match, but for what is empty or 0.
+/// The condition of a compare operation. An empty value or an index of 0 matches anything.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compare<'a> {
-    /// The value.
     pub value: &'a str,
-    /// The index of the last change.
+    /// The node's modified index.
     pub index: u64,
 }
 
-/// The store of one member. See the crate.
+/// A member's v2 store.
 #[derive(Debug)]
 pub struct Store {
     tree: Tree,
@@ -53,7 +51,7 @@ pub struct Store {
     stored: Stored,
 }
 
-type Answer = Result<Arc<Event>, Error>;
+type EventResult = Result<Arc<Event>, Error>;
 
 impl Default for Store {
     fn default() -> Store {
@@ -62,7 +60,6 @@ impl Default for Store {
 }
 
 impl Store {
-    /// An empty store.
     pub fn new() -> Store {
         Store {
             tree: Tree::new(),
@@ -75,12 +72,11 @@ impl Store {
         }
     }
 
-    /// How many changes there have been.
+    /// Returns the number of changes so far.
     pub fn index(&self) -> u64 {
         self.index
     }
 
-    /// The counters, with those who watch now.
     pub fn stats(&self) -> Stats {
         let mut stats = self.stats.clone();
         self.gets.fill(&mut stats);
@@ -88,7 +84,6 @@ impl Store {
         stats
     }
 
-    /// The counters by action, for metrics.
     pub fn counts(&self) -> Counts {
         let s = &self.stats;
         Counts {
@@ -107,18 +102,17 @@ impl Store {
         }
     }
 
-    /// How many watchers there are.
     pub fn watchers(&self) -> usize {
         self.hub.len()
     }
 
-    /// Whether some node expires some time.
+    /// Whether any node has a TTL.
     pub fn has_ttl(&self) -> bool {
         self.tree.has_ttl()
     }
 
-    /// Reads a node, with what a directory holds.
-    pub fn get(&self, at: &str, recursive: bool, now: i64) -> Answer {
+    /// Reads a node. For a directory, the result includes its children.
+    pub fn get(&self, at: &str, recursive: bool, now: i64) -> EventResult {
         let at = path::clean(at);
         let found = self.find(&at);
         self.gets.count(found.is_ok(), recursive);
@@ -129,24 +123,29 @@ impl Store {
         Ok(Arc::new(Event { below, ..event }))
     }
 
-    /// Makes a node that must not be there yet, and the directories above it. With `unique`, one of
-    /// the index's name below `at`.
-    pub fn create(&mut self, at: &str, dir: bool, value: &str, unique: bool, ttl: Ttl) -> Answer {
-        let made = self.make(at, dir, value, unique, None, ttl, Action::Create);
-        count(&made, &mut self.stats.create_success, &mut self.stats.create_fail);
-        let event = Arc::new(made?);
-        self.record(&event, true);
-        Ok(event)
+    /// Creates a node that must not exist, and any missing parents. With `unique`, creates a child
+    /// of `at` that is named after the index.
+    pub fn create(
+        &mut self,
+        at: &str,
+        dir: bool,
+        value: &str,
+        unique: bool,
+        ttl: Ttl,
+    ) -> EventResult {
+        let created = self.create_node(at, dir, value, unique, false, ttl, Action::Create);
+        count(&created, &mut self.stats.create_success, &mut self.stats.create_fail);
+        Ok(self.record(created?))
     }
 
-    /// Makes a node, or replaces a file by it.
-    pub fn set(&mut self, at: &str, dir: bool, value: &str, ttl: Ttl) -> Answer {
+    /// Creates a node, replacing any existing file.
+    pub fn set(&mut self, at: &str, dir: bool, value: &str, ttl: Ttl) -> EventResult {
         let set = self.try_set(at, dir, value, ttl);
         count(&set, &mut self.stats.set_success, &mut self.stats.set_fail);
         set
     }
 
-    fn try_set(&mut self, at: &str, dir: bool, value: &str, ttl: Ttl) -> Answer {
+    fn try_set(&mut self, at: &str, dir: bool, value: &str, ttl: Ttl) -> EventResult {
         let at = path::clean(at);
         let old = match self.find(&at) {
             Err(error) if error.code != Code::KeyNotFound || ttl.refresh => return Err(error),
@@ -155,18 +154,16 @@ impl Store {
         };
         let kept = old.filter(|_| ttl.refresh).map(|id| self.tree.node(id).value().to_owned());
         let value = kept.as_deref().unwrap_or(value);
-        let mut event = self.make(&at, dir, value, false, Some(old), ttl, Action::Set)?;
+        let mut event = self.create_node(&at, dir, value, false, true, ttl, Action::Set)?;
         event.refresh = ttl.refresh;
-        let event = Arc::new(event);
-        self.record(&event, !ttl.refresh);
-        Ok(event)
+        Ok(self.record(event))
     }
 
-    /// Changes value and time to live of a node that must be there; of a directory only the latter.
-    pub fn update(&mut self, at: &str, value: &str, ttl: Ttl) -> Answer {
+    /// Updates the value and TTL of an existing node. A directory has only a TTL.
+    pub fn update(&mut self, at: &str, value: &str, ttl: Ttl) -> EventResult {
         let at = path::clean(at);
         if let Err(error) = self.check_writable(&at) {
-            // Counted as etcd counts them.
+            // etcd counts this error as a success.
             self.stats.update_success += 1;
             return Err(error);
         }
@@ -176,25 +173,17 @@ impl Store {
         if is_dir && !value.is_empty() {
             return Err(self.error(Code::NotFile, at));
         }
-        let prev = self.tree.view(id, at.clone(), ttl.now);
-        self.index += 1;
-        self.write(id, value, ttl);
-        let node = NodeView { modified_index: self.index, ..self.tree.view(id, at, ttl.now) };
-        let mut event = Event::new(Action::Update, node, self.index);
-        (event.prev, event.refresh) = (Some(prev), ttl.refresh);
-        let event = Arc::new(event);
-        self.record(&event, !ttl.refresh);
-        Ok(event)
+        Ok(self.modify(id, at, value, ttl, Action::Update))
     }
 
-    /// Sets the value of a file if it is as `compare` says.
+    /// Sets the value of a file if it matches `compare`.
     pub fn compare_and_swap(
         &mut self,
         at: &str,
         compare: Compare<'_>,
         value: &str,
         ttl: Ttl,
-    ) -> Answer {
+    ) -> EventResult {
         let at = path::clean(at);
         if let Err(error) = self.check_writable(&at) {
             self.stats.compare_and_swap_success += 1;
@@ -203,35 +192,27 @@ impl Store {
         let checked = self.find_file(&at).and_then(|id| self.check(id, compare).map(|()| id));
         let stats = &mut self.stats;
         count(&checked, &mut stats.compare_and_swap_success, &mut stats.compare_and_swap_fail);
-        let id = checked?;
-        let prev = self.tree.view(id, at.clone(), ttl.now);
-        self.index += 1;
-        self.write(id, value, ttl);
-        let node = self.tree.view(id, at, ttl.now);
-        let mut event = Event::new(Action::CompareAndSwap, node, self.index);
-        (event.prev, event.refresh) = (Some(prev), ttl.refresh);
-        let event = Arc::new(event);
-        self.record(&event, !ttl.refresh);
-        Ok(event)
+        Ok(self.modify(checked?, at, value, ttl, Action::CompareAndSwap))
     }
 
-    /// Removes a file, or with `dir` an empty directory, or with `recursive` any.
-    pub fn delete(&mut self, at: &str, dir: bool, recursive: bool, now: i64) -> Answer {
+    /// Removes a file. With `dir` it also removes an empty directory, and with `recursive` any
+    /// directory.
+    pub fn delete(&mut self, at: &str, dir: bool, recursive: bool, now: i64) -> EventResult {
         let at = path::clean(at);
         if let Err(error) = self.check_writable(&at) {
             self.stats.delete_success += 1;
             return Err(error);
         }
         let checked = self.find(&at).and_then(|id| {
-            let may = self.tree.check_remove(id, dir || recursive, recursive);
-            may.map(|()| id).map_err(|(code, cause)| self.error(code, cause))
+            let allowed = self.tree.check_remove(id, dir || recursive, recursive);
+            allowed.map(|()| id).map_err(|(code, cause)| self.error(code, cause))
         });
         count(&checked, &mut self.stats.delete_success, &mut self.stats.delete_fail);
         Ok(self.remove(checked?, at, Action::Delete, now))
     }
 
-    /// Removes a file that must be as `compare` says.
-    pub fn compare_and_delete(&mut self, at: &str, compare: Compare<'_>, now: i64) -> Answer {
+    /// Removes a file if it matches `compare`.
+    pub fn compare_and_delete(&mut self, at: &str, compare: Compare<'_>, now: i64) -> EventResult {
         let at = path::clean(at);
         let id = self.find(&at).inspect_err(|_| self.stats.compare_and_delete_fail += 1)?;
         self.stats.compare_and_delete_success += 1;
@@ -242,7 +223,7 @@ impl Store {
         Ok(self.remove(id, at, Action::CompareAndDelete, now))
     }
 
-    /// Removes every node whose time was up at `cutoff`.
+    /// Removes every node that has expired at `cutoff`.
     pub fn expire(&mut self, cutoff: i64, now: i64) {
         while let Some(id) = self.tree.expired(cutoff) {
             let at = self.tree.path(id);
@@ -251,7 +232,7 @@ impl Store {
         }
     }
 
-    /// Counts a change of a node of `/0`, which is not kept here.
+    /// Records a change under `/0`, whose nodes are not stored here.
     pub fn outside(&mut self, action: Action, key: &str) {
         match action {
             Action::Create => self.stats.create_success += 1,
@@ -270,9 +251,9 @@ impl Store {
         self.history.add(Arc::new(Event::new(action, node, self.index)));
     }
 
-    /// Has `sink` told of the changes of a node from the index `since` on, 0 for the next one;
-    /// with `recursive` also of those below it. One that the history has is told at once, and that is
-    /// all then. Otherwise a watcher is added, which ends with its first event unless `stream`.
+    /// Watches a node, and with `recursive` its descendants, from index `since` (0 means the next
+    /// change). If the history has a matching event, sends it to `sink` and returns `None`.
+    /// Otherwise adds a watcher, which ends after its first event unless `stream` is set.
     pub fn watch(
         &mut self,
         at: &str,
@@ -291,12 +272,11 @@ impl Store {
         Ok(Some(self.hub.add(at, recursive, stream, since, sink)))
     }
 
-    /// Ends a watcher.
     pub fn unwatch(&mut self, id: WatcherId) {
         self.hub.remove(id);
     }
 
-    /// Takes over those who watch a store that this one replaces.
+    /// Takes over the watchers of the store that this one replaces.
     pub fn adopt_watchers(&mut self, old: &mut Store) {
         self.hub = std::mem::take(&mut old.hub);
     }
@@ -334,15 +314,15 @@ impl Store {
         Err(self.error(Code::TestFailed, cause))
     }
 
-    /// Makes a node. `replace` says that there may be one, and which one there is.
+    /// Creates a node. An existing file is replaced if `replace` is set, and is an error otherwise.
     #[allow(clippy::too_many_arguments)]
-    fn make(
+    fn create_node(
         &mut self,
         at: &str,
         dir: bool,
         value: &str,
         unique: bool,
-        replace: Option<Option<NodeId>>,
+        replace: bool,
         ttl: Ttl,
         action: Action,
     ) -> Result<Event, Error> {
@@ -360,7 +340,7 @@ impl Store {
         };
         let mut prev = None;
         if let Some(old) = self.tree.child(parent, name) {
-            if replace.is_none() {
+            if !replace {
                 return Err(self.error(Code::NodeExist, at));
             }
             if self.tree.node(old).is_dir() {
@@ -380,8 +360,17 @@ impl Store {
         Ok(event)
     }
 
-    /// Changes value and time to live. Of a directory the index of its last change stays.
-    fn write(&mut self, id: NodeId, value: &str, ttl: Ttl) {
+    /// Sets the value and TTL. A directory keeps its modified index.
+    fn modify(
+        &mut self,
+        id: NodeId,
+        at: String,
+        value: &str,
+        ttl: Ttl,
+        action: Action,
+    ) -> Arc<Event> {
+        let prev = Some(self.tree.view(id, at.clone(), ttl.now));
+        self.index += 1;
         let index = self.index;
         let node = self.tree.node_mut(id);
         if let Content::File(old) = &mut node.content {
@@ -391,6 +380,8 @@ impl Store {
             node.modified_index = index;
         }
         self.tree.set_expire(id, ttl.expire);
+        let node = NodeView { modified_index: index, ..self.tree.view(id, at, ttl.now) };
+        self.record(Event { prev, refresh: ttl.refresh, ..Event::new(action, node, index) })
     }
 
     fn remove(&mut self, id: NodeId, at: String, action: Action, now: i64) -> Arc<Event> {
@@ -406,19 +397,20 @@ impl Store {
         let mut event = Event::new(action, node, self.index);
         event.prev = Some(prev);
         let event = Arc::new(event);
-        for gone in self.tree.remove(id) {
-            self.hub.notify_at(&event, &gone, true);
+        for removed in self.tree.remove(id) {
+            self.hub.notify_at(&event, &removed, true);
         }
-        self.record(&event, true);
-        event
+        self.record(event)
     }
 
-    /// Every change ends here.
-    fn record(&mut self, event: &Arc<Event>, notify: bool) {
+    /// Adds an event to the history, and notifies watchers unless it is a refresh.
+    fn record(&mut self, event: impl Into<Arc<Event>>) -> Arc<Event> {
+        let event = event.into();
         self.history.add(event.clone());
-        if notify {
-            self.hub.notify(event);
+        if !event.refresh {
+            self.hub.notify(&event);
         }
+        event
     }
 }
 

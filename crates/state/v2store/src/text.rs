@@ -1,11 +1,10 @@
-//! JSON strings and times as Go writes them.
+//! Formats JSON strings and times as Go does.
 
 use go_text::{
     json::{self, Escapes},
     moment,
 };
 
-/// A second, in the unit of all times here.
 pub const SECOND_NS: i64 = 1_000_000_000;
 
 /// Appends a JSON string.
@@ -13,7 +12,7 @@ pub fn push_string(out: &mut String, text: &str) {
     json::string(out, text, Escapes::V2_STORE);
 }
 
-/// Bytes as text: each byte that is no part of a character becomes U+FFFD, as in Go's JSON.
+/// Converts bytes to a string. Each invalid byte becomes U+FFFD, as in Go's JSON.
 pub fn from_bytes(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -23,13 +22,13 @@ pub fn from_bytes(bytes: &[u8]) -> String {
     text
 }
 
-/// A time in UTC, given in nanoseconds since 1970.
+/// Formats nanoseconds since 1970 as a UTC time.
 pub fn time(unix_ns: i64) -> String {
     moment::format(unix_ns)
 }
 
-/// Reads a time, in nanoseconds since 1970. `None` for anything else, and for what 64 bits of nanoseconds do not reach, such as
-/// Go's year 1.
+/// Parses a time into nanoseconds since 1970. Returns `None` if it is invalid or does not fit in 64
+/// bits, like Go's zero time.
 pub fn parse_time(text: &str) -> Option<i64> {
     i64::try_from(moment::parse(text)?).ok()
 }
@@ -39,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_of_no_character_are_replaced() {
+    fn invalid_utf8_is_replaced_byte_by_byte() {
         assert_eq!(from_bytes(b"a\xff\xfe\xc3b"), "a\u{fffd}\u{fffd}\u{fffd}b");
     }
 

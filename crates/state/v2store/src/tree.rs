@@ -1,27 +1,24 @@
-//! The tree: nodes by number, so that a path of any length takes no recursion, and the times that
-//! nodes expire at, in order.
+//! The tree of nodes and their expiry order. Nodes are stored by ID, so that deep paths need no
+//! recursion.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::{Code, NodeView, path, text::SECOND_NS};
 
-/// The number of a node. Numbers are not used again, and a directory's is below those of what is in
-/// it.
+/// IDs are never reused, and a directory's ID is lower than those of its children.
 pub(crate) type NodeId = u64;
 
 /// `/`.
 pub(crate) const ROOT: NodeId = 0;
-/// `/1`, where the keys are.
+/// `/1`, which holds the keys of clients.
 pub(crate) const KEYS: NodeId = 1;
 
-/// What a node is.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Content {
     File(String),
     Dir(BTreeMap<String, NodeId>),
 }
 
-/// A file or a directory.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Node {
     pub(crate) parent: NodeId,
@@ -37,7 +34,7 @@ impl Node {
         matches!(self.content, Content::Dir(_))
     }
 
-    /// The value; of a directory it is empty.
+    /// Returns the value, which is empty for a directory.
     pub(crate) fn value(&self) -> &str {
         match &self.content {
             Content::File(value) => value,
@@ -53,17 +50,17 @@ impl Node {
     }
 }
 
-/// Why a path leads nowhere, and up to where it leads.
-pub(crate) type Lost = (Code, String);
+/// An error code, and the path at which the error occurred.
+pub(crate) type PathError = (Code, String);
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Tree {
     nodes: HashMap<NodeId, Node>,
     pub(crate) next: NodeId,
-    /// Nodes that expire, by time and path: members must agree on the order.
+    /// The nodes with a TTL, ordered by time and path, so that all members expire them in the same
+    /// order.
     expiry: BTreeSet<(i64, String)>,
-    /// Nodes whose rows are to be written or removed.
+    /// The nodes whose rows must be written or deleted.
     pub(crate) changed: BTreeSet<NodeId>,
 }
 
@@ -96,7 +93,7 @@ impl Tree {
         self.nodes.get(&id).expect("v2store: a number in the tree is that of a node")
     }
 
-    /// A node that is about to change.
+    /// Returns a node for modification, and marks it as changed.
     pub(crate) fn node_mut(&mut self, id: NodeId) -> &mut Node {
         self.changed.insert(id);
         self.nodes.get_mut(&id).expect("v2store: a number in the tree is that of a node")
@@ -113,8 +110,8 @@ impl Tree {
         format!("/{}", names.join("/"))
     }
 
-    /// The node at a clean path.
-    pub(crate) fn find(&self, at: &str) -> Result<NodeId, Lost> {
+    /// Looks up a clean path.
+    pub(crate) fn find(&self, at: &str) -> Result<NodeId, PathError> {
         let mut id = ROOT;
         for name in path::parts(at) {
             let children = self.node(id).children();
@@ -126,8 +123,8 @@ impl Tree {
         Ok(id)
     }
 
-    /// The directory at a clean path, made if it is not there.
-    pub(crate) fn make_dirs(&mut self, at: &str, index: u64) -> Result<NodeId, Lost> {
+    /// Returns the directory at a clean path, and creates it and its ancestors if necessary.
+    pub(crate) fn make_dirs(&mut self, at: &str, index: u64) -> Result<NodeId, PathError> {
         let mut id = ROOT;
         for name in path::parts(at) {
             let found = self.child(id, name);
@@ -144,7 +141,7 @@ impl Tree {
         self.node(id).children().and_then(|children| children.get(name)).copied()
     }
 
-    /// Adds a node to a directory that has none of the name.
+    /// Creates a node. The parent must not have a child with this name.
     pub(crate) fn add(
         &mut self,
         parent: NodeId,
@@ -161,7 +158,7 @@ impl Tree {
         id
     }
 
-    /// Puts a node in its place below its parent, which must be a directory without one of the name.
+    /// Inserts a node under its parent, which must be a directory without a child of that name.
     pub(crate) fn put(&mut self, id: NodeId, node: Node) {
         self.next = self.next.max(id + 1);
         let (parent, name, expire) = (node.parent, node.name.clone(), node.expire);
@@ -177,7 +174,6 @@ impl Tree {
         }
     }
 
-    /// Sets or takes away the time that a node expires at.
     pub(crate) fn set_expire(&mut self, id: NodeId, expire: Option<i64>) {
         let path = self.path(id);
         let old = std::mem::replace(&mut self.node_mut(id).expire, expire);
@@ -189,7 +185,7 @@ impl Tree {
         }
     }
 
-    /// The node that expires first, if it does so by then.
+    /// Returns the node that expires first, if it has expired at `cutoff`.
     pub(crate) fn expired(&self, cutoff: i64) -> Option<NodeId> {
         let (expire, path) = self.expiry.first()?;
         (*expire <= cutoff).then(|| self.find(path).expect("v2store: what expires is there"))
@@ -199,8 +195,13 @@ impl Tree {
         !self.expiry.is_empty()
     }
 
-    /// Whether a node may be removed this way.
-    pub(crate) fn check_remove(&self, id: NodeId, dir: bool, recursive: bool) -> Result<(), Lost> {
+    /// Checks whether a delete with these options may remove the node.
+    pub(crate) fn check_remove(
+        &self,
+        id: NodeId,
+        dir: bool,
+        recursive: bool,
+    ) -> Result<(), PathError> {
         match self.node(id).children() {
             Some(_) if !dir => Err((Code::NotFile, self.path(id))),
             Some(children) if !children.is_empty() && !recursive => {
@@ -210,12 +211,12 @@ impl Tree {
         }
     }
 
-    /// Removes a node with everything below it. Returns the paths that are gone, each before that of
-    /// its directory.
+    /// Removes a node and its descendants. Returns their paths, with children before their
+    /// directory.
     pub(crate) fn remove(&mut self, id: NodeId) -> Vec<String> {
         let node = self.node(id);
         let (parent, name) = (node.parent, node.name.clone());
-        let mut gone = Vec::new();
+        let mut removed = Vec::new();
         let mut left = vec![(id, self.path(id))];
         while let Some((id, path)) = left.pop() {
             let node = self.nodes.remove(&id).expect("v2store: what is below a node is there");
@@ -227,17 +228,16 @@ impl Tree {
                 let below = children.into_iter().map(|(name, id)| (id, path::child(&path, &name)));
                 left.extend(below);
             }
-            gone.push(path);
+            removed.push(path);
         }
-        gone.reverse();
+        removed.reverse();
         let parent = self.nodes.get_mut(&parent).expect("v2store: a node has a parent");
         if let Content::Dir(children) = &mut parent.content {
             children.remove(&name);
         }
-        gone
+        removed
     }
 
-    /// A node as clients see it.
     pub(crate) fn view(&self, id: NodeId, key: String, now: i64) -> NodeView {
         let node = self.node(id);
         let mut view = NodeView {
@@ -255,7 +255,7 @@ impl Tree {
         view
     }
 
-    /// What is below a directory, without what is hidden: see [`crate::Event::below`].
+    /// Returns the descendants that are not hidden, in the form of [`crate::Event::below`].
     pub(crate) fn below(&self, id: NodeId, recursive: bool, now: i64) -> Vec<(u32, NodeView)> {
         let mut found = Vec::new();
         let mut left = Vec::new();
@@ -274,13 +274,12 @@ impl Tree {
         found
     }
 
-    /// Numbers of nodes below one, each after that of its directory.
     pub(crate) fn children_of(&self, id: NodeId) -> impl DoubleEndedIterator<Item = NodeId> + '_ {
         self.node(id).children().into_iter().flatten().map(|(_, id)| *id)
     }
 }
 
-/// Fills in when a node expires, and the seconds until then.
+/// Sets the expiration time and the remaining TTL.
 fn show_expiration(view: &mut NodeView, expire: Option<i64>, now: i64) {
     view.expiration = expire;
     let left = expire.map_or(0, |expire| expire.saturating_sub(now));

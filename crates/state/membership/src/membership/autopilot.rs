@@ -1,5 +1,5 @@
-//! Settings of the autopilot that an operator has made at run time. They are replicated and stored,
-//! and go before the flags of whichever member leads.
+//! The autopilot settings that an operator has set at run time. They are replicated and stored, and
+//! override the leader's flags.
 
 use api::oxetcdpb::{AutopilotSettings, SetAutopilotRequest};
 use backend::{Op, schema};
@@ -8,7 +8,6 @@ use prost::Message;
 use crate::Membership;
 
 impl Membership {
-    /// Returns the settings that were made at run time.
     pub fn autopilot(&self) -> &AutopilotSettings {
         &self.autopilot
     }
@@ -21,7 +20,7 @@ impl Membership {
         quotas.fold(autopilot, |hash, quota| crc32c::crc32c_append(hash, &quota))
     }
 
-    /// Changes the settings that the request names.
+    /// Changes the settings that are present in the request.
     pub fn set_autopilot(&mut self, request: SetAutopilotRequest, ops: &mut Vec<Op>) {
         let old = if request.reset { AutopilotSettings::default() } else { self.autopilot.clone() };
         let new = request.settings.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Conf changes: what an entry asks for, and whether the cluster as it is allows it.
+//! Decodes conf changes, and validates them against the current membership.
 
 use std::collections::BTreeSet;
 
@@ -13,28 +13,24 @@ use crate::{Member, Membership, json};
 /// A valid change of the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A new member, voter or learner.
     Add(Member),
-    /// A learner becomes a voter.
     Promote(MemberId),
-    /// A member leaves for ever.
     Remove(MemberId),
-    /// A member moves to other peer URLs.
+    /// Changes a member's peer URLs.
     Update {
-        /// Which member.
         id: MemberId,
-        /// Its new peer URLs.
         peer_urls: Vec<String>,
     },
 }
 
-/// Why a conf change is not carried out.
+/// Why a conf change is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// The cluster does not allow it (any more): the client is told, the entry has no effect.
+    /// The current membership does not allow it. The entry has no effect, and the client gets the
+    /// error.
     #[error("{0}")]
     Refused(Error),
-    /// No member proposes such an entry.
+    /// The entry is invalid. No correct member proposes it.
     #[error("malformed conf change: {0}")]
     Malformed(String),
 }
@@ -70,8 +66,8 @@ impl Membership {
         self.voters().map(|voter| voter.id).eq([id])
     }
 
-    /// Checks a conf change against the members as they are when it is applied. Every member comes
-    /// to the same result.
+    /// Validates a conf change against the membership at the time it is applied. The result is the
+    /// same on every member.
     pub fn validate(&self, change: &ConfChange) -> Result<Change, Invalid> {
         let id = MemberId(change.node_id);
         if self.is_removed(id) {

@@ -17,9 +17,9 @@ use super::v2store;
 use crate::{Change, Invalid, Member, Membership, V2Put, json};
 
 impl Membership {
-    /// Returns the membership as of `snapshot`. Its conf state decides who votes and who learns, as it
-    /// does for Raft, and its v2 store has the URLs and names. `self`, read from the buckets, supplies
-    /// only what the snapshot lacks.
+    /// Returns the membership as of `snapshot`. Its conf state determines the voters and learners,
+    /// as it does for Raft, and its v2 store has the URLs and names. `self`, which was read from
+    /// the buckets, supplies only what the snapshot lacks.
     pub fn at_snapshot(&self, snapshot: &Snapshot) -> Membership {
         let mut derived = self.clone();
         if let Some((members, removed)) = v2store::read(&snapshot.data) {
@@ -45,9 +45,9 @@ impl Membership {
         derived
     }
 
-    /// Applies what a committed entry means for the membership. An entry that is rejected when it is
-    /// applied has no effect here either. The learner limit may have been higher when the entry was
-    /// written: `was_admitted` says whether a learner above the current limit was accepted then.
+    /// Applies a committed entry to the membership. An entry that was rejected when it was applied
+    /// has no effect here either. The learner limit may have been higher at that time, so
+    /// `was_admitted` returns whether a learner above the current limit was accepted.
     pub fn replay(&mut self, entry: &Entry, was_admitted: impl Fn(MemberId) -> bool) {
         let unused = &mut Vec::new();
         if entry.r#type != EntryType::EntryConfChange as i32 {
@@ -69,7 +69,7 @@ impl Membership {
         }
     }
 
-    /// Returns the writes that make a backend that holds `stored` hold these members instead.
+    /// Returns the operations that change a backend from the membership `stored` to this one.
     pub fn corrections(&self, stored: &Membership) -> Vec<Op> {
         let mut ops = Vec::new();
         let former = stored.members.keys().filter(|id| !self.members.contains_key(id));
@@ -119,7 +119,7 @@ fn published(data: &[u8]) -> Option<(MemberId, String, Vec<String>)> {
             return Some((MemberId(set.member_id), attributes.name, attributes.client_urls));
         }
         Ok(request) => request.v2?,
-        // Up to 3.5, a v2 request is an entry of its own.
+        // Up to 3.5, a v2 request is not wrapped in an `InternalRaftRequest`.
         Err(_) => V2Request::decode(data).ok()?,
     };
     match V2Put::read(&v2.path, &v2.value).filter(|_| v2.method == "PUT")? {

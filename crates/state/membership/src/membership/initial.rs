@@ -1,30 +1,28 @@
-//! The first members, as `--initial-cluster` gives them.
+//! Parses and validates `--initial-cluster`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{Member, Membership, cluster_id, member_id, urls};
 
-/// Names and their peer URLs, from `name=url,name=url`.
+/// The peer URLs of each member name, from `name=url,name=url`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InitialCluster(BTreeMap<String, Vec<String>>);
 
-/// Why a member cannot start with the initial cluster it was given; etcd's texts.
+/// Why the initial cluster is invalid. The messages are etcd's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BootstrapError {
-    /// A URL is none; the text says why.
+    /// A URL is invalid.
     #[error("{0}")]
     Url(String),
-    /// The member itself is not in the list.
     #[error("couldn't find local name {0:?} in the initial cluster configuration")]
     NoLocalName(String),
-    /// The list has URLs that the member does not advertise, or another number of them.
+    /// The list has URLs for this member that it does not advertise.
     #[error(
         "--initial-cluster has {missing} but missing from --initial-advertise-peer-urls={advertised} ({reason})"
     )]
     NotAdvertised {
         /// `name=url` pairs.
         missing: String,
-        /// The advertised URLs.
         advertised: String,
         /// How the two lists differ.
         reason: String,
@@ -34,21 +32,17 @@ pub enum BootstrapError {
         "--initial-advertise-peer-urls has {missing} but missing from --initial-cluster={listed}"
     )]
     NotListed {
-        /// URLs.
         missing: String,
-        /// `name=url` pairs that would be right.
+        /// The `name=url` pairs that would be correct.
         listed: String,
     },
-    /// Two members have one URL.
     #[error("initial cluster {0} has duplicate url")]
     DuplicateUrl(String),
-    /// Neither a list nor a place to discover one.
     #[error("initial cluster unset and no discovery endpoints found")]
     Unset,
-    /// Two members have one id.
     #[error("member exists with identical ID {0}")]
     IdenticalId(api::ids::MemberId),
-    /// The running cluster has another number of members.
+    /// The running cluster has a different number of members.
     #[error("member count is unequal")]
     CountUnequal,
     /// No listed member has the URLs of a member of the running cluster.
@@ -56,9 +50,7 @@ pub enum BootstrapError {
         "PeerURLs: no match found for existing member ({id}, [{urls}]), last resolver error ({reason})"
     )]
     NoMatch {
-        /// The existing member.
         id: api::ids::MemberId,
-        /// Its peer URLs.
         urls: String,
         /// How the last comparison failed.
         reason: String,
@@ -66,7 +58,7 @@ pub enum BootstrapError {
 }
 
 impl InitialCluster {
-    /// Reads `name=url,...`; a name may come several times.
+    /// Parses `name=url,...`. A name may occur several times.
     pub fn parse(text: &str) -> Result<InitialCluster, BootstrapError> {
         let mut listed: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for pair in text.split(',').filter(|pair| !pair.is_empty()) {
@@ -77,18 +69,17 @@ impl InitialCluster {
         Ok(InitialCluster(parsed.collect::<Result<_, String>>().map_err(BootstrapError::Url)?))
     }
 
-    /// Names and their URLs, by name.
+    /// Returns each name with its URLs, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[String])> {
         self.0.iter().map(|(name, urls)| (name.as_str(), urls.as_slice()))
     }
 
-    /// The URLs of one name.
     pub fn urls_of(&self, name: &str) -> Option<&[String]> {
         self.0.get(name).map(Vec::as_slice)
     }
 
-    /// Checks that a member of this name and these advertised peer URLs can start a new cluster.
-    /// URLs are compared as texts: what they resolve to is for the caller to compare.
+    /// Checks that a member with this name and these advertised peer URLs can start a new cluster.
+    /// URLs are compared as strings, so the caller must compare resolved addresses.
     pub fn verify_bootstrap(
         &self,
         name: &str,
@@ -117,7 +108,7 @@ impl InitialCluster {
         Err(BootstrapError::DuplicateUrl(self.to_string()))
     }
 
-    /// The members of a new cluster, with the ids that every member computes alike.
+    /// Returns the members of a new cluster. Every member computes the same IDs.
     pub fn members(&self, token: &str) -> Result<Vec<Member>, BootstrapError> {
         let mut members: BTreeMap<_, Member> = BTreeMap::new();
         for (name, peer_urls) in &self.0 {
@@ -142,7 +133,6 @@ impl std::fmt::Display for InitialCluster {
 }
 
 impl Membership {
-    /// The cluster that `--initial-cluster` and a token describe.
     pub fn from_initial_cluster(
         text: &str,
         token: &str,
@@ -153,9 +143,9 @@ impl Membership {
         Ok(Membership::from_members(id, max_learners, members))
     }
 
-    /// This cluster, given by names and URLs, with the ids that a running cluster has for the same
-    /// URLs. `same` compares two sorted lists of URLs, by what they resolve to, and says how they
-    /// differ.
+    /// Returns this cluster with the IDs that the running cluster has for the same URLs. `same`
+    /// compares two sorted lists of URLs by their resolved addresses, and returns the difference as
+    /// an error.
     pub fn with_ids_of(
         &self,
         existing: &Membership,
@@ -204,7 +194,7 @@ fn match_advertised(
     }
     let missing = not_in(&advertised, &own);
     if missing.is_empty() {
-        // One list names a URL twice.
+        // The lists differ only in that one repeats a URL.
         return Ok(());
     }
     Err(BootstrapError::NotListed {
@@ -213,7 +203,7 @@ fn match_advertised(
     })
 }
 
-/// How etcd says that two sorted lists of URLs differ.
+/// Describes the difference between two sorted lists of URLs in etcd's words.
 fn difference(these: &[String], those: &[String]) -> String {
     if these.len() != those.len() {
         let quoted = |urls: &[String]| {

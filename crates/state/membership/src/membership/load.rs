@@ -1,4 +1,4 @@
-//! Reading the membership back from the backend.
+//! Loads the membership from the backend.
 
 use api::ids::ClusterId;
 use backend::{ReadTx, schema};
@@ -8,21 +8,15 @@ use crate::{Membership, Version, json};
 /// Why the stored membership could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// The backend failed, or a key is no member id.
+    /// The backend failed, or a key is not a valid member ID.
     #[error("failed to read the membership: {0}")]
     Storage(#[from] backend::Error),
-    /// A record is not what it should be.
     #[error("{record} is corrupt: {reason}")]
-    Corrupt {
-        /// Which record.
-        record: String,
-        /// What is wrong with it.
-        reason: String,
-    },
+    Corrupt { record: String, reason: String },
 }
 
 impl Membership {
-    /// Reads what is stored. An empty store gives a cluster without members.
+    /// Loads the membership. An empty backend yields a cluster without members.
     pub fn load(
         tx: &dyn ReadTx,
         cluster_id: ClusterId,

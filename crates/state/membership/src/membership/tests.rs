@@ -1,4 +1,4 @@
-//! What is stored, and what comes back.
+//! Tests storing and loading the membership, and the quorum checks for reconfiguration.
 
 use backend::{Backend, Bucket, mem::MemBackend};
 
@@ -20,7 +20,7 @@ fn record(backend: &MemBackend, bucket: Bucket, key: &str) -> Option<String> {
 }
 
 #[test]
-fn changes_survive_in_the_records_of_etcd() {
+fn changes_are_stored_in_etcds_format_and_loaded_again() {
     let backend = MemBackend::new();
     let mut cluster = Membership::new(ClusterId(7), 1);
     let mut ops = Vec::new();
@@ -60,7 +60,7 @@ fn changes_survive_in_the_records_of_etcd() {
 }
 
 #[test]
-fn attributes_of_strangers_change_nothing() {
+fn attributes_of_removed_and_unknown_members_are_ignored() {
     let mut cluster = Membership::from_members(ClusterId(7), 1, [member(1, "a", false)]);
     cluster.removed.insert(MemberId(2));
     let mut ops = Vec::new();
@@ -81,7 +81,7 @@ fn a_quorum_of_started_members_guards_reconfiguration() {
     assert!(!cluster(&["a", ""]).is_ready_to_add_voter());
     assert!(cluster(&["a", "b", ""]).is_ready_to_promote());
     assert!(!cluster(&["a", "", ""]).is_ready_to_promote());
-    // Of a, b and one that never started: it may go, a started one may not.
+    // The member that never started can be removed, but a started one cannot.
     let three = cluster(&["a", "b", ""]);
     assert!(three.is_ready_to_remove_voter(MemberId(3)));
     assert!(!three.is_ready_to_remove_voter(MemberId(1)));

@@ -1,5 +1,5 @@
-//! The membership as etcd's former v2 store: the content of `.snap` files and of raft snapshots
-//! between members, which etcd up to 3.6 reads its members from.
+//! Encodes the membership as a v2 store, which is the content of `.snap` files and Raft snapshots.
+//! etcd up to 3.6 reads its members from there.
 //!
 //! ```text
 //! /0/members/<hex id>/raftAttributes   {"peerURLs":[...],"isLearner":true}
@@ -8,8 +8,7 @@
 //! /0/version                           3.5.0
 //! ```
 //!
-//! What a member of etcd keeps beside the tree (the history of events for v2 watchers, counters) is
-//! left out: a reader keeps what it has.
+//! etcd's event history and counters are omitted, so an etcd that reads this keeps its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +28,7 @@ struct StoreJson {
     current_version: u32,
 }
 
-/// A directory, or a file when it has no map of children.
+/// A directory, or a file if `children` is `None`.
 #[derive(Serialize)]
 struct Node {
     #[serde(rename = "Path")]
@@ -54,7 +53,6 @@ struct RaftAttributes<'a> {
     is_learner: bool,
 }
 
-/// What a member publishes of itself.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Attributes {
@@ -64,10 +62,10 @@ struct Attributes {
     client_urls: Vec<String>,
 }
 
-/// The never of Go's times.
-const NEVER: &str = "0001-01-01T00:00:00Z";
+/// Go's zero time, which means that a node never expires.
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
-/// The index of a store, which counts its changes.
+/// The index of the v2 store, which counts its changes.
 struct Index(u64);
 
 impl Index {
@@ -76,7 +74,7 @@ impl Index {
             path: path.to_owned(),
             created_index: self.0,
             modified_index: self.0,
-            expire_time: NEVER,
+            expire_time: ZERO_TIME,
             value,
             children,
         }
@@ -112,8 +110,7 @@ fn json(value: &impl Serialize) -> String {
 }
 
 impl Membership {
-    /// Members, removed members and the cluster version as the node `/0` of the v2 store, which
-    /// has other nodes beside it.
+    /// Encodes the members, removed members and cluster version as the node `/0` of the v2 store.
     pub fn to_v2_node(&self) -> String {
         json(&self.v2_node(&mut Index(0)))
     }
@@ -194,25 +191,16 @@ pub(super) fn read(data: &[u8]) -> Option<(BTreeMap<MemberId, Member>, BTreeSet<
     (!members.is_empty()).then(|| (members, list("removed_members").map(|(id, _)| id).collect()))
 }
 
-/// What a change of the v2 store means for the membership. Members of etcd 3.5 publish themselves
-/// and the first cluster version this way.
+/// A v2 put that affects the membership. etcd 3.5 publishes member attributes and the first cluster
+/// version this way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum V2Put {
-    /// A member publishes itself.
-    Attributes {
-        /// Which member.
-        id: MemberId,
-        /// Its name.
-        name: String,
-        /// Its client URLs.
-        client_urls: Vec<String>,
-    },
-    /// The cluster version.
+    Attributes { id: MemberId, name: String, client_urls: Vec<String> },
     Version(String),
 }
 
 impl V2Put {
-    /// Reads a put of `value` at `path`; `None` when it is about anything else.
+    /// Parses a put of `value` at `path`. Returns `None` if it does not affect the membership.
     pub fn read(path: &str, value: &str) -> Option<V2Put> {
         if path == "/0/version" {
             return Some(V2Put::Version(value.to_owned()));
@@ -244,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tree_is_that_of_etcd() {
+    fn the_v2_store_has_etcds_layout() {
         let members = [member(0x8ddab73534be950c, "m1"), member(5, "")];
         let mut membership = Membership::from_members(ClusterId(1), 1, members);
         membership.removed.insert(MemberId(0xab));

@@ -1,10 +1,10 @@
-//! The store as rows of [`Bucket::V2`]: a row for each node, each event and the counters, so that a
-//! change writes what it changed and no more.
+//! Persists the store in [`Bucket::V2`]. Each node and event has its own row, so a change writes only
+//! what it has changed.
 //!
 //! ```text
 //! e<index>   an event, as JSON
-//! n<number>  a node: its directory's number, its name, and the rest
-//! s          the index, the next number, the counters
+//! n<ID>      a node, with its parent's ID and its name
+//! s          the index, the next ID and the counters
 //! ```
 
 use std::ops::ControlFlow;
@@ -19,22 +19,20 @@ use crate::{
     tree::{Content, KEYS, Node, NodeId, ROOT},
 };
 
-/// What the backend has, or will have.
+/// Describes the rows that have been handed to the backend.
 #[derive(Debug, Default)]
 pub(crate) struct Stored {
-    /// The index of the row of counters; `None` when there is no such row.
+    /// The index in the state row, or `None` if there is no such row.
     index: Option<u64>,
-    /// The first and the last event with a row.
+    /// The indexes of the first and last stored events.
     events: Option<(u64, u64)>,
 }
 
-/// Why rows are not a store.
+/// Why the v2 store could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// The backend failed.
     #[error(transparent)]
     Storage(#[from] backend::Error),
-    /// A row is not one that [`Store::take_ops`] makes.
     #[error("corrupt v2 store: {0}")]
     Corrupt(&'static str),
 }
@@ -85,7 +83,7 @@ fn delete(key: Bytes) -> Op {
 }
 
 impl Store {
-    /// Adds the operations that bring the backend up to date. Nothing when nothing has changed.
+    /// Adds the operations that bring the backend up to date, if anything has changed.
     pub fn take_ops(&mut self, ops: &mut Vec<Op>) {
         if self.stored.index == Some(self.index) {
             return;
@@ -106,7 +104,7 @@ impl Store {
             ops.push(put(key(EVENT, event.index()), event.to_stored_json()));
         }
         self.stored.events = (last != 0).then_some((start, last));
-        // Reads are counted by each member for itself: what is stored is the same on all.
+        // Read counters differ between members, so they are not stored.
         let stats = Stats { get_success: 0, get_fail: 0, watchers: 0, ..self.stats.clone() };
         let (index, next) = (self.index, self.tree.next);
         let state = StateRow { index, next, stats: stats.to_json() };
@@ -114,12 +112,12 @@ impl Store {
         self.stored.index = Some(self.index);
     }
 
-    /// Whether rows of this store are in the backend, or have been given for it.
+    /// Whether any rows have been loaded from the backend or handed to it.
     pub fn is_stored(&self) -> bool {
         self.stored.index.is_some()
     }
 
-    /// Reads a store back; without rows, an empty one.
+    /// Loads the store, which is empty if there are no rows.
     pub fn load(view: &dyn ReadTx) -> Result<Store, LoadError> {
         let mut store = Store::new();
         let mut failed = None;

@@ -1,7 +1,7 @@
-//! The store as the JSON that members of etcd keep in their `.snap` files and send with snapshots.
+//! Converts the store to and from the JSON that etcd keeps in `.snap` files and sends with
+//! snapshots.
 //!
-//! The nodes of `/0`, the members, are given and taken as JSON of their own: the `membership` crate
-//! has them.
+//! The `membership` crate encodes and decodes the node `/0`, which holds the members.
 
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
@@ -15,16 +15,14 @@ use crate::{
     tree::{Content, KEYS, Node, NodeId, ROOT},
 };
 
-/// The never of Go's times.
-const NEVER: &str = "0001-01-01T00:00:00Z";
+/// Go's zero time, which means that a node never expires.
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
-/// Why JSON is not a store.
+/// Why the v2 store of a snapshot could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// It is not what etcd writes.
     #[error("the v2 store of a snapshot cannot be read: {0}")]
     Json(#[from] serde_json::Error),
-    /// It is, but makes no sense.
     #[error("the v2 store of a snapshot is corrupt: {0}")]
     Corrupt(&'static str),
 }
@@ -41,7 +39,7 @@ struct StoreJson<'a> {
     stats: Option<Stats>,
 }
 
-/// A node; what is below it is read when it is its turn.
+/// A node whose children are parsed later, which avoids recursion.
 #[derive(Deserialize)]
 struct NodeJson<'a> {
     #[serde(rename = "CreatedIndex", default)]
@@ -68,7 +66,7 @@ struct HistoryJson {
     queue: QueueJson,
 }
 
-/// A ring of events.
+/// A ring buffer of events.
 #[derive(Deserialize)]
 struct QueueJson {
     #[serde(rename = "Events", default)]
@@ -79,7 +77,6 @@ struct QueueJson {
     front: usize,
 }
 
-/// An event, as it is stored.
 #[derive(Deserialize)]
 pub(crate) struct EventJson {
     action: Action,
@@ -118,7 +115,7 @@ impl From<ViewJson> for NodeView {
 }
 
 impl EventJson {
-    /// The event; `None` when it is about no node.
+    /// Returns `None` if the event has no node.
     pub(crate) fn into_event(self) -> Option<Event> {
         let node = NodeView::from(self.node?);
         let index = node.modified_index;
@@ -129,7 +126,7 @@ impl EventJson {
 }
 
 impl Event {
-    /// As the history is stored.
+    /// Encodes the event as it is stored in the history.
     pub(crate) fn to_stored_json(&self) -> String {
         let mut json = self.to_json("", true);
         if self.refresh {
@@ -141,17 +138,14 @@ impl Event {
 }
 
 impl Store {
-    /// The store as JSON; `members` is the node `/0` as JSON.
+    /// Encodes the store. `members` is the JSON of the node `/0`.
     pub fn save(&self, members: &str) -> String {
         let mut out = String::from("{\"Root\":");
         push_open(&mut out, "/", self.tree.node(ROOT));
         out.push_str("{\"0\":");
         out.push_str(members);
-        for id in self.tree.children_of(ROOT) {
-            out.push(',');
-            self.push_child(&mut out, "/", id);
-        }
-        out.push_str("}},\"WatcherHub\":{\"EventHistory\":{\"Queue\":{\"Events\":[");
+        self.push_nodes(&mut out);
+        out.push_str(",\"WatcherHub\":{\"EventHistory\":{\"Queue\":{\"Events\":[");
         let mut size = 0;
         for event in self.history.from(0) {
             out.push_str(&event.to_stored_json());
@@ -172,17 +166,10 @@ impl Store {
         out
     }
 
-    /// A node with its name before it, and everything below.
-    fn push_child(&self, out: &mut String, above: &str, id: NodeId) {
-        let node = self.tree.node(id);
-        let path = crate::path::child(above, &node.name);
-        text::push_string(out, &node.name);
-        out.push(':');
-        push_open(out, &path, node);
-        let Content::Dir(_) = node.content else { return out.push_str("null}") };
-        out.push('{');
-        // Directories that are open: their paths, and what is left of them.
-        let mut open = vec![(path, self.tree.children_of(id))];
+    /// Writes the root's descendants and closes the root.
+    fn push_nodes(&self, out: &mut String) {
+        // The stack of open directories, each with its path and its remaining children.
+        let mut open = vec![("/".to_owned(), self.tree.children_of(ROOT))];
         while let Some((above, left)) = open.last_mut() {
             let Some(id) = left.next() else {
                 open.pop();
@@ -206,7 +193,7 @@ impl Store {
         }
     }
 
-    /// Reads such JSON, but for `/0`. Rows of all of it are due.
+    /// Decodes a store, except for `/0`. The next [`Store::take_ops`] returns all its rows.
     pub fn recover(json: &[u8]) -> Result<Store, RecoverError> {
         let read: StoreJson<'_> = serde_json::from_slice(json)?;
         let mut store = Store::new();
@@ -264,13 +251,14 @@ impl Store {
             self.add_to_history(event).map_err(RecoverError::Corrupt)?;
         }
         if self.history.last() != self.index {
-            // Whoever left changes out of it: a watcher must not miss them without being told.
+            // The history lacks the latest changes. It is discarded, so that watchers do not
+            // silently miss them.
             self.history = History::default();
         }
         Ok(())
     }
 
-    /// Adds an event that was read.
+    /// Appends a decoded event to the history, and rejects a gap.
     pub(crate) fn add_to_history(&mut self, event: Event) -> Result<(), &'static str> {
         let last = self.history.last();
         if event.node.modified_index == 0 || (last != 0 && event.node.modified_index != last + 1) {
@@ -281,7 +269,7 @@ impl Store {
     }
 }
 
-/// Everything of a node that comes before what is below it.
+/// Writes the fields of a node that precede its children.
 fn push_open(out: &mut String, path: &str, node: &Node) {
     out.push_str("{\"Path\":");
     text::push_string(out, path);
@@ -289,7 +277,7 @@ fn push_open(out: &mut String, path: &str, node: &Node) {
         ",\"CreatedIndex\":{},\"ModifiedIndex\":{},\"ExpireTime\":\"{}\",\"Value\":",
         node.created_index,
         node.modified_index,
-        node.expire.map_or_else(|| NEVER.to_owned(), text::time),
+        node.expire.map_or_else(|| ZERO_TIME.to_owned(), text::time),
     ));
     text::push_string(out, node.value());
     out.push_str(",\"Children\":");

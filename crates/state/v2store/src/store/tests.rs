@@ -1,4 +1,4 @@
-//! The rules of the operations, watchers, rows and snapshots.
+//! Tests the operations, watchers, backend rows and snapshots of the v2 store.
 
 use std::sync::Mutex;
 
@@ -17,8 +17,8 @@ fn forever() -> Ttl {
     Ttl { now: NOW, ..Ttl::default() }
 }
 
-fn json(answer: &Answer) -> String {
-    answer.as_ref().map_or_else(|error| error.to_json("/1"), |event| event.to_json("/1", true))
+fn json(result: &EventResult) -> String {
+    result.as_ref().map_or_else(|error| error.to_json("/1"), |event| event.to_json("/1", true))
 }
 
 #[derive(Clone, Default)]
@@ -77,7 +77,7 @@ fn errors_and_their_counts_are_those_of_etcd() {
     let mut store = Store::new();
     store.set("/1/f", false, "v", forever()).unwrap();
     store.create("/1/d", true, "", false, forever()).unwrap();
-    let code = |answer: Answer| answer.unwrap_err().code;
+    let code = |result: EventResult| result.unwrap_err().code;
     assert_eq!(code(store.set("/1", false, "", forever())), Code::RootReadOnly);
     assert_eq!(code(store.set("/1/d", false, "", forever())), Code::NotFile);
     assert_eq!(code(store.set("/1/f/x", false, "", forever())), Code::NotDir);
@@ -95,7 +95,7 @@ fn errors_and_their_counts_are_those_of_etcd() {
     assert_eq!(code(store.compare_and_swap("/1", compare, "", forever())), Code::RootReadOnly);
     assert_eq!(store.index(), 2);
     let stats = store.stats();
-    // A failed walk counts twice, and an error that etcd returns past its counter as a success.
+    // As in etcd, a failed path lookup counts twice, and some errors count as successes.
     assert_eq!((stats.set_success, stats.set_fail), (1, 4));
     assert_eq!((stats.update_success, stats.update_fail), (1, 1));
     assert_eq!((stats.compare_and_swap_success, stats.compare_and_swap_fail), (1, 2));
@@ -121,7 +121,7 @@ fn keys_come_in_order_and_hidden_ones_are_not_listed() {
 }
 
 #[test]
-fn nodes_expire_in_order_when_they_are_told() {
+fn nodes_expire_in_order_when_expire_is_called() {
     let mut store = Store::new();
     store.set("/1/b", false, "", ttl(2)).unwrap();
     store.set("/1/a", false, "", ttl(1)).unwrap();
@@ -134,7 +134,7 @@ fn nodes_expire_in_order_when_they_are_told() {
     let events: Vec<_> = store.history.from(5).map(|e| e.node.key.clone()).collect();
     assert_eq!(events, ["/1/a", "/1/d"]);
     assert!(store.has_ttl());
-    // A refresh keeps the value; nobody is told.
+    // A refresh keeps the value and notifies no watcher.
     let seen = Seen::default();
     store.watch("/1/b", false, false, 0, Box::new(seen.clone())).unwrap();
     store.update("/1/b", "ignored", Ttl { refresh: true, ..ttl(9) }).unwrap();
@@ -148,7 +148,7 @@ fn nodes_expire_in_order_when_they_are_told() {
 }
 
 #[test]
-fn watchers_are_told_what_they_asked_for() {
+fn watchers_receive_only_matching_events() {
     let mut store = Store::new();
     let [once, below, hidden, deep] = [(); 4].map(|()| Seen::default());
     store.watch("/1/a", false, false, 0, Box::new(once.clone())).unwrap().unwrap();
@@ -168,7 +168,7 @@ fn watchers_are_told_what_they_asked_for() {
     store.unwatch(id);
     store.unwatch(id);
     assert_eq!(store.watchers(), 2);
-    // A streaming watcher without room ends.
+    // A streaming watcher is removed when its sink is full.
     store.watch("/1/x", false, true, 0, Box::new(below.clone())).unwrap();
     for _ in 0..4 {
         store.set("/1/x", false, "", forever()).unwrap();
@@ -177,7 +177,7 @@ fn watchers_are_told_what_they_asked_for() {
 }
 
 #[test]
-fn late_watchers_read_the_history_of_a_thousand() {
+fn watchers_can_start_within_the_last_thousand_events() {
     let mut store = Store::new();
     store.outside(Action::Create, "/0/members/1");
     for n in 0..1005 {
@@ -217,7 +217,7 @@ fn assert_same(left: &Store, right: &Store) {
 }
 
 #[test]
-fn rows_bring_a_store_back() {
+fn a_store_round_trips_through_backend_rows() {
     let backend = MemBackend::new();
     let mut store = filled();
     let commit = |store: &mut Store| -> usize {
@@ -230,7 +230,7 @@ fn rows_bring_a_store_back() {
     let mut loaded = Store::load(&*backend.read().unwrap()).unwrap();
     assert_same(&store, &loaded);
     assert_eq!(commit(&mut loaded), 0);
-    // One change: its node, its event, the counters.
+    // One change writes only the rows of its node, its event and the counters.
     loaded.set("/1/a/b", false, "w", ttl(3)).unwrap();
     assert_eq!(commit(&mut loaded), 4);
     loaded.delete("/1/a", false, true, NOW).unwrap();
@@ -264,7 +264,7 @@ fn broken_rows_are_refused() {
 }
 
 #[test]
-fn json_brings_a_store_back() {
+fn a_store_round_trips_through_json() {
     let store = filled();
     store.get("/1", false, NOW).unwrap();
     let saved = store.save(r#"{"Path":"/0","Children":{}}"#);
@@ -296,9 +296,9 @@ fn json_brings_a_store_back() {
     assert_eq!(Store::recover(bare).unwrap().index(), 7);
 }
 
-/// What another member sends is read or refused, and what is read can be stored.
+/// A malformed snapshot is either rejected, or yields a store that can be saved and loaded.
 #[test]
-fn broken_json_ends_in_an_error_or_a_store() {
+fn malformed_json_is_rejected_or_yields_a_valid_store() {
     let saved = filled().save("{}").into_bytes();
     let mut seed = 7_u64;
     let mut random = |below: usize| {
@@ -329,9 +329,8 @@ fn broken_json_ends_in_an_error_or_a_store() {
     assert!(read > 100, "{read}");
 }
 
-/// No path is too deep for any of the ways through the tree.
 #[test]
-fn deep_paths_take_no_stack() {
+fn deep_paths_do_not_overflow_the_stack() {
     let mut store = Store::new();
     let path = format!("/1{}", "/d".repeat(1000));
     store.set(&path, false, "v", ttl(1)).unwrap();

@@ -1,4 +1,4 @@
-//! Conf changes against a small cluster.
+//! Tests the validation of conf changes.
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn member(id: u64, url: &str, is_learner: bool) -> Member {
     Member { id: MemberId(id), peer_urls, is_learner, ..Member::default() }
 }
 
-/// Voters 1 and 2, learner 3; member 9 was removed; one learner allowed.
+/// Returns a cluster with voters 1 and 2, learner 3, removed member 9, and a limit of one learner.
 fn cluster() -> Membership {
     let members = [
         member(1, "http://a:1", false),
@@ -47,7 +47,7 @@ fn update(id: u64, url: &str) -> Vec<u8> {
 }
 
 #[test]
-fn what_the_cluster_does_not_allow_is_refused() {
+fn changes_that_conflict_with_the_membership_are_refused() {
     refused(ADD, 9, add(9, "http://z:1", false), Error::MemberNotFound);
     refused(ADD, 1, add(1, "http://z:1", false), Error::MemberExist);
     refused(ADD, 4, add(4, "http://a:1", false), Error::PeerUrlExist);
@@ -62,7 +62,7 @@ fn what_the_cluster_does_not_allow_is_refused() {
 }
 
 #[test]
-fn what_is_allowed_comes_back_as_a_change() {
+fn valid_changes_are_accepted() {
     let validate = |kind, id, context| cluster().validate(&change(kind, id, context)).unwrap();
     let voter = member(4, "http://z:1", false);
     assert_eq!(validate(ADD, 4, add(4, "http://z:1", false)), Change::Add(voter));
@@ -73,7 +73,7 @@ fn what_is_allowed_comes_back_as_a_change() {
 }
 
 #[test]
-fn malformed_changes_are_told_apart() {
+fn malformed_changes_are_reported_as_malformed() {
     let malformed = |kind, id, context| {
         let result = cluster().validate(&change(kind, id, context));
         assert!(matches!(result, Err(Invalid::Malformed(_))), "{result:?}");

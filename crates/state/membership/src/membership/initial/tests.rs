@@ -1,4 +1,4 @@
-//! Initial clusters: their texts, ids and refusals.
+//! Tests parsing the initial cluster, its IDs and its errors.
 
 use super::*;
 
@@ -20,7 +20,7 @@ fn names_may_repeat_and_print_sorted() {
 }
 
 #[test]
-fn bootstrap_is_refused_with_the_texts_of_etcd() {
+fn an_invalid_bootstrap_fails_with_etcds_messages() {
     let check = |text: &str, name: &str, advertised: &[&str]| {
         let advertised: Vec<String> = advertised.iter().map(ToString::to_string).collect();
         cluster(text).verify_bootstrap(name, &advertised).map_err(|error| error.to_string())
@@ -55,8 +55,8 @@ fn the_cluster_has_the_ids_that_etcd_computes() {
     let member = cluster.member_by_name("default").unwrap();
     assert_eq!(member.id.to_string(), "ddd67b312462fd7b");
     assert!(member.is_started() && member.client_urls.is_empty());
-    let twins = Membership::from_initial_cluster("a=http://a:1,b=http://a:1", "t", 1);
-    assert!(matches!(twins, Err(BootstrapError::IdenticalId(_))));
+    let duplicates = Membership::from_initial_cluster("a=http://a:1,b=http://a:1", "t", 1);
+    assert!(matches!(duplicates, Err(BootstrapError::IdenticalId(_))));
 }
 
 #[test]
