@@ -1,38 +1,37 @@
-//! Deadlines in order, and the pacing of many deadlines after a change of leader.
+//! A queue of deadlines, and the spreading of many deadlines after a leader change.
 
 use std::collections::BTreeSet;
 
 use api::ids::LeaseId;
 
-/// How many leases a new primary lets expire in any one second. Revocation runs at up to 1000 per
-/// second, so leases that expire of themselves in that second still find room.
+/// The most leases that a new primary lets expire in any second. Revocation handles 1000 per
+/// second, which leaves capacity for leases that expire normally.
 const PACED_PER_SECOND: usize = 750;
 
-/// Below this count all leases can expire at once without a queue.
+/// Fewer leases than this can all expire at once without a backlog.
 const PACED_FROM: usize = 1000;
 
-/// A set of (deadline, lease), earliest first. Each lease knows the deadline under which it stands
-/// here, so that every change costs one removal and one insertion.
+/// Leases ordered by deadline. Each lease stores its own deadline, so a change costs one removal
+/// and one insertion.
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines(BTreeSet<(u64, LeaseId)>);
 
 impl Deadlines {
-    /// Builds the queue at once from deadlines in any order.
     pub(crate) fn from_iter(all: impl IntoIterator<Item = (u64, LeaseId)>) -> Deadlines {
         Deadlines(all.into_iter().collect())
     }
 
     pub(crate) fn insert(&mut self, at: u64, id: LeaseId) {
         let new = self.0.insert((at, id));
-        assert!(new, "lease {id} stands twice in a deadline queue");
+        assert!(new, "lease {id} is in a deadline queue twice");
     }
 
     pub(crate) fn remove(&mut self, at: u64, id: LeaseId) {
-        let stood = self.0.remove(&(at, id));
-        assert!(stood, "lease {id} is not in the deadline queue where it says it is");
+        let was_present = self.0.remove(&(at, id));
+        assert!(was_present, "lease {id} is not in the deadline queue at its recorded deadline");
     }
 
-    /// Takes the earliest deadline if it is not after `now`.
+    /// Removes and returns the earliest lease if its deadline has been reached.
     pub(crate) fn pop_due(&mut self, now: u64) -> Option<LeaseId> {
         let first = *self.0.first()?;
         if first.0 > now {
@@ -44,7 +43,7 @@ impl Deadlines {
 }
 
 /// Delays deadlines so that at most [`PACED_PER_SECOND`] fall in any second, keeping their order.
-/// No deadline becomes earlier. `sorted` is ascending, in milliseconds.
+/// `sorted` must be ascending, in milliseconds.
 pub(crate) fn pace(sorted: &mut [(u64, LeaseId)]) {
     if sorted.len() < PACED_FROM {
         return;

@@ -1,4 +1,4 @@
-//! The lessor: every lease, the keys attached to it and, on the primary, its deadline.
+//! The lessor, which holds every lease, its attached keys and, on the primary, its deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,33 +13,32 @@ use mutants::{Mutant, is_on};
 
 use crate::expiry::{Deadlines, pace};
 
-/// The longest time to live that can be granted, in seconds.
+/// The longest TTL that can be granted, in seconds.
 const MAX_TTL_S: i64 = 9_000_000_000;
 
-/// How a lessor behaves.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The shortest time to live in seconds; smaller wishes are raised to it.
+    /// The shortest TTL in seconds. Smaller requests are raised to it.
     pub min_ttl_s: i64,
-    /// How often the remaining time of a long lease is recorded; `None` turns checkpoints off.
+    /// How often the remaining TTL of a long lease is checkpointed. `None` turns checkpoints off.
     pub checkpoint_interval_ms: Option<u64>,
-    /// After this time a lease that was to be revoked and is still there is asked for again.
+    /// How long to wait before requesting the revocation of an expired lease again.
     pub revoke_retry_ms: u64,
 }
 
 impl Options {
-    /// etcd's defaults beside the minimum, which follows from the election timeout.
+    /// Returns etcd's defaults. The minimum TTL depends on the election timeout.
     pub fn new(min_ttl_s: i64) -> Options {
         Options { min_ttl_s, checkpoint_interval_ms: None, revoke_retry_ms: 7000 }
     }
 }
 
-/// What the primary wants to have proposed.
+/// A proposal that the primary needs.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LeaseAction {
-    /// These leases have expired: at most 500.
+    /// Revoke these expired leases, of which there are at most 500.
     Revoke(Vec<LeaseId>),
-    /// Record the remaining time of these leases: at most 1000. They cannot be renewed until
+    /// Record the remaining TTLs of at most 1000 leases. They cannot be renewed until
     /// [`Lessor::end_checkpoints`] is called for them.
     Checkpoint(Vec<LeaseCheckpoint>),
 }
@@ -47,13 +46,11 @@ pub enum LeaseAction {
 /// Why a grant or a revoke was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// No such lease.
     #[error("lease not found")]
     NotFound,
-    /// A lease with this id is there.
     #[error("lease already exists")]
     Exists,
-    /// The wished time to live is above 9,000,000,000 s.
+    /// The requested TTL is above 9,000,000,000 seconds.
     #[error("lease TTL too large")]
     TtlTooLarge,
 }
@@ -71,42 +68,40 @@ impl From<Error> for api::error::Error {
 /// Why a lease was not renewed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RenewError {
-    /// Only the primary renews; ask it.
+    /// The request must be sent to the primary.
     #[error("not a primary lessor")]
     NotPrimary,
-    /// No such lease.
     #[error("lease not found")]
     NotFound,
-    /// The lease has expired and its revocation is under way: wait for that, then answer.
+    /// The lease has expired and is being revoked. Wait for the revocation before responding.
     #[error("lease expired")]
     Expired,
-    /// A shorter remaining time is on record or is being recorded, and would count after a change of
-    /// leader: propose a checkpoint of 0 for the lease, wait until it is applied, then renew again.
+    /// A shorter remaining TTL is recorded or being recorded, and would apply after a leader
+    /// change. Propose a checkpoint of 0 for the lease, wait until it is applied, and retry.
     #[error("lease has a recorded remaining time")]
     Checkpointed,
 }
 
-/// What a lease has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeToLive {
-    /// Granted time to live in seconds.
+    /// The granted TTL in seconds.
     pub granted_ttl: i64,
-    /// Whole seconds left, not above 0 when expired; `None` when this member is not the primary.
+    /// The whole seconds left, which is 0 or less after expiry. `None` if this member is not the
+    /// primary.
     pub remaining_ttl: Option<i64>,
 }
 
-/// One lease.
 #[derive(Debug)]
 pub(crate) struct Lease {
-    /// Granted time to live in seconds.
+    /// The granted TTL in seconds.
     pub(crate) ttl: i64,
-    /// Recorded remaining time in seconds; 0 when none is recorded.
+    /// The checkpointed remaining TTL in seconds, or 0 if there is none.
     pub(crate) remaining_ttl: i64,
-    /// When it expires; holds on the primary only.
+    /// When the lease expires. It is valid only on the primary.
     pub(crate) expiry: u64,
-    /// Where it stands in the expiry queue: its expiry, or when to ask again for its revocation.
+    /// Its deadline in the expiry queue: the expiry, or the time to retry its revocation.
     pub(crate) due: u64,
-    /// Where it stands in the checkpoint queue, if it does.
+    /// Its deadline in the checkpoint queue, if it is queued.
     pub(crate) checkpoint_due: Option<u64>,
     keys: BTreeSet<Bytes>,
 }
@@ -117,7 +112,7 @@ impl Lease {
         Lease { ttl, remaining_ttl, expiry: 0, due: 0, checkpoint_due: None, keys }
     }
 
-    /// Milliseconds that the lease lives from a promotion on.
+    /// Returns how many milliseconds the lease lasts after a promotion.
     fn life_ms(&self) -> u64 {
         let seconds = if self.remaining_ttl > 0 { self.remaining_ttl } else { self.ttl };
         to_ms(seconds)
@@ -131,16 +126,15 @@ pub struct Lessor {
     pub(crate) leases: BTreeMap<LeaseId, Lease>,
     /// The term in which this member is the primary, if it is.
     pub(crate) primary: Option<Term>,
-    /// On the primary holds every lease exactly once, at its `due`; empty elsewhere.
+    /// Every lease, ordered by `due`. It is empty unless this member is the primary.
     pub(crate) expiries: Deadlines,
-    /// On the primary holds the leases with a `checkpoint_due`; empty elsewhere.
+    /// The leases that have a `checkpoint_due`. It is empty unless this member is the primary.
     pub(crate) checkpoints: Deadlines,
     /// The IDs for which a checkpoint of this term may still be applied.
     pub(crate) checkpointing: BTreeSet<LeaseId>,
 }
 
 impl Lessor {
-    /// A lessor without leases that is not the primary.
     pub fn new(options: Options) -> Lessor {
         Lessor {
             options,
@@ -152,7 +146,8 @@ impl Lessor {
         }
     }
 
-    /// Replaces all leases by stored ones, and demotes. Attachments to unknown leases are dropped.
+    /// Replaces all leases with stored ones, and demotes the lessor. Attachments to unknown leases
+    /// are dropped.
     pub fn restore(
         &mut self,
         stored: impl IntoIterator<Item = leasepb::Lease>,
@@ -214,8 +209,8 @@ impl Lessor {
         Ok(lease.keys.into_iter().collect())
     }
 
-    /// Attaches a key; an unknown lease is left unknown. The key is copied, so that a lease never
-    /// keeps a whole raft entry in memory.
+    /// Attaches a key, unless the lease does not exist. The key is copied, so that a lease never
+    /// keeps a whole Raft entry in memory.
     pub fn attach(&mut self, id: LeaseId, key: &[u8]) {
         if let Some(lease) = self.leases.get_mut(&id)
             && !lease.keys.contains(key)
@@ -224,14 +219,13 @@ impl Lessor {
         }
     }
 
-    /// Detaches a key.
     pub fn detach(&mut self, id: LeaseId, key: &[u8]) {
         if let Some(lease) = self.leases.get_mut(&id) {
             lease.keys.remove(key);
         }
     }
 
-    /// Gives a lease its full time to live again, and returns that in seconds.
+    /// Restarts a lease's TTL, and returns it in seconds.
     pub fn renew(&mut self, id: LeaseId, now: u64) -> Result<i64, RenewError> {
         if !self.is_primary() {
             return Err(RenewError::NotPrimary);
@@ -254,8 +248,9 @@ impl Lessor {
         Ok(ttl)
     }
 
-    /// Records how long a lease has left; 0 clears the record. Counts from the next promotion on.
-    /// Stored only with `persist`, which every member must decide alike. Unknown leases are left.
+    /// Records a lease's remaining TTL, which takes effect at the next promotion. 0 clears the
+    /// record. It is stored only if `persist` is set, on which all members must agree. Unknown
+    /// leases are ignored.
     pub fn checkpoint(
         &mut self,
         id: LeaseId,
@@ -270,12 +265,12 @@ impl Lessor {
         }
     }
 
-    /// Makes this member the primary of a term in which it leads: each lease gets its (remaining)
-    /// time to live from now on, and `extend_ms` more. Many leases are spread, so that they do not
-    /// expire together.
+    /// Makes this member the primary for a term in which it is the leader. Each lease restarts with
+    /// its full or checkpointed TTL plus `extend_ms`. If there are many, their deadlines are spread
+    /// out.
     ///
-    /// That happens once in a term: what has expired in it stays so, because the revocations that
-    /// were asked for may be on their way.
+    /// A second call in the same term does nothing. Expired leases must stay expired, because their
+    /// revocations may already be proposed.
     pub fn promote(&mut self, term: Term, extend_ms: u64, now: u64) {
         if self.primary == Some(term) && !is_on(Mutant::PromotedAgain) {
             return;
@@ -302,7 +297,7 @@ impl Lessor {
         self.schedule_all_checkpoints(now);
     }
 
-    /// Makes this member a follower: nothing expires here.
+    /// Stops being the primary, so that no lease expires on this member.
     pub fn demote(&mut self) {
         if !self.is_primary() {
             return;
@@ -321,13 +316,13 @@ impl Lessor {
         self.primary.is_some()
     }
 
-    /// The term in which this member is the primary, if it is: what it wants done holds in that term
-    /// alone.
+    /// Returns the term in which this member is the primary. Its actions are valid only in that
+    /// term.
     pub fn primary_term(&self) -> Option<Term> {
         self.primary
     }
 
-    /// Whether the lease is there, expired or not.
+    /// Whether the lease exists, even if it has expired.
     pub fn contains(&self, id: LeaseId) -> bool {
         self.leases.contains_key(&id)
     }
@@ -338,12 +333,10 @@ impl Lessor {
         self.is_primary() && self.leases.get(&id).is_some_and(|lease| lease.expiry > end)
     }
 
-    /// How many leases there are.
     pub fn count(&self) -> usize {
         self.leases.len()
     }
 
-    /// What a lease has left.
     pub fn time_to_live(&self, id: LeaseId, now: u64) -> Option<TimeToLive> {
         let lease = self.leases.get(&id)?;
         let left_ms = i128::from(lease.expiry) - i128::from(now);
@@ -369,7 +362,7 @@ impl Lessor {
         self.leases.range(from..).map(|(id, lease)| (*id, lease.keys.first()))
     }
 
-    /// All leases: on the primary the one that expires first comes first, elsewhere by id.
+    /// Returns all leases, ordered by expiry on the primary and by ID on other members.
     pub fn leases(&self) -> Vec<LeaseId> {
         if !self.is_primary() {
             return self.leases.keys().copied().collect();
@@ -381,12 +374,11 @@ impl Lessor {
     }
 }
 
-/// The write that stores a lease.
 fn put(id: LeaseId, ttl: i64, remaining_ttl: i64) -> Op {
     schema::lease::put(&leasepb::Lease { id: id.0, ttl, remaining_ttl })
 }
 
-/// Seconds to milliseconds; granted times are positive and far from overflow.
+/// Converts seconds to milliseconds. Negative values become 0.
 pub(crate) fn to_ms(seconds: i64) -> u64 {
     u64::try_from(seconds).unwrap_or(0).saturating_mul(1000)
 }

@@ -1,16 +1,17 @@
-//! Leases: promises to delete keys unless they are renewed.
+//! Leases, which delete their keys when they expire.
 //!
-//! [`Lessor`] is sans-IO. Grants, revokes and checkpoints come to it as applied entries; what it
-//! wants to happen (a revoke, a checkpoint) leaves it as a [`LeaseAction`] that the server proposes
-//! through raft. Time is passed in as monotonic milliseconds and never leaves this member.
+//! [`Lessor`] does no I/O. It receives grants, revocations and checkpoints as applied entries, and
+//! returns each [`LeaseAction`] that the server must propose through Raft. Time is passed in as
+//! monotonic milliseconds, and is never replicated.
 //!
-//! **Invariants**
-//! - Only the primary (the raft leader) expires leases; on other members a lease lives for ever.
-//! - A lease expires on the primary no earlier than its time to live after its last renewal.
-//! - A key is attached to at most one lease. mvcc knows which; apply tells both.
+//! Invariants:
+//! - Only the primary, which is the Raft leader, expires leases.
+//! - A lease never expires earlier than its TTL after its last renewal.
+//! - A key is attached to at most one lease. `mvcc` records that too, and `apply` updates both.
 //!
-//! Source: etcd's lease semantics (`docs/internals/spec/grpc.md`, section 6; `docs/internals/spec/raft-server.md`,
-//! section 11).
+//! Source: etcd's lease semantics (`docs/internals/spec/grpc.md`, section 6;
+//! `docs/internals/spec/raft-server.md`, section 11).
+#![forbid(unsafe_code)]
 
 mod expiry;
 mod lessor;

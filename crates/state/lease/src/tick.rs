@@ -1,7 +1,7 @@
-//! The primary's periodic work: which leases to revoke, and whose remaining time to record.
+//! The primary's periodic work: finding the leases to revoke and to checkpoint.
 //!
-//! One call looks at a bounded number of leases, so a million that expire together drip out at the
-//! rate of the ticks and never hold up a write.
+//! Each tick handles a bounded number of leases. If a million expire together, they are revoked
+//! gradually and do not delay writes.
 
 use api::{
     etcdserverpb::LeaseCheckpoint,
@@ -10,17 +10,15 @@ use api::{
 
 use crate::{LeaseAction, Lessor, lessor::Lease};
 
-/// Most leases asked to be revoked by one call; with a call each 500 ms, 1000 per second.
+/// The most revocations per tick. With a tick every 500 ms, that is 1000 per second.
 const REVOKES_PER_PASS: usize = thresholds::LEASE_REVOKES_PER_PASS;
-/// Most leases in one checkpoint entry.
 const CHECKPOINTS_PER_ENTRY: usize = 1000;
-/// Most checkpoint entries of one call.
 const CHECKPOINT_ENTRIES_PER_PASS: usize = 500;
 
 impl Lessor {
-    /// Says what is due at `now`. Meant to be called every 500 ms; does nothing on a follower. A
-    /// lease that was handed out for revocation comes again if it is still there after the retry
-    /// time.
+    /// Adds the actions that are due at `now`. Call it every 500 ms. It does nothing on a follower.
+    /// If an expired lease still exists after the retry interval, its revocation is requested
+    /// again.
     pub fn handle_tick(&mut self, now: u64, out: &mut Vec<LeaseAction>) {
         if !self.is_primary() {
             return;
@@ -83,7 +81,7 @@ impl Lessor {
         due
     }
 
-    /// Puts every lease that wants checkpoints in the queue; for a new primary.
+    /// Schedules the checkpoints of all leases after a promotion.
     pub(crate) fn schedule_all_checkpoints(&mut self, now: u64) {
         if self.options.checkpoint_interval_ms.is_none() {
             return;
@@ -112,7 +110,7 @@ impl Lessor {
     }
 }
 
-/// The remaining seconds of a lease, rounded up, if that is less than it was granted.
+/// Returns a lease's remaining seconds, rounded up, if that is less than its granted TTL.
 fn worth_recording(lease: &Lease, now: u64) -> Option<i64> {
     let left_s = lease.expiry.saturating_sub(now).div_ceil(1000);
     let left_s = i64::try_from(left_s).unwrap_or(i64::MAX);

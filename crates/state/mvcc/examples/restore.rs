@@ -1,9 +1,9 @@
-//! Measures the store over the engine: filling, opening, reading, counting and compacting.
+//! Benchmarks the store on LMDB: filling, opening, reading, counting and compacting.
 //!
 //! `cargo run --release -p mvcc --example restore -- [keys] [value bytes] [directory]`
 //!
-//! Keys have 32 bytes and come at random, or in order if `IN_ORDER` is set. `STARTS_ONLY` leaves out
-//! the long measurements that are not about opening.
+//! Keys have 32 bytes and are written in random order, or in sorted order if `IN_ORDER` is set.
+//! `STARTS_ONLY` skips the long measurements that do not concern opening.
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark uses the clock, threads and files")]
 
@@ -32,7 +32,7 @@ use mvcc::{
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Changes that are committed together.
+/// The operations per commit.
 const FLUSH_OPS: usize = 20_000;
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -64,14 +64,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Keys like those of Kubernetes.
+/// Returns a key that resembles those of Kubernetes.
 fn key(number: u64) -> Bytes {
     static IN_ORDER: LazyLock<bool> = LazyLock::new(|| std::env::var_os("IN_ORDER").is_some());
     let mixed = if *IN_ORDER { number } else { number.wrapping_mul(0x9e37_79b9_7f4a_7c15) };
     format!("/registry/pods/{:02x}/{:014x}", mixed >> 56, mixed << 8 >> 8).into()
 }
 
-/// Measures a store whose rows are thrown away, so that memory and time are those of the index.
+/// Measures only the index, by discarding the backend operations.
 fn index_alone(keys: u64) -> Result<(), Box<dyn Error>> {
     let backend = Arc::new(MemBackend::new());
     let store = Store::open_with(backend.clone(), RecentLimits { bytes: 0, revisions: 0 })?.store;
@@ -148,7 +148,7 @@ fn reads(store: &Store, keys: u64) -> Result<(), Box<dyn Error>> {
     report("100,000 single keys", || {
         (0..100_000).try_for_each(|number| {
             let one = RangeQuery::new(KeyRange::Single(key(number * 7 % keys)));
-            store.range(&one).map(|answer| assert_eq!(answer.count, 1))
+            store.range(&one).map(|result| assert_eq!(result.count, 1))
         })
     })?;
     report("range of 10,000", || store.range(&RangeQuery { limit: 10_000, ..pods.clone() }))?;
@@ -165,7 +165,8 @@ fn reads(store: &Store, keys: u64) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Writes a checkpoint, and opens the store from it: at once, and when the next would be nearly done.
+/// Writes a checkpoint and opens the store from it, both at once and when the next one is almost
+/// due.
 fn checkpoint(
     store: &Store,
     backend: &Arc<dyn Backend>,
@@ -189,7 +190,7 @@ fn checkpoint(
         }
     })?;
     println!("  {last:?}");
-    // All stay open: a start finds no memory that was used before.
+    // Every store stays open, so that no start reuses freed memory.
     let mut all = Vec::new();
     let mut open = |what| {
         let open = || Store::open_from(backend.clone(), RecentLimits::default(), Some(&dir));
@@ -202,7 +203,7 @@ fn checkpoint(
     open("open from the checkpoint")?;
     let window = Window::new();
     for number in 0..keys / 12 {
-        // Every fourth overwrites.
+        // Every fourth put overwrites a key.
         let key = key(if number % 4 == 0 { number } else { keys + number });
         put(store, &window, keys, key, Bytes::new());
         if window.pending_ops() >= FLUSH_OPS {
@@ -262,23 +263,19 @@ fn compact(
 }
 
 fn report<T, E>(what: &str, run: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
-    let (begun, used) = (Instant::now(), processor_time());
+    let (begun, used) = (Instant::now(), cpu_time());
     let result = run();
-    println!(
-        "{what}: {:.1?}, processor of this thread {:.1?}",
-        begun.elapsed(),
-        processor_time() - used
-    );
+    println!("{what}: {:.1?}, processor of this thread {:.1?}", begun.elapsed(), cpu_time() - used);
     result
 }
 
-/// Processor time of this thread.
-fn processor_time() -> Duration {
+/// Returns the CPU time of this thread.
+fn cpu_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     Duration::from_nanos(stat.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0))
 }
 
-/// Memory of the process that is no file.
+/// Returns the anonymous resident memory of the process.
 fn resident_mib() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap_or_default();

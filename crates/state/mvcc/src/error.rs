@@ -1,6 +1,5 @@
-//! Why a read fails.
+//! The errors of reads, compactions and hashes.
 
-/// Why a read, a compaction or a hash cannot be answered.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The revision is below the compact revision.
@@ -9,7 +8,7 @@ pub enum ReadError {
     /// The revision is above the current revision.
     #[error("required revision is a future revision")]
     Future,
-    /// The backend failed, or holds what no store wrote.
+    /// The backend failed or is corrupt.
     #[error(transparent)]
     Storage(#[from] backend::Error),
 }

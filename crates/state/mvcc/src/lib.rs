@@ -1,18 +1,19 @@
-//! The multi-version key-value store: every change has a revision, and reads name one.
+//! The multi-version key-value store. Every change has a revision, and every read is at a revision.
 //!
-//! Shared by the apply thread, which is the only writer, and readers on any thread.
+//! The apply thread is the only writer, and readers may run on any thread.
 //!
 //! Invariants:
-//! - One entry that changes something is one main revision; its changes are the sub revisions
-//!   0, 1, 2, ... in the order of execution. The empty store is at revision 1.
-//! - The disk is never waited for: a write goes into the index and the ring of recent revisions, and
-//!   comes out as [`backend::Op`]s for the storage thread.
-//! - A reader at revision r never sees a change after r, nor the changes of an entry that has not
-//!   ended: unpublished revisions are simply greater than the current one.
-//! - What is not in the ring is in the backend: the ring lets go of nothing that is not committed.
-//! - Revisions below the compact revision cannot be read; of each key the newest revision at or
-//!   below it stays, without deletes, but for a delete at exactly the compact revision.
-
+//! - Each entry that changes something gets one main revision. Its changes have the sub revisions
+//!   0, 1, 2, ... in execution order. The empty store is at revision 1.
+//! - A write never waits for the disk. It updates the index and the ring of recent revisions, and
+//!   returns [`backend::Op`]s for the storage thread.
+//! - A reader at revision r never sees a later change. The changes of an unfinished entry are
+//!   invisible because their revision is above the current one.
+//! - Every revision is in the ring or in the backend, because the ring evicts only committed
+//!   revisions.
+//! - Revisions below the compact revision cannot be read. Each key keeps its newest version at or
+//!   below the compact revision, unless that is a tombstone from before it.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may use threads and files"))]
 
 mod checkpoint;

@@ -46,7 +46,8 @@ impl Meter {
         Meter { mode: Mode::Trial, keys_max, ..Meter::up_to(bytes_max) }
     }
 
-    /// Only measures what reads would hold. Their answers lack the values and must be discarded.
+    /// Only measures the memory that reads would use. Their results have no values and must be
+    /// discarded.
     pub fn measure(bytes_max: usize) -> Meter {
         Meter { mode: Mode::Measure, ..Meter::up_to(bytes_max) }
     }
@@ -62,7 +63,7 @@ impl Meter {
         self.keys
     }
 
-    /// Returns the memory that the answers hold.
+    /// Returns the memory that the results hold.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -72,7 +73,6 @@ impl Meter {
         self.peak
     }
 
-    /// Returns whether this meter only measures.
     pub fn measures(&self) -> bool {
         self.mode == Mode::Measure
     }

@@ -1,4 +1,4 @@
-//! The query of a range read, and its answer.
+//! The query and the result of a range read.
 
 use api::{
     etcdserverpb::{RangeRequest, range_request},
@@ -6,62 +6,45 @@ use api::{
     range::KeyRange,
 };
 
-/// The direction of sorting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortOrder {
-    /// By key ascending; for another target than the key the same as `Ascend`, but sorted after the
-    /// limit was applied to the order of keys, as etcd does.
+    /// Ascending. If the target is not the key, the limit is applied in key order before sorting,
+    /// as in etcd.
     #[default]
     None,
-    /// Smallest first.
     Ascend,
-    /// Greatest first.
     Descend,
 }
 
-/// The field to sort by.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortTarget {
-    /// The key.
     #[default]
     Key,
-    /// The count of puts in the generation.
     Version,
-    /// The create revision.
     Create,
-    /// The mod revision.
     Mod,
-    /// The value, bytewise.
     Value,
 }
 
-/// A range read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeQuery {
-    /// The keys.
     pub range: KeyRange,
     /// The main revision to read at; 0 or less for the current one.
     pub revision: i64,
     /// The most keys to return; 0 or less for no limit.
     pub limit: i64,
-    /// The direction of sorting.
     pub order: SortOrder,
-    /// The field to sort by.
     pub target: SortTarget,
-    /// Answer only how many keys there are.
+    /// Returns only the number of keys.
     pub count_only: bool,
-    /// Leave out how many keys there are, where that takes another look at the index; the count is 0
-    /// then. For what is read in parts.
+    /// Allows the count to be 0 if it would need another pass over the index. It is used for paged
+    /// reads.
     pub uncounted: bool,
-    /// Leave out values.
     pub keys_only: bool,
-    /// Leave out keys last changed before this revision; 0 for none.
+    /// The inclusive bounds of the mod and create revisions follow. 0 means no bound.
     pub min_mod_revision: i64,
-    /// Leave out keys last changed after this revision; 0 for none.
     pub max_mod_revision: i64,
-    /// Leave out keys created before this revision; 0 for none.
     pub min_create_revision: i64,
-    /// Leave out keys created after this revision; 0 for none.
     pub max_create_revision: i64,
     /// Reads in the middle of the transaction at `revision`: only this many of its changes are visible.
     pub changes_visible: Option<i64>,
@@ -70,7 +53,7 @@ pub struct RangeQuery {
 }
 
 impl RangeQuery {
-    /// All of a range with its values, now.
+    /// Returns a query for all keys and values of a range at the current revision.
     pub fn new(range: KeyRange) -> RangeQuery {
         RangeQuery {
             range,
@@ -100,7 +83,7 @@ impl RangeQuery {
         };
     }
 
-    /// Whether some keys of the range may be left out.
+    /// Whether any revision filter is set.
     pub fn has_filters(&self) -> bool {
         self.min_mod_revision != 0
             || self.max_mod_revision != 0
@@ -108,8 +91,8 @@ impl RangeQuery {
             || self.max_create_revision != 0
     }
 
-    /// Returns whether the first keys of the range make up the answer, so that a read can stop at its
-    /// limit. Without a direction, etcd applies the limit in key order and sorts afterwards.
+    /// Returns whether the result consists of the first keys of the range, so that a read can stop
+    /// at its limit. Without a direction, etcd applies the limit in key order and sorts afterwards.
     pub fn is_cut_by_key(&self) -> bool {
         self.target == SortTarget::Key || (self.order == SortOrder::None && !self.has_filters())
     }
@@ -124,7 +107,8 @@ impl RangeQuery {
     }
 }
 
-/// Unknown sort orders and targets are refused before this; they are read as none and key.
+/// Validation has rejected unknown sort orders and targets. Here they would read as `None` and
+/// `Key`.
 impl From<&RangeRequest> for RangeQuery {
     fn from(request: &RangeRequest) -> RangeQuery {
         let order = match request.sort_order() {
@@ -158,15 +142,16 @@ impl From<&RangeRequest> for RangeQuery {
     }
 }
 
-/// The answer to a [`RangeQuery`].
+/// The result of a [`RangeQuery`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeAnswer {
-    /// The keys and values, sorted, filtered and cut to the limit; empty when only counted.
+    /// The key-values after sorting, filtering and applying the limit. It is empty for
+    /// `count_only`.
     pub kvs: Vec<RawKeyValue>,
-    /// How many keys the range had at that revision, before filters and limit.
+    /// The number of keys in the range at that revision, before the filters and the limit.
     pub count: i64,
-    /// Whether the limit left some out.
+    /// Whether the limit excluded any keys.
     pub more: bool,
-    /// The current revision at the time of the read, whatever revision was read.
+    /// The current revision at the time of the read, regardless of the revision that was read.
     pub revision: i64,
 }

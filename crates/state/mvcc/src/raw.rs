@@ -1,4 +1,4 @@
-//! Encoded `mvccpb.KeyValue`s, written and looked into without the decoded form.
+//! Encodes and inspects `mvccpb.KeyValue` messages without building the decoded form.
 
 use api::kv::RawKeyValue;
 use bytes::{BufMut, Bytes};
@@ -6,7 +6,7 @@ use prost::encoding::{
     WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint,
 };
 
-/// The parts of a key-value to encode; zeros are left out, as protobuf does.
+/// The fields of a key-value to encode. Zero values are omitted, as in protobuf.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Parts<'a> {
     pub(crate) key: &'a [u8],
@@ -18,7 +18,7 @@ pub(crate) struct Parts<'a> {
 }
 
 impl Parts<'_> {
-    /// The encoded form, in one allocation.
+    /// Encodes the message with one allocation.
     pub(crate) fn encode(&self) -> RawKeyValue {
         let (key, value) = (self.key.len(), self.value.len());
         let numbers = [
@@ -29,7 +29,8 @@ impl Parts<'_> {
             value as i64,
             self.lease,
         ];
-        // Each has a tag of one byte. Spare bytes would stay in memory with the ring.
+        // Each field has a one-byte tag. Spare capacity would stay in memory as long as the ring
+        // holds the value.
         let heads: usize =
             numbers.iter().map(|number| 1 + encoded_len_varint(*number as u64)).sum();
         let mut out = Vec::with_capacity(heads + key + value);
@@ -58,8 +59,8 @@ fn put_bytes(tag: u32, bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// The key of an encoded key-value, sharing its bytes. It is the first field; without it the key is
-/// empty. `None` for bytes that are no key-value.
+/// Returns the key of an encoded key-value without copying it, or `None` if the message is
+/// malformed. The key is normally the first field.
 pub(crate) fn key(raw: &RawKeyValue) -> Option<Bytes> {
     let mut rest = &raw.0[..];
     if rest.is_empty() {
@@ -88,7 +89,7 @@ pub fn key_and_value_bytes(raw: &RawKeyValue) -> usize {
     total
 }
 
-/// The key of a key-value that was encoded here: cheaper, for its place is known.
+/// Works like [`key`], but faster, for a message from [`Parts::encode`] whose key length is known.
 pub(crate) fn key_of_encoded(raw: &RawKeyValue, key_len: usize) -> Bytes {
     if key_len == 0 {
         return Bytes::new();

@@ -1,14 +1,14 @@
-//! The ring of recent revisions. It holds those that the backend does not have yet, and caches older
-//! ones for watchers that are a little behind and for reads of what was just written.
+//! The ring of recent revisions. It holds those that are not in the backend yet, and caches older
+//! ones for slightly lagging watchers and for reads of recent writes.
 //!
-//! A write costs far more than a read from the backend, so a large cache pays only for a member that
-//! mostly reads. Whenever as much has been written as the limits allow, the ring therefore compares the
-//! reads of that period with its writes. If reads were rare, it keeps only a part of its limits during
-//! the next period.
+//! A write costs far more than a read from the backend, so a large cache pays off only for a member
+//! that mostly reads. After each period in which the writes have filled its limits once, the ring
+//! compares reads with writes. If reads were rare, it uses only a fraction of its limits during the
+//! next period.
 //!
 //! Invariants:
 //! - Its main revisions are consecutive and end with the current one.
-//! - Nothing leaves it before the backend has it. After a commit, nothing else exceeds the limits.
+//! - Only committed revisions are evicted. After a commit, only uncommitted ones exceed the limits.
 
 use std::{
     collections::VecDeque,
@@ -27,12 +27,12 @@ const READS_PER_REVISION: usize = 2;
 /// The limits are divided by this while reads are rare.
 const SHRINKAGE: usize = 16;
 
-/// How much of what the backend has stays in memory.
+/// The limits on the committed revisions that stay in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecentLimits {
-    /// Bytes held, about.
+    /// The approximate memory limit.
     pub bytes: usize,
-    /// Main revisions held.
+    /// The most main revisions.
     pub revisions: usize,
 }
 
@@ -42,12 +42,11 @@ impl Default for RecentLimits {
     }
 }
 
-/// See the module.
 pub(crate) struct Recent {
     /// The transactions, each with its [`cost`].
     transactions: VecDeque<(Changes, usize)>,
-    bytes: usize,
-    limits: RecentLimits,
+    pub(crate) bytes: usize,
+    pub(crate) limits: RecentLimits,
     period: Period,
     /// Whether reads were rare in the previous period.
     is_rarely_read: bool,
@@ -64,7 +63,7 @@ struct Period {
 }
 
 impl Recent {
-    /// An empty ring over a backend that holds everything up to `committed`.
+    /// Creates an empty ring for a backend that has every revision up to `committed`.
     pub(crate) fn new(committed: i64, limits: RecentLimits) -> Recent {
         Recent {
             transactions: VecDeque::new(),
@@ -74,11 +73,6 @@ impl Recent {
             is_rarely_read: false,
             committed,
         }
-    }
-
-    /// How much stays in memory.
-    pub(crate) fn limits(&self) -> RecentLimits {
-        self.limits
     }
 
     /// Adds the newest revision.
@@ -98,16 +92,17 @@ impl Recent {
         }
     }
 
-    /// Counts values or revisions that a reader wants, whether or not the ring has them.
+    /// Counts the values or revisions that a reader requests, whether or not the ring has them.
     pub(crate) fn count_reads(&self, reads: usize) {
-        // Beyond this the count decides nothing, and readers need not write to shared memory.
+        // A higher count would not change the decision, so readers skip the write to shared memory.
         if self.period.reads.load(Ordering::Relaxed) / READS_PER_REVISION <= self.limits.revisions {
             self.period.reads.fetch_add(reads, Ordering::Relaxed);
         }
     }
 
-    /// Records that the backend has everything up to `revision`, and removes what exceeds the limits.
-    /// That is returned, so that the caller can free it without delaying the writer.
+    /// Records that the backend has every revision up to `revision`, and evicts what exceeds the
+    /// limits. Returns the evicted revisions, so that the caller can free them without blocking the
+    /// writer.
     pub(crate) fn committed(&mut self, revision: i64) -> Vec<Changes> {
         self.committed = self.committed.max(revision);
         let part = if self.is_rarely_read { SHRINKAGE } else { 1 };
@@ -128,7 +123,6 @@ impl Recent {
         revision <= self.committed
     }
 
-    /// The oldest main revision in it.
     pub(crate) fn first(&self) -> Option<i64> {
         self.transactions.front().map(|(changes, _)| changes.revision)
     }
@@ -142,25 +136,20 @@ impl Recent {
             .map(|(changes, _)| changes)
     }
 
-    /// The transactions that the backend may lack. Sharing them is cheap.
+    /// Returns the transactions that may not be in the backend yet. Cloning them is cheap.
     pub(crate) fn uncommitted(&self) -> Vec<Changes> {
         self.since(self.committed + 1).cloned().collect()
     }
 
-    /// The value of a put; `None` when the revision is not in the ring.
+    /// Returns the value of a put, or `None` if the revision is not in the ring.
     pub(crate) fn value(&self, revision: Revision) -> Option<RawKeyValue> {
         let at = usize::try_from(revision.main.checked_sub(self.first()?)?).ok()?;
         let event = self.transactions.get(at)?.0.events.get(usize::try_from(revision.sub).ok()?)?;
         (event.kind == EventKind::Put).then(|| event.kv.clone())
     }
-
-    /// Bytes held.
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
 }
 
-/// About what a transaction holds in memory.
+/// Estimates the memory of a transaction.
 fn cost(changes: &Changes) -> usize {
     let event = std::mem::size_of::<api::event::Event>();
     changes.events.iter().map(|change| change.kv.0.len() + event).sum::<usize>() + 64
@@ -185,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn keeps_what_is_not_committed_and_little_else() {
+    fn uncommitted_revisions_stay_and_committed_ones_obey_the_limits() {
         let limits = RecentLimits { bytes: 32 << 20, revisions: 35 };
         let mut recent = Recent::new(1, limits);
         for revision in 2..100 {
@@ -197,7 +186,7 @@ mod tests {
         assert_eq!(recent.first(), Some(51));
         recent.committed(99);
         let first = recent.first().unwrap();
-        assert!(first > 60 && recent.bytes() <= limits.bytes);
+        assert!(first > 60 && recent.bytes <= limits.bytes);
         assert!(recent.value(Revision { main: first, sub: 0 }).is_some());
         assert!(recent.value(Revision { main: first, sub: 1 }).is_none());
         assert!(recent.value(Revision { main: first - 1, sub: 0 }).is_none());

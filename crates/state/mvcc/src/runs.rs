@@ -1,25 +1,22 @@
-//! Sorting a great many items that come in pieces, without a pause: each piece is sorted when it is
-//! complete, and the pieces are merged while they are consumed.
+//! Sorts very many items without a long pause. Each run is sorted when it is full, and the runs are
+//! merged lazily.
 
 use std::{cmp::Reverse, collections::BinaryHeap, vec};
 
-/// Items in a piece.
 const RUN_ITEMS: usize = 1 << 16;
 
 /// Collects items in any order.
 pub(crate) struct Runs<T> {
     runs: Vec<Vec<T>>,
-    /// Not sorted yet.
+    /// The run that is being filled, which is not sorted yet.
     open: Vec<T>,
 }
 
 impl<T: Ord> Runs<T> {
-    /// Nothing so far.
     pub(crate) fn new() -> Runs<T> {
         Runs { runs: Vec::new(), open: Vec::new() }
     }
 
-    /// Adds an item.
     pub(crate) fn push(&mut self, item: T) {
         self.open.push(item);
         if self.open.len() == RUN_ITEMS {
@@ -27,12 +24,11 @@ impl<T: Ord> Runs<T> {
         }
     }
 
-    /// How many there are.
     pub(crate) fn len(&self) -> usize {
         self.runs.len() * RUN_ITEMS + self.open.len()
     }
 
-    /// The items, ascending.
+    /// Returns the items in ascending order.
     pub(crate) fn merge(mut self) -> Merge<T> {
         if !self.open.is_empty() {
             self.close();
@@ -50,10 +46,10 @@ impl<T: Ord> Runs<T> {
     }
 }
 
-/// The items of [`Runs`], ascending.
+/// Iterates over the items of [`Runs`] in ascending order.
 pub(crate) struct Merge<T> {
     runs: Vec<vec::IntoIter<T>>,
-    /// The smallest item of each run that is left, with its run.
+    /// The smallest remaining item of each run, with the run's position.
     heads: BinaryHeap<Reverse<(T, usize)>>,
 }
 
@@ -74,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn merges_what_was_sorted_in_pieces() {
+    fn merged_runs_are_sorted() {
         for count in [0, 1, RUN_ITEMS as u64, 3 * RUN_ITEMS as u64 + 5] {
             let mut runs = Runs::new();
             for number in 0..count {

@@ -1,4 +1,4 @@
-//! Work in parts, on threads that the caller provides: this crate starts none.
+//! Parallel work on threads that the caller provides. This crate starts no threads itself.
 
 use parking_lot::Mutex;
 
@@ -7,20 +7,20 @@ use parking_lot::Mutex;
 pub struct Threads(fn(&(dyn Fn() + Sync)));
 
 impl Default for Threads {
-    /// The caller's thread alone.
+    /// Uses only the calling thread.
     fn default() -> Threads {
         Threads(|work| work())
     }
 }
 
 impl Threads {
-    /// Takes a function that calls its argument on one thread or more, and waits for all calls.
+    /// `run` must call its argument on one or more threads, and wait for all calls to return.
     pub fn new(run: fn(&(dyn Fn() + Sync))) -> Threads {
         Threads(run)
     }
 
-    /// Works on each part, and returns the results in the order of the parts. These are drawn one at
-    /// a time, as threads become free.
+    /// Applies `work` to each part in parallel, and returns the results in order. Parts are taken
+    /// from the iterator only when a thread is free.
     pub(crate) fn map<P, R: Send>(
         self,
         parts: impl Iterator<Item = P> + Send,
@@ -42,7 +42,6 @@ impl Threads {
         results.into_iter().map(|(_, result)| result).collect()
     }
 
-    /// Three threads.
     #[cfg(test)]
     pub(crate) fn three() -> Threads {
         Threads(|work| std::thread::scope(|scope| (0..3).for_each(|_| drop(scope.spawn(work)))))
@@ -56,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_are_worked_on_at_once_and_keep_their_order() {
+    fn parts_run_in_parallel_and_keep_their_order() {
         let all_three = Barrier::new(3);
         let doubled = Threads::three().map(0..300, |part| {
             all_three.wait();

@@ -1,4 +1,4 @@
-//! `HashKV` against numbers that etcd 3.5 gave for the same operations, in the same order.
+//! Compares `HashKV` with the hashes that etcd 3.5 returned for the same operations.
 
 mod common;
 
@@ -9,7 +9,8 @@ use backend::mem::MemBackend;
 use common::Member;
 use mvcc::ReadError;
 
-/// Hash, compact revision and current revision, as `etcdctl endpoint hashkv --rev` printed them.
+/// Checks the hash, compact revision and current revision against the output of `etcdctl endpoint
+/// hashkv --rev`.
 #[track_caller]
 fn check(member: &Member, revision: i64, hash: u32, compacted: i64, current: i64) {
     let got = member.store.hash_kv(revision).unwrap();
@@ -23,7 +24,7 @@ fn compacted(member: &Member, revision: i64) {
     assert!(matches!(member.store.hash_kv(revision), Err(ReadError::Compacted)));
 }
 
-/// Revisions 2 to 30.
+/// Writes revisions 2 to 30.
 fn fill(member: &mut Member) {
     member.put("a", "1");
     member.put("b", "2");
@@ -55,7 +56,7 @@ fn fill(member: &mut Member) {
     member.put("a", "again");
 }
 
-/// With the backend as far behind as it may be, or not at all.
+/// With `flush`, the backend is kept up to date. Otherwise it lags as far as possible.
 fn run(flush: bool) {
     let mut member = Member::open(Arc::new(MemBackend::new()));
     check(&member, 0, 1084519789, -1, 1);
@@ -77,7 +78,7 @@ fn run(flush: bool) {
         check(&member, revision, hash, 8, 30);
     }
     compacted(&member, 7);
-    // The compaction's own hash: computed once it has run.
+    // This is the hash that the compaction has computed.
     member.settle();
     check(&member, 8, 3202395531, -1, 30);
 
@@ -118,17 +119,16 @@ fn run(flush: bool) {
 }
 
 #[test]
-fn as_etcd_with_everything_flushed() {
+fn hashes_match_etcds_when_everything_is_flushed() {
     run(true);
 }
 
 #[test]
-fn as_etcd_with_a_backend_that_is_behind() {
+fn hashes_match_etcds_when_the_backend_lags() {
     run(false);
 }
 
-/// Each compaction has one hash, whether it had to wait for the one before or not, and from the moment
-/// on at which it was asked for.
+/// A compaction's hash is the same before and after it runs, and whether or not it had to wait.
 #[test]
 fn a_compaction_has_the_same_hash_on_slow_and_fast_members() {
     let revisions = [3, 5, 6, 11, 29];

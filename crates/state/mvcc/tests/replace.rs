@@ -1,4 +1,4 @@
-//! A store replaced in place by a later state of the same history, with readers beside it.
+//! Tests replacing a store with a later state while readers run.
 
 #![allow(clippy::disallowed_methods, reason = "tests may use threads")]
 
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use common::Member;
 use mvcc::{Meter, RangeQuery, ReadError, RecentLimits, Value};
 
-/// Everything in a backend, as operations for an empty one.
+/// Returns the operations that recreate a backend's contents.
 fn dump(backend: &dyn Backend) -> Vec<Op> {
     let mut ops = Vec::new();
     let tx = backend.read().unwrap();
@@ -27,7 +27,7 @@ fn dump(backend: &dyn Backend) -> Vec<Op> {
     ops
 }
 
-/// Deletes of everything in a backend, then `ops`, as one transaction.
+/// Replaces a backend's contents with `ops` in one transaction.
 fn swap(backend: &dyn Backend, ops: Vec<Op>) {
     let old = dump(backend).into_iter().map(|op| match op {
         Op::Put { bucket, key, .. } => Op::Delete { bucket, key },
@@ -41,13 +41,13 @@ fn all() -> RangeQuery {
     RangeQuery::new(KeyRange::From(Bytes::from_static(b"\0")))
 }
 
-/// A member that keeps nothing in memory but its index once it is flushed.
+/// Returns a member that caches no committed revisions.
 fn member() -> Member {
     let nothing = RecentLimits { bytes: 0, revisions: 0 };
     Member::open_with(Arc::new(MemBackend::new()), nothing)
 }
 
-/// A member that lags behind, and its leader, which has compacted most of what the other has.
+/// Returns a lagging member and its leader, which has compacted most of the member's revisions.
 fn laggard_and_leader() -> (Member, Member) {
     let (mut laggard, mut leader) = (member(), member());
     for i in 0..20 {
@@ -66,7 +66,7 @@ fn laggard_and_leader() -> (Member, Member) {
 }
 
 #[test]
-fn a_replaced_store_is_that_of_the_leader() {
+fn a_replaced_store_equals_the_leaders() {
     let (mut laggard, leader) = laggard_and_leader();
     let ops = dump(&*leader.backend);
     let replaced = laggard
@@ -88,12 +88,12 @@ fn a_replaced_store_is_that_of_the_leader() {
     laggard.applied = 1000;
     laggard.put("new", "after");
     let (range, revision) = (KeyRange::Single("new".into()), leader.store.revision() + 1);
-    let answer = laggard.store.range(&RangeQuery::new(range)).unwrap();
-    assert_eq!((answer.kvs.len(), answer.revision), (1, revision));
+    let result = laggard.store.range(&RangeQuery::new(range)).unwrap();
+    assert_eq!((result.kvs.len(), result.revision), (1, revision));
 }
 
 #[test]
-fn readers_beside_the_last_part_wait_for_it() {
+fn readers_wait_for_the_index_swap() {
     let (laggard, leader) = laggard_and_leader();
     let ops = dump(&*leader.backend);
     let (store, backend) = (Arc::new(laggard.store), laggard.backend.clone());
@@ -103,7 +103,8 @@ fn readers_beside_the_last_part_wait_for_it() {
             let before = store.range(&all()).unwrap();
             assert_eq!(before.kvs.len(), 5);
             swap(&*backend, ops.map(Result::unwrap).collect());
-            // Now the index is old and the backend new: what it has of the keys is gone.
+            // Now the index is old and the backend is new, so the rows that the index refers to are
+            // gone.
             for _ in 0..4 {
                 let store = store.clone();
                 readers.push(std::thread::spawn(move || {

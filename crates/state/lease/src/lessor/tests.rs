@@ -1,4 +1,4 @@
-//! The lessor on a clock set by hand.
+//! Tests the lessor with a manual clock.
 
 use backend::{Backend, Bucket, mem::MemBackend, schema};
 
@@ -49,7 +49,7 @@ fn grants_are_bounded_and_unique() {
 }
 
 #[test]
-fn what_is_stored_comes_back_without_a_deadline() {
+fn restored_leases_have_no_deadline_until_a_promotion() {
     let backend = MemBackend::new();
     let mut lessor = primary();
     let mut ops = Vec::new();
@@ -81,7 +81,7 @@ fn what_is_stored_comes_back_without_a_deadline() {
 }
 
 #[test]
-fn an_expired_lease_is_asked_for_until_it_is_revoked() {
+fn revocation_is_retried_until_it_is_applied() {
     let mut lessor = primary();
     grant(&mut lessor, 1, 5, 0);
     grant(&mut lessor, 2, 3, 0);
@@ -97,7 +97,7 @@ fn an_expired_lease_is_asked_for_until_it_is_revoked() {
 }
 
 #[test]
-fn renewal_gives_the_full_time_again() {
+fn renewal_restarts_the_ttl() {
     let mut lessor = primary();
     grant(&mut lessor, 1, 5, 0);
     assert_eq!(lessor.renew(LeaseId(1), 4 * S), Ok(5));
@@ -124,14 +124,14 @@ fn followers_never_expire_or_renew() {
 }
 
 #[test]
-fn what_has_expired_does_not_come_back_within_a_term() {
+fn an_expired_lease_stays_expired_within_a_term() {
     let mut lessor = primary();
     grant(&mut lessor, 1, 5, 0);
     assert_eq!(revoked(&mut lessor, 5 * S), [1]);
-    // The revocation is on its way when another empty entry of this term is applied.
+    // Another empty entry of this term is applied while the revocation is in flight.
     lessor.promote(Term(1), S, 5 * S + 1);
     assert_eq!(lessor.renew(LeaseId(1), 5 * S + 2), Err(RenewError::Expired));
-    // In a later term nothing of it counts.
+    // A new term restarts the lease.
     lessor.promote(Term(2), S, 6 * S);
     assert_eq!(lessor.primary_term(), Some(Term(2)));
     assert_eq!(lessor.renew(LeaseId(1), 6 * S), Ok(5));
@@ -156,7 +156,7 @@ fn keys_belong_to_a_lease_until_detached() {
 }
 
 #[test]
-fn leases_are_listed_by_what_they_have_left() {
+fn leases_are_listed_by_remaining_ttl() {
     let mut lessor = primary();
     for (id, ttl) in [(1, 30), (2, 10), (3, 20)] {
         grant(&mut lessor, id, ttl, 0);
@@ -171,7 +171,7 @@ fn leases_are_listed_by_what_they_have_left() {
 }
 
 #[test]
-fn many_leases_drip_out_after_a_change_of_leader() {
+fn many_leases_expire_gradually_after_a_leader_change() {
     let mut lessor = Lessor::new(Options::new(2));
     let count = 20_000;
     for id in 1..=count {
@@ -210,7 +210,7 @@ fn long_leases_are_checkpointed_until_renewed() {
     lessor.checkpoint(LeaseId(1), 700, true, &mut Vec::new());
     assert_eq!(tick(&mut lessor, 301 * S), []);
 
-    // A change of leader now counts from the record.
+    // After a leader change, the checkpointed TTL applies.
     assert_eq!(lessor.renew(LeaseId(1), 310 * S), Err(RenewError::Checkpointed));
     lessor.promote(Term(2), 0, 310 * S);
     assert_eq!(lessor.time_to_live(LeaseId(1), 310 * S).unwrap().remaining_ttl, Some(700));
@@ -221,7 +221,7 @@ fn long_leases_are_checkpointed_until_renewed() {
 }
 
 #[test]
-fn a_renewed_lease_without_a_record_is_looked_at_again() {
+fn a_renewed_lease_is_checkpointed_in_the_next_interval() {
     let mut options = Options::new(2);
     options.checkpoint_interval_ms = Some(300 * S);
     let mut lessor = Lessor::new(options);

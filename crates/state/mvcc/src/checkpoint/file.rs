@@ -1,8 +1,9 @@
-//! The files of checkpoints. Two are overwritten in turns, so that the sealed one is always whole and
-//! the file system frees nothing: freeing gigabytes stalls the syncs of the log.
+//! The checkpoint files. Two are overwritten alternately, so that the sealed one is always complete
+//! and the file system never frees space. Freeing gigabytes would stall WAL syncs.
 //!
-//! A file is a row of blocks: length (u32, little-endian), checksum, chunks. The checksum is CRC-32C
-//! over the revision of the checkpoint and the chunks of all blocks so far.
+//! A file is a sequence of blocks, each with a length (u32, little-endian), a checksum and index
+//! chunks. The checksum is the CRC-32C of the checkpoint's revision and of the chunks in all blocks
+//! so far.
 
 use std::{io, path::PathBuf};
 
@@ -23,7 +24,7 @@ fn first_checksum(revision: i64) -> u32 {
 /// A file that is being written.
 pub(crate) struct Writer {
     file: Box<dyn File>,
-    /// Of what is written so far.
+    /// Describes what has been written so far.
     seal: Seal,
     synced: u64,
 }
@@ -51,7 +52,6 @@ impl Writer {
         self.file.sync_data()
     }
 
-    /// The length so far.
     pub(crate) fn bytes(&self) -> u64 {
         self.seal.bytes
     }
@@ -65,13 +65,14 @@ impl Writer {
     }
 }
 
-/// The blocks of the sealed file. They count only if none of them is an error, which is the last.
+/// Iterates over the blocks of the sealed file. It stops at the first error, which invalidates the
+/// earlier blocks too.
 pub(crate) struct Blocks {
     file: Box<dyn File>,
     seal: Seal,
-    /// The place of the next block.
+    /// The offset of the next block.
     at: u64,
-    /// Of the blocks before it.
+    /// The checksum of the blocks so far.
     checksum: u32,
 }
 
@@ -111,7 +112,7 @@ fn ensure(holds: bool) -> Result<(), CheckpointError> {
     if holds { Ok(()) } else { Err(CheckpointError::Mismatch) }
 }
 
-/// Removes both files, as far as they are there.
+/// Removes both files if they exist.
 pub(crate) fn remove(dir: &CheckpointDir) -> io::Result<()> {
     let remove = |is_second| match dir.fs.remove(&path(dir, is_second)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

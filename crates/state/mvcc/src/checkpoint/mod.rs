@@ -1,15 +1,17 @@
-//! The checkpoint: a copy of the index in a file, so that a start reads only the newest rows.
+//! Index checkpoints. A checkpoint is a copy of the key index in a file, so that startup reads only
+//! the newest rows.
 //!
-//! It is a cache. A start takes the file, drops the [`removals`] that compactions have noted, and adds
-//! the rows after the revision at which the writing began. That gives the index that all rows give:
+//! It is only a cache. Startup loads the file, drops the [`removals`] that compactions have
+//! recorded, and adds the rows after the revision at which the file was started. The result equals
+//! the index that is built from all rows:
 //!
-//! 1. The store has a [`seal`] with the checksum of the file, committed after every revision in the
-//!    file. Rows never change, so each version in the file is a row of this store, or was one.
-//! 2. The seal is committed after the deletes of every compaction that took versions from the index
-//!    before they were written, and a removal is noted in the transaction that deletes its row. So no
-//!    row is missing from the result.
-//! 3. The result must have as many versions as the store has rows. So it has no others, even if a
-//!    program that notes nothing has compacted the store.
+//! 1. The backend has a [`seal`] with the file's checksum, which is committed after every revision
+//!    in the file. Rows never change, so each version in the file is or was a row of this backend.
+//! 2. The seal is committed after the deletes of every compaction that removed versions from the
+//!    index before they were written. Later removals are recorded in the transaction that deletes
+//!    their rows. So no row is missing from the result.
+//! 3. The result must have as many versions as the backend has rows. So it has no extra versions,
+//!    even if a release that records no removals has compacted the backend.
 
 pub(crate) mod file;
 pub(crate) mod removals;
@@ -20,75 +22,64 @@ use std::{path::PathBuf, sync::Arc};
 
 use crate::Threads;
 
-/// The folder that has the checkpoints of a store.
+/// The directory that holds a store's checkpoints.
 #[derive(Clone)]
 pub struct CheckpointDir {
     fs: Arc<dyn vfs::Fs>,
     path: PathBuf,
-    threads: Threads,
+    pub(crate) threads: Threads,
 }
 
 impl CheckpointDir {
-    /// Names a folder that exists.
+    /// The directory must exist.
     pub fn new(fs: Arc<dyn vfs::Fs>, path: PathBuf) -> CheckpointDir {
         CheckpointDir { fs, path, threads: Threads::default() }
     }
 
-    /// Has a start build the index on these threads, from a checkpoint or without one.
+    /// Sets the threads that build the index at startup, with or without a checkpoint.
     pub fn opened_on(self, threads: Threads) -> CheckpointDir {
         CheckpointDir { threads, ..self }
     }
-
-    pub(crate) fn threads(&self) -> Threads {
-        self.threads
-    }
 }
 
-/// The source of the index of a store that was opened.
+/// How the index was built when the store was opened.
 #[derive(Debug)]
 pub enum Origin {
-    /// All rows: there was no checkpoint.
+    /// From all rows, because there was no checkpoint.
     Rows,
-    /// All rows: the checkpoint could not be used.
+    /// From all rows, because the checkpoint was unusable.
     Refused(CheckpointError),
-    /// A checkpoint.
     Checkpoint {
         /// The main revision after which rows were read.
         revision: i64,
-        /// How many those were.
+        /// The number of those rows.
         added: u64,
-        /// Versions that compactions had removed since.
+        /// The number of versions that compactions had removed since the checkpoint.
         removed: u64,
     },
 }
 
-/// Why a checkpoint cannot be read or written. The store does without it.
+/// Why a checkpoint cannot be read or written. The store works without one.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// The file system failed, or the file is missing.
     #[error(transparent)]
     File(#[from] std::io::Error),
-    /// The backend failed.
     #[error(transparent)]
     Storage(#[from] backend::Error),
-    /// The file is not the one that the store has sealed.
+    /// The file does not match the seal.
     #[error(
         "the index checkpoint is corrupt, or was written for another backend or by another \
          release"
     )]
     Mismatch,
-    /// Rows were deleted without a note.
+    /// Rows were deleted without being recorded as removals.
     #[error(
         "the index checkpoint is out of date: it has {versions} revisions, but the backend has \
          {rows}; this is expected after an earlier release has compacted the backend"
     )]
-    Outdated {
-        /// Versions in the index.
-        versions: u64,
-        /// Rows in the store.
-        rows: u64,
-    },
-    /// The disk is needed for the store.
+    Outdated { versions: u64, rows: u64 },
+    /// The remaining disk space is needed for the backend.
     #[error("not enough free disk space for an index checkpoint")]
     NoRoom,
 }

@@ -1,8 +1,8 @@
-//! Notes of the rows that compactions have deleted since a checkpoint: one for each step.
+//! Records of the rows that compactions have deleted since a checkpoint.
 //!
-//! Without them a key whose delete was compacted away would live on in the checkpoint. The key of a note
-//! is the revision of its compaction and its first removal (three numbers, big-endian). Its value has two
-//! varints for each removal: by how much the main revision rises, and the sub revision.
+//! Without them, a key whose tombstone was compacted would reappear from the checkpoint. A record's
+//! key is the compaction's revision and the record's first removal (three big-endian numbers). Its
+//! value has two varints per removal: the increase of the main revision, and the sub revision.
 
 use std::ops::ControlFlow;
 
@@ -13,13 +13,14 @@ use prost::encoding::{decode_varint, encode_varint};
 
 use super::seal;
 
-/// The most removals in a note, of at most 14 bytes each. The engine would cut a longer value into
-/// pieces, which an earlier release keeps when it drops the bucket.
-const NOTED_MAX: usize = thresholds::CHECKPOINT_REMOVALS_MAX;
+/// The most removals in a record, of at most 14 bytes each. The backend would split a longer value
+/// into pieces, which an earlier release would leak when it drops the bucket.
+const RECORD_REMOVALS_MAX: usize = thresholds::CHECKPOINT_REMOVALS_MAX;
 
-/// Notes ascending removals of the compaction at a revision.
-pub(crate) fn note(compaction: i64, removed: &[Revision]) -> impl Iterator<Item = Op> {
-    removed.chunks(NOTED_MAX).map(move |removed| {
+/// Returns the operations that record the sorted removals of the compaction at revision
+/// `compaction`.
+pub(crate) fn record(compaction: i64, removed: &[Revision]) -> impl Iterator<Item = Op> {
+    removed.chunks(RECORD_REMOVALS_MAX).map(move |removed| {
         let (mut value, mut main) = (Vec::new(), 0);
         for revision in removed {
             encode_varint((revision.main - main) as u64, &mut value);
@@ -31,7 +32,8 @@ pub(crate) fn note(compaction: i64, removed: &[Revision]) -> impl Iterator<Item 
     })
 }
 
-/// Deletes the seal, and the notes of compactions up to a revision. Damaged rows go too.
+/// Returns the operations that delete the seal, the records of compactions up to `up_to`, and any
+/// corrupt rows.
 pub(crate) fn forget(tx: &dyn ReadTx, up_to: i64) -> Result<Vec<Op>, Error> {
     let delete =
         |key: &[u8]| Op::Delete { bucket: Bucket::Checkpoint, key: Bytes::copy_from_slice(key) };
@@ -53,10 +55,11 @@ pub(crate) fn forget(tx: &dyn ReadTx, up_to: i64) -> Result<Vec<Op>, Error> {
     }
 }
 
-/// All removals that are noted, as a set that is asked for every key of the index.
+/// All recorded removals, as a set that is queried for every key of the index.
 pub(crate) struct Removals {
     sorted: Vec<Revision>,
-    /// Sixteen bits or more for each, three of them set: most questions end here.
+    /// A Bloom filter with at least 16 bits per removal, of which three are set. It rejects most
+    /// queries.
     filter: Vec<u64>,
 }
 
@@ -66,9 +69,10 @@ impl Removals {
         tx.scan(Bucket::Checkpoint, b"", &mut |key, mut value| {
             let mut main = 0_i64;
             while key != seal::KEY
-                && let (Ok(rise), Ok(sub)) = (decode_varint(&mut value), decode_varint(&mut value))
+                && let (Ok(increase), Ok(sub)) =
+                    (decode_varint(&mut value), decode_varint(&mut value))
             {
-                main = main.wrapping_add(rise as i64);
+                main = main.wrapping_add(increase as i64);
                 sorted.push(Revision { main, sub: sub as i64 });
             }
             ControlFlow::Continue(())
@@ -93,7 +97,7 @@ impl Removals {
     }
 }
 
-/// The place of a revision in a filter of so many words, a power of two.
+/// Returns a revision's word and bits in a filter of `words` words, which must be a power of two.
 fn bits_of(revision: Revision, words: usize) -> (usize, u64) {
     let hash = (revision.main as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)
         ^ (revision.sub as u64).wrapping_mul(0xc2b2_ae3d_27d4_eb4f);

@@ -1,29 +1,30 @@
-//! When a checkpoint is written, and how fast: every limit of it.
+//! The limits that decide when checkpoints are written, and how fast.
 
 use std::time::Duration;
 
-/// The next checkpoint is due when this part of the index has changed. So a start reads few rows, and a
-/// change costs the disk at most so many entries of the index, of about 30 bytes each.
+/// The next checkpoint is due when `1 / SHARE` of the index has changed. Startup then reads few
+/// rows, and each change causes at most `SHARE` index entries of about 30 bytes to be written.
 const SHARE: u64 = 16;
-/// Free bytes of the disk below which the files are removed: well before puts are refused.
+/// With less free disk space, the files are removed. That happens well before puts are rejected.
 pub(crate) const FREE_BYTES_MIN: u64 = 256 << 20;
-/// Free bytes for each version that a first checkpoint needs beyond that, at least: both files
-/// with short keys.
-const ROOM_BYTES_PER_VERSION: u64 = 64;
-/// Bytes that are written between two syncs: a sync of the log may wait for as much.
+/// The minimum additional free space per version for a first checkpoint. It covers both files if
+/// keys are short.
+const FREE_BYTES_PER_VERSION: u64 = 64;
+/// The bytes that are written between two syncs. A WAL sync may have to wait for this much.
 pub(super) const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 
-/// The least pause after a step that is on time, which makes 35 MB/s at most.
+/// The shortest pause after a step that is on schedule. It limits writing to 35 MB/s.
 pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(15);
-/// The longest, and that between two looks at a large store.
+/// The longest pause, which is also the polling interval of a store that has a checkpoint.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// Between two looks at a store that gets no checkpoint.
+/// The polling interval of a store that gets no checkpoint.
 pub(crate) const PAUSE_UNUSED: Duration = Duration::from_secs(1);
 
-/// The sizes by which checkpoints are written.
+/// The thresholds and step sizes for writing checkpoints.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckpointRules {
-    /// A smaller store gets none, for it starts quickly anyway; one of half the size loses its own.
+    /// A smaller store gets no checkpoint, because it starts quickly anyway. An existing checkpoint
+    /// is removed below half of this size.
     pub(crate) versions_min: u64,
     /// Bytes that a step writes.
     pub(crate) step_bytes: usize,
@@ -42,8 +43,7 @@ impl Default for CheckpointRules {
 }
 
 impl CheckpointRules {
-    /// Rules for tests and the simulator: a checkpoint from so many versions on, in the smallest steps,
-    /// and with at most `chunk_keys` in a chunk.
+    /// Returns rules for tests and the simulator, with the smallest possible steps.
     pub fn small(versions_min: u64, chunk_keys: usize) -> CheckpointRules {
         CheckpointRules { versions_min, step_bytes: 1, chunk_keys: chunk_keys.max(1) }
     }
@@ -59,15 +59,16 @@ impl CheckpointRules {
         CheckpointRules { step_bytes: step_bytes.max(1), ..self }
     }
 
-    /// The changes of the index from the beginning of one checkpoint to that of the next.
+    /// Returns the number of index changes between the starts of two checkpoints.
     pub(crate) fn interval(&self, versions: u64) -> i64 {
         (versions / SHARE).max(self.versions_min / 2).max(1) as i64
     }
 
-    /// Whether a store without a checkpoint gets one. A version took `version_bytes` in the last file.
+    /// Whether a store without a checkpoint should get one. `version_bytes` is the size per version
+    /// in the last file.
     pub(crate) fn wants_first(&self, versions: u64, version_bytes: u64, free_bytes: u64) -> bool {
-        let room = versions.saturating_mul(ROOM_BYTES_PER_VERSION.max(2 * version_bytes));
-        versions >= self.versions_min && free_bytes >= FREE_BYTES_MIN.saturating_add(room)
+        let needed = versions.saturating_mul(FREE_BYTES_PER_VERSION.max(2 * version_bytes));
+        versions >= self.versions_min && free_bytes >= FREE_BYTES_MIN.saturating_add(needed)
     }
 
     /// Returns whether the writing must hurry to finish before writers have `added` a third of the

@@ -1,4 +1,5 @@
-//! The seal: the row by which a store names its checkpoint. Five varints, the format and the fields.
+//! The seal, which is the backend row that identifies the valid checkpoint file. Its value is five
+//! varints: the format number and the fields of [`Seal`].
 
 use backend::{Bucket, Op, ReadTx};
 use bytes::Bytes;
@@ -6,21 +7,21 @@ use prost::encoding::{decode_varint, encode_varint};
 
 use super::CheckpointError;
 
-/// Its key, which is shorter than a revision: those of notes of removals begin with one.
+/// The seal's key. It is shorter than the revision with which the keys of removal records begin.
 pub(super) const KEY: &[u8] = b"seal";
-/// The format of seal, notes and file. A checkpoint of another one is written anew.
+/// The format of the seal, the removal records and the file. A checkpoint of another format is
+/// rewritten.
 const FORMAT: u64 = 1;
 
-/// See the module.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seal {
-    /// Which of the two files it is.
+    /// Which of the two files is sealed.
     pub(crate) is_second: bool,
     /// The file has every version up to this main revision, and some later ones.
     pub(crate) revision: i64,
     /// The length of the file.
     pub(crate) bytes: u64,
-    /// The checksum of its last block, which covers all.
+    /// The checksum of its last block, which covers all blocks.
     pub(super) checksum: u32,
 }
 

@@ -1,4 +1,5 @@
-//! Records of revisions that wait to be merged into chunks: sorted by key, then placed in one walk.
+//! A batch of revision records to merge into the index. They are sorted by key and merged in one
+//! pass.
 
 use std::ops::Range;
 
@@ -7,21 +8,21 @@ use super::{
     version::Version,
 };
 
-/// Records that are fetched together, so that their misses of the processor's cache overlap.
+/// The number of records that are loaded together, so that their CPU cache misses overlap.
 const FETCHED: usize = 64;
-/// Keys that are alike for so many bytes are compared whole: eight bytes at a time, a long one would
-/// have all records beside it visited again and again.
+/// Keys with a longer common prefix are compared directly. Sorting them eight bytes at a time would
+/// visit their records too often.
 const DEPTH_MAX: usize = 256;
 
-/// Records by ascending revision. Each is named by its place.
+/// Records in revision order, which are identified by their position.
 #[derive(Default)]
 pub(super) struct Batch {
-    records: Vec<Waiting>,
-    /// Their keys.
+    records: Vec<Record>,
+    /// The concatenated keys of the records.
     keys: Vec<u8>,
 }
 
-struct Waiting {
+struct Record {
     key: Range<usize>,
     version: Version,
     lease: i64,
@@ -33,39 +34,38 @@ impl Batch {
     }
 
     pub(super) fn push(&mut self, key: &[u8], version: Version, lease: i64) {
-        let place = self.keys.len()..self.keys.len() + key.len();
+        let range = self.keys.len()..self.keys.len() + key.len();
         self.keys.extend_from_slice(key);
-        self.records.push(Waiting { key: place, version, lease });
+        self.records.push(Record { key: range, version, lease });
     }
 
-    /// Removes all records, and keeps their memory.
+    /// Removes all records, but keeps the allocations.
     pub(super) fn clear(&mut self) {
         self.records.clear();
         self.keys.clear();
     }
 
-    /// The keys of the records, by place.
     pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.records.iter().map(|record| &self.keys[record.key.clone()])
     }
 
-    /// Merges the records at `places` into a run of chunks.
-    pub(super) fn merge(&self, places: Vec<usize>, mut ahead: Vec<Chunk>) -> Vec<Chunk> {
-        if places.is_empty() {
+    /// Merges the records at `positions` into a run of chunks.
+    pub(super) fn merge(&self, positions: Vec<usize>, mut ahead: Vec<Chunk>) -> Vec<Chunk> {
+        if positions.is_empty() {
             return ahead;
         }
         let mut done = Vec::with_capacity(ahead.len());
         ahead.reverse();
         done.extend(ahead.pop());
-        let (mut few, mut keys) = (Vec::new(), Vec::new());
-        for places in self.sorted(places).chunks(FETCHED) {
-            let records = places.iter().map(|(_, at)| &self.records[*at]);
-            few.extend(records.map(|one| (&self.keys[one.key.clone()], one.version, one.lease)));
+        let (mut group, mut keys) = (Vec::new(), Vec::new());
+        for positions in self.sorted(positions).chunks(FETCHED) {
+            let records = positions.iter().map(|(_, at)| &self.records[*at]);
+            group.extend(records.map(|one| (&self.keys[one.key.clone()], one.version, one.lease)));
             keys.clear();
-            few.iter().for_each(|(key, ..)| keys.extend_from_slice(key));
+            group.iter().for_each(|(key, ..)| keys.extend_from_slice(key));
             let mut from = 0;
-            for (key, version, lease) in few.drain(..) {
-                place(&mut done, &mut ahead, &keys[from..][..key.len()], version, lease);
+            for (key, version, lease) in group.drain(..) {
+                add_version(&mut done, &mut ahead, &keys[from..][..key.len()], version, lease);
                 from += key.len();
             }
         }
@@ -73,11 +73,11 @@ impl Batch {
         done
     }
 
-    /// Sorts places by key and then by revision: by the first eight bytes in which keys
-    /// differ, as a number, and in the same way again where these are equal.
-    fn sorted(&self, places: Vec<usize>) -> Vec<(u64, usize)> {
+    /// Sorts positions by key and then by revision. It sorts by the first eight bytes after the
+    /// common prefix as a number, and repeats that for groups in which those are equal.
+    fn sorted(&self, positions: Vec<usize>) -> Vec<(u64, usize)> {
         let key = |at: usize| &self.keys[self.records[at].key.clone()];
-        let mut order: Vec<(u64, usize)> = places.into_iter().map(|at| (0, at)).collect();
+        let mut order: Vec<(u64, usize)> = positions.into_iter().map(|at| (0, at)).collect();
         let mut open = vec![(0..order.len(), 0)];
         while let Some((range, depth)) = open.pop() {
             let (mut from, run) = (range.start, &mut order[range]);
@@ -94,7 +94,7 @@ impl Batch {
                 Some(&common[..common.iter().zip(rest).take_while(|(a, b)| a == b).count()])
             });
             let depth = depth + common.map_or(0, <[u8]>::len);
-            // Keys that have all ended differ only in how many zeros they end with.
+            // If all keys end here, they differ only in the number of trailing zeros.
             let has_ended = run.iter().all(|(_, at)| key(*at).len() <= depth);
             for (number, at) in &mut *run {
                 *number = match has_ended {
@@ -114,11 +114,17 @@ impl Batch {
     }
 }
 
-/// Adds a version to the last chunk of `done`, after moving there the chunks of `ahead`, which
-/// descend, up to that of its key.
-fn place(done: &mut Vec<Chunk>, ahead: &mut Vec<Chunk>, key: &[u8], version: Version, lease: i64) {
+/// Adds a version to the last chunk of `done`, after moving chunks there from `ahead` up to the one
+/// for `key`. `ahead` is in descending order.
+fn add_version(
+    done: &mut Vec<Chunk>,
+    ahead: &mut Vec<Chunk>,
+    key: &[u8],
+    version: Version,
+    lease: i64,
+) {
     loop {
-        while ahead.last().is_some_and(|next| next.begins_by(key)) {
+        while ahead.last().is_some_and(|next| next.starts_at_or_before(key)) {
             done.extend(ahead.pop());
         }
         let Some(chunk) = done.last_mut() else { break };

@@ -1,4 +1,4 @@
-//! A range of keys as an interval that can be walked piece by piece.
+//! A key range as a half-open interval, which can be traversed in pieces.
 
 use api::range::KeyRange;
 use bytes::Bytes;
@@ -11,7 +11,6 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    /// Every key.
     pub(crate) fn all() -> Bounds {
         Bounds { start: Bytes::new(), end: None }
     }

@@ -1,13 +1,14 @@
-//! A run of keys in their order, packed so that it is small and a search touches little memory.
+//! A sorted run of keys, packed so that it is small and a search touches little memory.
 //!
-//! A key is kept in three parts: the prefix that all keys of the chunk have; its hint, the next eight
-//! bytes as a number; and its tail. A search goes through the hints, and looks at tails only where
-//! these are equal. The newest version of a key is a row of a [`Table`]; older ones, which most keys
-//! do not have, are a vector of their own.
+//! A key is stored in three parts: the prefix that all keys of the chunk share, the *hint*, which
+//! is the next eight bytes as a number, and the remaining *tail*. A search compares hints, and
+//! reads tails only if those are equal. A key's newest version is a row of a [`Table`]. Its older
+//! versions, which most keys do not have, are in a separate vector.
 //!
 //! Invariants:
-//! - `hints` and `rows` are parallel. Hints ascend, though not strictly: they are padded with zeros.
-//! - Each vector of `older` belongs to one row, ascends, and is not empty.
+//! - `hints` and `rows` are parallel. Hints are sorted, and can be equal because they are padded
+//!   with zeros.
+//! - Each vector in `older` belongs to one row, is sorted, and is not empty.
 
 mod codec;
 
@@ -16,46 +17,46 @@ use std::{cmp::Ordering, mem, ops::Range};
 use api::ids::Revision;
 
 use super::{
-    table::{COLUMNS, Row, Table, make_room, remove_runs},
+    table::{COLUMNS, Row, Table, remove_runs, reserve_gradually},
     version::Version,
 };
 
 const MAIN: usize = 0;
-/// Twice the sub revision, and one more for a delete.
+/// Twice the sub revision, plus one for a tombstone.
 const SUB: usize = 1;
 const CREATE: usize = 2;
 const VERSION: usize = 3;
 const LEASE: usize = 4;
-/// The place in `older`, counted from 1; 0 for none.
+/// The position in `older` plus one, or 0 for none.
 const OLDER: usize = 5;
-/// The place of the tail in `text`.
+/// The offset of the tail in `text`.
 const TAIL: usize = 6;
-/// Bytes of the key after the prefix.
+/// The length of the key after the prefix.
 const LENGTH: usize = 7;
-/// The widths that columns begin with: a first overwrite or delete widens none.
+/// The initial column widths, which need not grow for the first overwrite or delete.
 const WIDTHS: [u8; COLUMNS] = [1, 1, 1, 1, 0, 1, 2, 1];
 
-/// Bytes of a key in its hint.
 pub(super) const HINT_BYTES: usize = thresholds::INDEX_HINT_BYTES;
-/// The most keys in a chunk: a place in `older` fits into a byte.
+/// The most keys in a chunk. A position in `older` must fit in a byte.
 pub(super) const CHUNK_KEYS_MAX: usize = thresholds::INDEX_CHUNK_KEYS_MAX;
-/// Chunks are filled to this when they are built or merged, to leave room for inserts.
+/// Chunks are filled to this size when they are built or merged, which leaves space for inserts.
 pub(super) const CHUNK_KEYS_FILL: usize = thresholds::INDEX_CHUNK_KEYS_FILL;
-/// Bytes of keys from which on a chunk is cut, however few they are: changes copy it while reads wait.
+/// A chunk with more key bytes is split however few keys it has, because a write may have to copy
+/// it while readers wait.
 const CHUNK_BYTES_MAX: usize = thresholds::INDEX_CHUNK_BYTES_MAX;
-/// A chunk that is cut or read gets this part as room for further keys.
+/// A chunk that is split or loaded gets `1 / SPARE` extra capacity.
 const SPARE: usize = 10;
-/// A search first compares every so many hints.
+/// A search first compares only every `STRIDE`th hint.
 const STRIDE: usize = 16;
 
-/// See the module. Never empty between operations of the index.
+/// A chunk is never empty between two operations of the index.
 #[derive(Debug)]
 pub(super) struct Chunk {
     hints: Vec<u64>,
     rows: Table,
-    /// The prefix, then the tails in any order; up to a quarter of it are those of removed keys.
+    /// The prefix, followed by the tails in any order. Up to a quarter can belong to removed keys.
     text: Vec<u8>,
-    /// Bytes of the prefix.
+    /// The length of the prefix.
     common: usize,
     older: Vec<Vec<Version>>,
 }
@@ -75,7 +76,6 @@ thread_local! {
     pub(super) static COPIES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
-/// A key in its chunk.
 #[derive(Clone, Copy)]
 pub(crate) struct Entry<'a> {
     chunk: &'a Chunk,
@@ -83,7 +83,7 @@ pub(crate) struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    /// Puts the key together in `buffer`.
+    /// Reassembles the key in `buffer`.
     pub(crate) fn key_in<'b>(&self, buffer: &'b mut Vec<u8>) -> &'b [u8] {
         let bytes = self.chunk.common + self.get(LENGTH) as usize;
         buffer.clear();
@@ -95,27 +95,24 @@ impl<'a> Entry<'a> {
         buffer
     }
 
-    /// Returns a copy of the key.
     pub(crate) fn key(&self) -> Vec<u8> {
         let mut key = Vec::new();
         self.key_in(&mut key);
         key
     }
 
-    /// The newest version.
+    /// Returns the newest version.
     #[inline]
     pub(super) fn head(&self) -> Version {
         unpack([self.get(MAIN), self.get(SUB), self.get(CREATE), self.get(VERSION)])
     }
 
-    /// The revision of the oldest version.
     #[inline]
     pub(super) fn oldest(&self) -> Revision {
         let own = || Revision { main: self.main(), sub: (self.get(SUB) >> 1) as i64 };
         self.older().first().map_or_else(own, Version::revision)
     }
 
-    /// The main revision of the newest version.
     #[inline]
     pub(super) fn main(&self) -> i64 {
         self.get(MAIN) as i64
@@ -126,7 +123,7 @@ impl<'a> Entry<'a> {
         self.get(SUB) & 1 == 1
     }
 
-    /// The lease of the newest version. Older ones need none.
+    /// Returns the lease of the newest version. Those of older versions are not kept.
     pub(super) fn lease(&self) -> i64 {
         self.get(LEASE) as i64
     }
@@ -136,7 +133,7 @@ impl<'a> Entry<'a> {
         self.get(OLDER) != 0
     }
 
-    /// The versions before the newest, ascending.
+    /// Returns the versions before the newest, in ascending order.
     #[inline]
     pub(super) fn older(&self) -> &'a [Version] {
         (self.get(OLDER) as usize).checked_sub(1).map_or(&[], |at| &self.chunk.older[at])
@@ -153,7 +150,7 @@ impl<'a> Entry<'a> {
         &self.chunk.text[self.get(TAIL) as usize..][..bytes]
     }
 
-    /// Compares with a key that has the same hint, given without the prefix.
+    /// Compares this key with one that has the same hint. `rest` is that key without the prefix.
     fn compare(&self, rest: &[u8]) -> Ordering {
         let length = self.get(LENGTH) as usize;
         if length.min(rest.len()) <= HINT_BYTES {
@@ -163,7 +160,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// The first four columns of a version.
+/// Returns the first four columns of a version's row.
 fn pack(version: Version) -> [u64; 4] {
     let sub = u64::from(version.sub) << 1 | u64::from(version.deleted);
     [version.main as u64, sub, version.create as u64, version.version as u64]
@@ -182,14 +179,15 @@ fn with_head(mut row: Row, head: Version, lease: i64) -> Row {
 }
 
 impl Chunk {
-    /// Makes a chunk of one key.
+    /// Creates a chunk with one key.
     pub(super) fn of(key: &[u8], head: Version, lease: i64) -> Chunk {
         let mut chunk = Chunk::between(key, key, 1, WIDTHS);
         chunk.insert(0, key, head, lease);
         chunk
     }
 
-    /// Makes an empty chunk for so many keys that begin with what these two have in common.
+    /// Creates an empty chunk with capacity for `keys` keys, whose prefix is the common prefix of
+    /// `one` and `other`.
     fn between(one: &[u8], other: &[u8], keys: usize, widths: [u8; COLUMNS]) -> Chunk {
         let common = one.iter().zip(other).take_while(|(a, b)| a == b).count();
         let (hints, rows) = (Vec::with_capacity(keys), Table::new(widths, keys));
@@ -209,17 +207,17 @@ impl Chunk {
         self.hints.len()
     }
 
-    /// About the bytes of its keys, each with its prefix.
+    /// Estimates the total length of the keys, including the prefix of each.
     fn key_bytes(&self) -> usize {
         self.text.len() + self.common * self.len()
     }
 
-    /// Whether it must be cut before it gets another key.
+    /// Whether the chunk must be split before another key is inserted.
     pub(super) fn is_full(&self) -> bool {
         self.len() == CHUNK_KEYS_MAX || self.len() > 1 && self.key_bytes() > CHUNK_BYTES_MAX
     }
 
-    /// Whether both are small enough to become one.
+    /// Whether the two chunks are small enough to be joined.
     pub(super) fn can_join(&self, next: &Chunk) -> bool {
         self.len() + next.len() <= CHUNK_KEYS_FILL
             && self.key_bytes() + next.key_bytes() <= CHUNK_BYTES_MAX
@@ -230,7 +228,7 @@ impl Chunk {
         (self.len() + self.older.iter().map(Vec::len).sum::<usize>()) as u64
     }
 
-    /// The highest main revision in it.
+    /// Returns the highest main revision in the chunk.
     pub(super) fn newest(&self) -> i64 {
         self.entries().map(|entry| entry.main()).max().unwrap_or(0)
     }
@@ -243,23 +241,23 @@ impl Chunk {
         &self.text[..self.common]
     }
 
-    /// Cuts the prefix off a key that has it.
+    /// Strips the prefix from a key, or returns `None` if the key does not have it.
     #[inline]
     fn rest_of<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         if self.common == 0 { Some(key) } else { key.strip_prefix(self.prefix()) }
     }
 
-    /// The slot of a key, or that where it belongs.
+    /// Returns the slot of a key, or as an error the slot at which to insert it.
     pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
         let Some(rest) = self.rest_of(key) else {
             return Err(if key < self.prefix() { 0 } else { self.len() });
         };
         let hint = hint(rest);
-        // Unlike those of a binary search, these misses of the cache do not wait for each other.
+        // Unlike in a binary search, these cache misses can overlap.
         let runs = self.hints.chunks_exact(STRIDE).filter(|run| run[STRIDE - 1] < hint).count();
         let run = self.hints[runs * STRIDE..].iter().take(STRIDE);
         let mut low = runs * STRIDE + run.filter(|other| **other < hint).count();
-        // One at most, as a rule: no search.
+        // There is usually at most one equal hint.
         let mut high = low + self.hints[low..].iter().take_while(|other| **other == hint).count();
         while low < high {
             let middle = low.midpoint(high);
@@ -273,12 +271,12 @@ impl Chunk {
     }
 
     /// Whether the first key is at or before `key`.
-    pub(super) fn begins_by(&self, key: &[u8]) -> bool {
+    pub(super) fn starts_at_or_before(&self, key: &[u8]) -> bool {
         let Some(rest) = self.rest_of(key) else { return self.prefix() < key };
         self.hints[0].cmp(&hint(rest)).then_with(|| self.entry(0).compare(rest)).is_le()
     }
 
-    /// Adds a key at the slot where it belongs.
+    /// Inserts a key at the slot that [`Chunk::find`] returned.
     pub(super) fn insert(&mut self, slot: usize, key: &[u8], head: Version, lease: i64) {
         if self.rest_of(key).is_none() {
             let mut wider = Chunk::between(self.prefix(), key, self.len() + 1, self.rows.widths());
@@ -289,15 +287,15 @@ impl Chunk {
         let rest = &key[self.common..];
         (row[TAIL], row[LENGTH]) = (self.text.len() as u64, rest.len() as u64);
         if let Some(tail) = rest.get(HINT_BYTES..) {
-            make_room(&mut self.text, tail.len());
+            reserve_gradually(&mut self.text, tail.len());
             self.text.extend_from_slice(tail);
         }
-        make_room(&mut self.hints, 1);
+        reserve_gradually(&mut self.hints, 1);
         self.hints.insert(slot, hint(rest));
         self.rows.insert(slot, &row);
     }
 
-    /// Adds a version on top of those of a key.
+    /// Adds a new version to a key.
     pub(super) fn push(&mut self, slot: usize, head: Version, lease: i64) {
         let (mut row, before) = (self.rows.row(slot), self.entry(slot).head());
         debug_assert!(head.revision() > before.revision(), "versions of a key ascend");
@@ -310,7 +308,7 @@ impl Chunk {
         self.rows.set(slot, &with_head(row, head, lease));
     }
 
-    /// Appends keys of another chunk, which loses their older versions.
+    /// Appends keys from another chunk, and moves their older versions out of it.
     fn take(&mut self, slots: Range<usize>, from: &mut Chunk) {
         let rest = |slot| from.common + from.entry(slot).get(LENGTH) as usize - self.common;
         let tails: usize = slots.clone().map(|slot| rest(slot).saturating_sub(HINT_BYTES)).sum();
@@ -335,7 +333,7 @@ impl Chunk {
         }
     }
 
-    /// Takes the older versions of a key, if any are left, from where its row still points.
+    /// Moves a key's older versions, if any remain, from the list that its row still refers to.
     fn adopt_older(&mut self, slot: usize, from: &mut [Vec<Version>]) {
         let older = mem::take(&mut from[self.rows.get(slot, OLDER) as usize - 1]);
         if older.is_empty() {
@@ -345,7 +343,7 @@ impl Chunk {
         self.rows.set_one(slot, OLDER, self.older.len() as u64);
     }
 
-    /// Makes a chunk of some keys, which must not be read here afterwards.
+    /// Moves some keys into a new chunk. They must not be read from this one afterwards.
     pub(super) fn extract(&mut self, slots: Range<usize>) -> Chunk {
         let (first, last) = (self.entry(slots.start).key(), self.entry(slots.end - 1).key());
         let mut part =
@@ -354,14 +352,14 @@ impl Chunk {
         part
     }
 
-    /// Cuts off the upper half, as a chunk of its own.
+    /// Splits off the upper half.
     pub(super) fn split(&mut self) -> Chunk {
         let upper = self.extract(self.len() / 2..self.len());
         *self = self.extract(0..self.len() / 2);
         upper
     }
 
-    /// Takes the keys of the chunk that follows.
+    /// Appends the keys of the next chunk.
     pub(super) fn append(&mut self, mut next: Chunk) {
         let mut both = Chunk::between(
             self.prefix(),
@@ -374,9 +372,9 @@ impl Chunk {
         *self = both;
     }
 
-    /// Drops as many of the oldest versions of each key as `count` says, and keys that have none left.
+    /// Drops the `count(entry)` oldest versions of each key, and the keys that have none left.
     pub(super) fn prune(&mut self, mut count: impl FnMut(&Entry<'_>) -> usize) {
-        let (mut gone, mut emptied) = (Vec::new(), false);
+        let (mut removed, mut emptied) = (Vec::new(), false);
         for slot in 0..self.len() {
             let entry = self.entry(slot);
             let count = count(&entry);
@@ -384,7 +382,7 @@ impl Chunk {
                 continue;
             }
             if count > entry.older().len() {
-                gone.push(slot);
+                removed.push(slot);
                 emptied |= entry.has_older();
                 continue;
             }
@@ -396,9 +394,9 @@ impl Chunk {
                 older.shrink_to_fit();
             }
         }
-        if !gone.is_empty() {
-            self.rows.remove(&gone);
-            remove_runs(&mut self.hints, &gone, 1);
+        if !removed.is_empty() {
+            self.rows.remove(&removed);
+            remove_runs(&mut self.hints, &removed, 1);
             let tails: usize = self.entries().map(|entry| entry.tail().len()).sum();
             if self.len() > 0 && self.common + tails < self.text.len() / 4 * 3 {
                 *self = self.extract(0..self.len());
@@ -415,7 +413,7 @@ impl Chunk {
     }
 }
 
-/// The first eight bytes as a number that is ordered as they are.
+/// Returns the first eight bytes as a number that sorts as the bytes do.
 pub(super) fn hint(key: &[u8]) -> u64 {
     if let Some(bytes) = key.first_chunk() {
         return u64::from_be_bytes(*bytes);

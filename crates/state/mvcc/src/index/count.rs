@@ -1,24 +1,25 @@
-//! Counting the keys of a range at a revision without walking them.
+//! Counts the keys of a range at a revision, mostly from the summaries of chunks.
 
 use std::sync::Arc;
 
 use super::{Bounds, Chunk, Index, Position};
 
-/// The most chunks that are looked at under one lock.
+/// The most chunks that are examined while the lock is held once.
 const CHUNKS_MAX: usize = 512;
 
-/// How many keys a part of the bounds has, as far as that is known without walking it.
+/// A partial count of keys, and the chunks that must still be walked to complete it.
 #[derive(Default)]
 pub(crate) struct Count {
     known: usize,
-    /// Chunks to walk, and from where to where.
+    /// The chunks to walk, each with its first and end slot.
     open: Vec<(Arc<Chunk>, usize, usize)>,
     /// The part of the bounds that is still to be counted.
     pub(crate) rest: Option<Bounds>,
 }
 
 impl Index {
-    /// Counts keys of the bounds at main revision `main`, until about `walk_max` are to be walked.
+    /// Counts keys within the bounds at main revision `main`. It stops once about `walk_max` keys
+    /// would have to be walked.
     pub(crate) fn count(&self, bounds: &Bounds, main: i64, walk_max: usize) -> Count {
         let (from, to) = (self.seek(&bounds.start), self.seek_end(bounds));
         let mut count = Count::default();
@@ -32,7 +33,7 @@ impl Index {
             }
             let chunk = &self.chunks[at.chunk];
             let info = self.info[at.chunk];
-            // A chunk that counts as a whole is not looked at: that would miss the cache.
+            // The summary suffices, which avoids a cache miss on the chunk.
             if at.slot == 0 && at.chunk < to.chunk && info.changed <= main {
                 count.known += info.live as usize;
             } else {
@@ -68,7 +69,7 @@ impl Count {
         1 + self.open.iter().map(|(_, from, to)| to - from).sum::<usize>() / 8
     }
 
-    /// The number at main revision `main`. No lock is needed.
+    /// Completes the count at main revision `main`. It needs no lock.
     pub(crate) fn finish(&self, main: i64) -> usize {
         let walked = self.open.iter().map(|(chunk, from, to)| {
             (*from..*to).filter(|slot| chunk.entry(*slot).exists_at(main)).count()

@@ -1,4 +1,4 @@
-//! One key of the index with its surviving versions: what reads and compactions make of them.
+//! Queries on the versions of one key, for reads, hashes and compactions.
 
 use api::ids::{LeaseId, Revision};
 use mutants::{Mutant, is_on};
@@ -9,12 +9,12 @@ use super::{
 };
 
 impl Entry<'_> {
-    /// All versions, ascending.
+    /// Returns all versions in ascending order.
     pub(super) fn versions(&self) -> impl Iterator<Item = Version> {
         self.older().iter().copied().chain([self.head()])
     }
 
-    /// The versions up to main revision `main`, descending.
+    /// Returns the versions up to main revision `main`, newest first.
     pub(crate) fn versions_through(&self, main: i64) -> impl Iterator<Item = Version> {
         let older = self.older();
         let older = &older[..older.partition_point(|version| version.main <= main)];
@@ -30,7 +30,7 @@ impl Entry<'_> {
         self.has_older() || self.is_deleted()
     }
 
-    /// The newest version, unless the key is deleted.
+    /// Returns the newest version, unless the key is deleted.
     pub(crate) fn current(&self) -> Option<KeyMeta> {
         let head = self.head();
         (!head.deleted).then(|| KeyMeta {
@@ -41,7 +41,7 @@ impl Entry<'_> {
         })
     }
 
-    /// The newest version at main revision `main`, unless the key did not exist there.
+    /// Returns the newest version at main revision `main`, unless the key did not exist then.
     #[inline]
     pub(crate) fn at(&self, main: i64) -> Option<Version> {
         let newest = if self.main() <= main { self.head() } else { self.older_at(main)? };
@@ -57,7 +57,7 @@ impl Entry<'_> {
         (self.main() <= main) & !self.is_deleted()
     }
 
-    /// Whether the key was deleted at main revision `main` itself, put again or not.
+    /// Whether the key was deleted in main revision `main`, even if it was then put again.
     pub(crate) fn is_deleted_in(&self, main: i64) -> bool {
         let older = self.older();
         let from = older.partition_point(|version| version.main < main);
@@ -65,8 +65,8 @@ impl Entry<'_> {
         since.take_while(|version| version.main == main).any(|version| version.deleted)
     }
 
-    /// The version that etcd's hash takes for the newest at main revision `main`: it does not count a
-    /// put that follows a delete of the key in the same transaction.
+    /// Returns the version that etcd's hash treats as the newest at main revision `main`. etcd
+    /// ignores a put that follows a delete of the key in the same transaction.
     pub(crate) fn hashed_at(&self, main: i64) -> Option<Version> {
         self.at(main).filter(|version| version.main < main || !self.is_deleted_in(main))
     }
@@ -77,12 +77,11 @@ impl Entry<'_> {
         after.checked_sub(1).map(|at| older[at])
     }
 
-    /// The revision of [`Entry::version_before`].
     pub(crate) fn before(&self, revision: Revision) -> Option<Revision> {
         self.version_before(revision).map(|version| version.revision())
     }
 
-    /// The version just before `revision`, if it is kept and is not a delete.
+    /// Returns the version just before `revision`, unless it is compacted or a tombstone.
     pub(crate) fn version_before(&self, revision: Revision) -> Option<Version> {
         let version = if self.head().revision() < revision {
             self.head()
@@ -94,8 +93,9 @@ impl Entry<'_> {
         (!version.deleted).then_some(version)
     }
 
-    /// The previous value that a watcher gets with the change at `revision`: the version before its
-    /// transaction, as etcd shows it. None when there was none, or when the change creates the key.
+    /// Returns the revision of the previous value that a watcher gets with the change at
+    /// `revision`. As in etcd, that is the version from before the transaction. Returns `None` if
+    /// there was none, or if the change creates the key.
     pub(crate) fn replaced_by(&self, revision: Revision) -> Option<Revision> {
         let before = self.before(revision)?;
         if before.main < revision.main {
@@ -104,7 +104,7 @@ impl Entry<'_> {
         self.before(Revision { main: revision.main, sub: 0 })
     }
 
-    /// Counts the versions that a compaction at `main` removes. They are the oldest.
+    /// Returns how many of the oldest versions a compaction at `main` removes.
     pub(super) fn compacted_at(&self, main: i64) -> usize {
         let drops = |kept: Version, at_once: bool| {
             usize::from(kept.deleted && (kept.main < main || at_once))
@@ -127,7 +127,7 @@ mod tests {
         Revision { main, sub: 0 }
     }
 
-    /// Put at 2, put at 4, delete at 6, put at 8.
+    /// Returns a key with puts at 2 and 4, a delete at 6, and a put at 8.
     fn chunk() -> Chunk {
         let mut chunk = Chunk::of(b"k", Version::put(rev(2), 2, 1), 0);
         chunk.push(0, Version::put(rev(4), 2, 2), 7);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn compaction_keeps_the_newest_and_a_delete_at_the_very_revision() {
+    fn compaction_keeps_the_newest_version_and_a_tombstone_at_its_revision() {
         let cases: [(i64, &[i64]); 9] = [
             (1, &[2, 4, 6, 8]),
             (2, &[2, 4, 6, 8]),

@@ -1,32 +1,31 @@
-//! The first keys of chunks, by which a chunk is found.
+//! The first key of each chunk, for the binary search over chunks.
 
 use super::chunk::Chunk;
 
-/// The first key of a chunk, as much as fits into one line of the processor's cache.
+/// As much of a chunk's first key as fits in one cache line.
 #[derive(Clone, Copy, Debug)]
 #[repr(align(64))]
-pub(super) struct First {
-    bytes: [u8; First::BYTES],
+pub(super) struct FirstKey {
+    bytes: [u8; FirstKey::BYTES],
     len: u8,
 }
 
-impl First {
+impl FirstKey {
     const BYTES: usize = thresholds::INDEX_FIRST_KEY_BYTES;
 
-    /// The first key of a chunk, which has one.
-    pub(super) fn of(chunk: &Chunk) -> First {
+    pub(super) fn of(chunk: &Chunk) -> FirstKey {
         let key = chunk.entry(0).key();
-        let len = key.len().min(First::BYTES);
-        let mut bytes = [0; First::BYTES];
+        let len = key.len().min(FirstKey::BYTES);
+        let mut bytes = [0; FirstKey::BYTES];
         bytes[..len].copy_from_slice(&key[..len]);
-        First { bytes, len: len as u8 }
+        FirstKey { bytes, len: len as u8 }
     }
 
-    /// Whether the first key of `chunk`, which this is of, is at or before `key`.
+    /// Whether the first key of `chunk` is at or before `key`. `self` must belong to `chunk`.
     pub(super) fn is_at_or_before(&self, key: &[u8], chunk: &Chunk) -> bool {
         let own = &self.bytes[..usize::from(self.len)];
-        if own.len() == First::BYTES && key.starts_with(own) {
-            return chunk.begins_by(key);
+        if own.len() == FirstKey::BYTES && key.starts_with(own) {
+            return chunk.starts_at_or_before(key);
         }
         own <= key
     }

@@ -1,16 +1,16 @@
-//! The key index: every key with its surviving versions, ordered by key, all of it in memory.
+//! The in-memory key index, which holds every key and its uncompacted versions in key order.
 //!
-//! A sorted array cut into chunks, found by their first keys. Beside each chunk stands how many of
-//! its keys exist now and the last revision at which that number changed, so that a range is counted
-//! by adding up chunks; a chunk is walked only if keys were created or deleted in it after the
-//! revision that is asked for.
+//! It is a sorted array that is split into chunks. Each chunk has a summary with its number of live
+//! keys and the last revision at which that number changed. A range is counted by adding up
+//! summaries, and a chunk is walked only if keys were created or deleted in it after the requested
+//! revision.
 //!
-//! Whoever walks many keys does so without a lock (`piece`): it shares the chunks, and a change of a
-//! chunk that is shared is made in a copy.
+//! Long reads hold no lock (`piece`). They share the chunks, and a writer copies a shared chunk
+//! before changing it.
 //!
 //! Invariants:
-//! - No chunk is empty; keys ascend within and across chunks.
-//! - Versions in the index may be newer than the current revision: the entry under way.
+//! - No chunk is empty, and keys ascend within and across chunks.
+//! - The index can have versions above the current revision, from the entry that is being applied.
 
 mod batch;
 mod bounds;
@@ -32,44 +32,43 @@ use std::sync::Arc;
 pub(crate) use bounds::Bounds;
 use chunk::Chunk;
 pub(crate) use chunk::Entry;
-use first::First;
+use first::FirstKey;
 pub(crate) use restore::{Loader, Run};
 pub use version::KeyMeta;
 pub(crate) use version::Version;
 
-/// How many chunks one step of a compaction looks at under one lock.
+/// The number of chunks that a compaction processes while it holds the lock once.
 const COMPACT_CHUNKS: usize = 32;
 
 /// The summary of a chunk, which saves walking it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Info {
-    /// Keys that exist now.
+struct Summary {
+    /// The number of keys that are not deleted.
     live: u32,
-    /// Keys with something for a compaction to look at.
+    /// The number of keys with older versions or a tombstone, which a compaction must examine.
     stale: u32,
-    /// The last main revision, or a later one, at which `live` changed.
+    /// An upper bound of the last main revision at which `live` changed.
     changed: i64,
 }
 
-/// A place in the index: `slot` may be one past the last of its chunk only at the very end.
+/// A position in the index. `slot` can equal the chunk's length only in the last chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Position {
     chunk: usize,
     slot: usize,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     chunks: Vec<Arc<Chunk>>,
-    /// Parallel to `chunks`, as is the next.
-    firsts: Vec<First>,
-    info: Vec<Info>,
-    /// Keys that exist now: the sum of `live`.
-    keys: usize,
-    /// Versions that it has ever had.
+    /// `firsts` and `info` are parallel to `chunks`.
+    firsts: Vec<FirstKey>,
+    info: Vec<Summary>,
+    /// The number of keys that are not deleted, which is the sum of `live`.
+    pub(crate) keys: usize,
+    /// The number of versions that were ever added.
     added: u64,
-    /// Versions that compactions took of those.
+    /// The number of versions that compactions have removed.
     removed: u64,
 }
 
@@ -84,13 +83,13 @@ impl Index {
         (self.added + self.removed) as i64
     }
 
-    /// The highest main revision in an index that was just loaded; 1 in an empty one.
+    /// Returns the highest main revision in an index that was just loaded, or 1 if it is empty.
     pub(crate) fn newest_loaded(&self) -> i64 {
         self.info.iter().map(|info| info.changed).fold(1, i64::max)
     }
 
     /// Whether both have the same keys, versions and leases.
-    pub(crate) fn is_like(&self, other: &Index) -> bool {
+    pub(crate) fn has_same_contents(&self, other: &Index) -> bool {
         let [own, others] = [self, other].map(|index| {
             let entries = index.chunks.iter().flat_map(|chunk| chunk.entries());
             entries.map(|entry| (entry.key(), entry.head(), entry.lease(), entry.older()))
@@ -98,12 +97,7 @@ impl Index {
         (self.keys, self.versions()) == (other.keys, other.versions()) && own.eq(others)
     }
 
-    /// How many keys exist now.
-    pub(crate) fn keys(&self) -> usize {
-        self.keys
-    }
-
-    /// The entry of a key, deleted or not.
+    /// Returns the entry of a key, even if the key is deleted.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
         let position = self.find(key).ok()?;
         Some(self.chunks[position.chunk].entry(position.slot))
@@ -116,7 +110,7 @@ impl Index {
         oldest.is_some_and(|oldest| oldest.revision() <= revision)
     }
 
-    /// Records a put. Returns what the key was before, and what it is now.
+    /// Records a put. Returns the key's previous and new version.
     pub(crate) fn put(
         &mut self,
         key: &[u8],
@@ -153,7 +147,7 @@ impl Index {
         }
     }
 
-    /// Records a delete. `None`, and no change, when the key does not exist.
+    /// Records a delete. Returns `None` and changes nothing if the key does not exist.
     pub(crate) fn delete(&mut self, key: &[u8], revision: Revision) -> Option<KeyMeta> {
         let Position { chunk, slot } = self.find(key).ok()?;
         let entry = self.chunks[chunk].entry(slot);
@@ -168,8 +162,8 @@ impl Index {
         Some(before)
     }
 
-    /// Compacts a few chunks, beginning with the one where `from` belongs, and calls `removed` for
-    /// each version that goes. Returns where to go on.
+    /// Compacts a few chunks, starting with the one for `from`, and calls `removed` for each
+    /// removed version. Returns the key at which to continue.
     pub(crate) fn compact(
         &mut self,
         from: &[u8],
@@ -195,7 +189,7 @@ impl Index {
                 count
             });
             shrunk |= chunk.len() < before;
-            self.info[at] = describe(chunk, self.info[at].changed);
+            self.info[at] = summarize(chunk, self.info[at].changed);
         }
         let next = self.chunks.get(end).map(|chunk| chunk.entry(0).key().into());
         if shrunk {
@@ -206,7 +200,7 @@ impl Index {
 
     /// Drops empty chunks of `begin..end` and joins small ones with their neighbours.
     fn merge(&mut self, begin: usize, end: usize) {
-        let mut merged: Vec<(Arc<Chunk>, Info)> = Vec::with_capacity(end - begin);
+        let mut merged: Vec<(Arc<Chunk>, Summary)> = Vec::with_capacity(end - begin);
         let old = self.chunks.drain(begin..end).zip(self.info.drain(begin..end));
         for (chunk, info) in old.filter(|(chunk, _)| chunk.len() > 0) {
             match merged.last_mut() {
@@ -219,13 +213,13 @@ impl Index {
                 _ => merged.push((chunk, info)),
             }
         }
-        let (chunks, info): (Vec<Arc<Chunk>>, Vec<Info>) = merged.into_iter().unzip();
-        self.firsts.splice(begin..end, chunks.iter().map(|chunk| First::of(chunk)));
+        let (chunks, info): (Vec<Arc<Chunk>>, Vec<Summary>) = merged.into_iter().unzip();
+        self.firsts.splice(begin..end, chunks.iter().map(|chunk| FirstKey::of(chunk)));
         self.chunks.splice(begin..begin, chunks);
         self.info.splice(begin..begin, info);
     }
 
-    /// Where a key is, or where it belongs.
+    /// Returns the position of a key, or as an error the position at which to insert it.
     fn find(&self, key: &[u8]) -> Result<Position, Position> {
         let (mut low, mut high) = (0, self.firsts.len());
         while low < high {
@@ -241,7 +235,8 @@ impl Index {
         slot.map(|slot| Position { chunk, slot }).map_err(|slot| Position { chunk, slot })
     }
 
-    /// The first entry at or after a key; past the last chunk when there is none.
+    /// Returns the position of the first entry at or after `key`, which is past the last chunk if
+    /// there is none.
     fn seek(&self, key: &[u8]) -> Position {
         let (Ok(position) | Err(position)) = self.find(key);
         match self.chunks.get(position.chunk) {
@@ -260,15 +255,15 @@ impl Index {
         }
     }
 
-    /// Adds a key that exists from now on.
+    /// Inserts a key that is not in the index.
     fn insert(&mut self, at: Position, key: &[u8], head: Version, lease: i64) {
         self.keys += 1;
-        let created = Info { live: 1, stale: 0, changed: head.main };
+        let created = Summary { live: 1, stale: 0, changed: head.main };
         let Position { mut chunk, mut slot } = at;
         match self.chunks.get(chunk).map(|chunk| (chunk.is_full(), chunk.len())) {
             None => return self.insert_chunk(chunk, Chunk::of(key, head, lease), created),
-            // Keys that come in ascending order leave full chunks behind. Only at the very end: keys
-            // that descend towards a full chunk would get a chunk each.
+            // Ascending inserts leave full chunks. This applies only to the last chunk, because
+            // elsewhere descending inserts would create one chunk per key.
             Some((true, keys)) if slot == keys && chunk + 1 == self.chunks.len() => {
                 return self.insert_chunk(chunk + 1, Chunk::of(key, head, lease), created);
             }
@@ -282,33 +277,33 @@ impl Index {
         }
         Arc::make_mut(&mut self.chunks[chunk]).insert(slot, key, head, lease);
         if slot == 0 {
-            self.firsts[chunk] = First::of(&self.chunks[chunk]);
+            self.firsts[chunk] = FirstKey::of(&self.chunks[chunk]);
         }
         let info = &mut self.info[chunk];
         info.live += 1;
         info.changed = created.changed;
     }
 
-    /// Cuts a full chunk into halves.
+    /// Splits a full chunk in half.
     fn split(&mut self, at: usize) {
         let lower = Arc::make_mut(&mut self.chunks[at]);
         let upper = lower.split();
         let changed = self.info[at].changed;
-        self.info[at] = describe(lower, changed);
-        let info = describe(&upper, changed);
+        self.info[at] = summarize(lower, changed);
+        let info = summarize(&upper, changed);
         self.insert_chunk(at + 1, upper, info);
     }
 
-    fn insert_chunk(&mut self, at: usize, chunk: Chunk, info: Info) {
-        self.firsts.insert(at, First::of(&chunk));
+    fn insert_chunk(&mut self, at: usize, chunk: Chunk, info: Summary) {
+        self.firsts.insert(at, FirstKey::of(&chunk));
         self.chunks.insert(at, Arc::new(chunk));
         self.info.insert(at, info);
     }
 }
 
-/// The information on a chunk, from its entries.
-fn describe(chunk: &Chunk, changed: i64) -> Info {
-    let mut info = Info { changed, ..Info::default() };
+/// Computes the summary of a chunk.
+fn summarize(chunk: &Chunk, changed: i64) -> Summary {
+    let mut info = Summary { changed, ..Summary::default() };
     for entry in chunk.entries() {
         info.live += u32::from(!entry.is_deleted());
         info.stale += u32::from(entry.is_stale());

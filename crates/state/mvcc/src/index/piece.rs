@@ -1,10 +1,10 @@
-//! A part of the index to walk without a lock: whoever reads much shares the chunks that it walks,
-//! and what changes meanwhile changes copies of them.
+//! Pieces of the index that can be walked without a lock. A piece shares its chunks with the index,
+//! and writers copy a shared chunk before changing it.
 //!
 //! Invariants:
-//! - A piece is what the index had between its bounds when it was cut, whole chunks but for the
-//!   first and the last.
-//! - A chunk is copied only by a change of it while a piece has it, once for all such pieces.
+//! - A piece is a snapshot of the index between its bounds. Only its first and last chunk can be
+//!   partial.
+//! - A chunk is copied only if it is changed while pieces hold it, and then once for all of them.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -12,21 +12,21 @@ use mutants::{Mutant, is_on};
 
 use super::{Bounds, Chunk, Entry, Index, Position};
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Piece {
-    /// Ascending, or descending for a walk back.
+    /// In ascending order, or in descending order for [`Piece::walk_back`].
     chunks: Vec<Arc<Chunk>>,
-    /// Where it begins in its lowest chunk.
+    /// The first slot in the lowest chunk.
     from: usize,
-    /// Where it ends in its highest chunk.
+    /// The end slot in the highest chunk.
     to: usize,
-    /// The part of the bounds behind this piece.
+    /// The part of the bounds that this piece does not cover.
     pub(crate) rest: Option<Bounds>,
 }
 
 impl Index {
-    /// The first entries of the bounds: chunks until they have `max`, at least one.
+    /// Returns the first entries within the bounds. It takes chunks until it has at least `max`
+    /// entries.
     pub(crate) fn piece(&self, bounds: &Bounds, max: usize) -> Piece {
         let (from, to) = (self.seek(&bounds.start), self.seek_end(bounds));
         if from >= to {
@@ -48,13 +48,13 @@ impl Index {
         piece
     }
 
-    /// The last entries of the bounds.
+    /// Works like [`Index::piece`], but returns the last entries.
     pub(crate) fn piece_back(&self, bounds: &Bounds, max: usize) -> Piece {
         let (from, to) = (self.seek(&bounds.start), self.seek_end(bounds));
         if from >= to {
             return Piece::default();
         }
-        // A place before the first of a chunk is one behind the last of the chunk before.
+        // Slot 0 of a chunk is the same position as the end of the previous chunk.
         let mut at = match to {
             Position { chunk, slot: 0 } => {
                 Position { chunk: chunk - 1, slot: self.chunks[chunk - 1].len() }
@@ -82,8 +82,8 @@ impl Index {
 }
 
 impl Piece {
-    /// Appends the stored form of an ascending piece, in chunks of at most `keys_max`. Returns how
-    /// many versions it has, and its highest main revision.
+    /// Encodes an ascending piece in chunks of at most `keys_max` keys. Returns its number of
+    /// versions and its highest main revision.
     pub(crate) fn encode(&self, keys_max: usize, out: &mut Vec<u8>) -> (u64, i64) {
         let (mut versions, mut newest) = (0, 0);
         let mut encode = |chunk: &Chunk| {
@@ -110,7 +110,8 @@ impl Piece {
         (versions, newest)
     }
 
-    /// Visits the entries in ascending order. When the visitor breaks, nothing is left either.
+    /// Visits the entries in ascending order. Returns the remaining bounds, or `None` if the
+    /// visitor breaks.
     pub(crate) fn walk(self, mut visit: impl FnMut(&Entry) -> ControlFlow<()>) -> Option<Bounds> {
         let last = self.chunks.len().saturating_sub(1);
         for (number, chunk) in self.chunks.iter().enumerate() {
@@ -125,7 +126,7 @@ impl Piece {
         self.rest
     }
 
-    /// [`Piece::walk`], descending.
+    /// Works like [`Piece::walk`], in descending order.
     pub(crate) fn walk_back(
         self,
         mut visit: impl FnMut(&Entry) -> ControlFlow<()>,

@@ -1,7 +1,7 @@
-//! Building the index from records in the order of revisions, on top of stored chunks or of nothing.
+//! Builds the index from records in revision order, optionally on top of a checkpoint's chunks.
 //!
-//! Records are collected in batches, so that building takes little more memory than the index. The
-//! chunks are cut into runs, and each run takes its records of a batch on any of the [`Threads`].
+//! Records are merged in batches, so that building needs little more memory than the index itself.
+//! The chunks are divided into runs, which merge their records in parallel on the [`Threads`].
 
 use std::mem;
 
@@ -9,21 +9,22 @@ use api::ids::Revision;
 use backend::schema::revision::Record;
 use bytes::Bytes;
 
-use super::{Index, batch::Batch, chunk::Chunk, describe, version::Version};
+use super::{Index, batch::Batch, chunk::Chunk, summarize, version::Version};
 use crate::Threads;
 
-/// The fewest records in a batch, some 100 bytes each.
+/// The smallest batch. A record takes about 100 bytes.
 const BATCH_MIN: usize = if cfg!(test) { 1000 } else { 1 << 18 };
-/// Records in a batch for each chunk, which a merge has to fetch.
+/// The batch grows by this many records per chunk, because a merge has to load every chunk.
 const BATCH_PER_CHUNK: usize = 24;
-/// Chunks that a thread takes at a time: some milliseconds of work. A smaller index needs no threads.
+/// The chunks that a thread takes at a time, which is a few milliseconds of work. A smaller index
+/// needs no threads.
 const RUN_CHUNKS: usize = if cfg!(test) { 2 } else { 1024 };
 
-/// Chunks that follow each other.
+/// Consecutive chunks.
 pub(crate) struct Run(Vec<Chunk>);
 
 impl Run {
-    /// Reads stored chunks. `None` for bytes that are no chunks.
+    /// Decodes stored chunks, or returns `None` if they are malformed.
     pub(crate) fn decode(mut stored: &[u8]) -> Option<Run> {
         let mut chunks = Vec::new();
         while !stored.is_empty() {
@@ -32,7 +33,7 @@ impl Run {
         Some(Run(chunks))
     }
 
-    /// Drops the oldest versions of each key, as long as `is_removed` says so.
+    /// Drops the oldest versions of each key for as long as `is_removed` returns true.
     pub(crate) fn remove(&mut self, is_removed: impl Fn(Revision) -> bool) {
         self.0.retain_mut(|chunk| {
             chunk.prune(|entry| {
@@ -45,7 +46,7 @@ impl Run {
         });
     }
 
-    /// Makes an index of the chunks, and lists their keys that exist with a lease.
+    /// Builds an index from the chunks, and lists the live keys that have a lease.
     fn finish(self) -> (Index, Vec<(i64, Bytes)>) {
         let (mut index, mut attached, mut key) = (Index::default(), Vec::new(), Vec::new());
         for chunk in self.0 {
@@ -54,8 +55,8 @@ impl Run {
                     attached.push((entry.lease(), Bytes::copy_from_slice(entry.key_in(&mut key))));
                 }
             }
-            // No key was created or deleted after the newest version of any.
-            let info = describe(&chunk, chunk.newest());
+            // The newest version is an upper bound of the last creation or deletion.
+            let info = summarize(&chunk, chunk.newest());
             index.keys += info.live as usize;
             index.added += chunk.versions();
             index.insert_chunk(index.chunks.len(), chunk, info);
@@ -74,7 +75,7 @@ pub(crate) struct Loader {
 }
 
 impl Loader {
-    /// Begins with stored chunks, in the order of keys.
+    /// Starts from stored chunks, which must be in key order.
     pub(crate) fn new(stored: impl IntoIterator<Item = Run>, threads: Threads) -> Loader {
         let chunks = stored.into_iter().flat_map(|run| run.0).collect();
         Loader { chunks, batch: Batch::default(), threads }
@@ -83,7 +84,7 @@ impl Loader {
     /// Returns whether the keys of each chunk come before those of the next.
     pub(crate) fn is_ordered(&self) -> bool {
         let last_key = |chunk: &Chunk| chunk.entry(chunk.len() - 1).key();
-        self.chunks.is_sorted_by(|chunk, next| !next.begins_by(&last_key(chunk)))
+        self.chunks.is_sorted_by(|chunk, next| !next.starts_at_or_before(&last_key(chunk)))
     }
 
     /// Adds the record of a revision, unless a stored chunk has it. Revisions come in ascending order.
@@ -104,25 +105,25 @@ impl Loader {
         self.chunks.iter().map(Chunk::versions).sum()
     }
 
-    /// Merges the records that wait into the chunks.
+    /// Merges the batch into the chunks.
     pub(crate) fn merge(&mut self) {
         if self.batch.len() == 0 {
             return;
         }
         let runs = self.take_runs();
-        // The first run also takes the keys before its own.
+        // The first run also takes the keys that sort before it.
         let borders: Vec<Vec<u8>> = runs[1..].iter().map(|run| run.0[0].entry(0).key()).collect();
-        let mut places = vec![Vec::new(); runs.len()];
+        let mut positions = vec![Vec::new(); runs.len()];
         for (at, key) in self.batch.keys().enumerate() {
-            places[borders.partition_point(|border| **border <= *key)].push(at);
+            positions[borders.partition_point(|border| **border <= *key)].push(at);
         }
-        let merge = |(run, places): (Run, _)| self.batch.merge(places, run.0);
-        let merged = self.threads.map(runs.into_iter().zip(places), merge);
+        let merge = |(run, positions): (Run, _)| self.batch.merge(positions, run.0);
+        let merged = self.threads.map(runs.into_iter().zip(positions), merge);
         self.chunks.extend(merged.into_iter().flatten());
         self.batch.clear();
     }
 
-    /// The index, and the keys that exist with a lease, in the order of keys.
+    /// Returns the index, and the live keys that have a lease in key order.
     pub(crate) fn finish(mut self) -> (Index, Vec<(i64, Bytes)>) {
         self.merge();
         drop(mem::take(&mut self.batch));
@@ -138,7 +139,7 @@ impl Loader {
         (whole, all_attached)
     }
 
-    /// Takes the chunks as one run or more. Only the first can be empty.
+    /// Divides the chunks into at least one run. Only the first can be empty.
     fn take_runs(&mut self) -> Vec<Run> {
         let count = self.chunks.len().div_ceil(RUN_CHUNKS).max(1);
         let mut chunks = self.chunks.drain(..);

@@ -1,21 +1,20 @@
-//! Rows of numbers, each column as many bytes wide as its largest number needs.
+//! A table of numbers in which each column is only as many bytes wide as its largest number needs.
 //!
-//! A number is read with one load and changed in place. One that does not fit widens its column.
+//! A number is read with one load and updated in place. Storing one that does not fit widens its
+//! column.
 
 use std::ops::Range;
 
-/// Numbers in a row.
 pub(super) const COLUMNS: usize = 8;
-/// Bytes behind the last row, so that eight can be loaded at every number.
+/// The bytes after the last row, which allow an eight-byte load at every number.
 const PADDING: usize = 8;
 
-/// The least that a vector grows by.
+/// The minimum growth of a vector.
 const GROWTH_BYTES_MIN: usize = 256;
 
-/// A row, unpacked.
 pub(super) type Row = [u64; COLUMNS];
 
-/// The largest number of each width; sixteen, so that a look-up needs no check.
+/// The largest number of each width. There are sixteen, so that a lookup needs no bounds check.
 static MASKS: [u64; 16] = {
     let (mut masks, mut width) = ([u64::MAX; 16], 0);
     while width < 8 {
@@ -25,18 +24,17 @@ static MASKS: [u64; 16] = {
     masks
 };
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub(super) struct Table {
     bytes: Vec<u8>,
     widths: [u8; COLUMNS],
     offsets: [u8; COLUMNS],
-    /// Bytes of a row; never 0.
+    /// The size of a row, which is never 0.
     stride: usize,
 }
 
 impl Table {
-    /// Makes an empty table with room for `rows`.
+    /// Creates an empty table with capacity for `rows`.
     pub(super) fn new(widths: [u8; COLUMNS], rows: usize) -> Table {
         let (mut offsets, mut stride) = ([0; COLUMNS], 0);
         for (offset, width) in offsets.iter_mut().zip(widths) {
@@ -55,7 +53,7 @@ impl Table {
         u64::from_le_bytes(bytes) & self.largest(column)
     }
 
-    /// The largest number that a column has room for: 0 if it has only zeros.
+    /// Returns the largest number that fits in a column, which is 0 for a column of width 0.
     #[inline]
     pub(super) fn largest(&self, column: usize) -> u64 {
         MASKS[usize::from(self.widths[column] & 15)]
@@ -77,7 +75,8 @@ impl Table {
         if (0..COLUMNS).any(|column| row[column] > self.largest(column)) {
             self.widen(row);
         }
-        // Each number spills zeros over those behind it, the last ones over the next row.
+        // Each eight-byte store zeroes the following columns, and the last ones reach into the next
+        // row.
         let bytes = &mut self.bytes[at * self.stride..][..self.stride + PADDING];
         let next: [u8; PADDING] = *bytes.last_chunk().expect("padding follows the last row");
         for (number, offset) in row.iter().zip(self.offsets) {
@@ -88,13 +87,12 @@ impl Table {
 
     pub(super) fn insert(&mut self, at: usize, row: &Row) {
         let (from, end) = (at * self.stride, self.bytes.len() - PADDING);
-        make_room(&mut self.bytes, self.stride);
+        reserve_gradually(&mut self.bytes, self.stride);
         self.bytes.resize(end + self.stride + PADDING, 0);
         self.bytes.copy_within(from..end, from + self.stride);
         self.set(at, row);
     }
 
-    /// Changes one number.
     #[inline]
     pub(super) fn set_one(&mut self, at: usize, column: usize, number: u64) {
         if number > self.largest(column) {
@@ -135,13 +133,13 @@ impl Table {
         *self = wider;
     }
 
-    /// Appends the stored form: the widths, then the rows as they are.
+    /// Encodes the widths, followed by the raw rows.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.widths);
         out.extend_from_slice(&self.bytes[..self.bytes.len() - PADDING]);
     }
 
-    /// Takes a table of `rows` off the stored form, and leaves room for `spare` more.
+    /// Decodes a table of `rows` rows from the start of `input`, with capacity for `spare` more.
     pub(super) fn decode(input: &mut &[u8], rows: usize, spare: usize) -> Option<Table> {
         let widths: [u8; COLUMNS] = input.split_off(..COLUMNS)?.try_into().ok()?;
         if !matches!(widths.iter().max(), Some(1..=8)) {
@@ -155,14 +153,15 @@ impl Table {
     }
 }
 
-/// Makes room for `more` items, growing by a quarter: doubling would leave much of the index unused.
-pub(super) fn make_room<T>(items: &mut Vec<T>, more: usize) {
+/// Reserves capacity for `more` items. It grows by a quarter, because doubling would waste too much
+/// memory.
+pub(super) fn reserve_gradually<T>(items: &mut Vec<T>, more: usize) {
     if items.capacity() - items.len() < more {
         items.reserve_exact(more + (items.len() / 4).max(GROWTH_BYTES_MIN / size_of::<T>()));
     }
 }
 
-/// Removes the runs of `width` items that have these ascending numbers.
+/// Removes groups of `width` items. `runs` has their positions in ascending order.
 pub(super) fn remove_runs<T: Copy>(items: &mut Vec<T>, runs: &[usize], width: usize) {
     for (removed, run) in runs.iter().enumerate() {
         let end = runs.get(removed + 1).map_or(items.len(), |next| next * width);
@@ -170,7 +169,7 @@ pub(super) fn remove_runs<T: Copy>(items: &mut Vec<T>, runs: &[usize], width: us
     }
     items.truncate(items.len() - runs.len() * width);
     if items.len() < items.capacity() / 3 * 2 {
-        // A new one: allocators leave a block as it is unless it shrinks by half.
+        // This reallocates, because allocators keep a block in place unless it shrinks by half.
         *items = items.clone();
     }
 }

@@ -1,4 +1,4 @@
-//! The index against a plain map of versions.
+//! Compares the index with a plain map of versions.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::Threads;
 
-/// A small generator, so that a failure repeats.
+/// A seeded generator, so that failures are reproducible.
 struct Random(u64);
 
 impl Random {
@@ -23,8 +23,8 @@ impl Random {
     }
 }
 
-/// Keys of several kinds: short, with a long common part, some that differ only in zeros at the end,
-/// and some alike for longer than what stands beside a chunk.
+/// Returns one of several kinds of keys: short ones, ones with a long common prefix, ones that
+/// differ only in trailing zeros, and ones whose common prefix is longer than `FirstKey`.
 fn key(number: usize) -> Vec<u8> {
     match number % 5 {
         0 | 1 => format!("{number:05}").into_bytes(),
@@ -34,7 +34,7 @@ fn key(number: usize) -> Vec<u8> {
     }
 }
 
-/// Per key its changes: main revision, and whether it exists afterwards.
+/// The changes of each key: the main revision, and whether the key exists afterwards.
 type Model = BTreeMap<Vec<u8>, Vec<(i64, bool)>>;
 
 fn exists(history: &[(i64, bool)], main: i64) -> bool {
@@ -85,11 +85,11 @@ fn counted(index: &Index, bounds: &Bounds, main: i64, walk_max: usize) -> usize 
 fn check(index: &Index, model: &Model, random: &mut Random, oldest: i64, newest: i64) {
     for (chunk, info) in index.chunks.iter().zip(&index.info) {
         assert!(chunk.len() > 0 && chunk.len() <= CHUNK_KEYS_MAX);
-        assert_eq!(*info, describe(chunk, info.changed));
+        assert_eq!(*info, summarize(chunk, info.changed));
     }
     let entries = index.chunks.iter().flat_map(|chunk| chunk.entries());
     assert!(entries.clone().is_sorted_by(|a, b| a.key() < b.key()));
-    assert_eq!(index.keys(), entries.filter(|entry| !entry.head().deleted).count());
+    assert_eq!(index.keys, entries.filter(|entry| !entry.head().deleted).count());
     for _ in 0..20 {
         let (start, end) = (key(random.below(5000)), key(random.below(5000)));
         let range = match random.below(4) {
@@ -143,7 +143,7 @@ fn agrees_with_a_plain_map() {
     }
 }
 
-/// The index that is loaded from every version of another, as the revision bucket has them.
+/// Loads a new index from every version of `index`, as if from the `revision` bucket.
 fn load(index: &Index) -> (Index, Vec<(i64, Bytes)>) {
     let mut versions: Vec<(Version, i64, Entry)> = Vec::new();
     for entry in index.chunks.iter().flat_map(|chunk| chunk.entries()) {
@@ -160,10 +160,9 @@ fn load(index: &Index) -> (Index, Vec<(i64, Bytes)>) {
     loader.finish()
 }
 
-/// Key, newest version, lease, older versions.
+/// A key, its newest version, its lease and its older versions.
 type Contents = (Box<[u8]>, Version, i64, Vec<Version>);
 
-/// Everything that is known of every key.
 fn contents(index: &Index) -> Vec<Contents> {
     let entries = index.chunks.iter().flat_map(|chunk| chunk.entries());
     let parts =
@@ -184,7 +183,7 @@ fn a_loaded_index_is_the_same() {
     }
     let (loaded, attached) = load(&index);
     assert_eq!(contents(&loaded), contents(&index));
-    assert_eq!(loaded.keys(), index.keys());
+    assert_eq!(loaded.keys, index.keys);
     assert!(loaded.chunks.len() > 3);
     let expected: Vec<(i64, Bytes)> = contents(&index)
         .into_iter()
@@ -211,7 +210,7 @@ fn ascending_keys_leave_full_chunks() {
     assert_eq!(lens[full..], [2000 % CHUNK_KEYS_MAX]);
 }
 
-/// A random change of index and model, at a revision of its own; now and then a compaction up to
+/// Makes a random change to the index and the model at revision `main`, or sometimes compacts at
 /// `oldest`.
 fn change(index: &mut Index, model: &mut Model, random: &mut Random, main: i64, oldest: i64) {
     let (key, revision) = (key(random.below(5000)), Revision { main, sub: 0 });
@@ -230,7 +229,7 @@ fn change(index: &mut Index, model: &mut Model, random: &mut Random, main: i64, 
 }
 
 #[test]
-fn pieces_are_as_the_index_was_when_they_were_cut() {
+fn a_piece_is_not_affected_by_later_changes() {
     let mut random = Random(2026);
     let (mut index, mut model) = (Index::default(), Model::new());
     let mut main = 1;
@@ -282,7 +281,7 @@ fn pieces_are_as_the_index_was_when_they_were_cut() {
 }
 
 #[test]
-fn only_chunks_that_are_read_are_copied_and_once() {
+fn only_shared_chunks_are_copied_and_only_once() {
     let mut index = Index::default();
     let mut main = 1;
     let mut put = |index: &mut Index, number: u64| {
@@ -292,7 +291,7 @@ fn only_chunks_that_are_read_are_copied_and_once() {
     (0..4000).for_each(|number| put(&mut index, 2 * number));
     let before = COPIES.get();
     let copied = || COPIES.get() - before;
-    // Changes, inserts, splits, deletes, compactions and merges that nobody reads beside.
+    // Without readers, no put, split, delete, compaction or merge copies a chunk.
     drop(index.piece(&Bounds::all(), 1000));
     (1000..2000).for_each(|number| put(&mut index, number));
     for number in 0..1200_u64 {
@@ -305,7 +304,7 @@ fn only_chunks_that_are_read_are_copied_and_once() {
     }
     assert!(index.chunks.len() < chunks);
     assert_eq!(copied(), 0);
-    // Beside two readers of three chunks.
+    // Two readers hold three chunks.
     let first = index.piece(&Bounds::all(), index.chunks[0].len() + 1);
     let second = index.piece_back(&Bounds::all(), 1);
     let read = index.chunks.iter().filter(|chunk| Arc::strong_count(chunk) > 1).count();
@@ -350,7 +349,9 @@ fn numbers_of_every_width_and_keys_of_every_length_are_kept() {
     let mut stored = Vec::new();
     index.piece(&Bounds::all(), 1000).encode(1000, &mut stored);
     let loader = Loader::new(Run::decode(&stored), Threads::three());
-    assert!(loader.finish().0.is_like(&index) && load(&index).0.is_like(&index));
+    assert!(
+        loader.finish().0.has_same_contents(&index) && load(&index).0.has_same_contents(&index)
+    );
 }
 
 #[test]
@@ -380,7 +381,7 @@ fn keys_of_32_bytes_are_packed_into_less_than_32_with_their_numbers() {
 }
 
 #[test]
-fn stored_chunks_with_any_bytes_are_refused_or_in_order() {
+fn malformed_chunks_are_rejected_or_decode_in_order() {
     let (mut random, mut index, mut stored) = (Random(9), Index::default(), Vec::new());
     for main in 2..30 {
         index.put(&key(random.below(12)), Revision { main, sub: 0 }, main % 2);

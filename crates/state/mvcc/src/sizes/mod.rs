@@ -1,9 +1,9 @@
 //! Sizes by prefix, including history.
 //!
-//! Nothing of this is stored. Once sizes are wanted, a *ledger* counts the existing versions in the
-//! background, in the order of revisions (`store/sizes.rs`). From its creation on, every write adds to it
-//! and every compaction subtracts from it, so it stays exact without further scans. A new pattern needs a
-//! new ledger, and the previous one answers for the other patterns until that is complete.
+//! They are not stored. Once they are requested, a *ledger* counts the existing versions in the
+//! background, in revision order (`store/sizes.rs`). From its creation on, every write adds to it
+//! and every compaction subtracts from it, so it stays exact without further scans. A new pattern
+//! needs a new ledger, and the previous one serves the other patterns until that is complete.
 
 mod table;
 
@@ -16,12 +16,12 @@ pub(crate) use table::Change;
 use table::Table;
 pub use table::{Listing, Size};
 
-/// What a step of the background count did.
+/// The result of a step of the background count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SizeStep {
     /// The count needs more steps.
     Advanced,
-    /// Nothing, because the backend does not have all revisions that are to be counted yet.
+    /// The step did nothing, because some revisions to count are not in the backend yet.
     Blocked,
     /// No count is in progress any more.
     Done,
@@ -37,7 +37,7 @@ pub(crate) struct Stored {
 /// The sizes of all versions that were counted so far.
 #[derive(Debug)]
 pub(crate) struct Ledger {
-    /// Tells this ledger from its predecessors.
+    /// Distinguishes this ledger from its predecessors.
     pub(crate) number: u64,
     /// The main revision at its creation. Later versions are counted when they are written.
     pub(crate) through: i64,
@@ -76,7 +76,8 @@ impl Ledger {
 pub struct Sizes {
     complete: Option<Ledger>,
     pub(crate) counting: Option<Ledger>,
-    /// The sizes from before the store was replaced, which stand in until it has been counted.
+    /// The sizes from before the store was replaced, which are used until it has been counted
+    /// again.
     outdated: Option<Ledger>,
     patterns: BTreeSet<Bytes>,
     table_bytes: usize,

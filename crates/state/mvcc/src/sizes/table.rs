@@ -58,7 +58,6 @@ pub struct Listing {
     pub others: Size,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     rows: BTreeMap<Bytes, Size>,

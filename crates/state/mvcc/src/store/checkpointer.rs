@@ -1,5 +1,5 @@
-//! Writing checkpoints in steps, beside writes and compactions. `checkpoint/mod.rs` says why they are
-//! right, `checkpoint/rules.rs` when they are due.
+//! Writes index checkpoints in steps, concurrently with writes and compactions. `checkpoint/mod.rs`
+//! explains why they are correct, and `checkpoint/rules.rs` decides when they are due.
 
 use std::{mem, sync::atomic::Ordering, time::Duration};
 
@@ -15,23 +15,22 @@ use crate::{
     index::Bounds,
 };
 
-/// The outcome of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckpointStep {
-    /// The store has no checkpoint and gets none now.
+    /// The store has no checkpoint and does not need one.
     Unused,
     /// The checkpoint is recent enough.
     Current,
-    /// A part was written.
+    /// A block was written.
     Wrote {
         /// Whether the index grows faster than it is written.
         is_late: bool,
     },
-    /// The file is whole, and waits for a commit of the store or the end of a compaction.
+    /// The file is complete, and is waiting for a backend commit or for a compaction to finish.
     Waiting,
     /// The next start uses the new checkpoint.
     Sealed {
-        /// The main revision at which it was begun.
+        /// The main revision at which the checkpoint was started.
         revision: i64,
         /// The length of its file.
         bytes: u64,
@@ -39,7 +38,8 @@ pub enum CheckpointStep {
 }
 
 impl CheckpointStep {
-    /// The pause after a step that took so long. Writing leaves two thirds of the time to clients.
+    /// Returns the pause after a step that `took` this long. Writing leaves two thirds of the time
+    /// to clients.
     pub fn pause(self, took: Duration) -> Duration {
         match self {
             CheckpointStep::Unused => rules::PAUSE_UNUSED,
@@ -50,19 +50,19 @@ impl CheckpointStep {
     }
 }
 
-/// Keeps the checkpoint of a store recent. A store has one at most, for all of its life.
+/// Keeps a store's checkpoint up to date. Create at most one during the lifetime of a store.
 pub struct Checkpointer {
     dir: CheckpointDir,
     rules: CheckpointRules,
-    /// The count of the store's replacements that the following is about.
+    /// The store's generation, to which the following fields refer.
     generation: u64,
     sealed: Option<Seal>,
-    /// The changes of the index when the last checkpoint was begun, whether that failed or not.
+    /// The index's change count when the last checkpoint was started, even if that failed.
     begun_at: Option<i64>,
     phase: Phase,
-    /// Bytes that a version took in the last file, finished or not.
+    /// The bytes per version in the last file, even if it is unfinished.
     version_bytes: u64,
-    /// Whether neither files nor rows are left to remove.
+    /// Whether the files and rows have been removed.
     is_clean: bool,
 }
 
@@ -82,21 +82,23 @@ struct Writing {
     marks: Marks,
 }
 
-/// Revisions that say when a file may be sealed, and what may go then.
+/// The revisions that decide when a file may be sealed, and which removal records may then be
+/// deleted.
 #[derive(Clone, Copy)]
 struct Marks {
-    /// The newest in the file, which the backend must have.
+    /// The newest revision in the file, which the backend must have.
     newest: i64,
-    /// Of the last compaction that the file may show, which the backend must have finished.
+    /// The last compaction that the file may reflect, which must have finished in the backend.
     pruned: i64,
-    /// Of the last compaction that was over before the file was begun: its notes are not needed.
+    /// The last compaction that finished before the file was started. Its removal records are not
+    /// needed.
     finished: i64,
 }
 
-type Stepped = Result<CheckpointStep, CheckpointError>;
+type StepResult = Result<CheckpointStep, CheckpointError>;
 
 impl Checkpointer {
-    /// Goes on from the checkpoint that the store was opened from, if there is one.
+    /// Continues from the checkpoint from which the store was opened, if any.
     pub fn new(store: &Store, dir: CheckpointDir, rules: CheckpointRules) -> Checkpointer {
         let ((sealed, begun_at), phase) = (store.opened_from.unzip(), Phase::Idle);
         Checkpointer {
@@ -111,15 +113,15 @@ impl Checkpointer {
         }
     }
 
-    /// Does a piece of the work, with so many bytes free on the disk. It waits for the disk. After an
-    /// error the store has no checkpoint, and gets one when the next would have been due.
-    pub fn step(&mut self, store: &Store, free_bytes: u64) -> Stepped {
+    /// Runs one step, which blocks on the disk. `free_bytes` is the free disk space. After an error
+    /// the store has no checkpoint until the next one would have been due.
+    pub fn step(&mut self, store: &Store, free_bytes: u64) -> StepResult {
         self.try_step(store, free_bytes).inspect_err(|_| {
-            let _the_first_error_says_more = self.discard(store);
+            let _best_effort = self.discard(store);
         })
     }
 
-    fn try_step(&mut self, store: &Store, free_bytes: u64) -> Stepped {
+    fn try_step(&mut self, store: &Store, free_bytes: u64) -> StepResult {
         let generation = store.generations.now();
         if mem::replace(&mut self.generation, generation) != generation {
             self.begun_at = None;
@@ -129,7 +131,7 @@ impl Checkpointer {
         let (versions, changes) = (index.versions(), index.changes());
         drop(index);
         let is_short = free_bytes < rules::FREE_BYTES_MIN;
-        if is_short && store.notes_removals.load(Ordering::Acquire) {
+        if is_short && store.records_removals.load(Ordering::Acquire) {
             return Err(CheckpointError::NoRoom);
         }
         if is_short || versions < self.rules.versions_min / 2 {
@@ -161,8 +163,9 @@ impl Checkpointer {
 
     fn begin(&mut self, store: &Store, versions_before: u64) -> Result<(), CheckpointError> {
         self.is_clean = false;
-        // Before the index is read: a version in the file leaves the index later, and its row after that.
-        store.notes_removals.store(true, Ordering::Release);
+        // This is set before the index is read, so that the removal of any version in the file is
+        // recorded.
+        store.records_removals.store(true, Ordering::Release);
         let finished = meta::read_finished_compact(&*store.backend.read()?)?.unwrap_or(-1);
         let revision = store.revision();
         let is_second = self.sealed.is_some_and(|sealed| !sealed.is_second);
@@ -177,7 +180,7 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// Writes a block. No chunk is shared while the disk is waited for.
+    /// Writes a block. No chunk is held during the disk write.
     fn write(&mut self, store: &Store, mut writing: Writing) -> Result<(), CheckpointError> {
         writing.block.clear();
         while writing.block.len() < self.rules.step_bytes
@@ -200,7 +203,7 @@ impl Checkpointer {
     }
 
     /// Commits the seal, if the backend has caught up with the file.
-    fn seal(&mut self, store: &Store, seal: Seal, marks: Marks) -> Stepped {
+    fn seal(&mut self, store: &Store, seal: Seal, marks: Marks) -> StepResult {
         let unreplaced = store.generations.hold(self.generation);
         let is_committed = store.recent.read().is_committed(marks.newest);
         let tx = store.backend.read()?;
@@ -219,10 +222,10 @@ impl Checkpointer {
 
     fn abandon(&mut self, store: &Store) {
         (self.sealed, self.phase) = (None, Phase::Idle);
-        store.notes_removals.store(false, Ordering::Release);
+        store.records_removals.store(false, Ordering::Release);
     }
 
-    /// Removes files and rows. It is tried once: what stays does no harm.
+    /// Removes the files and rows. This is tried only once, because leftovers are harmless.
     fn discard(&mut self, store: &Store) -> Result<(), CheckpointError> {
         if mem::replace(&mut self.is_clean, true) {
             return Ok(());

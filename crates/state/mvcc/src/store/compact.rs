@@ -1,15 +1,15 @@
-//! Compaction: forgetting what no read can ask for any more.
+//! Compaction, which removes the versions that can no longer be read.
 //!
 //! Invariants:
 //! - The compact revision rises as soon as the entry is applied. Nothing is removed before the
-//!   backend has `scheduledCompactRev`, and with it every revision up to there.
-//! - Phases: history since the last compaction is hashed, for `HashKV` serves that later; the index is
-//!   walked under short locks, and what goes is noted; then that is deleted from the backend in the
-//!   order of revisions, so that whole pages come free. Only the hash reads long values.
-//! - `finishedCompactRev` goes with the last delete. A crash before it leaves the scheduled mark, and
-//!   the compaction begins again when the store is opened.
-//! - One runs, a few wait. Each has the hash that it would have if the one before had finished first,
-//!   so that it does not depend on how fast a member is.
+//!   backend has `scheduledCompactRev`, and thus every revision up to it.
+//! - There are three phases. The history since the last compaction is hashed for `HashKV`. Then
+//!   versions are removed from the index under short locks. Finally their rows are deleted in
+//!   revision order, which frees whole pages. Only the first phase reads long values.
+//! - `finishedCompactRev` is committed with the last delete. After an earlier crash, the compaction
+//!   starts again when the store is opened.
+//! - One compaction runs at a time, and a few can wait. Each hash is computed as if the previous
+//!   compaction had finished, so it does not depend on the member's speed.
 
 use std::{collections::VecDeque, iter::Peekable, sync::atomic::Ordering};
 
@@ -32,29 +32,29 @@ use crate::{
     sizes::Stored,
 };
 
-/// Locks of the index taken in one step: about a million keys when nothing is to be removed.
+/// How often a step locks the index. That covers about a million keys if nothing is removed.
 const LOCKS_MAX: usize = 128;
-/// Pieces of the index that one step walks to choose what is hashed. They take about as long as hashing
-/// a default batch.
+/// The pieces of the index that a step walks to select the revisions to hash. That takes about as
+/// long as hashing a default batch.
 const KEEP_PIECES: usize = 8;
-/// Compactions that may wait; of more the oldest is left out, for the next removes what it would. Only
-/// the hashes of so many are kept.
+/// The most compactions that can wait, which is the number of hashes that are kept. Beyond that the
+/// oldest is dropped, because the next one removes the same versions.
 const WAITING_MAX: usize = REMEMBERED_MAX;
 
-/// How far a compaction has come.
+/// Whether compaction work remains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compaction {
-    /// Step again, after a pause.
+    /// Run another step after a pause.
     More,
-    /// Nothing is left to do; also said when there was nothing.
+    /// No compaction is running or waiting.
     Done,
 }
 
-/// What a step did for the oldest unfinished compaction.
+/// The result of a step of the oldest unfinished compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompactionStep {
-    /// Nothing: there is no compaction, the backend does not have its `scheduledCompactRev` yet, or an
-    /// older revision is pinned.
+    /// The step did nothing: there is no compaction, its `scheduledCompactRev` is not committed
+    /// yet, or an older revision is pinned.
     Idle,
     /// The compaction needs more steps.
     Advanced,
@@ -63,7 +63,7 @@ pub enum CompactionStep {
     Finished(i64),
 }
 
-/// The compactions that wait, and the one that runs.
+/// The running compaction and the waiting ones.
 #[derive(Default)]
 pub(super) struct State {
     queue: Mutex<Queue>,
@@ -73,7 +73,7 @@ pub(super) struct State {
 
 #[derive(Default)]
 struct Queue {
-    /// By ascending revision.
+    /// In ascending order of revision.
     waiting: VecDeque<Request>,
     running: Option<Request>,
 }
@@ -81,39 +81,38 @@ struct Queue {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Request {
     revision: i64,
-    /// The compact revision before.
+    /// The previous compact revision.
     previous: i64,
-    /// Whether its hash is still to come.
+    /// Whether its hash still has to be computed.
     hashed: bool,
 }
 
 pub(super) struct Job {
     request: Request,
     phase: Phase,
-    /// Pieces of the phase that are done.
-    pieces: usize,
+    /// The number of steps that the current phase has taken.
+    steps: usize,
 }
 
-/// How a job goes on after a piece of a phase.
-enum Turn {
-    /// With more of the phase.
-    Again,
+/// What a job does after a step of a phase.
+enum Progress {
+    Continue,
     Next(Phase),
-    Over,
+    Finished,
 }
 
 enum Phase {
-    /// Choosing what is hashed.
+    /// Selecting the revisions to hash.
     Keep(Kept),
-    /// Hashing, from this revision on.
+    /// Hashing, with the revision at which to continue.
     Hash(Hasher, Revision),
-    /// Removing from the index, from this key on; what has been removed from it so far.
+    /// Removing from the index, with the key at which to continue and the versions removed so far.
     Index(Bytes, Runs<Removed>),
-    /// Deleting from the backend what is left of that.
+    /// Deleting the rows of the removed versions.
     Delete(Peekable<Merge<Removed>>),
 }
 
-/// A revision that goes, packed.
+/// The revision of a removed version, in a compact form.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Removed {
     main: i64,
@@ -122,34 +121,34 @@ struct Removed {
 }
 
 impl Phase {
-    /// The beginning of removing.
+    /// Returns the start of the index phase.
     fn of_index() -> Phase {
         Phase::Index(Bytes::new(), Runs::new())
     }
 }
 
 impl State {
-    /// The state at the opening of a store.
+    /// Returns the state of a newly opened store.
     pub(super) fn resume(unfinished: Option<i64>) -> State {
         let request = |revision| Request { revision, previous: -1, hashed: false };
         let queue = Queue { waiting: unfinished.map(request).into_iter().collect(), running: None };
         State { queue: Mutex::new(queue), job: Mutex::default() }
     }
 
-    /// Keeps steps away while the guard lives.
+    /// Blocks compaction steps until the guard is dropped.
     pub(super) fn lock_job(&self) -> parking_lot::MutexGuard<'_, Option<Job>> {
-        self.job.try_lock().expect("no step of a compaction runs beside a replacement")
+        self.job.try_lock().expect("no compaction step runs during a replacement")
     }
 
-    /// Forgets what waited and ran: the store was replaced.
-    pub(super) fn begin_anew(&self, unfinished: Option<i64>) {
+    /// Discards the running and waiting compactions after the store was replaced.
+    pub(super) fn reset(&self, unfinished: Option<i64>) {
         *self.queue.lock() = State::resume(unfinished).queue.into_inner();
     }
 }
 
 impl Store {
-    /// Begins a compaction at main revision `revision`: reads below fail from now on. The removing
-    /// is done by [`Store::compaction_step`]. Apply thread only.
+    /// Starts a compaction at main revision `revision`. Reads below it fail from now on, and
+    /// [`Store::compaction_step`] removes the data. Only the apply thread may call this.
     pub fn compact(&self, revision: i64, ops: &mut Vec<Op>) -> Result<(), ReadError> {
         let _writer = self.writer.try_lock().expect("the store has one writer at a time");
         let previous = self.compact_revision();
@@ -170,7 +169,7 @@ impl Store {
         Ok(())
     }
 
-    /// The revision of the newest compaction that has not finished.
+    /// Returns the revision of the newest unfinished compaction.
     pub fn compacting(&self) -> Option<i64> {
         let queue = self.compaction.queue.lock();
         queue.waiting.back().or(queue.running.as_ref()).map(|request| request.revision)
@@ -181,7 +180,8 @@ impl Store {
         !self.compaction.queue.lock().waiting.is_empty()
     }
 
-    /// The compact revision before the compaction at `revision`, if the hash of that is still to come.
+    /// Returns the previous compact revision of the compaction at `revision`, if its hash is still
+    /// pending.
     pub(super) fn hashes_from(&self, revision: i64) -> Option<i64> {
         let queue = self.compaction.queue.lock();
         let mut requests = queue.running.iter().chain(&queue.waiting);
@@ -216,12 +216,12 @@ impl Store {
         let Some(job) = &mut *running else { return Ok(CompactionStep::Idle) };
         loop {
             let limit = if matches!(job.phase, Phase::Delete(_)) { deletions } else { batch_limit };
-            let turn = self.phase_step(job, limit.max(1), out)?;
-            job.pieces += 1;
-            match turn {
-                Turn::Again => return Ok(CompactionStep::Advanced),
-                Turn::Next(phase) => job.phase = phase,
-                Turn::Over => {
+            let progress = self.phase_step(job, limit.max(1), out)?;
+            job.steps += 1;
+            match progress {
+                Progress::Continue => return Ok(CompactionStep::Advanced),
+                Progress::Next(phase) => job.phase = phase,
+                Progress::Finished => {
                     let revision = job.request.revision;
                     self.compaction.queue.lock().running = None;
                     *running = None;
@@ -230,38 +230,38 @@ impl Store {
             }
             // The next phase starts at once if this one took a single piece, so a small store is
             // compacted in one step.
-            if std::mem::take(&mut job.pieces) > 1 {
+            if std::mem::take(&mut job.steps) > 1 {
                 return Ok(CompactionStep::Advanced);
             }
         }
     }
 
-    /// Does a piece of the present phase.
+    /// Runs one step of the current phase.
     fn phase_step(
         &self,
         job: &mut Job,
         batch_limit: usize,
         out: &mut Vec<Op>,
-    ) -> Result<Turn, Error> {
+    ) -> Result<Progress, Error> {
         let revision = job.request.revision;
         Ok(match &mut job.phase {
             Phase::Keep(kept) => match (0..KEEP_PIECES).any(|_| kept.step(&self.index)) {
-                true => Turn::Next(Phase::Hash(kept.hasher(), Revision::default())),
-                false => Turn::Again,
+                true => Progress::Next(Phase::Hash(kept.hasher(), Revision::default())),
+                false => Progress::Continue,
             },
             Phase::Hash(hasher, from) => match self.hash_step(hasher, *from, batch_limit) {
                 Ok(Some(next)) => {
                     *from = next;
-                    Turn::Again
+                    Progress::Continue
                 }
                 Ok(None) => {
                     self.end_hash(Some(hasher.finish()));
-                    Turn::Next(Phase::of_index())
+                    Progress::Next(Phase::of_index())
                 }
-                // Without its hash the compaction goes on: what is damaged may be what it removes.
+                // The compaction continues without a hash, because it may remove the corrupt row.
                 Err(error) if error.is_damage() => {
                     self.end_hash(None);
-                    Turn::Next(Phase::of_index())
+                    Progress::Next(Phase::of_index())
                 }
                 Err(error) => return Err(error),
             },
@@ -271,35 +271,35 @@ impl Store {
                 match self.compact_index(from, revision, batch_limit, removed)? {
                     Some(next) => {
                         *from = next;
-                        Turn::Again
+                        Progress::Continue
                     }
                     None => {
                         let removed = std::mem::replace(removed, Runs::new());
-                        Turn::Next(Phase::Delete(removed.merge().peekable()))
+                        Progress::Next(Phase::Delete(removed.merge().peekable()))
                     }
                 }
             }
             Phase::Delete(removed) => {
-                let mut noted = self.notes_removals.load(Ordering::Acquire).then(Vec::new);
-                for gone in removed.by_ref().take(batch_limit) {
-                    let revision = Revision { main: gone.main, sub: i64::from(gone.sub) };
-                    out.extend(key::delete(revision, gone.deleted));
-                    if let Some(noted) = &mut noted {
-                        noted.push(revision);
+                let mut recorded = self.records_removals.load(Ordering::Acquire).then(Vec::new);
+                for version in removed.by_ref().take(batch_limit) {
+                    let revision = Revision { main: version.main, sub: i64::from(version.sub) };
+                    out.extend(key::delete(revision, version.deleted));
+                    if let Some(recorded) = &mut recorded {
+                        recorded.push(revision);
                     }
                 }
-                out.extend(removals::note(revision, &noted.unwrap_or_default()));
+                out.extend(removals::record(revision, &recorded.unwrap_or_default()));
                 if removed.peek().is_some() {
-                    return Ok(Turn::Again);
+                    return Ok(Progress::Continue);
                 }
                 out.push(meta::put_finished_compact(revision));
-                Turn::Over
+                Progress::Finished
             }
         })
     }
 
-    /// Keeps the hash of the compaction that runs, if it has one. `hash_kv` asks in the other order:
-    /// it finds the hash, or that it is still to come.
+    /// Stores the running compaction's hash, and then marks it as no longer pending. `hash_kv`
+    /// checks in the opposite order, so it always sees one or the other.
     fn end_hash(&self, hash: Option<HashKv>) {
         if let Some(hash) = hash {
             self.remember_hash(hash);
@@ -309,14 +309,14 @@ impl Store {
         }
     }
 
-    /// Takes what waits, once its mark is in the backend and nothing that it removes is pinned.
+    /// Starts the next compaction once its `scheduledCompactRev` is committed and no pin blocks it.
     fn next_job(&self) -> Result<Option<Job>, Error> {
         let first = self.compaction.queue.lock().waiting.front().copied();
         let Some(request) = first.filter(|request| !self.pins.block(request.revision)) else {
             return Ok(None);
         };
         let marked = match meta::read_scheduled_compact(&*self.backend.read()?) {
-            // It waits for the mark of the next compaction, which takes the place of the damaged one.
+            // The next compaction will overwrite the corrupt row, so this one waits for that.
             Err(error) if error.is_damage() => None,
             marked => marked?,
         };
@@ -332,11 +332,11 @@ impl Store {
             true => Phase::Keep(Kept::of_compaction(request.revision, request.previous)),
             false => Phase::of_index(),
         };
-        Ok(Some(Job { request, phase, pieces: 0 }))
+        Ok(Some(Job { request, phase, steps: 0 }))
     }
 
-    /// Compacts the index from a key on until about `limit` revisions are removed, or for a while.
-    /// Returns where to go on.
+    /// Compacts the index from key `from` until about `limit` versions are removed or [`LOCKS_MAX`]
+    /// is reached. Returns the key at which to continue.
     fn compact_index(
         &self,
         from: &[u8],

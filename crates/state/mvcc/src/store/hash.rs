@@ -1,10 +1,10 @@
-//! `HashKV`: a checksum of history that members with different states of compaction agree on.
+//! `HashKV`, a checksum of the history that does not depend on the progress of compactions.
 //!
-//! CRC-32C over the name of the key bucket, and keys and values of its entries in order. Hashed is
-//! what is above the compact revision, up to the revision asked for; and of what is at or below the
-//! compact revision, that which is still the newest of its key at the revision asked for. So it does
-//! not matter how far a compaction has come. A hash made by a compaction (see `compact`) takes the
-//! compact revision before; the newest of these are kept and answered as they are.
+//! It is the CRC-32C of the `key` bucket's name, followed by the keys and values of its rows in
+//! order. It covers every revision above the compact revision, up to the requested one. At or below
+//! the compact revision, it covers only the versions that are still the newest of their key at the
+//! requested revision. A compaction (see `compact`) computes its hash with the previous compact
+//! revision. The newest of those hashes are cached and returned unchanged.
 
 use std::{iter::Peekable, ops::ControlFlow, sync::atomic::Ordering};
 
@@ -23,26 +23,26 @@ use crate::{
     runs::{Merge, Runs},
 };
 
-/// Hashes of compactions that are kept.
+/// The number of compaction hashes that are cached.
 pub(super) const REMEMBERED_MAX: usize = thresholds::COMPACTIONS_REMEMBERED;
 /// Bytes that one step of a compaction hashes.
 const STEP_BYTES_MAX: usize = thresholds::HASH_STEP_BYTES;
 
-/// A hash and what it is of.
+/// A hash and the revisions that it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashKv {
-    /// CRC-32C over name, keys and values of the key bucket.
     pub hash: u32,
-    /// The compact revision it was computed with; -1 when never compacted.
+    /// The compact revision with which it was computed, or -1 if there was no compaction.
     pub compact_revision: i64,
     /// The main revision up to which history is hashed.
     pub revision: i64,
 }
 
 impl Store {
-    /// Hashes history up to main revision `revision`, 0 for the current one; a negative revision
-    /// has no history. It needs no flush: what the backend lacks is taken from the ring. At the
-    /// revision of a compaction it is the hash which that keeps, also before it has come so far.
+    /// Hashes the history up to main revision `revision`, where 0 means the current one and a
+    /// negative one hashes nothing. Uncommitted revisions are read from the ring, so no flush is
+    /// needed. At the revision of a compaction, it returns that compaction's hash, even if the
+    /// compaction has not computed it yet.
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv, ReadError> {
         loop {
             let previous = self.hashes_from(revision);
@@ -59,7 +59,7 @@ impl Store {
                 Some(previous) => Kept::of_compaction(revision, previous),
                 None => Kept::new(self.resolve(revision, current)?, compacted),
             })?;
-            // Otherwise a compaction or a replacement came between.
+            // Otherwise a compaction or a replacement has interfered, and the loop retries.
             if !self.generations.changed_since(generation)
                 && self.compact_revision() == compacted
                 && self.hashes_from(revision) == previous
@@ -69,18 +69,17 @@ impl Store {
         }
     }
 
-    /// Whether compactions compute the hash that `hash_kv` answers at their revision, as etcd's do.
-    /// They then read every value up to there. On at first.
+    /// Sets whether compactions compute the hash at their revision, as etcd's do. That reads every
+    /// value up to the revision. It is on by default.
     pub fn hash_compactions(&self, on: bool) {
         self.hash_compactions.store(on, Ordering::Relaxed);
     }
 
-    /// The hashes of the last compactions, by ascending revision.
+    /// Returns the hashes of the last compactions in revision order.
     pub fn compaction_hashes(&self) -> Vec<HashKv> {
         self.hashes.lock().clone()
     }
 
-    /// Keeps the hash that a compaction computed.
     pub(super) fn remember_hash(&self, hash: HashKv) {
         let mut hashes = self.hashes.lock();
         hashes.push(hash);
@@ -93,7 +92,8 @@ impl Store {
         let at = kept.at;
         while !kept.step(&self.index) {}
         let mut hasher = kept.hasher();
-        // Taken before the view is opened: together they miss nothing.
+        // This is read before the read transaction is opened, so that together they cover every
+        // revision.
         let uncommitted = self.recent.read().uncommitted();
         let newest = self.scan(&mut hasher, Revision::default(), &mut |_| false)?;
         for changes in uncommitted.iter().filter(|changes| changes.revision > newest.main) {
@@ -110,7 +110,7 @@ impl Store {
         Ok(hasher.finish())
     }
 
-    /// Hashes some more of the backend for a compaction. Returns where to go on.
+    /// Hashes the next rows for a compaction. Returns the revision at which to continue.
     pub(super) fn hash_step(
         &self,
         hasher: &mut Hasher,
@@ -127,8 +127,8 @@ impl Store {
         Ok(full.then(|| Revision { main: newest.main, sub: newest.sub + 1 }))
     }
 
-    /// Feeds the backend's entries from a revision on, until `enough` says so of the bytes of one.
-    /// Returns the last revision it fed.
+    /// Hashes rows from revision `from` until `enough`, which gets the size of each row, returns
+    /// true. Returns the last revision hashed.
     fn scan(
         &self,
         hasher: &mut Hasher,
@@ -161,22 +161,23 @@ impl Store {
     }
 }
 
-/// The choice of what is hashed at or below the compact revision, made in steps: of each key its
-/// newest revision at or below `at`; and if there is none of any key, what the compaction has left.
+/// Selects, in steps, the revisions at or below the compact revision that are hashed. Those are the
+/// newest version of each key at `at`. If no key exists at `at`, they are the versions that the
+/// compaction has kept.
 pub(super) struct Kept {
     at: i64,
     compacted: i64,
-    /// Whether a delete at `at` itself counts as being there: it does for a compaction.
+    /// Whether a key that is deleted at `at` counts as existing. It does in a compaction's hash.
     counts_deletes: bool,
     any: bool,
     found: Runs<Revision>,
-    /// The revisions that the compaction has left.
+    /// The revisions that the compaction has kept.
     left: Runs<Revision>,
     rest: Option<Bounds>,
 }
 
 impl Kept {
-    /// For a hash at `at` of a store that is compacted at `compacted`.
+    /// Creates the selection for a hash at `at` of a store whose compact revision is `compacted`.
     pub(super) fn new(at: i64, compacted: i64) -> Kept {
         Kept {
             at,
@@ -189,12 +190,12 @@ impl Kept {
         }
     }
 
-    /// For the hash that a compaction at `at` makes, where `previous` is the one before.
+    /// Creates the selection for the hash of a compaction at `at` that follows one at `previous`.
     pub(super) fn of_compaction(at: i64, previous: i64) -> Kept {
         Kept { counts_deletes: true, ..Kept::new(at, previous) }
     }
 
-    /// Walks a piece of the index; true when that was the last.
+    /// Walks the next piece of the index, and returns whether it was the last.
     pub(super) fn step(&mut self, index: &RwLock<Index>) -> bool {
         let Some(bounds) = self.rest.take() else { return true };
         let piece = index.read().piece(&bounds, PIECE_KEYS);
@@ -216,7 +217,7 @@ impl Kept {
         self.rest.is_none()
     }
 
-    /// The hasher that goes by this choice.
+    /// Returns a hasher for the selected revisions.
     pub(super) fn hasher(&mut self) -> Hasher {
         debug_assert!(self.rest.is_none(), "the whole index is walked first");
         let kept = if self.any { &mut self.found } else { &mut self.left };
@@ -224,12 +225,12 @@ impl Kept {
     }
 }
 
-/// The checksum, fed in the order of revisions.
+/// Computes the checksum from rows in revision order.
 pub(super) struct Hasher {
     crc: u32,
     at: i64,
     compacted: i64,
-    /// Ascending; consumed as revisions pass.
+    /// The selected revisions that have not been passed yet, in ascending order.
     kept: Peekable<Merge<Revision>>,
 }
 
@@ -242,8 +243,8 @@ impl Hasher {
     fn add(&mut self, revision: Revision, key: &[u8], value: &[u8]) {
         if revision.main <= self.compacted {
             while self.kept.next_if(|kept| *kept < revision).is_some() {}
-            // No delete is among the kept: also not one at the compact revision itself, which some
-            // versions of etcd keep in the store and others do not.
+            // Tombstones are never selected. That includes one at the compact revision, which only
+            // some versions of etcd keep.
             if self.kept.next_if_eq(&revision).is_none() {
                 return;
             }
@@ -252,7 +253,6 @@ impl Hasher {
         self.crc = crc32c::crc32c_append(self.crc, value);
     }
 
-    /// The hash of what was fed.
     pub(super) fn finish(&self) -> HashKv {
         HashKv { hash: self.crc, compact_revision: self.compacted, revision: self.at }
     }

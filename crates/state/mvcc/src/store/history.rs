@@ -1,4 +1,4 @@
-//! History replay: the events of past revisions, for watchers that catch up.
+//! Reads the events of past revisions, for watchers that are catching up.
 
 use std::ops::ControlFlow;
 
@@ -21,15 +21,15 @@ use crate::{
 
 const INVALID_ROW: &str = "invalid revision or key-value pair";
 
-/// A piece of history under construction, within limits. A transaction is taken as a whole.
-struct Piece {
+/// A batch of whole transactions that is being filled up to its limits.
+struct Batch {
     transactions: Vec<Changes>,
     bytes: usize,
     revisions_max: usize,
     bytes_max: usize,
 }
 
-impl Piece {
+impl Batch {
     fn is_full(&self) -> bool {
         self.transactions.len() >= self.revisions_max || self.bytes >= self.bytes_max
     }
@@ -63,9 +63,8 @@ impl Store {
         revisions
     }
 
-    /// Reads the events of main revision `from` and after, oldest first: whole transactions,
-    /// at least one if there is any, until one of the limits is reached. The rest is asked for with
-    /// the revision after the last. Fails when `from` is below the compact revision.
+    /// Reads whole transactions from main revision `from`, oldest first, until a limit is reached.
+    /// It returns at least one if there is any. Fails if `from` is below the compact revision.
     pub fn events(
         &self,
         from: i64,
@@ -81,9 +80,9 @@ impl Store {
         }
     }
 
-    /// Reads a part of one transaction: its events from the sub revision of `from` on, until they have
-    /// `max_bytes` and at least one if there is any. Fails when it is below the compact revision,
-    /// unless `pin` keeps it.
+    /// Reads the events of one transaction, from the sub revision of `from` until they reach
+    /// `max_bytes`. It returns at least one if there is any. Fails if the revision is compacted and
+    /// `pin` does not protect it.
     pub fn events_of(
         &self,
         from: Revision,
@@ -136,8 +135,8 @@ impl Store {
         max_revisions: usize,
         max_bytes: usize,
     ) -> Result<Vec<Changes>, ReadError> {
-        self.still_readable(from)?;
-        let mut piece = Piece {
+        self.check_readable(from)?;
+        let mut batch = Batch {
             transactions: Vec::new(),
             bytes: 0,
             revisions_max: max_revisions.max(1),
@@ -146,14 +145,15 @@ impl Store {
         let mut next = from.max(1);
         loop {
             let current = self.revision();
-            // Looked at first: what the ring has let go of is in a view that is opened afterwards.
+            // The ring is read first, because a read transaction that is opened later has
+            // everything that the ring has evicted.
             let ring_first = {
                 let recent = self.recent.read();
                 let first = recent.first().unwrap_or(current + 1);
                 if first <= next {
                     for changes in recent.since(next) {
-                        piece.push(changes.clone());
-                        if piece.is_full() {
+                        batch.push(changes.clone());
+                        if batch.is_full() {
                             break;
                         }
                     }
@@ -161,22 +161,22 @@ impl Store {
                 }
                 first
             };
-            let replayed = self.replay(next, &mut piece)?;
+            let replayed = self.replay(next, &mut batch)?;
             next = match mutants::is_on(mutants::Mutant::EventTwice) {
                 true => ring_first,
                 false => replayed.max(ring_first),
             };
-            if piece.is_full() {
+            if batch.is_full() {
                 break;
             }
         }
-        self.recent.read().count_reads(piece.transactions.len());
-        self.still_readable(from)?;
-        Ok(piece.transactions)
+        self.recent.read().count_reads(batch.transactions.len());
+        self.check_readable(from)?;
+        Ok(batch.transactions)
     }
 
-    /// Replays from the backend. Returns the main revision to go on with.
-    fn replay(&self, from: i64, piece: &mut Piece) -> Result<i64, ReadError> {
+    /// Reads transactions from the backend. Returns the main revision at which to continue.
+    fn replay(&self, from: i64, batch: &mut Batch) -> Result<i64, ReadError> {
         let tx = self.backend.read()?;
         let start = RevisionKey::new(Revision { main: from, sub: 0 }, false);
         let mut group: Vec<Event> = Vec::new();
@@ -187,8 +187,8 @@ impl Store {
                 return ControlFlow::Break(());
             };
             if group.last().is_some_and(|last| last.revision.main != revision.main) {
-                piece.push(self.transaction(&mut group));
-                if piece.is_full() {
+                batch.push(self.transaction(&mut group));
+                if batch.is_full() {
                     return ControlFlow::Break(());
                 }
             }
@@ -199,12 +199,12 @@ impl Store {
             return Err(Error::Corrupt { bucket: Bucket::Key.name(), what }.into());
         }
         if !group.is_empty() {
-            piece.push(self.transaction(&mut group));
+            batch.push(self.transaction(&mut group));
         }
-        Ok(piece.transactions.last().map_or(from, |last| last.revision + 1))
+        Ok(batch.transactions.last().map_or(from, |last| last.revision + 1))
     }
 
-    /// Completes the events of one transaction with what each replaced.
+    /// Builds a transaction from its events, and fills in their previous revisions.
     fn transaction(&self, group: &mut Vec<Event>) -> Changes {
         self.find_replaced(group);
         let revision = group[0].revision.main;
@@ -219,7 +219,7 @@ impl Store {
     }
 }
 
-/// An event from the key bucket; what it replaced is not known yet.
+/// Decodes a row of the `key` bucket into an event without its previous revision.
 fn event(stored: &[u8], value: &[u8]) -> Option<(Revision, Event)> {
     let (revision, deleted) = key::decode(stored)?;
     let raw = RawKeyValue(Bytes::copy_from_slice(value));

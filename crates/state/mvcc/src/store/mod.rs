@@ -1,10 +1,9 @@
-//! The store: its state, and what is asked of it without reading keys.
+//! The state of the store, and the methods that read no keys.
 
 mod checkpointer;
 mod compact;
 mod hash;
 mod history;
-mod newest;
 mod pins;
 mod read;
 mod replace;
@@ -35,80 +34,78 @@ use crate::{
 pub use checkpointer::{CheckpointStep, Checkpointer};
 pub use compact::{Compaction, CompactionStep};
 pub use hash::HashKv;
-pub use newest::revision_of;
 pub use pins::Pin;
 pub use read::{Cursor, ListSize, Value};
 pub use replace::Replaced;
+pub use restore::revision_of;
 pub use write::{Deleted, WriteTxn};
 
-/// About how many keys of the index are shared with a reader at a time.
+/// The approximate number of keys that a reader takes from the index at a time.
 const PIECE_KEYS: usize = thresholds::RANGE_PIECE_KEYS;
 
-/// See the crate. One per member; readers share it.
+/// A member's key space, which the writer and all readers share.
 pub struct Store {
     backend: Arc<dyn Backend>,
     index: RwLock<Index>,
     recent: RwLock<Recent>,
-    /// The last published main revision. Stored after the ring has it.
+    /// The last published main revision. It is updated after the ring.
     current: AtomicI64,
-    /// -1 when never compacted. Raised before anything is removed.
+    /// The compact revision, or -1 before the first compaction. It is raised before anything is
+    /// removed.
     compacted: AtomicI64,
     compaction: compact::State,
-    /// Whether compactions compute hashes.
     hash_compactions: AtomicBool,
-    /// Those of the newest compactions, by revision.
+    /// The hashes of the newest compactions, in revision order.
     hashes: Mutex<Vec<HashKv>>,
-    /// Held while something is written: there is one writer.
+    /// Held during a write. There is only one writer.
     writer: Mutex<RowBuilder>,
     generations: replace::Generations,
     pins: pins::Pins,
     origin: Origin,
-    /// The checkpoint that it was opened from, and how many changes of the index that covers.
+    /// The checkpoint from which the store was opened, and the index's change count that it covers.
     opened_from: Option<(Seal, i64)>,
-    /// Whether compactions note what they delete: a checkpoint is there, or being written.
-    notes_removals: AtomicBool,
-    /// The revision of the last compaction that has begun to remove from the index; -1 for none.
+    /// Whether compactions record their removals, because a checkpoint exists or is being written.
+    records_removals: AtomicBool,
+    /// The revision of the last compaction that has started to remove versions from the index, or
+    /// -1.
     pruned: AtomicI64,
     sizes: Mutex<Sizes>,
     /// Held while versions are counted for `sizes`, removed from the index, or replaced.
     sizing: Mutex<()>,
 }
 
-/// A store as it was found.
+/// The result of opening a store.
 pub struct Opened {
-    /// The store.
     pub store: Store,
-    /// The keys that exist with a lease, in the order of keys.
+    /// The live keys that have a lease, in key order.
     pub attachments: Vec<(LeaseId, Bytes)>,
-    /// The revision of a compaction that was begun and not finished. The store goes on with it in
-    /// [`Store::compaction_step`].
+    /// The revision of an unfinished compaction, which [`Store::compaction_step`] resumes.
     pub unfinished_compaction: Option<i64>,
 }
 
-/// Numbers about the store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Keys that exist now (`etcd_debugging_mvcc_keys_total`).
+    /// The number of live keys (`etcd_debugging_mvcc_keys_total`).
     pub keys: usize,
     /// Bytes of recent revisions that are held in memory.
     pub recent_bytes: usize,
 }
 
 impl Store {
-    /// The current main revision; 1 when the store is empty.
+    /// Returns the current main revision, which is 1 for an empty store.
     pub fn revision(&self) -> i64 {
         self.current.load(Ordering::Acquire)
     }
 
-    /// The lowest main revision that can be read; -1 when nothing was ever compacted.
+    /// Returns the lowest main revision that can be read, or -1 before the first compaction.
     pub fn compact_revision(&self) -> i64 {
         self.compacted.load(Ordering::Acquire)
     }
 
-    /// Tells that the backend holds everything up to this main revision.
+    /// Records that the backend has every revision up to this one.
     pub fn committed(&self, revision: i64) {
         let removed = self.recent.write().committed(revision);
-        // The lock is no longer held.
+        // The evicted revisions are freed after the lock is released.
         drop(removed);
     }
 
@@ -117,38 +114,38 @@ impl Store {
         self.recent.read().first().is_some_and(|first| first <= revision.main)
     }
 
-    /// Numbers about the store.
     pub fn stats(&self) -> Stats {
-        let keys = self.index.read().keys();
-        Stats { keys, recent_bytes: self.recent.read().bytes() }
+        let keys = self.index.read().keys;
+        Stats { keys, recent_bytes: self.recent.read().bytes }
     }
 
-    /// Tells what the index was made from when the store was opened.
+    /// Returns how the index was built when the store was opened.
     pub fn origin(&self) -> &Origin {
         &self.origin
     }
 
-    /// Compares revision and index with those of another store, version by version. For checks: writers
-    /// wait meanwhile.
+    /// Whether another store has the same revision and index. It blocks writers, so it is only for
+    /// checks.
     pub fn has_index_of(&self, other: &Store) -> bool {
-        self.revision() == other.revision() && self.index.read().is_like(&other.index.read())
+        self.revision() == other.revision()
+            && self.index.read().has_same_contents(&other.index.read())
     }
 
-    /// The main revision that a read at `revision` reads, where `current` is the newest.
+    /// Validates a requested revision, and resolves 0 or less to `current`.
     fn resolve(&self, revision: i64, current: i64) -> Result<i64, ReadError> {
         if revision > current {
             return Err(ReadError::Future);
         }
         let at = if revision <= 0 { current } else { revision };
-        self.still_readable(at)?;
+        self.check_readable(at)?;
         Ok(at)
     }
 
-    /// Fails if a compaction has gone above `at`. Asked again after a read, it tells whether the read
-    /// was whole: a compaction says its revision before it removes anything.
-    fn still_readable(&self, at: i64) -> Result<(), ReadError> {
-        let gone = at < self.compact_revision();
-        let gone = gone && !mutants::is_on(mutants::Mutant::CompactedReadable);
-        if gone { Err(ReadError::Compacted) } else { Ok(()) }
+    /// Fails if `at` is compacted. A compaction raises the compact revision before it removes
+    /// anything, so calling this again after a read shows whether the read was complete.
+    fn check_readable(&self, at: i64) -> Result<(), ReadError> {
+        let is_compacted = at < self.compact_revision();
+        let is_compacted = is_compacted && !mutants::is_on(mutants::Mutant::CompactedReadable);
+        if is_compacted { Err(ReadError::Compacted) } else { Ok(()) }
     }
 }

@@ -80,7 +80,8 @@ impl Store {
         let pin = self.pin(revision);
         // The generation of an installation spans two states, so reads must not trust it.
         let is_settled = !self.generations.changed_since(pin.generation);
-        // A compaction announces its revision before it looks for pins, so one sees the other.
+        // A compaction publishes its revision before it checks for pins, so at least one sees the
+        // other.
         (is_settled && revision >= self.compact_revision()).then_some(pin)
     }
 }

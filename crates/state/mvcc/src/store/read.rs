@@ -1,4 +1,4 @@
-//! Range reads: keys are chosen in the index, then values are fetched, and only those answered.
+//! Range reads. Keys are selected in the index, and only the values in the result are fetched.
 
 mod cursor;
 mod fetch;
@@ -22,10 +22,10 @@ use crate::{
 const START_KEYS: usize = 4;
 
 impl Store {
-    /// Reads a range. Safe on any thread, beside writes and compactions.
+    /// Reads a range. It can run on any thread, concurrently with writes and compactions.
     pub fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, ReadError> {
-        let answer = self.range_within(query, &mut Meter::up_to(usize::MAX))?;
-        Ok(answer.expect("the meter has no limit"))
+        let result = self.range_within(query, &mut Meter::up_to(usize::MAX))?;
+        Ok(result.expect("the meter has no limit"))
     }
 
     /// Reads a range like [`Store::range`], or returns `None` if that exceeds the allowance of `meter`.
@@ -49,7 +49,8 @@ impl Store {
             let (generation, held) = (self.generations.now(), meter.bytes());
             let view = View { store: self, current: self.revision(), own: &[] };
             match view.checked(query, |at| read(&view, at, meter)) {
-                // The current revision moved on and was compacted meanwhile: read the new one.
+                // The revision that was current has been compacted meanwhile, so this retries at
+                // the new one.
                 Err(ReadError::Compacted) if query.revision <= 0 => {
                     self.generations.changed_since(generation);
                 }
@@ -58,7 +59,7 @@ impl Store {
                         return Err(error);
                     }
                 }
-                answer => return answer,
+                result => return result,
             }
             meter.release(meter.bytes() - held);
         }
@@ -75,7 +76,7 @@ impl Store {
         total
     }
 
-    /// The key-value that was put at `revision`; `None` when it is compacted away.
+    /// Returns the key-value that was put at `revision`, or `None` if it has been compacted.
     pub fn value(&self, revision: Revision) -> Result<Option<RawKeyValue>, ReadError> {
         loop {
             let generation = self.generations.now();
@@ -93,14 +94,14 @@ pub(super) struct View<'a> {
     pub(super) store: &'a Store,
     /// The newest main revision that it sees.
     pub(super) current: i64,
-    /// Changes of revision `current` that are not published: those of the reader's own transaction.
+    /// The unpublished changes of the reader's own transaction, at revision `current`.
     pub(super) own: &'a [Event],
 }
 
 /// A key that a range read has chosen.
 struct Chosen {
     version: Version,
-    /// The answer, once it is known.
+    /// The key-value, once it has been fetched.
     raw: RawKeyValue,
 }
 
@@ -124,37 +125,37 @@ impl View<'_> {
             return Err(ReadError::Future);
         }
         let at = if query.revision <= 0 { self.current } else { query.revision };
-        self.still_readable(query, at)?;
+        self.check_readable(query, at)?;
         match read(at) {
-            Ok(answer) => self.still_readable(query, at).map(|()| Some(answer)),
+            Ok(result) => self.check_readable(query, at).map(|()| Some(result)),
             Err(Stop::Exceeded) => Ok(None),
             Err(Stop::Failed(error)) => Err(error),
         }
     }
 
     /// Fails if a compaction may have removed something that a read at main revision `at` needs.
-    fn still_readable(&self, query: &RangeQuery, at: i64) -> Result<(), ReadError> {
+    fn check_readable(&self, query: &RangeQuery, at: i64) -> Result<(), ReadError> {
         if query.pinned.is_some_and(|pinned| pinned == self.store.generations.now()) {
             return Ok(());
         }
-        self.store.still_readable(at - i64::from(query.changes_visible.is_some()))
+        self.store.check_readable(at - i64::from(query.changes_visible.is_some()))
     }
 
     fn read(&self, query: &RangeQuery, at: i64, meter: &mut Meter) -> Result<RangeAnswer, Stop> {
         meter.add(START_KEYS, 0)?;
-        let mut answer = RangeAnswer { revision: self.current, ..RangeAnswer::default() };
+        let mut result = RangeAnswer { revision: self.current, ..RangeAnswer::default() };
         if query.count_only {
-            answer.count = self.count(query, at, meter)?;
-            return Ok(answer);
+            result.count = self.count(query, at, meter)?;
+            return Ok(result);
         }
         let (mut chosen, count) = self.choose(query, at, meter)?;
-        answer.count = count;
-        answer.more = self.keep_first(query, at, &mut chosen, limit_of(query), meter)?;
+        result.count = count;
+        result.more = self.keep_first(query, at, &mut chosen, limit_of(query), meter)?;
         if !query.keys_only {
             self.fetch(query, at, &mut chosen, meter)?;
         }
-        answer.kvs = chosen.into_iter().map(|chosen| chosen.raw).collect();
-        Ok(answer)
+        result.kvs = chosen.into_iter().map(|chosen| chosen.raw).collect();
+        Ok(result)
     }
 
     /// Counts the keys of the range that exist at main revision `at`.
@@ -179,8 +180,8 @@ impl View<'_> {
         Ok(total)
     }
 
-    /// Chooses the candidates for the answer, and counts the keys before filters and limit. It visits
-    /// no more keys than the answer needs, and holds little more than twice the limit.
+    /// Chooses the candidates for the result, and counts the keys before the filters and the limit.
+    /// It visits no more keys than necessary, and holds little more than twice the limit.
     fn choose(
         &self,
         query: &RangeQuery,
@@ -246,7 +247,6 @@ impl View<'_> {
         Ok((chosen, count))
     }
 
-    /// The key-value that was put at `revision`.
     pub(super) fn value(&self, revision: Revision) -> Result<Option<RawKeyValue>, ReadError> {
         let in_memory = self.own_value(revision).or_else(|| {
             let recent = self.store.recent.read();
@@ -276,7 +276,7 @@ fn visible(entry: &Entry, query: &RangeQuery, at: i64) -> Option<Version> {
     }
 }
 
-/// Returns the most keys that the answer may have.
+/// Returns the most keys that the result may have.
 fn limit_of(query: &RangeQuery) -> usize {
     usize::try_from(query.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
 }
@@ -285,7 +285,7 @@ fn bytes_of(chosen: &[Chosen]) -> usize {
     chosen.iter().map(|chosen| SELECTED_KEY_BYTES + chosen.raw.0.len()).sum()
 }
 
-/// A key without its value, from the index alone. Its lease is left out, as in etcd 3.7.
+/// Encodes a key without its value from the index alone. The lease is omitted, as in etcd 3.7.
 fn key_only(key: &[u8], version: &Version) -> RawKeyValue {
     let parts = Parts {
         key,

@@ -1,10 +1,10 @@
-//! Replacing the whole store in place by a later state of the same history: what a member does with
-//! a snapshot of its leader.
+//! Replaces the whole store in place with a later state, which a member does to install a snapshot
+//! from the leader.
 //!
-//! Readers go on meanwhile. Until the backend commits they see the old state, and revisions that
-//! both states have are equal in both, so that the old index over the new backend can only miss
-//! something: a reader that does, or that puts several pieces together, notices that a replacement
-//! was under way, waits for its short last part and begins again.
+//! Readers continue meanwhile, and see the old state until the backend commits. Revisions that both
+//! states have are identical, so the old index over the new backend can only miss rows. A reader
+//! that misses one, or that combines several reads, detects the replacement, waits for its short
+//! final phase, and retries.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -23,58 +23,60 @@ use crate::{
     recent::Recent,
 };
 
-/// The outcome of a replacement.
 #[derive(Debug)]
 pub struct Replaced {
-    /// The keys that exist with a lease, in the order of keys.
+    /// The live keys that have a lease, in key order.
     pub attachments: Vec<(LeaseId, Bytes)>,
-    /// The revision of a compaction that the new state has begun and not finished.
+    /// The revision of a compaction that is unfinished in the new state.
     pub unfinished_compaction: Option<i64>,
 }
 
-/// Counts replacements: odd from shortly before the backend commits until the index has followed.
+/// A sequence lock for replacements. The count is odd from just before the backend commits until
+/// the index has been swapped.
 #[derive(Default)]
 pub(super) struct Generations {
     count: AtomicU64,
     /// Held while the count is odd.
-    under_way: Mutex<()>,
-    /// Held for all of a replacement.
-    whole: Mutex<()>,
+    swapping: Mutex<()>,
+    /// Held during the whole replacement.
+    replacing: Mutex<()>,
 }
 
 impl Generations {
-    /// The generation at the beginning of a read.
+    /// Returns the current generation, which a read saves when it starts.
     pub(super) fn now(&self) -> u64 {
         self.count.load(Ordering::Acquire)
     }
 
-    /// Keeps replacements away while the guard lives; `None` if one has begun since `then`.
+    /// Blocks replacements until the guard is dropped. Returns `None` if one has started since
+    /// `then`.
     pub(super) fn hold(&self, then: u64) -> Option<MutexGuard<'_, ()>> {
-        self.whole.try_lock().filter(|_| self.now() == then)
+        self.replacing.try_lock().filter(|_| self.now() == then)
     }
 
-    /// Whether a read that began at `then` may have seen two states; waits until that is over.
+    /// Whether a read that started at generation `then` may have seen two states. It waits for a
+    /// swap in progress.
     pub(super) fn changed_since(&self, then: u64) -> bool {
         let now = self.now();
         if now % 2 == 1 {
-            drop(self.under_way.lock());
+            drop(self.swapping.lock());
         }
         then % 2 == 1 || now != then
     }
 }
 
-/// The operations on their way to the backend, and the index that is made of them.
-struct Tap<'a, I> {
+/// Passes operations to the backend, and builds the new index from them.
+struct IndexingOps<'a, I> {
     ops: I,
     store: &'a Store,
     loader: Option<Loader>,
     last: Option<Revision>,
     built: Option<(Index, Vec<(i64, Bytes)>)>,
-    under_way: Option<MutexGuard<'a, ()>>,
+    swapping: Option<MutexGuard<'a, ()>>,
 }
 
-impl<I> Tap<'_, I> {
-    fn see(&mut self, op: &Op) -> Result<(), Error> {
+impl<I> IndexingOps<'_, I> {
+    fn observe(&mut self, op: &Op) -> Result<(), Error> {
         let Op::Put { bucket: Bucket::Revision, key: stored, value } = op else { return Ok(()) };
         let corrupt = |what| Error::Corrupt { bucket: Bucket::Revision.name(), what };
         let read = key::decode(stored).zip(revision::decode(value));
@@ -90,17 +92,17 @@ impl<I> Tap<'_, I> {
         Ok(())
     }
 
-    /// All operations have passed: the backend commits next.
+    /// Called after the last operation, just before the backend commits.
     fn end(&mut self) {
         if let Some(loader) = self.loader.take() {
             self.built = Some(loader.finish());
-            self.under_way = Some(self.store.generations.under_way.lock());
+            self.swapping = Some(self.store.generations.swapping.lock());
             self.store.generations.count.fetch_add(1, Ordering::AcqRel);
         }
     }
 }
 
-impl<I: Iterator<Item = Result<Op, Error>>> Iterator for Tap<'_, I> {
+impl<I: Iterator<Item = Result<Op, Error>>> Iterator for IndexingOps<'_, I> {
     type Item = Result<Op, Error>;
 
     fn next(&mut self) -> Option<Result<Op, Error>> {
@@ -109,39 +111,40 @@ impl<I: Iterator<Item = Result<Op, Error>>> Iterator for Tap<'_, I> {
                 self.end();
                 None
             }
-            Some(Ok(op)) => Some(self.see(&op).map(|()| op)),
+            Some(Ok(op)) => Some(self.observe(&op).map(|()| op)),
             error => error,
         }
     }
 }
 
 impl Store {
-    /// Replaces everything by the state that `ops` put into an empty store, a later one of the same
-    /// history. `commit` gives them to the backend, in one transaction that begins with emptying
-    /// it. Records of revisions must come in ascending order.
+    /// Replaces the contents with `ops`, which must describe a later state of the same history,
+    /// with revisions in ascending order. `commit` must atomically replace the backend's contents
+    /// with the operations that it receives.
     ///
-    /// Not beside writes or steps of a compaction. After an error the member must stop.
+    /// It must not run concurrently with writes or compaction steps. After an error the member must
+    /// stop.
     pub fn replace(
         &self,
         ops: impl Iterator<Item = Result<Op, Error>>,
         commit: impl FnOnce(&mut dyn Iterator<Item = Result<Op, Error>>) -> Result<(), Error>,
     ) -> Result<Replaced, Error> {
         let _writer = self.writer.try_lock().expect("the store has one writer at a time");
-        let _whole = self.generations.whole.lock();
+        let _replacing = self.generations.replacing.lock();
         let mut job = self.compaction.lock_job();
         let _sizing = self.sizing.lock();
-        let mut tap = Tap {
+        let mut indexing = IndexingOps {
             ops,
             store: self,
             loader: Some(Loader::default()),
             last: None,
             built: None,
-            under_way: None,
+            swapping: None,
         };
-        commit(&mut tap)?;
-        // A backend that stopped reading early would have committed a part.
-        assert!(tap.built.is_some(), "the backend takes all operations before it commits");
-        let (index, attached) = tap.built.take().expect("just seen");
+        commit(&mut indexing)?;
+        // A backend that stopped reading early would have committed only part of the state.
+        assert!(indexing.built.is_some(), "the backend takes all operations before it commits");
+        let (index, attached) = indexing.built.take().expect("checked above");
         let tx = self.backend.read()?;
         let scheduled = meta::read_scheduled_compact(&*tx)?.unwrap_or(-1);
         let finished = meta::read_finished_compact(&*tx)?.unwrap_or(-1);
@@ -154,16 +157,16 @@ impl Store {
         {
             let mut recent = self.recent.write();
             if !is_on(Mutant::WatchersOfOldStore) {
-                *recent = Recent::new(current, recent.limits());
+                *recent = Recent::new(current, recent.limits);
             }
         }
         self.current.store(current, Ordering::Release);
         self.sizes.lock().replaced(current);
         *job = None;
         self.pruned.store(-1, Ordering::Release);
-        self.compaction.begin_anew(unfinished_compaction);
+        self.compaction.reset(unfinished_compaction);
         self.generations.count.fetch_add(1, Ordering::AcqRel);
-        drop(tap);
+        drop(indexing);
         drop(old);
         let attachments = attached.into_iter().map(|(lease, key)| (LeaseId(lease), key)).collect();
         Ok(Replaced { attachments, unfinished_compaction })

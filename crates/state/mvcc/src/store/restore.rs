@@ -1,12 +1,15 @@
-//! Opening: the index is made from a checkpoint and the end of the revision bucket, or from all of
-//! that bucket. No value is read.
+//! Opens a store. The index is built from the `revision` bucket, or from a checkpoint and that
+//! bucket's newest rows. No value is read.
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use api::ids::LeaseId;
+use api::ids::{LeaseId, Revision};
 use backend::{
     Backend, Bucket, Error, ReadTx,
-    schema::{key, meta, revision},
+    schema::{
+        key::{self, RevisionKey},
+        meta, revision,
+    },
 };
 use parking_lot::{Mutex, RwLock};
 
@@ -20,18 +23,17 @@ use crate::{
 };
 
 impl Store {
-    /// Opens the store that `backend` holds.
     pub fn open(backend: Arc<dyn Backend>) -> Result<Opened, Error> {
         Store::open_with(backend, RecentLimits::default())
     }
 
-    /// Opens the store, with a limit on what is held in memory of recent revisions.
+    /// Opens the store with custom limits for the ring of recent revisions.
     pub fn open_with(backend: Arc<dyn Backend>, recent: RecentLimits) -> Result<Opened, Error> {
         Store::open_from(backend, recent, None)
     }
 
-    /// Opens the store from the checkpoint in `dir`, if it has one that can be used: [`Store::origin`]
-    /// tells. The store is the same either way.
+    /// Opens the store, using the checkpoint in `dir` if it is usable. The result is the same
+    /// either way, and [`Store::origin`] reports which was used.
     pub fn open_from(
         backend: Arc<dyn Backend>,
         recent: RecentLimits,
@@ -45,11 +47,10 @@ impl Store {
                 (loader, origin, Some((seal, covered)))
             }
             unused => {
-                // A view that has met a page which cannot be read answers nothing more.
+                // After an unreadable page, LMDB fails every further read of the transaction.
                 drop(tx);
                 tx = backend.read()?;
-                let mut loader =
-                    Loader::new([], dir.map(CheckpointDir::threads).unwrap_or_default());
+                let mut loader = Loader::new([], dir.map(|dir| dir.threads).unwrap_or_default());
                 load_rows(&*tx, 0, &mut loader)?;
                 (loader, unused.err().map_or(Origin::Rows, Origin::Refused), None)
             }
@@ -78,7 +79,7 @@ impl Store {
             generations: Default::default(),
             origin,
             opened_from,
-            notes_removals: opened_from.is_some().into(),
+            records_removals: opened_from.is_some().into(),
             pruned: (-1).into(),
             sizes: Mutex::default(),
             sizing: Mutex::new(()),
@@ -88,7 +89,7 @@ impl Store {
     }
 }
 
-/// A checkpoint that was brought up to date, and the versions that were added and removed for that.
+/// A checkpoint that was brought up to date, with the numbers of versions added and removed.
 struct Resumed {
     loader: Loader,
     seal: Seal,
@@ -96,12 +97,12 @@ struct Resumed {
     removed: u64,
 }
 
-/// Reads the checkpoint that the store names, and what has changed since.
+/// Loads the sealed checkpoint, and applies the changes since.
 fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, CheckpointError> {
     let Some(seal) = Seal::read(tx)? else { return Ok(None) };
     let removals = Removals::read(tx)?;
     let removed = removals.len() as u64;
-    let runs = dir.threads().map(Blocks::open(dir, seal)?, |block| {
+    let runs = dir.threads.map(Blocks::open(dir, seal)?, |block| {
         let mut run = Run::decode(&block?).ok_or(CheckpointError::Mismatch)?;
         if removed > 0 {
             run.remove(|revision| removals.has(revision));
@@ -109,7 +110,7 @@ fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, Check
         Ok(run)
     });
     let runs = runs.into_iter().collect::<Result<Vec<_>, CheckpointError>>()?;
-    let mut loader = Loader::new(runs, dir.threads());
+    let mut loader = Loader::new(runs, dir.threads);
     drop(removals);
     if !loader.is_ordered() {
         return Err(CheckpointError::Mismatch);
@@ -122,7 +123,7 @@ fn resume(tx: &dyn ReadTx, dir: &CheckpointDir) -> Result<Option<Resumed>, Check
     Ok(Some(Resumed { loader, seal, added, removed }))
 }
 
-/// Adds the rows from a main revision on, and counts them.
+/// Loads the rows from main revision `from` on, and returns their number.
 fn load_rows(tx: &dyn ReadTx, from: i64, loader: &mut Loader) -> Result<u64, Error> {
     let (mut rows, mut intact) = (0, true);
     tx.scan_revisions(Bucket::Revision, from, &mut |stored, value| {
@@ -141,4 +142,28 @@ fn load_rows(tx: &dyn ReadTx, from: i64, loader: &mut Loader) -> Result<u64, Err
     }
     loader.merge();
     Ok(rows)
+}
+
+/// The number of revisions that the first search goes back.
+const SEARCH_REVISIONS: i64 = 1000;
+
+/// Returns the revision that [`Store::open`] would find in a read transaction. The search
+/// starts a little before `near`, which should be a recent revision.
+pub fn revision_of(view: &dyn ReadTx, near: i64) -> Result<i64, Error> {
+    let scheduled = meta::read_scheduled_compact(view)?.unwrap_or(-1);
+    let compacted = meta::read_finished_compact(view)?.unwrap_or(-1).max(scheduled);
+    let (mut newest, mut back) = (None, SEARCH_REVISIONS);
+    while newest.is_none() {
+        let main = near.saturating_sub(back).max(0);
+        let from = RevisionKey::new(Revision { main, sub: 0 }, false).to_bytes();
+        view.scan(Bucket::Revision, &from, &mut |stored, _| {
+            newest = key::decode(stored).map(|(revision, _)| revision.main).or(newest);
+            ControlFlow::Continue(())
+        })?;
+        if main == 0 {
+            break;
+        }
+        back = back.saturating_mul(16);
+    }
+    Ok(newest.unwrap_or(1).max(compacted).max(1))
 }

@@ -1,8 +1,8 @@
 //! Keeps [`Sizes`] equal to the versions in the key index.
 //!
-//! The index does not know the sizes of values, so the background count and compactions read them from
-//! the backend. A version counts while it is in the index. The two exclude each other with
-//! `Store::sizing`, so that a version is never counted after its removal was passed over.
+//! The index does not know the sizes of values, so the background count and compactions read them
+//! from the backend. A version counts while it is in the index. Both hold `Store::sizing`, so that
+//! the count never adds a version whose removal was already skipped.
 
 use std::{
     ops::{ControlFlow, Deref},

@@ -1,4 +1,4 @@
-//! Single properties of the store that the model in `tests/` does not reach.
+//! Tests of the store that the model test in `tests/` does not cover.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ fn an_empty_store_is_at_revision_one() {
     let mut ops = Vec::new();
     assert!(store.write(&mut ops).end().is_none());
     assert_eq!(store.compaction_step(10, &mut ops).unwrap(), Compaction::Done);
-    // As etcd: 0 is above -1, so that it can be compacted once.
+    // As in etcd, revision 0 can be compacted once, because the compact revision starts at -1.
     store.compact(0, &mut ops).unwrap();
     assert!(matches!(store.compact(0, &mut ops), Err(ReadError::Compacted)));
     assert!(matches!(store.compact(2, &mut ops), Err(ReadError::Future)));
@@ -75,12 +75,12 @@ fn changes_are_seen_by_readers_only_after_the_end() {
     let subs: Vec<i64> = changes.events.iter().map(|event| event.revision.sub).collect();
     assert_eq!(subs, [0, 1, 2, 3, 4]);
     assert_eq!(changes.events[3].kind, EventKind::Delete);
-    // Nothing was there before the transaction.
+    // The key did not exist before the transaction.
     assert_eq!(changes.events[3].prev, None);
     let kv = changes.events[3].kv.decode().unwrap();
     assert_eq!((&kv.key[..], kv.mod_revision, kv.create_revision), (&b"a"[..], 2, 0));
     assert_eq!(store.revision(), 2);
-    // The stored delete has only the key.
+    // The stored tombstone has only the key.
     let stored = key::RevisionKey::new(Revision { main: 2, sub: 3 }, true).to_bytes();
     assert!(ops.contains(&key::put(&stored, Bytes::from_static(b"\x0a\x01a"))));
 }
@@ -104,7 +104,7 @@ fn revisions_in_a_transaction_are_checked_as_etcd_does() {
 }
 
 #[test]
-fn a_compaction_waits_for_its_mark() {
+fn a_compaction_waits_until_its_scheduled_revision_is_committed() {
     let backend = MemBackend::new();
     let Opened { store, .. } = open(&backend);
     let (window, mut ops) = (Window::new(), Vec::new());
@@ -125,7 +125,7 @@ fn a_compaction_waits_for_its_mark() {
     let [of_key, of_revision] = key::delete(Revision { main: 2, sub: 0 }, false);
     assert_eq!(out, [of_key, of_revision, meta::put_finished_compact(3)]);
 
-    // A crash before the deletes: the compaction begins again.
+    // After a crash before the deletes, the compaction starts again.
     let Opened { store, unfinished_compaction, .. } = open(&backend);
     assert_eq!(unfinished_compaction, Some(3));
     assert_eq!(store.compact_revision(), 3);
@@ -137,7 +137,7 @@ fn a_compaction_waits_for_its_mark() {
 }
 
 #[test]
-fn marks_raise_the_current_revision() {
+fn a_stored_compact_revision_raises_the_current_revision() {
     let backend = MemBackend::new();
     backend.commit(&[meta::put_scheduled_compact(70), meta::put_finished_compact(50)]).unwrap();
     let Opened { store, unfinished_compaction, .. } = open(&backend);
@@ -149,7 +149,7 @@ fn marks_raise_the_current_revision() {
 }
 
 #[test]
-fn foreign_rows_are_an_error_and_not_a_panic() {
+fn malformed_rows_are_an_error_and_not_a_panic() {
     let good = key::RevisionKey::new(Revision { main: 2, sub: 0 }, false).to_bytes();
     let record = revision::Record { key: b"a", create_revision: 2, version: 1, lease: 0 };
     let raw = |bucket, key: &Bytes, value: &'static [u8]| Op::Put {
@@ -166,12 +166,12 @@ fn foreign_rows_are_an_error_and_not_a_panic() {
         backend.commit(&[bad]).unwrap();
         assert!(Store::open(Arc::new(backend)).is_err());
     }
-    // A revision of the index that has no value.
+    // The index has a revision whose value is missing.
     let backend = MemBackend::new();
     backend.commit(&[revision::put(&good, &record)]).unwrap();
     let store = open(&backend).store;
     assert!(matches!(store.range(&all()), Err(ReadError::Storage(_))));
-    // A value that is no key-value.
+    // The value is not a valid key-value.
     backend.commit(&[raw(Bucket::Key, &good, b"\x0a\xff")]).unwrap();
     assert!(matches!(store.events(2, 10, 1000), Err(ReadError::Storage(_))));
     let by_value = RangeQuery { target: crate::SortTarget::Value, ..all() };
@@ -186,7 +186,7 @@ fn a_transaction_with_changes_must_be_ended() {
     store.write(&mut ops).put("a".into(), "1".into(), LeaseId(0));
 }
 
-/// A backend that lets something happen before a view is opened.
+/// A backend that runs a hook before it opens a read transaction.
 struct Interrupted {
     inner: MemBackend,
     before_read: Mutex<Option<Box<dyn FnOnce() + Send>>>,
@@ -214,8 +214,7 @@ impl Backend for Interrupted {
     }
 }
 
-/// A compaction that runs to its end between the choice of keys and the reading of values, or before
-/// history is read, is noticed.
+/// Runs a whole compaction after a read has chosen its keys but before it reads from the backend.
 #[test]
 fn a_compaction_in_the_middle_of_a_read_is_noticed() {
     let inner = MemBackend::new();
@@ -261,10 +260,9 @@ fn a_compaction_in_the_middle_of_a_read_is_noticed() {
     assert_eq!(store.hash_kv(0).unwrap().revision, store.revision());
 }
 
-/// Readers on other threads, beside writes, flushes and compactions, see whole transactions: each
-/// writes all keys with one value.
+/// Each transaction writes all keys, so a reader must see the same revision on all of them.
 #[test]
-fn readers_see_whole_transactions_beside_everything() {
+fn concurrent_readers_see_whole_transactions() {
     const KEYS: usize = 10;
     let backend = MemBackend::new();
     let few = RecentLimits { bytes: usize::MAX, revisions: 1 };
@@ -273,11 +271,11 @@ fn readers_see_whole_transactions_beside_everything() {
     let check = |revision: i64| {
         let query = RangeQuery { revision, ..all() };
         match store.range(&query) {
-            Ok(answer) => {
-                assert_eq!(answer.kvs.len() as i64, answer.count);
-                let read_at = if revision == 0 { answer.revision } else { revision };
-                assert_eq!(answer.kvs.len(), if read_at == 1 { 0 } else { KEYS });
-                let mods = answer.kvs.iter().map(|kv| kv.decode().unwrap().mod_revision);
+            Ok(result) => {
+                assert_eq!(result.kvs.len() as i64, result.count);
+                let read_at = if revision == 0 { result.revision } else { revision };
+                assert_eq!(result.kvs.len(), if read_at == 1 { 0 } else { KEYS });
+                let mods = result.kvs.iter().map(|kv| kv.decode().unwrap().mod_revision);
                 mods.for_each(|main| assert_eq!(main, read_at));
             }
             Err(ReadError::Compacted) => assert!(revision > 0),
@@ -330,7 +328,7 @@ fn readers_see_whole_transactions_beside_everything() {
 }
 
 #[test]
-fn a_view_tells_its_revision() {
+fn the_revision_of_a_read_transaction_is_found() {
     let backend = MemBackend::new();
     let at = |near| crate::revision_of(&*backend.read().unwrap(), near).unwrap();
     assert_eq!(at(1), 1);
@@ -340,7 +338,7 @@ fn a_view_tells_its_revision() {
         put(&store, &mut ops, "a", "1");
         backend.commit(&ops).unwrap();
     }
-    // Also where it is far from what was expected, and where nothing is left near the end.
+    // The hint may be far off. The result is also right after all rows have been compacted.
     assert_eq!([1, 2500, 3001, 9000].map(at), [3001; 4]);
     let mut ops = Vec::new();
     let mut txn = store.write(&mut ops);

@@ -49,7 +49,6 @@ pub struct WriteTxn<'a> {
 /// A key that a range deletion removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deleted {
-    /// The key.
     pub key: Bytes,
     /// The key's last version. Its value is at `meta.modified`.
     pub meta: KeyMeta,
@@ -58,8 +57,8 @@ pub struct Deleted {
 impl WriteTxn<'_> {
     /// Reads a range, including this transaction's changes so far.
     pub fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, ReadError> {
-        let answer = self.range_within(query, &mut Meter::up_to(usize::MAX))?;
-        Ok(answer.expect("the meter has no limit"))
+        let result = self.range_within(query, &mut Meter::up_to(usize::MAX))?;
+        Ok(result.expect("the meter has no limit"))
     }
 
     /// Reads a range like [`WriteTxn::range`], or returns `None` if that exceeds the allowance of
@@ -72,7 +71,8 @@ impl WriteTxn<'_> {
         self.view().range(query, meter)
     }
 
-    /// Returns a query that reads, once this transaction has ended, what `query` reads now.
+    /// Returns a query that gives the same result after this transaction has ended as `query` gives
+    /// now.
     pub fn for_later(&self, query: RangeQuery) -> RangeQuery {
         if query.revision > 0 {
             return query;
@@ -87,7 +87,7 @@ impl WriteTxn<'_> {
         match revision {
             0 => Ok(()),
             _ if revision > self.revision() => Err(ReadError::Future),
-            _ => self.store.still_readable(revision),
+            _ => self.store.check_readable(revision),
         }
     }
 

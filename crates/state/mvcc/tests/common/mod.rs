@@ -1,4 +1,4 @@
-//! A member without raft: a store, its window and its backend, driven by hand.
+//! A member without Raft: a store, a window and a backend that the test drives directly.
 
 #![allow(dead_code, reason = "each test uses a part of it")]
 #![allow(unreachable_pub, reason = "a module of tests")]
@@ -14,7 +14,6 @@ use backend::{Backend, Op, Window};
 use bytes::Bytes;
 use mvcc::{CheckpointDir, Compaction, Opened, ReadError, RecentLimits, Store, WriteTxn};
 
-/// See the module.
 pub struct Member {
     pub backend: Arc<dyn Backend>,
     pub store: Store,
@@ -75,7 +74,7 @@ impl Member {
         result
     }
 
-    /// One step of the storage thread. True when no compaction is left.
+    /// Runs one compaction step, and returns whether no compaction is left.
     pub fn step(&self, batch_limit: usize) -> bool {
         let mut ops = Vec::new();
         let state = self.store.compaction_step(batch_limit, &mut ops).unwrap();
@@ -89,7 +88,7 @@ impl Member {
         }
     }
 
-    /// Compacts to the end.
+    /// Flushes, and finishes all compactions.
     pub fn settle(&self) {
         self.flush();
         while !self.step(100) {}

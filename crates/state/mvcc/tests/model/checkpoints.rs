@@ -1,4 +1,4 @@
-//! A store opened from a checkpoint against one opened from all rows.
+//! Compares a store that is opened from a checkpoint with one that is opened from all rows.
 
 #![allow(clippy::disallowed_methods, reason = "tests may use threads")]
 
@@ -23,9 +23,9 @@ use vfs::{
 
 use super::{Member, Random};
 
-const ROOM: u64 = u64::MAX;
+const UNLIMITED_SPACE: u64 = u64::MAX;
 
-/// A member that writes checkpoints from 20 versions on.
+/// A member that writes checkpoints once it has 20 versions.
 struct Node {
     member: Member,
     fs: MemFs,
@@ -34,7 +34,7 @@ struct Node {
 }
 
 impl Node {
-    /// Opens a store both ways, and compares.
+    /// Opens a store with and without the checkpoint, and compares the two.
     fn open(backend: Arc<dyn Backend>, fs: MemFs, chunk_keys: usize) -> Node {
         let faults = FaultFs::new(Arc::new(fs.clone()));
         let two_threads = mvcc::Threads::new(|work| {
@@ -52,7 +52,7 @@ impl Node {
         Node { checkpointer: Checkpointer::new(&member.store, dir, rules), member, fs, faults }
     }
 
-    /// Has 30 keys and a checkpoint of them.
+    /// Returns a member with 30 keys and a sealed checkpoint.
     fn sealed(backend: impl Backend + 'static, prefix: &str) -> Node {
         let mut node = Node::open(Arc::new(backend), MemFs::new(), 8);
         node.fill(prefix);
@@ -64,7 +64,7 @@ impl Node {
         (0..30).for_each(|number| self.member.put(&format!("{prefix}{number:02}"), "v"));
     }
 
-    /// Steps until the writing is over.
+    /// Runs steps until one does not write a block.
     fn run(&mut self, free_bytes: u64) -> Result<CheckpointStep, CheckpointError> {
         loop {
             match self.checkpointer.step(&self.member.store, free_bytes)? {
@@ -76,10 +76,10 @@ impl Node {
 
     fn seal(&mut self) {
         self.member.settle();
-        assert!(matches!(self.run(ROOM), Ok(CheckpointStep::Sealed { .. })));
+        assert!(matches!(self.run(UNLIMITED_SPACE), Ok(CheckpointStep::Sealed { .. })));
     }
 
-    /// Opens what a loss of power would leave.
+    /// Reopens the store after a simulated power loss.
     fn restarted(&self) -> Node {
         Node::open(self.member.backend.clone(), self.fs.crash_clone(1), 8)
     }
@@ -101,7 +101,7 @@ impl Node {
         scanned.map(|()| ops).unwrap()
     }
 
-    /// Replaces the store by another, as by a snapshot.
+    /// Replaces the store with the leader's, as a snapshot does.
     fn install(&self, leader: &Node) {
         let Member { store, backend, window, applied, .. } = &self.member;
         let rows = [Bucket::Key, Bucket::Revision, Bucket::Meta].map(|bucket| leader.rows(bucket));
@@ -112,7 +112,7 @@ impl Node {
         window.replace((RaftIndex(*applied), Term(1)), replace).unwrap();
     }
 
-    /// Applies a random entry, at times with a step of the checkpoint in the middle of it.
+    /// Applies a random entry, and sometimes runs a checkpoint step in the middle of it.
     fn change(&mut self, random: &mut Random, keys: usize) {
         let Member { store, window, applied, .. } = &mut self.member;
         let mut ops = Vec::new();
@@ -127,7 +127,7 @@ impl Node {
                 txn.put(key.into(), Bytes::new(), LeaseId(random.pick(&[0, 0, 7, -1])));
             }
             if random.chance(8) {
-                self.checkpointer.step(store, ROOM).unwrap();
+                self.checkpointer.step(store, UNLIMITED_SPACE).unwrap();
             }
         }
         txn.end();
@@ -136,16 +136,16 @@ impl Node {
     }
 }
 
-/// Runs writes, compactions, commits, checkpoints and losses of power in a random order. Counts the
-/// starts that had to add to a checkpoint and remove from it.
+/// Runs writes, compactions, commits, checkpoints and power losses in random order. Returns the
+/// number of starts that both added versions to a checkpoint and removed some.
 fn run(seed: u64, backend: Arc<dyn Backend>) -> usize {
     let mut random = Random::new(seed);
     let (keys, chunk_keys) = [(10, 2), (60, 5), (200, 30), (1500, usize::MAX)][seed as usize % 4];
-    let (mut node, mut telling) = (Node::open(backend, MemFs::new(), chunk_keys), 0);
+    let (mut node, mut updated_starts) = (Node::open(backend, MemFs::new(), chunk_keys), 0);
     for turn in 0..800 {
         match random.below(200) {
             0..70 => node.change(&mut random, keys),
-            70..125 => drop(node.checkpointer.step(&node.member.store, ROOM).unwrap()),
+            70..125 => drop(node.checkpointer.step(&node.member.store, UNLIMITED_SPACE).unwrap()),
             125..160 => drop(node.member.step(1 + random.below(4 + keys / 10))),
             160..182 => node.member.flush(),
             182..189 => {
@@ -164,7 +164,7 @@ fn run(seed: u64, backend: Arc<dyn Backend>) -> usize {
                     "{seed}: {:?}",
                     next.origin()
                 );
-                telling += usize::from(matches!(
+                updated_starts += usize::from(matches!(
                     next.origin(),
                     Origin::Checkpoint { added: 1.., removed: 1.., .. }
                 ));
@@ -174,14 +174,14 @@ fn run(seed: u64, backend: Arc<dyn Backend>) -> usize {
             }
         }
     }
-    telling
+    updated_starts
 }
 
 #[test]
 fn a_start_at_any_moment_uses_the_checkpoint_and_finds_the_index_of_the_rows() {
     let seeds = std::env::var("CHECKPOINT_SEEDS").map_or(24, |seeds| seeds.parse().unwrap());
-    let telling: usize = (0..seeds).map(|seed| run(seed, Arc::new(MemBackend::new()))).sum();
-    assert!(telling > 100, "{telling}");
+    let updated_starts: usize = (0..seeds).map(|seed| run(seed, Arc::new(MemBackend::new()))).sum();
+    assert!(updated_starts > 100, "{updated_starts}");
     let dir = tempfile::tempdir().unwrap();
     assert!(run(1, Arc::new(LmdbBackend::open(dir.path(), LmdbOptions::default()).unwrap())) > 0);
 }
@@ -199,14 +199,14 @@ fn a_key_whose_delete_is_compacted_away_stays_deleted() {
     delete_and_compact(&mut node.member);
     node = node.restarted();
     assert!(matches!(node.origin(), Origin::Checkpoint { revision: 31, added: 1, removed: 2 }));
-    assert_eq!(node.run(ROOM).unwrap(), CheckpointStep::Current);
+    assert_eq!(node.run(UNLIMITED_SPACE).unwrap(), CheckpointStep::Current);
     node.fill("c");
     node.seal();
     assert_eq!(node.rows(Bucket::Checkpoint).len(), 1, "notes go with the next checkpoint");
 }
 
 #[test]
-fn a_compaction_without_notes_is_noticed() {
+fn a_compaction_that_recorded_no_removals_is_detected() {
     let mut node = Node::sealed(MemBackend::new(), "a");
     delete_and_compact(&mut Member::open(node.member.backend.clone()));
     node = node.restarted();
@@ -216,13 +216,13 @@ fn a_compaction_without_notes_is_noticed() {
 }
 
 #[test]
-fn a_file_that_is_damaged_cut_or_missing_is_refused() {
+fn a_corrupt_truncated_or_missing_file_is_rejected() {
     let (node, path) = (Node::sealed(MemBackend::new(), "a"), Path::new("/index.0"));
     let whole = node.fs.read(path).unwrap();
     for at in 0..whole.len() {
-        let mut turned = whole.clone();
-        turned[at] ^= 1 << (at % 8);
-        for content in [&turned[..], &whole[..at]] {
+        let mut flipped = whole.clone();
+        flipped[at] ^= 1 << (at % 8);
+        for content in [&flipped[..], &whole[..at]] {
             let file = node.fs.open(path, OpenMode::Truncate).unwrap();
             file.append(content).and_then(|()| file.sync_data()).unwrap();
             assert!(matches!(
@@ -236,7 +236,7 @@ fn a_file_that_is_damaged_cut_or_missing_is_refused() {
 }
 
 #[test]
-fn a_store_that_is_copied_in_takes_only_its_own_checkpoint() {
+fn a_copied_backend_uses_only_its_own_checkpoint() {
     let backend = MemBackend::new();
     let mut node = Node::sealed(backend.clone(), "a");
     let alike = Node::sealed(MemBackend::new(), "b").member.backend;
@@ -254,7 +254,7 @@ fn a_store_that_is_copied_in_takes_only_its_own_checkpoint() {
 fn a_checkpoint_waits_for_the_commit_and_does_not_outlive_a_replacement() {
     let mut node = Node::sealed(MemBackend::new(), "a");
     node.fill("b");
-    assert_eq!(node.run(ROOM).unwrap(), CheckpointStep::Waiting);
+    assert_eq!(node.run(UNLIMITED_SPACE).unwrap(), CheckpointStep::Waiting);
     assert!(matches!(node.restarted().origin(), Origin::Checkpoint { revision: 31, .. }));
     let mut leader = Node::sealed(MemBackend::new(), "x");
     leader.fill("y");
@@ -266,7 +266,7 @@ fn a_checkpoint_waits_for_the_commit_and_does_not_outlive_a_replacement() {
 }
 
 #[test]
-fn a_damaged_seal_or_note_is_refused_and_replaced() {
+fn a_corrupt_seal_or_removal_record_is_rejected_and_replaced() {
     for row in 0..2 {
         let backend = MemBackend::new();
         let mut node = Node::sealed(backend.clone(), "a");
@@ -280,7 +280,7 @@ fn a_damaged_seal_or_note_is_refused_and_replaced() {
 }
 
 #[test]
-fn a_failing_or_full_disk_gets_its_room_back_and_a_checkpoint_later() {
+fn a_disk_error_or_full_disk_removes_the_checkpoint_until_the_next_is_due() {
     use Operation::{Open, Sync, SyncDir, Truncate, Write};
     for failing in [Some(Open), Some(Write), Some(Truncate), Some(Sync), Some(SyncDir), None] {
         let mut node = Node::sealed(MemBackend::new(), "a");
@@ -288,8 +288,8 @@ fn a_failing_or_full_disk_gets_its_room_back_and_a_checkpoint_later() {
             node.fill("b");
             node.faults.fail(operation, 1, Fault::ShortWrite(3));
         }
-        assert!(node.run(if failing.is_some() { ROOM } else { 100 << 20 }).is_err());
-        assert_eq!(node.run(ROOM).unwrap(), CheckpointStep::Unused);
+        assert!(node.run(if failing.is_some() { UNLIMITED_SPACE } else { 100 << 20 }).is_err());
+        assert_eq!(node.run(UNLIMITED_SPACE).unwrap(), CheckpointStep::Unused);
         assert!(node.has_nothing());
         node.fill("c");
         node.seal();
@@ -298,12 +298,12 @@ fn a_failing_or_full_disk_gets_its_room_back_and_a_checkpoint_later() {
 }
 
 #[test]
-fn a_store_that_has_become_small_keeps_neither_files_nor_notes() {
+fn a_store_that_has_become_small_removes_its_checkpoint() {
     let mut node = Node::sealed(MemBackend::new(), "a");
     node.member.delete("a", "b");
     for _ in 0..2 {
         delete_and_compact(&mut node.member);
-        assert_eq!(node.run(ROOM).unwrap(), CheckpointStep::Unused);
+        assert_eq!(node.run(UNLIMITED_SPACE).unwrap(), CheckpointStep::Unused);
         assert!(node.has_nothing());
     }
 }
@@ -311,7 +311,8 @@ fn a_store_that_has_become_small_keeps_neither_files_nor_notes() {
 #[test]
 fn writing_hurries_only_when_changes_overtake_it() {
     let mut node = Node::sealed(MemBackend::new(), "a").restarted();
-    let step = |node: &mut Node| node.checkpointer.step(&node.member.store, ROOM).unwrap();
+    let step =
+        |node: &mut Node| node.checkpointer.step(&node.member.store, UNLIMITED_SPACE).unwrap();
     node.fill("b");
     (0..2).for_each(|_| assert!(!step(&mut node).pause(Default::default()).is_zero()));
     node.fill("c");
@@ -332,7 +333,7 @@ fn the_default_rules_write_a_checkpoint_while_a_compaction_joins_chunks() {
     }
     node.member.flush();
     for _begin_and_first_block in 0..2 {
-        let step = node.checkpointer.step(&node.member.store, ROOM).unwrap();
+        let step = node.checkpointer.step(&node.member.store, UNLIMITED_SPACE).unwrap();
         assert!(matches!(step, CheckpointStep::Wrote { .. }));
     }
     for hundred in 0..40 {
@@ -349,14 +350,14 @@ fn writes_hurry_a_checkpoint_but_a_compaction_does_not() {
     for is_compacted in [false, true] {
         let mut node = Node::sealed(MemBackend::new(), "k");
         node.fill("k");
-        node.checkpointer.step(&node.member.store, ROOM).unwrap();
+        node.checkpointer.step(&node.member.store, UNLIMITED_SPACE).unwrap();
         if is_compacted {
             node.member.compact(node.member.store.revision()).unwrap();
             node.member.settle();
         } else {
             node.fill("k");
         }
-        let step = node.checkpointer.step(&node.member.store, ROOM).unwrap();
+        let step = node.checkpointer.step(&node.member.store, UNLIMITED_SPACE).unwrap();
         assert_eq!(step, CheckpointStep::Wrote { is_late: !is_compacted });
     }
 }

@@ -99,12 +99,13 @@ fn keys(random: &mut Random, text: &Bytes, lengths: RangeInclusive<usize>) -> Ve
 struct Case {
     pair: Pair,
     checkpointer: Checkpointer,
-    /// Holds the checkpoints.
+    /// The file system for the checkpoints.
     fs: MemFs,
     dir: TempDir,
     /// Random bytes, followed by as many that compress well.
     text: Bytes,
-    /// How many of 20 background steps are the checkpoint's. Those that it leaves are the compaction's.
+    /// How many of every 20 background steps go to the checkpoint. The compaction gets the unused
+    /// ones.
     checkpoint_share: usize,
 }
 
@@ -263,8 +264,8 @@ impl Case {
         self.check();
     }
 
-    /// Finishes all background work. The backend then has exactly the rows that the model keeps, and a
-    /// start from the checkpoint finds them.
+    /// Finishes all background work. The backend must then have exactly the rows that the model
+    /// keeps, and a start from the checkpoint must find them.
     fn finish(mut self) {
         self.fill();
         let Member { backend, store, .. } = &self.pair.member;
@@ -305,7 +306,7 @@ fn long_keys_match_the_model() {
     run(1, 250..=1100);
 }
 
-/// Chunks are split for their bytes before they have their most keys.
+/// These chunks reach the byte limit before the key limit.
 #[test]
 fn very_long_keys_match_the_model() {
     run(2, 1000..=4200);

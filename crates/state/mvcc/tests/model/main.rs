@@ -1,7 +1,7 @@
-//! The store against the simplest thing that could be right: every change ever made, in a list.
+//! Compares the store with a naive model that keeps every change in a list.
 //!
-//! Random transactions, compactions, flushes, crashes and reopenings; after each few of them random
-//! reads at random revisions with random options, counts and history, all compared.
+//! It runs random transactions, compactions, flushes and crashes, and between them compares random
+//! reads, counts and histories.
 
 mod checkpoints;
 #[path = "../common/mod.rs"]
@@ -22,7 +22,7 @@ use common::Member;
 use mvcc::{RangeQuery, ReadError, RecentLimits, SortOrder, SortTarget};
 use naive::{Action, Entry, Model, Outcome, counted_as, outcome};
 
-/// A small generator, so that a seed repeats.
+/// A seeded generator, so that failures are reproducible.
 struct Random(u64);
 
 impl Random {
@@ -46,7 +46,7 @@ impl Random {
     }
 }
 
-/// A member and its model, with the log that both applied.
+/// A member, its model, and the entries that both have applied.
 struct Pair {
     member: Member,
     model: Model,
@@ -100,7 +100,7 @@ impl Pair {
         Entry::Txn(actions.collect())
     }
 
-    /// Applies to the member alone.
+    /// Applies an entry to the member only.
     fn apply(member: &mut Member, entry: &Entry) -> Result<(), Outcome> {
         match entry {
             Entry::Compact(revision) => return outcome(member.compact(*revision)),
@@ -122,7 +122,7 @@ impl Pair {
         Ok(())
     }
 
-    /// Applies to the member and to the model.
+    /// Applies an entry to the member and the model.
     fn commit(&mut self, entry: Entry) {
         let result = Pair::apply(&mut self.member, &entry);
         match &entry {
@@ -243,7 +243,7 @@ impl Pair {
             next = last.revision + 1;
             got.extend(piece.iter().flat_map(|changes| changes.events.iter().cloned()));
         }
-        // At the compact revision itself, what compaction removes may be there or not.
+        // At the compact revision itself, events that the compaction removes may or may not remain.
         let compacted = self.model.compacted;
         let got: Vec<_> = got.iter().filter(|event| event.revision.main > compacted).collect();
         let expected = self
@@ -305,7 +305,7 @@ fn in_the_engine() {
     }
 }
 
-/// Two members with the same log and different luck have the same hashes.
+/// Two members apply the same entries, but flush and compact at different times.
 #[test]
 fn hashes_do_not_depend_on_flushes_and_compaction() {
     for seed in 201..=206 {
@@ -321,8 +321,7 @@ fn hashes_do_not_depend_on_flushes_and_compaction() {
                 other.settle();
             }
         }
-        // Hashes of compactions depend on whether the one before had finished: reopened, none are
-        // remembered.
+        // Reopening discards the cached compaction hashes, which depend on timing.
         one.member.flush();
         other.flush();
         let mut one = Member::open(one.member.backend.clone());

@@ -1,4 +1,4 @@
-//! The simplest store that could be right: every change ever made, in a list.
+//! A naive model of the store, which keeps every change in a list.
 
 #![allow(unreachable_pub, reason = "a module of a test")]
 
@@ -13,7 +13,7 @@ use api::{
 use bytes::Bytes;
 use mvcc::{RangeAnswer, RangeQuery, ReadError, SortOrder, SortTarget};
 
-/// A change: a delete has a key-value with only the key.
+/// A put or a delete. The key-value of a delete has only the key.
 #[derive(Clone, Debug)]
 pub struct Change {
     pub revision: Revision,
@@ -21,7 +21,7 @@ pub struct Change {
     pub kv: KeyValue,
 }
 
-/// One entry of the log, to be applied again after a crash.
+/// A Raft entry, which is applied again after a crash.
 #[derive(Clone, Debug)]
 pub enum Entry {
     Txn(Vec<Action>),
@@ -34,7 +34,6 @@ pub enum Action {
     Delete(KeyRange),
 }
 
-/// The naive store.
 #[derive(Clone)]
 pub struct Model {
     pub history: Vec<Change>,
@@ -139,10 +138,10 @@ impl Model {
             return Err(Outcome::Compacted);
         }
         let mut kvs = self.state(&q.range, at);
-        let mut answer =
+        let mut result =
             RangeAnswer { count: kvs.len() as i64, revision: self.revision, ..Default::default() };
         if q.count_only {
-            return Ok(answer);
+            return Ok(result);
         }
         let filtered =
             [q.min_mod_revision, q.max_mod_revision, q.min_create_revision, q.max_create_revision]
@@ -168,7 +167,7 @@ impl Model {
             if q.order == SortOrder::Descend { order.reverse() } else { order }
         });
         if let Some(limit) = limit {
-            answer.more = kvs.len() > limit;
+            result.more = kvs.len() > limit;
             kvs.truncate(limit);
         }
         for kv in kvs.iter_mut().filter(|_| q.keys_only) {
@@ -177,17 +176,19 @@ impl Model {
                 kv.lease = 0;
             }
         }
-        answer.kvs = kvs.iter().map(KeyValue::to_raw).collect();
-        Ok(answer)
+        result.kvs = kvs.iter().map(KeyValue::to_raw).collect();
+        Ok(result)
     }
 
-    /// The change of the same key before this one, if it left the key existing and is not compacted.
+    /// Returns the revision of the key's previous put, unless the key was deleted or that put is
+    /// compacted.
     pub fn before(&self, change: &Change) -> Option<Revision> {
         let last_before = |revision: Revision| {
             let last = self.last_before(&self.keys[&change.kv.key], revision);
             last.filter(|earlier| earlier.kind == EventKind::Put)
         };
-        // A change of what its own transaction made is shown with what was before the transaction.
+        // If the same transaction made the previous change, the value from before the transaction
+        // counts.
         let mut last = last_before(change.revision)?;
         if last.revision.main == change.revision.main {
             last = last_before(Revision { main: change.revision.main, sub: 0 })?;
@@ -211,8 +212,8 @@ pub fn outcome<T>(result: Result<T, ReadError>) -> Result<T, Outcome> {
     })
 }
 
-/// The count expected of a query that need not count: 0, where the limit cuts its keys off in their own
-/// order, else what it tells if that is right.
+/// Adjusts the expected count of an `uncounted` query. It must be 0 if the limit cuts the keys in
+/// key order, and is otherwise either 0 or exact.
 pub fn counted_as(
     got: &Result<RangeAnswer, Outcome>,
     query: &RangeQuery,

@@ -76,7 +76,7 @@ fn sizes_equal_a_full_count_however_counting_and_compaction_interleave() {
 }
 
 #[test]
-fn a_large_prefix_is_found_behind_more_small_ones_than_fit_in_memory() {
+fn a_large_prefix_is_found_among_more_small_ones_than_fit_in_memory() {
     let mut member = Member::open(Arc::new(MemBackend::new()));
     track(&member, "/x/", 4096);
     for number in 0..2000 {

@@ -1,8 +1,9 @@
-//! The stored form of a chunk, which is nearly that in memory. A change of it needs a new `FORMAT` in
-//! `checkpoint/seal.rs`.
+//! The stored form of a chunk, which is close to its form in memory. Changing it requires a new
+//! `FORMAT` in `checkpoint/seal.rs`.
 //!
-//! Varints of the keys, the bytes of prefix and text, and the keys with older versions; the hints, the
-//! table and the text as they are; of each key with older versions their count, and four varints each.
+//! It starts with four varints: the number of keys, the lengths of the prefix and the text, and the
+//! number of keys with older versions. The hints, the table and the text follow verbatim. Last come
+//! the older versions of each key, as a count and four varints per version.
 
 use backend::schema::key::REVISION_MAX;
 use prost::encoding::{decode_varint, encode_varint};
@@ -12,7 +13,6 @@ use super::{
 };
 
 impl Chunk {
-    /// Appends the stored form.
     pub(in crate::index) fn encode(&self, out: &mut Vec<u8>) {
         for number in [self.len(), self.common, self.text.len(), self.older.len()] {
             encode_varint(number as u64, out);
@@ -24,7 +24,7 @@ impl Chunk {
             encode_varint(older.len() as u64, out);
             let mut last = [0; 4];
             for version in older {
-                // Against the version before, with which it shares the high bits.
+                // XOR with the previous version removes the high bits that they share.
                 for (number, last) in pack(*version).into_iter().zip(&mut last) {
                     encode_varint(number ^ std::mem::replace(last, number), out);
                 }
@@ -32,7 +32,7 @@ impl Chunk {
         }
     }
 
-    /// Takes a chunk off the stored form. Returns `None` unless it has all invariants of a chunk.
+    /// Decodes a chunk from the start of `input`. Returns `None` if it violates any invariant.
     pub(in crate::index) fn decode(input: &mut &[u8]) -> Option<Chunk> {
         let (keys, common) = (count(input)?, count(input)?);
         let (text_bytes, histories) = (count(input)?, count(input)?);
@@ -93,7 +93,7 @@ impl Chunk {
     }
 }
 
-/// Takes a count of things that follow, each of a byte or more.
+/// Decodes the number of items that follow. Each takes at least a byte, which bounds the number.
 fn count(input: &mut &[u8]) -> Option<usize> {
     usize::try_from(decode_varint(input).ok()?).ok().filter(|count| *count <= input.len())
 }

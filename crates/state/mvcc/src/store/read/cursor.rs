@@ -1,11 +1,12 @@
 //! Reads a range page by page at one revision, so that no page needs much memory.
 //!
-//! In key order, a cursor holds only one piece of the index. In any other order, it holds the revisions
-//! of all keys that it will return. Between two pages it holds no lock and no read transaction, so a
-//! defragmentation does not notice it.
+//! In key order, a cursor holds only one piece of the index. In any other order, it holds the
+//! revisions of all keys that it will return. Between two pages it holds no lock and no read
+//! transaction, so it does not delay a defragmentation.
 //!
-//! Invariant: a cursor and its clones return what [`Store::range`] would have, or fail. Unless its
-//! revision is pinned, a compaction makes it fail. So does a snapshot that is compacted beyond it.
+//! Invariant: a cursor and its clones return what [`Store::range`] would have, or fail. A
+//! compaction makes it fail unless its revision is pinned. So does a snapshot that is compacted
+//! beyond it.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -22,13 +23,12 @@ use crate::{
 
 /// The most keys that a cursor in key order takes from the index at a time.
 const WALK_KEYS: usize = 250;
-/// The size of the keys without values after which it stops earlier.
+/// It stops earlier once keys without values reach this size.
 const WALK_BYTES: usize = 32 << 10;
 
 /// An encoded key-value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// The key-value itself.
     Plain(RawKeyValue),
     /// Its compressed form, which the sender decompresses straight into its buffer.
     Compressed(Compressed),
@@ -124,7 +124,7 @@ impl Cursor {
         self.next == self.chosen.len() && self.rest.is_none()
     }
 
-    /// Returns the answer without its key-values. `more` is known only once the cursor is done.
+    /// Returns the result without its key-values. `more` is known only once the cursor is done.
     pub fn answer(&self) -> RangeAnswer {
         RangeAnswer { kvs: Vec::new(), count: self.count, more: self.more, revision: self.revision }
     }
@@ -158,7 +158,7 @@ impl Cursor {
         })
     }
 
-    /// Passes over some keys, and adds them to `size` without reading their values.
+    /// Advances over some keys, and adds them to `size` without reading their values.
     pub fn measure(
         &mut self,
         store: &Store,
@@ -196,7 +196,7 @@ impl Cursor {
                 meter.visit(moved.walk(store));
             }
             let done = work(&mut moved, &view);
-            match view.still_readable(&self.query, self.at).and(done) {
+            match view.check_readable(&self.query, self.at).and(done) {
                 Ok(done) => {
                     *self = moved;
                     return Ok(done);

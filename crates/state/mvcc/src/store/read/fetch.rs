@@ -7,7 +7,8 @@ use parking_lot::RwLockReadGuard;
 use super::{Chosen, View};
 use crate::{Meter, RangeQuery, ReadError, meter::Stop, recent::Recent, store::PIECE_KEYS};
 
-/// Values that are taken out of the ring under one lock, which whoever writes waits for.
+/// The number of values that are taken from the ring while its lock is held once, which blocks the
+/// writer.
 const RING_KEYS: usize = 8;
 /// The number of values from which a trial read estimates the size of the others.
 const SAMPLE_KEYS: usize = 16;
@@ -22,7 +23,7 @@ pub(super) struct Values<'a> {
     ring: Option<(RwLockReadGuard<'a, Recent>, usize)>,
     /// The expected lookups that the ring has not counted yet.
     uncounted: usize,
-    /// Older revisions have left the ring for good.
+    /// Older revisions have been evicted from the ring.
     oldest: i64,
     tx: Option<Box<dyn ReadTx + 'a>>,
 }
@@ -70,7 +71,7 @@ impl<'a> Values<'a> {
         if let Some(found) = in_backend(&**tx, &RevisionKey::new(revision, false))? {
             return Ok(found);
         }
-        self.view.still_readable(self.query, self.at)?;
+        self.view.check_readable(self.query, self.at)?;
         let what = "a revision of the index has no value";
         Err(backend::Error::Corrupt { bucket: Bucket::Key.name(), what }.into())
     }
@@ -87,7 +88,8 @@ impl<'a> Values<'a> {
         *taken += 1;
         let value = ring.value(revision);
         if value.is_none() {
-            // Whatever has left the ring is in a read transaction that is opened afterwards.
+            // A read transaction that is opened after this has everything that the ring has
+            // evicted.
             (self.oldest, self.tx) = (ring.first().unwrap_or(i64::MAX), None);
         }
         value
@@ -95,8 +97,8 @@ impl<'a> Values<'a> {
 }
 
 impl View<'_> {
-    /// Fills in the values of what a read at main revision `at` has chosen, or only counts them if
-    /// `meter` measures.
+    /// Fills in the values of the keys that a read at main revision `at` has chosen, or only counts
+    /// their size if `meter` only measures.
     pub(super) fn fetch(
         &self,
         query: &RangeQuery,
