@@ -1,4 +1,4 @@
-//! Alarms: which are raised, and the request that lists, raises and disarms them.
+//! The active alarms, and the request that lists, raises and disarms them.
 
 use std::collections::BTreeSet;
 
@@ -16,12 +16,11 @@ use crate::{
     outcome::{Effects, header},
 };
 
-/// The raised alarms: of a kind, by a member. Kinds that this release does not know are kept.
+/// The active alarms, each with its type and member. Unknown types are kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Alarms(BTreeSet<(i32, MemberId)>);
 
 impl Alarms {
-    /// The alarms as stored.
     pub(crate) fn restore(stored: impl IntoIterator<Item = AlarmMember>) -> Alarms {
         Alarms(stored.into_iter().map(|alarm| (alarm.alarm, MemberId(alarm.member_id))).collect())
     }
@@ -31,14 +30,14 @@ impl Alarms {
         self.list(kind as i32).next().is_some()
     }
 
-    /// Alarms of one kind, or of all kinds for `NONE`; by kind, then by member.
+    /// Lists the alarms of one type, or of all types for `NONE`, ordered by type and member.
     pub fn list(&self, kind: i32) -> impl Iterator<Item = AlarmMember> + '_ {
         let all = kind == AlarmType::None as i32;
         let wanted = self.0.iter().filter(move |(of, _)| all || *of == kind);
         wanted.map(|(kind, member)| AlarmMember { member_id: member.0, alarm: *kind })
     }
 
-    /// The texts that `Status` shows.
+    /// Returns the alarms as they appear in the errors of a `Status` response.
     pub fn texts(&self) -> Vec<String> {
         self.list(AlarmType::None as i32).map(|alarm| text(&alarm)).collect()
     }
@@ -58,7 +57,7 @@ impl Alarms {
     }
 }
 
-/// Lists, raises or disarms alarms; the answer names those that it was about.
+/// Lists, raises or disarms alarms. The response has the affected ones.
 pub(crate) fn alarm(
     shared: &Shared,
     request: &AlarmRequest,
@@ -83,7 +82,7 @@ pub(crate) fn alarm(
     Ok(Response::Alarm(AlarmResponse { header, alarms: affected }))
 }
 
-/// etcd's members crash on this one.
+/// etcd panics on an unknown action.
 fn unknown_action(action: i32) -> ApplyError {
     let message = format!("etcdserver: unknown alarm action {action}").into();
     ApplyError::new(Code::InvalidArgument, message)

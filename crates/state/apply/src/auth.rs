@@ -1,7 +1,8 @@
-//! Entries about authentication: users, roles, permissions, logins, on and off.
+//! Applies auth requests: changes to users, roles and permissions, logins, and enabling or
+//! disabling authentication.
 //!
-//! `permit` has checked the rights. Passwords are compared by the member that serves a
-//! login, before it proposes it; here every member only learns the token.
+//! `permit` has already checked the sender's permissions. The member that serves a login verifies
+//! the password before proposing it, so applying a login only records the token.
 
 use api::{
     error::Error,
@@ -19,15 +20,15 @@ use crate::{
     outcome::{Effects, header},
 };
 
-/// When and where an entry about authentication is applied.
+/// The index of the entry that is being applied, and the local time.
 #[derive(Clone, Copy)]
 pub(crate) struct At {
     pub(crate) index: RaftIndex,
     pub(crate) now_ms: u64,
 }
 
-/// Carries out a request about authentication; `None` when it is about something else. Of several in
-/// one entry the first counts, in etcd's order.
+/// Applies an auth request, or returns `None` for any other request. If several fields are set, the
+/// first in etcd's order is used.
 pub(crate) fn auth(
     shared: &Shared,
     request: &InternalRaftRequest,
@@ -43,7 +44,7 @@ pub(crate) fn auth(
         return Some(changed.map(|()| Response::AuthChange(header)).map_err(Into::into));
     }
     let auth = shared.auth();
-    let answer = if request.auth_status.is_some() {
+    let response = if request.auth_status.is_some() {
         let (enabled, auth_revision) = (auth.is_enabled(), auth.revision());
         Ok(Response::AuthStatus(AuthStatusResponse { header, enabled, auth_revision }))
     } else if let Some(get) = &request.auth_user_get {
@@ -59,13 +60,12 @@ pub(crate) fn auth(
     } else {
         return None;
     };
-    Some(answer.map_err(Into::into))
+    Some(response.map_err(Into::into))
 }
 
-/// Gives a user the token that the proposer chose, with an index behind it: it says how far a member
-/// must have come to know the token. As in etcd, and so on all members of a mixed cluster, it is
-/// that of the entry before this one. Signed tokens leave nothing to remember; the proposer makes
-/// them of what it is answered.
+/// Assigns the token that the proposer chose, and appends the index that a member must have applied
+/// to know it. As in etcd, that is the index of the previous entry, so that mixed clusters agree.
+/// Signed tokens are not stored: the proposer creates them from the response.
 fn authenticate(
     shared: &Shared,
     login: &InternalAuthenticateRequest,
@@ -88,7 +88,7 @@ fn authenticate(
     Ok(Response::Authenticate { response: AuthenticateResponse { header, token }, revision })
 }
 
-/// Changes the store of users; `None` when the request changes nothing there.
+/// Applies a change to the auth store, or returns `None` if the request is not one.
 fn change(
     shared: &Shared,
     request: &InternalRaftRequest,
@@ -98,7 +98,7 @@ fn change(
     if !is_change(request) {
         return None;
     }
-    // Tokens follow while nobody can look at either: no request sees a token of a user that is gone.
+    // Tokens are updated under this lock, so that no request sees a token of a deleted user.
     let mut store = shared.auth_mut();
     let (auth, ops) = (&mut *store, &mut out.ops);
     Some(if request.auth_enable.is_some() {
@@ -132,7 +132,7 @@ fn change(
     })
 }
 
-/// Whether a request changes users, roles or whether they count.
+/// Whether a request changes users or roles, or enables or disables authentication.
 pub(crate) fn is_change(request: &InternalRaftRequest) -> bool {
     request.auth_enable.is_some()
         || request.auth_disable.is_some()
@@ -148,9 +148,9 @@ pub(crate) fn is_change(request: &InternalRaftRequest) -> bool {
 }
 
 impl Shared {
-    /// Takes users and roles from a snapshot. Tokens that were given meanwhile are not in it. Those
-    /// that this member knows stay good, but for users that are gone or have another password: the
-    /// entries that would have said so are skipped.
+    /// Replaces the users and roles with those of a snapshot, which contains no tokens. Known
+    /// tokens stay valid unless their user was deleted or has a new password, because the entries
+    /// that would have invalidated them are skipped.
     pub(crate) fn replace_auth(&self, loaded: AuthStore) {
         let mut auth = self.auth_mut();
         let mut tokens = self.tokens();

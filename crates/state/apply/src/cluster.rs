@@ -1,4 +1,5 @@
-//! Entries that members propose about the cluster itself: its version, their names, a downgrade.
+//! Applies the entries that members propose about the cluster: its version, member attributes and
+//! downgrades.
 
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -12,10 +13,10 @@ use membership::{AttributesOutcome, Downgrade, Version};
 
 use crate::{Effect, Response, Shared, outcome::Effects, v2};
 
-/// Sets the version that the cluster agreed on.
+/// Sets the cluster version.
 ///
 /// # Panics
-/// When the version is not one, or is newer than this release: it must not go on.
+/// If the version is invalid or newer than this release.
 pub(crate) fn set_version(
     shared: &Shared,
     request: &ClusterVersionSetRequest,
@@ -32,7 +33,7 @@ pub(crate) fn set_version(
     Response::Empty
 }
 
-/// Says why the version that a request sets, if it does, is none that this release can go on with.
+/// Fails if the request sets a cluster version that is invalid or newer than this release.
 pub(crate) fn check_version(request: &InternalRaftRequest) -> Result<(), String> {
     let Some(set) = &request.cluster_version_set else { return Ok(()) };
     match Version::parse(&set.ver) {
@@ -44,7 +45,7 @@ pub(crate) fn check_version(request: &InternalRaftRequest) -> Result<(), String>
     }
 }
 
-/// Sets what a member publishes of itself. A member that is gone is passed over.
+/// Sets a member's name and client URLs. A removed or unknown member is ignored.
 pub(crate) fn set_attributes(
     shared: &Shared,
     request: ClusterMemberAttrSetRequest,
@@ -61,7 +62,7 @@ pub(crate) fn set_attributes(
     Response::Empty
 }
 
-/// Begins or ends a downgrade.
+/// Starts or ends a downgrade.
 pub(crate) fn set_downgrade(
     shared: &Shared,
     request: DowngradeInfoSetRequest,
@@ -75,7 +76,7 @@ pub(crate) fn set_downgrade(
     Response::Empty
 }
 
-/// Whether a cluster of this version asks for more than this release has.
+/// Whether this release is too old for a cluster of this version.
 pub(crate) fn is_older_than(cluster: Version) -> bool {
     let newest = Version::parse(version::NEWEST_CLUSTER).expect("the release names a version");
     newest < cluster

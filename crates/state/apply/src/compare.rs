@@ -22,7 +22,7 @@ use mvcc::{RangeAnswer, RangeQuery, ReadError};
 const PAGE_VALUES: i64 = 32;
 const PAGE_KEYS: i64 = 1000;
 
-/// The store as it is before a transaction.
+/// The key space before a transaction.
 pub(crate) trait Before {
     /// Returns whether every key of a range passes `test`, and stops at the first that fails. `test`
     /// always sees the revisions and the version, and sees the lease or the value if that is `target`.
@@ -36,7 +36,6 @@ pub(crate) trait Before {
     /// Whether a range of the transaction may read this revision.
     fn check_revision(&self, revision: i64) -> Result<(), ReadError>;
 
-    /// Whether the key exists.
     fn has_key(&self, key: &[u8]) -> bool;
 }
 
@@ -62,7 +61,7 @@ pub(crate) fn all_in_pages(
     }
 }
 
-/// What a comparison reads: its `key`, its `range_end`, and whether it needs the values.
+/// The data that a comparison reads: its `key`, its `range_end`, and whether it needs the values.
 type Scope<'a> = (&'a Bytes, &'a Bytes, bool);
 
 fn scope(compare: &Compare) -> Scope<'_> {

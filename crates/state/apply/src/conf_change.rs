@@ -1,4 +1,4 @@
-//! Conf changes: checked against the members as they are now, then carried out or refused.
+//! Validates conf changes against the current membership, and applies or rejects them.
 
 use api::{error::Error, ids::MemberId, raftpb::ConfChange};
 use membership::{Change, Invalid, Member};
@@ -8,7 +8,7 @@ use crate::{ApplyError, Effect, Response, Shared, outcome::Effects, v2};
 /// Applies a membership change, and returns the members after it.
 ///
 /// # Panics
-/// When the entry is not one that any member proposes.
+/// If the conf change is malformed.
 pub(crate) fn conf_change(
     shared: &Shared,
     local: MemberId,
@@ -28,8 +28,9 @@ pub(crate) fn conf_change(
         }
         Err(Invalid::Refused(error)) => {
             if error == Error::MemberExist {
-                // In a database of etcd the members may be ahead of everything else. (Nobody
-                // proposes an id twice: it is made of the time.)
+                // In a database from etcd, the `members` bucket can be ahead of the consistent
+                // index. This is not a duplicate proposal, because a new member's ID depends on the
+                // time.
                 v2::member_added(shared, MemberId(change.node_id), out);
             }
             out.effects.push(Effect::ConfChange(ConfChange { node_id: 0, ..change }));
@@ -41,7 +42,7 @@ pub(crate) fn conf_change(
     }
 }
 
-/// Says what is wrong with a conf change that no member proposes.
+/// Fails if a conf change is malformed, so that applying it would panic.
 pub(crate) fn check(shared: &Shared, change: &ConfChange) -> Result<(), String> {
     match shared.membership().validate(change) {
         Err(Invalid::Malformed(reason)) => Err(format!("a malformed conf change: {reason}")),

@@ -1,8 +1,8 @@
-//! The reads that only shape a response: the ranges of a transaction, and previous values.
+//! The reads that affect only a response: the ranges of a transaction, and previous values.
 //!
-//! They never decide what is written, and only the member that responds needs them. The state machine
-//! performs them while they are short. It leaves the others in an [`Unfinished`] response, which the
-//! caller completes on another thread from the same revision.
+//! They never decide what is written, and only the member that responds needs them. The state
+//! machine performs the short ones. It leaves the others in an [`Unfinished`] response, which the
+//! caller completes on another thread at the same revision.
 
 use std::sync::Arc;
 
@@ -18,18 +18,18 @@ pub(crate) struct Reads {
     meter: Meter,
     /// The number of ranges, puts and deletions that have begun.
     operations: usize,
-    places: Vec<usize>,
+    positions: Vec<usize>,
     queries: Vec<RangeQuery>,
 }
 
 impl Reads {
     /// Performs reads within the allowance of `meter`, and defers the others.
     pub(crate) fn new(meter: Meter) -> Reads {
-        Reads { meter, operations: 0, places: Vec::new(), queries: Vec::new() }
+        Reads { meter, operations: 0, positions: Vec::new(), queries: Vec::new() }
     }
 
-    /// Begins a range, a put or a deletion, and reads `query` for its response. The answer is empty if
-    /// there is no query or it is deferred.
+    /// Begins a range, a put or a deletion, and reads `query` for its response. The result is empty
+    /// if there is no query or it is deferred.
     pub(crate) fn next(
         &mut self,
         txn: &WriteTxn<'_>,
@@ -38,13 +38,14 @@ impl Reads {
         self.operations += 1;
         if let Some(query) = query {
             match txn.range_within(&query, &mut self.meter) {
-                Ok(Some(answer)) => return Ok(answer),
+                Ok(Some(result)) => return Ok(result),
                 Ok(None) => {}
-                // The caller meets this error again, and then knows that the write has been applied.
+                // The caller gets this error when it runs the read, and then knows that the write
+                // was applied.
                 Err(ReadError::Storage(_)) if self.meter.is_trial() => {}
                 Err(error) => return Err(error),
             }
-            self.places.push(self.operations - 1);
+            self.positions.push(self.operations - 1);
             self.queries.push(txn.for_later(query));
         }
         Ok(RangeAnswer { revision: txn.revision(), ..RangeAnswer::default() })
@@ -52,7 +53,7 @@ impl Reads {
 
     /// Returns `response`, which is unfinished if any read was deferred.
     pub(crate) fn respond(self, store: &Store, response: Response) -> Response {
-        let Reads { places, mut queries, .. } = self;
+        let Reads { positions, mut queries, .. } = self;
         let oldest =
             |query: &RangeQuery| query.revision - i64::from(query.changes_visible.is_some());
         let Some(oldest) = queries.iter().map(oldest).min() else { return response };
@@ -60,12 +61,12 @@ impl Reads {
         for query in &mut queries {
             query.pinned = Some(pin.generation());
         }
-        Response::Unfinished(Box::new(Unfinished::new(response, places, queries, Some(pin))))
+        Response::Unfinished(Box::new(Unfinished::new(response, positions, queries, Some(pin))))
     }
 }
 
 impl Response {
-    /// Returns what the response says about the write, which is complete even if its reads are not.
+    /// Returns the response without its deferred reads, which describes the write completely.
     pub fn written(&self) -> &Response {
         match self {
             Response::Unfinished(unfinished) => &unfinished.response,
@@ -75,14 +76,15 @@ impl Response {
 }
 
 impl Unfinished {
-    /// `places` holds the position of each query among the ranges, puts and deletions of `response`.
+    /// `positions` holds the position of each query among the ranges, puts and deletions of
+    /// `response`.
     pub(crate) fn new(
         response: Response,
-        places: Vec<usize>,
+        positions: Vec<usize>,
         queries: Vec<RangeQuery>,
         pin: Option<Pin>,
     ) -> Unfinished {
-        Unfinished { response, places, queries, pin: pin.map(Arc::new) }
+        Unfinished { response, positions, queries, pin: pin.map(Arc::new) }
     }
 
     /// Returns the reads that the response still needs.
@@ -90,19 +92,19 @@ impl Unfinished {
         &self.queries
     }
 
-    /// Returns what keeps the revisions of the queries readable, if they belong to a write.
+    /// Returns the pin that keeps the queries' revisions readable, if the response is to a write.
     pub fn pin(&self) -> Option<Arc<Pin>> {
         self.pin.clone()
     }
 
-    /// Completes the response with the answers to [`Unfinished::queries`], in the same order.
-    pub fn finish(self, answers: Vec<RangeAnswer>) -> Response {
-        assert_eq!(answers.len(), self.places.len(), "apply: every deferred read has an answer");
-        let mut answers = self.places.into_iter().zip(answers).peekable();
-        let mut place = 0;
+    /// Completes the response with the results of [`Unfinished::queries`], in the same order.
+    pub fn finish(self, results: Vec<RangeAnswer>) -> Response {
+        assert_eq!(results.len(), self.positions.len(), "apply: every deferred read has a result");
+        let mut results = self.positions.into_iter().zip(results).peekable();
+        let mut position = 0;
         let mut next = || {
-            place += 1;
-            answers.next_if(|(at, _)| *at + 1 == place).map(|(_, answer)| answer)
+            position += 1;
+            results.next_if(|(at, _)| *at + 1 == position).map(|(_, result)| result)
         };
         let mut response = self.response;
         match &mut response {
@@ -116,9 +118,9 @@ impl Unfinished {
 
     /// Performs the reads on this thread, and completes the response.
     pub fn read(self, store: &Store) -> Result<Response, ReadError> {
-        let answers = self.queries.iter().map(|query| store.range(query));
-        let answers = answers.collect::<Result<_, _>>()?;
-        Ok(self.finish(answers))
+        let results = self.queries.iter().map(|query| store.range(query));
+        let results = results.collect::<Result<_, _>>()?;
+        Ok(self.finish(results))
     }
 }
 
@@ -133,21 +135,21 @@ fn fill_txn(txn: &mut TxnResponse, next: &mut dyn FnMut() -> Option<RangeAnswer>
     }
 }
 
-fn fill_range(range: &mut RangeResponse, answer: Option<RangeAnswer>) {
-    if let Some(RangeAnswer { kvs, count, more, .. }) = answer {
+fn fill_range(range: &mut RangeResponse, result: Option<RangeAnswer>) {
+    if let Some(RangeAnswer { kvs, count, more, .. }) = result {
         (range.kvs, range.count, range.more) = (kvs, count, more);
     }
 }
 
-fn fill_put(put: &mut PutResponse, answer: Option<RangeAnswer>) {
-    if let Some(mut answer) = answer {
-        put.prev_kv = answer.kvs.pop();
+fn fill_put(put: &mut PutResponse, result: Option<RangeAnswer>) {
+    if let Some(mut result) = result {
+        put.prev_kv = result.kvs.pop();
     }
 }
 
-fn fill_deletion(delete: &mut DeleteRangeResponse, answer: Option<RangeAnswer>) {
-    if let Some(answer) = answer {
-        delete.prev_kvs = answer.kvs;
+fn fill_deletion(delete: &mut DeleteRangeResponse, result: Option<RangeAnswer>) {
+    if let Some(result) = result {
+        delete.prev_kvs = result.kvs;
     }
 }
 
@@ -156,12 +158,11 @@ mod tests {
     use api::etcdserverpb::{
         RequestOp,
         range_request::{SortOrder, SortTarget},
-        request_op::Request,
     };
     use mvcc::Compaction;
 
     use super::*;
-    use crate::harness::{Member, del, get, get_at, get_with, put, put_with, txn};
+    use crate::harness::{Member, compaction, del, get, get_at, get_with, put, put_with, txn};
 
     fn member(defers: bool) -> Member {
         let mut member = Member::new();
@@ -172,14 +173,6 @@ mod tests {
             member.machine.defer_reads_above(0, 0);
         }
         member
-    }
-
-    fn del_prev(key: &str, end: &str) -> RequestOp {
-        let mut op = del(key, end);
-        if let Some(Request::RequestDeleteRange(delete)) = &mut op.request {
-            delete.prev_kv = true;
-        }
-        op
     }
 
     /// Returns requests whose reads come before, between and after their writes.
@@ -196,7 +189,7 @@ mod tests {
             get("a", "z"),
             put_prev("a"),
             newest,
-            del_prev("b", "d"),
+            del("b", "d"),
             count,
             RequestOp::default(),
             inner,
@@ -206,13 +199,7 @@ mod tests {
             get("a", "z"),
         ];
         let reads = txn(vec![], vec![txn(vec![], vec![get("a", "z")], vec![])], vec![]);
-        vec![
-            txn(vec![], mixed, vec![]),
-            reads,
-            put_prev("b"),
-            del_prev("a", "z"),
-            del_prev("x", ""),
-        ]
+        vec![txn(vec![], mixed, vec![]), reads, put_prev("b"), del("a", "z"), del("x", "")]
     }
 
     fn compact_fully(member: &Member) -> Compaction {
@@ -222,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn deferred_reads_see_their_place_in_the_entry_despite_later_writes_and_compactions() {
+    fn deferred_reads_are_unaffected_by_later_writes_and_compactions() {
         for request in requests() {
             let expected = member(false).result(request.clone()).unwrap();
             let mut member = member(true);
@@ -231,13 +218,7 @@ mod tests {
             };
             member.result(put("a", "later")).unwrap();
             member.result(del("b", "z")).unwrap();
-            let compaction = Some(api::etcdserverpb::CompactionRequest {
-                revision: member.shared.store().revision(),
-                physical: false,
-            });
-            let request =
-                api::etcdserverpb::InternalRaftRequest { compaction, ..Default::default() };
-            member.request(request).result.unwrap();
+            member.request(compaction(member.shared.store().revision())).result.unwrap();
             member.flush();
             assert_eq!(compact_fully(&member), Compaction::More);
             assert_eq!(unfinished.read(member.shared.store()).unwrap(), expected);

@@ -1,11 +1,13 @@
-//! For tests: a member's state machine on a backend in memory, short requests, and answers as text.
+//! Test helpers: a state machine on an in-memory backend, request builders, and a compact text form
+//! of responses.
 
 use std::sync::Arc;
 
 use api::{
     etcdserverpb::{
-        Compare, DeleteRangeRequest, InternalRaftRequest, PutRequest, RangeRequest, RangeResponse,
-        RequestHeader, RequestOp, ResponseOp, TxnRequest, TxnResponse,
+        CompactionRequest, Compare, DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest,
+        LeaseRevokeRequest, PutRequest, RangeRequest, RangeResponse, RequestHeader, RequestOp,
+        ResponseOp, TxnRequest, TxnResponse,
         compare::{CompareResult, CompareTarget, TargetUnion},
         request_op::Request,
         response_op,
@@ -19,13 +21,13 @@ use prost::Message;
 
 use crate::{Applied, ApplyError, Config, Context, Response, Shared, StateMachine};
 
-/// One member, fed with entries by hand.
+/// A member to which the test applies entries directly.
 pub(crate) struct Member {
     pub(crate) machine: StateMachine,
     pub(crate) shared: Shared,
     pub(crate) backend: MemBackend,
     pub(crate) window: Window,
-    /// Every entry so far: the log.
+    /// Every entry so far.
     pub(crate) log: Vec<Entry>,
     pub(crate) context: Context,
     pub(crate) config: Config,
@@ -44,7 +46,7 @@ impl Member {
         Member::open(MemBackend::new(), config, Vec::new())
     }
 
-    /// Opens what a backend holds; `log` is only remembered.
+    /// Opens a backend. `log` is stored but not applied.
     pub(crate) fn open(backend: MemBackend, config: Config, log: Vec<Entry>) -> Member {
         let opened = StateMachine::open(Arc::new(backend.clone()), config.clone());
         let (machine, _) = opened.map_err(|error| error.to_string()).unwrap();
@@ -60,7 +62,7 @@ impl Member {
         self.replay(&entry)
     }
 
-    /// Applies an entry as the driver does.
+    /// Applies an entry and appends its operations to the window, as the apply thread does.
     pub(crate) fn replay(&mut self, entry: &Entry) -> Applied {
         let applied = self.machine.apply(entry, self.context);
         if RaftIndex(entry.index) == self.machine.applied() {
@@ -84,27 +86,13 @@ impl Member {
         applied
     }
 
-    /// The answer to one operation, as text.
+    /// Applies one operation, and returns its response or error as text.
     pub(crate) fn run(&mut self, op: RequestOp) -> String {
         self.result(op).map_or_else(|error| error.message().to_owned(), |response| show(&response))
     }
 
     pub(crate) fn result(&mut self, op: RequestOp) -> Result<Response, ApplyError> {
-        let request = match op.request.unwrap() {
-            Request::RequestRange(range) => {
-                InternalRaftRequest { range: Some(range), ..Default::default() }
-            }
-            Request::RequestPut(put) => {
-                InternalRaftRequest { put: Some(put), ..Default::default() }
-            }
-            Request::RequestDeleteRange(delete) => {
-                InternalRaftRequest { delete_range: Some(delete), ..Default::default() }
-            }
-            Request::RequestTxn(txn) => {
-                InternalRaftRequest { txn: Some(txn), ..Default::default() }
-            }
-        };
-        self.request(request).result
+        self.request(raft_request(op)).result
     }
 
     pub(crate) fn flush(&self) {
@@ -116,17 +104,41 @@ impl Member {
         self.shared.store().hash_kv(0).unwrap().hash
     }
 
-    /// Reopens the member as after a crash; nothing is replayed yet.
+    /// Reopens the member as after a crash, without replaying any entry.
     pub(crate) fn crash(&self) -> Member {
         Member::open(self.backend.fork(), self.config.clone(), self.log.clone())
     }
 
-    /// Applies the whole log; what is applied already must have no effect.
+    /// Replays the whole log. Entries that are already applied must have no effect.
     pub(crate) fn replay_log(&mut self) {
         for entry in self.log.clone() {
             self.replay(&entry);
         }
     }
+}
+
+pub(crate) fn raft_request(op: RequestOp) -> InternalRaftRequest {
+    let mut request = InternalRaftRequest::default();
+    match op.request.unwrap() {
+        Request::RequestRange(range) => request.range = Some(range),
+        Request::RequestPut(put) => request.put = Some(put),
+        Request::RequestDeleteRange(delete) => request.delete_range = Some(delete),
+        Request::RequestTxn(txn) => request.txn = Some(txn),
+    }
+    request
+}
+
+pub(crate) fn lease_grant(id: i64, ttl: i64) -> InternalRaftRequest {
+    InternalRaftRequest { lease_grant: Some(LeaseGrantRequest { id, ttl }), ..Default::default() }
+}
+
+pub(crate) fn lease_revoke(id: i64) -> InternalRaftRequest {
+    InternalRaftRequest { lease_revoke: Some(LeaseRevokeRequest { id }), ..Default::default() }
+}
+
+pub(crate) fn compaction(revision: i64) -> InternalRaftRequest {
+    let compaction = Some(CompactionRequest { revision, physical: true });
+    InternalRaftRequest { compaction, ..Default::default() }
 }
 
 fn op(request: Request) -> RequestOp {
@@ -199,18 +211,16 @@ pub(crate) fn compare(
     }
 }
 
-/// Guard: the value of a key.
 pub(crate) fn value_is(key: &str, value: &str) -> Compare {
     let value = Some(TargetUnion::Value(value.to_owned().into()));
     compare(key, "", CompareTarget::Value, CompareResult::Equal, value)
 }
 
-/// Guard: a key exists.
 pub(crate) fn exists(key: &str) -> Compare {
     compare(key, "", CompareTarget::Create, CompareResult::Greater, None)
 }
 
-/// An answer as text: what it is, `@` the revision of its header, and what it holds.
+/// Formats a response as its kind, `@`, the header's revision, and its contents.
 pub(crate) fn show(response: &Response) -> String {
     match response {
         Response::Range(range) => show_range(range),
@@ -229,17 +239,17 @@ pub(crate) fn show(response: &Response) -> String {
 
 pub(crate) fn show_txn(txn: &TxnResponse) -> String {
     let branch = if txn.succeeded { "then" } else { "else" };
-    let answers: Vec<String> = txn.responses.iter().map(show_op).collect();
-    format!("{branch}@{}({})", revision(&txn.header), answers.join(", "))
+    let responses: Vec<String> = txn.responses.iter().map(show_op).collect();
+    format!("{branch}@{}({})", revision(&txn.header), responses.join(", "))
 }
 
 fn show_op(op: &ResponseOp) -> String {
-    use response_op::Response as Answer;
+    use response_op::Response as OpResponse;
     match op.response.clone() {
-        Some(Answer::ResponseRange(range)) => show_range(&range),
-        Some(Answer::ResponsePut(put)) => show(&Response::Put(put)),
-        Some(Answer::ResponseDeleteRange(delete)) => show(&Response::DeleteRange(delete)),
-        Some(Answer::ResponseTxn(txn)) => show_txn(&txn),
+        Some(OpResponse::ResponseRange(range)) => show_range(&range),
+        Some(OpResponse::ResponsePut(put)) => show(&Response::Put(put)),
+        Some(OpResponse::ResponseDeleteRange(delete)) => show(&Response::DeleteRange(delete)),
+        Some(OpResponse::ResponseTxn(txn)) => show_txn(&txn),
         None => "nothing".into(),
     }
 }
@@ -250,7 +260,7 @@ fn show_range(range: &RangeResponse) -> String {
     format!("get@{} {}{more}[{}]", revision(&range.header), range.count, kvs.join(" "))
 }
 
-/// `key=value`, then create and mod revision and version, then a lease.
+/// Formats `key=value`, the create and mod revisions, the version, and any lease.
 fn show_kv(kv: &RawKeyValue) -> String {
     let kv = kv.decode().unwrap();
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();

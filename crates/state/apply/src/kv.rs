@@ -1,4 +1,4 @@
-//! Applies Range, Put and DeleteRange, both on their own and as operations of a transaction.
+//! Applies Range, Put and DeleteRange, both on their own and in a transaction, and Compact.
 //!
 //! This module also keeps keys and leases consistent: a put attaches its key to the lease that it
 //! names, and a delete detaches the key.
@@ -9,8 +9,8 @@
 use api::{
     error::Error,
     etcdserverpb::{
-        DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest,
-        RangeResponse,
+        CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
+        PutResponse, RangeRequest, RangeResponse,
     },
     ids::{LeaseId, Revision},
     kv::RawKeyValue,
@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use crate::{
     ApplyError, Response, Shared,
     deferred::Reads,
-    outcome::{Effects, header},
+    outcome::{Effect, Effects, header},
 };
 
 /// The lease ID of a key that has no lease.
@@ -31,11 +31,10 @@ const NO_LEASE: LeaseId = LeaseId(0);
 
 /// Reads a range that was proposed through Raft.
 pub(crate) fn range(shared: &Shared, request: &RangeRequest) -> Result<Response, ApplyError> {
-    let answer = shared.store().range(&RangeQuery::from(request))?;
-    Ok(Response::Range(range_response(answer)))
+    let result = shared.store().range(&RangeQuery::from(request))?;
+    Ok(Response::Range(range_response(result)))
 }
 
-/// Sets a key.
 pub(crate) fn put(
     shared: &Shared,
     request: &PutRequest,
@@ -52,7 +51,6 @@ pub(crate) fn put(
     Ok(reads.respond(shared.store(), Response::Put(response?)))
 }
 
-/// Deletes keys.
 pub(crate) fn delete_range(
     shared: &Shared,
     request: &DeleteRangeRequest,
@@ -63,6 +61,19 @@ pub(crate) fn delete_range(
     let response = delete_in(&mut txn, shared.lessor(), request, &mut reads);
     out.changes = txn.end();
     Ok(reads.respond(shared.store(), Response::DeleteRange(response?)))
+}
+
+/// Starts a compaction. Earlier revisions become unreadable at once, and their space is freed later.
+pub(crate) fn compact(
+    shared: &Shared,
+    request: &CompactionRequest,
+    out: &mut Effects,
+) -> Result<Response, ApplyError> {
+    shared.store().compact(request.revision, &mut out.ops)?;
+    let (revision, physical) = (request.revision, request.physical);
+    out.effects.push(Effect::Compact { revision, physical });
+    let header = header(shared.store().revision());
+    Ok(Response::Compaction(CompactionResponse { header }))
 }
 
 /// Returns whether a put keeps the previous value or lease, in which case the key must exist.
@@ -121,21 +132,20 @@ pub(crate) fn delete_in(
     let range = KeyRange::new(request.key.clone(), request.range_end.clone());
     let previous = reads.next(txn, request.prev_kv.then(|| RangeQuery::new(range.clone())));
     let deleted = txn.delete_range(&range);
-    for gone in &deleted {
-        move_lease(lessor, &gone.key, gone.meta.lease, NO_LEASE);
+    for key in &deleted {
+        move_lease(lessor, &key.key, key.meta.lease, NO_LEASE);
     }
     let prev_kvs = previous?.kvs;
     let deleted = deleted.len() as i64;
     Ok(DeleteRangeResponse { header: header(txn.revision()), deleted, prev_kvs })
 }
 
-/// Converts the result of a range read to its response message.
-pub(crate) fn range_response(answer: RangeAnswer) -> RangeResponse {
+pub(crate) fn range_response(result: RangeAnswer) -> RangeResponse {
     RangeResponse {
-        header: header(answer.revision),
-        kvs: answer.kvs,
-        more: answer.more,
-        count: answer.count,
+        header: header(result.revision),
+        kvs: result.kvs,
+        more: result.more,
+        count: result.count,
     }
 }
 

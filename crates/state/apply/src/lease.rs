@@ -1,4 +1,4 @@
-//! Leases as entries: grant, revoke with all attached keys, checkpoint.
+//! Applies lease grants, revocations and checkpoints.
 
 use api::{
     etcdserverpb::{
@@ -15,10 +15,9 @@ use crate::{
     outcome::{Effects, header},
 };
 
-/// From this cluster version on every member stores checkpoints.
+/// The first cluster version in which every member stores checkpoints.
 pub const CHECKPOINTS_STORED_FROM: Version = Version { major: 3, minor: 6, patch: 0 };
 
-/// Creates a lease.
 pub(crate) fn grant(
     shared: &Shared,
     request: &LeaseGrantRequest,
@@ -32,8 +31,8 @@ pub(crate) fn grant(
     Ok(Response::LeaseGrant(LeaseGrantResponse { header, id: request.id, ttl, error }))
 }
 
-/// Removes a lease and deletes its keys in one revision, in the order of the keys. No keys, no
-/// revision.
+/// Removes a lease, and deletes its keys in key order in one revision. Without keys, the revision
+/// does not change.
 pub(crate) fn revoke(
     shared: &Shared,
     request: &LeaseRevokeRequest,
@@ -51,7 +50,7 @@ pub(crate) fn revoke(
     Ok(Response::LeaseRevoke(LeaseRevokeResponse { header }))
 }
 
-/// Records how long leases have left; unknown leases are passed over.
+/// Records the remaining TTLs of leases, ignoring unknown leases.
 pub(crate) fn checkpoint(
     shared: &Shared,
     request: &LeaseCheckpointRequest,

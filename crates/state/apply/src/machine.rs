@@ -17,7 +17,7 @@ use mvcc::Meter;
 
 use crate::{
     Alarms, Applied, ApplyError, Effect, Payload, Permit, Response, Shared, alarm, auth, cluster,
-    compact, conf_change,
+    conf_change,
     deferred::Reads,
     kv, lease,
     outcome::Effects,
@@ -28,15 +28,11 @@ use crate::{
 /// The IDs and settings that a state machine needs.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This member.
     pub member_id: MemberId,
-    /// The cluster it belongs to.
     pub cluster_id: ClusterId,
-    /// `--max-learners`.
     pub max_learners: usize,
     /// `--quota-backend-bytes`: a negative value disables the quota, and 0 selects the default.
     pub quota_bytes: i64,
-    /// The settings of the lessor.
     pub lease: ::lease::Options,
     /// Whether lease checkpoints are persisted regardless of the cluster version.
     pub store_checkpoints: bool,
@@ -75,16 +71,12 @@ pub struct Context {
     pub unix_ns: i64,
 }
 
-/// The reason why the state could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The backend failed.
     #[error(transparent)]
     Storage(#[from] backend::Error),
-    /// The stored membership cannot be read.
     #[error(transparent)]
     Membership(#[from] membership::LoadError),
-    /// The stored v2 store cannot be read.
     #[error(transparent)]
     V2(#[from] v2store::LoadError),
     /// The cluster version is newer than this release.
@@ -149,7 +141,6 @@ impl StateMachine {
         self.shared.clone()
     }
 
-    /// Returns the index of the last applied entry.
     pub fn applied(&self) -> RaftIndex {
         self.applied
     }
@@ -271,7 +262,7 @@ impl StateMachine {
         } else if let Some(txn) = &request.txn {
             txn::write(shared, txn, context.has_waiter, reads(), out)
         } else if let Some(compaction) = &request.compaction {
-            compact::compact(shared, compaction, out)
+            kv::compact(shared, compaction, out)
         } else if let Some(grant) = &request.lease_grant {
             lease::grant(shared, grant, context.now_ms, out)
         } else if let Some(revoke) = &request.lease_revoke {
@@ -291,8 +282,8 @@ impl StateMachine {
             Ok(Response::Empty)
         } else if let Some(alarm) = &request.alarm {
             alarm::alarm(shared, alarm, out)
-        } else if let Some(answer) = auth::auth(shared, &request, at, out) {
-            answer
+        } else if let Some(result) = auth::auth(shared, &request, at, out) {
+            result
         } else {
             out.effects.push(Effect::UnknownRequest);
             Ok(Response::Empty)

@@ -70,7 +70,7 @@ pub enum Response {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Unfinished {
     pub(crate) response: Response,
-    pub(crate) places: Vec<usize>,
+    pub(crate) positions: Vec<usize>,
     pub(crate) queries: Vec<RangeQuery>,
     /// Keeps the revisions of the queries readable.
     pub(crate) pin: Option<Arc<Pin>>,
@@ -82,15 +82,11 @@ pub enum Effect {
     /// The entry was empty, as the first entry of every term is. Reads may now be served in that term,
     /// and its leader becomes the primary lessor. Raft also writes an empty entry in place of a
     /// membership change that it rejects because another one is pending.
-    LeaderElected {
-        /// The term of the entry.
-        term: Term,
-    },
+    LeaderElected { term: Term },
     /// The write exceeded the quota, so the member must propose a NOSPACE alarm for itself.
     RaiseNoSpace,
     /// The history up to `revision` is to be removed.
     Compact {
-        /// The revision of the request.
         revision: i64,
         /// Whether the client waits until the history has been removed.
         physical: bool,
@@ -99,19 +95,9 @@ pub enum Effect {
     /// as a no-op.
     ConfChange(ConfChange),
     /// Another member joined.
-    AddPeer {
-        /// The member.
-        id: MemberId,
-        /// Its peer URLs.
-        peer_urls: Vec<String>,
-    },
+    AddPeer { id: MemberId, peer_urls: Vec<String> },
     /// Another member's peer URLs changed.
-    UpdatePeer {
-        /// The member.
-        id: MemberId,
-        /// Its new peer URLs.
-        peer_urls: Vec<String>,
-    },
+    UpdatePeer { id: MemberId, peer_urls: Vec<String> },
     /// Another member was removed.
     RemovePeer(MemberId),
     /// This member was removed. It must respond and then stop.
@@ -119,7 +105,6 @@ pub enum Effect {
     /// The cluster version was set. After a downgrade, the member must create a Raft snapshot that the
     /// older release can read.
     ClusterVersion {
-        /// The new version.
         version: Version,
         /// The previous version, if there was one.
         last: Option<Version>,
@@ -159,12 +144,10 @@ impl ApplyError {
         self.message
     }
 
-    /// Returns the gRPC code.
     pub fn code(&self) -> Code {
         self.code
     }
 
-    /// Returns the text.
     pub fn message(&self) -> &str {
         &self.message
     }

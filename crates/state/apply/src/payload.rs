@@ -21,7 +21,6 @@ pub enum Payload {
     Request(Box<InternalRaftRequest>),
     /// A request of the v2 API.
     V2(V2Request),
-    /// A membership change.
     ConfChange(ConfChange),
 }
 
@@ -112,11 +111,8 @@ fn decode_request(data: &Bytes) -> Result<Payload, prost::DecodeError> {
 /// separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
-    /// A put.
     Put,
-    /// A deletion of a key range.
     DeleteRange,
-    /// A transaction.
     Txn,
     /// Any other request, with its name.
     Other(&'static str),

@@ -1,8 +1,8 @@
-//! Whether the sender of a request has the right to it (`docs/internals/spec/grpc.md`, section 9).
+//! Checks the sender's permissions for a request (`docs/internals/spec/grpc.md`, section 9).
 //!
-//! A request is judged as a whole before any of it runs, transactions with all that is nested in
-//! them, in both branches, whichever is taken. Requests through raft are judged here when they are
-//! applied; services judge with the same functions what never goes through raft.
+//! A request is checked completely before any of it runs. That includes both branches of a
+//! transaction and everything nested in them. Proposed requests are checked when they are applied.
+//! Services use the same functions for requests that bypass Raft.
 
 use std::collections::BTreeSet;
 
@@ -18,18 +18,17 @@ use auth::{AuthStore, Error, Identity};
 use lease::Lessor;
 use parking_lot::Mutex;
 
-/// Judges requests of one sender.
+/// Checks the requests of one sender.
 pub struct Permit<'a> {
-    /// Users and roles.
     pub auth: &'a AuthStore,
-    /// Leases, for the keys that a lease deletes when it ends.
+    /// The lessor, which knows the keys that a lease would delete.
     pub lessor: &'a Mutex<Lessor>,
     /// The sender.
     pub who: &'a Identity,
 }
 
 impl Permit<'_> {
-    /// Judges what comes through raft.
+    /// Checks a request that is being applied.
     pub(crate) fn check(&self, request: &InternalRaftRequest) -> Result<(), Error> {
         if !self.auth.is_enabled() {
             return Ok(());
@@ -56,12 +55,12 @@ impl Permit<'_> {
         }
     }
 
-    /// Reading needs the right to read.
+    /// A range needs read permission.
     pub fn range(&self, request: &RangeRequest) -> Result<(), Error> {
         self.read(&request.key, &request.range_end)
     }
 
-    /// Guards read, in every nested transaction too; branches do what their operations do.
+    /// Comparisons need read permission, and each operation needs its usual permissions.
     pub fn txn(&self, request: &TxnRequest) -> Result<(), Error> {
         self.nested_txn(request, &mut BTreeSet::new())
     }
@@ -87,8 +86,8 @@ impl Permit<'_> {
         }
     }
 
-    /// A key goes with its lease: who attaches one must be allowed to delete all of the lease's.
-    /// Showing what was before is reading.
+    /// Attaching a key to a lease needs write permission for all the lease's keys. `prev_kv` needs
+    /// read permission.
     fn put(&self, request: &PutRequest, is_new_lease: bool) -> Result<(), Error> {
         self.auth.check_write_key(self.who, &request.key)?;
         if is_new_lease {
@@ -113,18 +112,18 @@ impl Permit<'_> {
         self.auth.check_read(self.who, &KeyRange::new(key.clone(), range_end.clone()))
     }
 
-    /// Revoking or renewing a lease needs the right to write each of its keys. A lease without keys,
-    /// or that does not exist, needs none.
+    /// Revoking or renewing a lease needs write permission for each of its keys. A lease that has
+    /// no keys or does not exist needs none.
     pub fn write_lease(&self, id: LeaseId) -> Result<(), Error> {
         self.each_key(id, |key| self.auth.check_write_key(self.who, key))
     }
 
-    /// Seeing the keys of a lease needs the right to read each of them.
+    /// Listing a lease's keys needs read permission for each of them.
     pub fn read_lease(&self, id: LeaseId) -> Result<(), Error> {
         self.each_key(id, |key| self.auth.check_read_key(self.who, key))
     }
 
-    /// Administrators pass at once, whatever the revision of their identity.
+    /// Administrators always pass, even if their auth revision is outdated.
     fn each_key(
         &self,
         id: LeaseId,
@@ -138,7 +137,7 @@ impl Permit<'_> {
     }
 }
 
-/// Whether a request is an administrator's alone. Members propose other kinds in nobody's name.
+/// Whether a request needs the root role. Requests that members propose themselves have no sender.
 fn needs_admin(request: &InternalRaftRequest) -> bool {
     crate::auth::is_change(request)
         || request.auth_user_list.is_some()

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_costs_its_dearer_branch() {
+    fn a_transaction_costs_as_much_as_its_more_expensive_branch() {
         let put_op = |value| op(request_op::Request::RequestPut(put(value)));
         let inner = TxnRequest { failure: vec![put_op("12345")], ..TxnRequest::default() };
         let txn = TxnRequest {

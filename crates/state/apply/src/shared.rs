@@ -1,4 +1,4 @@
-//! The state that apply writes and all other threads read.
+//! The state that the apply thread writes and all other threads read.
 
 use std::sync::Arc;
 
@@ -10,8 +10,9 @@ use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::Alarms;
 
-/// Handles of the state, cheap to clone. Only the apply thread changes anything through them, but
-/// for time: promotion, renewal and expiry of leases, use and expiry of tokens.
+/// Handles to the replicated state, which are cheap to clone. Only the apply thread changes it,
+/// except for time-based state: the promotion, renewal and expiry of leases, and the use and expiry
+/// of tokens.
 #[derive(Clone)]
 pub struct Shared {
     store: Arc<Store>,
@@ -24,7 +25,6 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// Shares the state that a member starts with.
     pub(crate) fn new(
         store: Store,
         lessor: Lessor,
@@ -45,57 +45,52 @@ impl Shared {
         }
     }
 
-    /// Keys and their history.
     pub fn store(&self) -> &Arc<Store> {
         &self.store
     }
 
-    /// Leases.
     pub fn lessor(&self) -> &Mutex<Lessor> {
         &self.lessor
     }
 
-    /// The tokens of users who logged in.
     pub fn tokens(&self) -> MutexGuard<'_, SimpleTokens> {
         self.tokens.lock()
     }
 
-    /// Raised alarms.
     pub fn alarms(&self) -> RwLockReadGuard<'_, Alarms> {
         self.alarms.read()
     }
 
-    /// Members and the cluster version.
     pub fn membership(&self) -> RwLockReadGuard<'_, Membership> {
         self.membership.read()
     }
 
-    /// Users and roles. When taken together, before [`Shared::tokens`] and [`Shared::lessor`].
+    /// Locks the users and roles. The lock order is this, then [`Shared::tokens`] or
+    /// [`Shared::lessor`].
     pub fn auth(&self) -> RwLockReadGuard<'_, AuthStore> {
         self.auth.read()
     }
 
-    /// The keys of the v2 API. When taken together, after [`Shared::membership`].
+    /// Locks the v2 store. The lock order is [`Shared::membership`], then this.
     pub fn v2(&self) -> RwLockReadGuard<'_, v2store::Store> {
         self.v2.read()
     }
 
-    /// Locks the alarms for a change.
     pub(crate) fn alarms_mut(&self) -> RwLockWriteGuard<'_, Alarms> {
         self.alarms.write()
     }
 
-    /// Locks the members for a change: by apply, or by a recovery before the member runs.
+    /// Locks the membership for writing. Only the apply thread and a recovery before startup may do
+    /// so.
     pub fn membership_mut(&self) -> RwLockWriteGuard<'_, Membership> {
         self.membership.write()
     }
 
-    /// Locks users and roles for a change.
     pub(crate) fn auth_mut(&self) -> RwLockWriteGuard<'_, AuthStore> {
         self.auth.write()
     }
 
-    /// Locks the v2 store for a change: by apply, or of its watchers.
+    /// Locks the v2 store for writing, to apply an entry or to change its watchers.
     pub fn v2_mut(&self) -> RwLockWriteGuard<'_, v2store::Store> {
         self.v2.write()
     }

@@ -1,9 +1,9 @@
-//! Transactions: guards, the chosen branches, execution (`docs/internals/spec/grpc.md`, section 4.4).
+//! Transactions (`docs/internals/spec/grpc.md`, section 4.4).
 //!
-//! In three steps. All guards of the tree are evaluated on the state before, which fixes a [`Plan`];
-//! so guards of an inner transaction do not see what came before them in the outer one. Then
-//! everything that could refuse an operation of the plan is checked. Then the plan is executed; from
-//! there on nothing fails.
+//! A transaction runs in three steps. First its comparisons are evaluated on the state before it,
+//! which yields a [`Plan`]. The comparisons of a nested transaction therefore do not see earlier
+//! writes of the outer one. Then every operation of the plan is checked. Finally the plan is
+//! executed, which cannot be rejected any more.
 
 mod read_only;
 mod write;
@@ -26,14 +26,14 @@ use crate::{
     validate::overlap::Deletes,
 };
 
-/// Whether a transaction has ranges only. An inner transaction counts as a write, whatever it holds.
+/// Whether a transaction has only ranges. A nested transaction always counts as a write.
 pub fn is_read_only(request: &TxnRequest) -> bool {
     let mut ops = request.success.iter().chain(&request.failure);
     ops.all(|op| matches!(op.request, Some(Request::RequestRange(_))))
 }
 
-/// Whether every operation is a serializable range, so that the transaction may be answered from
-/// the local state. True for an empty one.
+/// Whether every operation is a serializable range, so that the transaction can be served from
+/// local state. It is true for an empty transaction.
 pub fn is_serializable(request: &TxnRequest) -> bool {
     let mut ops = request.success.iter().chain(&request.failure);
     ops.all(|op| match &op.request {
@@ -47,12 +47,12 @@ pub(crate) struct Plan<'a> {
     pub(crate) succeeded: bool,
     /// The operations of the chosen branch.
     pub(crate) ops: &'a [RequestOp],
-    /// The plans of the inner transactions among `ops`, in their order.
+    /// The plans of the nested transactions in `ops`, in order.
     pub(crate) inner: Vec<Plan<'a>>,
 }
 
 impl<'a> Plan<'a> {
-    /// Evaluates the guards of a transaction and of the inner ones in its chosen branch.
+    /// Evaluates the comparisons of a transaction, and of the nested ones in its chosen branch.
     pub(crate) fn choose(
         request: &'a TxnRequest,
         before: &dyn Before,
@@ -77,8 +77,8 @@ impl<'a> Plan<'a> {
         Ok(Plan { succeeded, ops, inner })
     }
 
-    /// Checks whether every operation of the plan can be carried out. `check_lease` says whether
-    /// the lease of a put exists.
+    /// Checks that every operation of the plan can run. `check_lease` fails if a put's lease does
+    /// not exist.
     pub(crate) fn check(
         &self,
         before: &dyn Before,
@@ -88,14 +88,14 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// A walk over a plan in the order of its execution.
+/// Checks a plan in execution order.
 struct Check<'c> {
     before: &'c dyn Before,
     check_lease: &'c dyn Fn(&PutRequest) -> Result<(), Error>,
-    /// The ranges deleted so far. A put that keeps something of the version before finds
-    /// nothing there; etcd lets it pass if the delete is open-ended, and then crashes on it.
+    /// The ranges deleted so far. A put with `ignore_value` or `ignore_lease` must fail on such a
+    /// key. If the delete is open-ended, etcd accepts the put and then panics.
     deleted: Deletes,
-    /// The first key of the open-ended deletions so far, which `deleted` leaves out.
+    /// The lowest start of an open-ended deletion so far. `deleted` omits those.
     deleted_from: Option<Bytes>,
 }
 
@@ -132,7 +132,7 @@ impl Check<'_> {
     }
 }
 
-/// The plan of the next inner transaction.
+/// Returns the plan of the next nested transaction.
 pub(crate) fn next<'p, 'a>(inner: &mut std::slice::Iter<'p, Plan<'a>>) -> &'p Plan<'a> {
     inner.next().expect("a plan holds one inner plan per inner transaction")
 }

@@ -1,8 +1,8 @@
-//! Requests of the v2 API, as entries of their own: those of clients of `--enable-v2`, and those in
-//! which members of etcd up to 3.5 tell the cluster about themselves.
+//! Applies v2 requests. They come from clients with `--enable-v2`, and from members of etcd up to
+//! 3.5 that publish their attributes.
 //!
-//! The store of the v2 keys is always kept, as in etcd: whether a member serves it is its own
-//! affair, and must not decide what it has. Changes of members count in it.
+//! As in etcd, every member maintains the v2 store, whether or not it serves the v2 API. Membership
+//! changes advance the store's index too.
 
 use std::borrow::Borrow;
 
@@ -19,7 +19,6 @@ use crate::{
     Context, Effect, Payload, Response, Shared, StateMachine, V2Request, cluster, outcome::Effects,
 };
 
-/// Applies a v2 request.
 pub(crate) fn apply(
     shared: &Shared,
     request: &V2Request,
@@ -46,7 +45,8 @@ pub(crate) fn apply(
             cluster::set_version(shared, &membershippb::ClusterVersionSetRequest { ver }, out)
         }
         None => {
-            // A request without a time has no answer here, but watchers may be told of it.
+            // A request without a time has no client waiting on this member, but watchers may still
+            // see its event.
             let now = if request.time != 0 { request.time } else { context.unix_ns };
             let mut store = shared.v2_mut();
             match run(&mut store, request, &path, &value, now) {
@@ -63,20 +63,20 @@ pub(crate) fn apply(
     }
 }
 
-type Answer = Result<std::sync::Arc<Event>, Error>;
+type EventResult = Result<std::sync::Arc<Event>, Error>;
 
-/// Runs a request on the store. Returns an answer, `Some(None)` for none, `None` when the request is
-/// of an unknown kind.
+/// Runs a request on the store. Returns `Some(None)` if it has no response, and `None` if it is not
+/// supported.
 fn run(
     store: &mut Store,
     request: &V2Request,
     path: &str,
     value: &str,
     now: i64,
-) -> Option<Option<Answer>> {
+) -> Option<Option<EventResult>> {
     let path = v2store::clean(path);
     if path == "/0" || path.starts_with("/0/") {
-        // Members are not changed this way.
+        // The membership cannot be changed this way.
         return None;
     }
     let expire = (request.expiration != 0).then_some(request.expiration);
@@ -85,7 +85,7 @@ fn run(
     let compare = Compare { value: &prev_value, index: request.prev_index };
     let compares = !compare.value.is_empty() || compare.index != 0;
     let dir = request.dir;
-    let answer = match &request.method[..] {
+    let result = match &request.method[..] {
         b"POST" => store.create(&path, dir, value, true, ttl),
         b"PUT" => match request.prev_exist {
             Some(false) => store.create(&path, dir, value, false, ttl),
@@ -102,10 +102,10 @@ fn run(
         }
         _ => return None,
     };
-    Some(Some(answer))
+    Some(Some(result))
 }
 
-/// Counts a change of the members.
+/// Records a membership change in the v2 store.
 pub(crate) fn conf_changed(shared: &Shared, change: &Change, out: &mut Effects) {
     let mut store = shared.v2_mut();
     match change {
@@ -116,7 +116,7 @@ pub(crate) fn conf_changed(shared: &Shared, change: &Change, out: &mut Effects) 
     store.take_ops(&mut out.ops);
 }
 
-/// Counts a member that the other records have already.
+/// Records the addition of a member that the `members` bucket already has.
 pub(crate) fn member_added(shared: &Shared, id: MemberId, out: &mut Effects) {
     let mut store = shared.v2_mut();
     added(&mut store, id);
@@ -136,7 +136,7 @@ fn removed(store: &mut Store, id: MemberId) {
     store.outside(Action::Create, &format!("/0/removed_members/{id}"));
 }
 
-/// Counts a change of what is set of a member or the cluster.
+/// Records a change of a member's attributes or of the cluster version.
 pub(crate) fn cluster_changed(shared: &Shared, key: &str, out: &mut Effects) {
     let mut store = shared.v2_mut();
     store.outside(Action::Set, key);
@@ -144,9 +144,9 @@ pub(crate) fn cluster_changed(shared: &Shared, key: &str, out: &mut Effects) {
 }
 
 impl StateMachine {
-    /// Gives a member whose backend has no rows of the v2 store the one that its last `.snap` file
-    /// has, brought up to what is applied by the entries since: a data directory of etcd keeps it so.
-    /// Returns the rows, which must be stored before anything else is applied.
+    /// Initializes the v2 store of a backend that has no rows for it, such as one taken over from
+    /// etcd. `saved` comes from the last `.snap` file, and `entries` bring it up to the applied
+    /// index. Returns the rows, which must be stored before any other entry is applied.
     pub fn seed_v2(
         &mut self,
         saved: Option<Store>,
@@ -173,7 +173,7 @@ impl StateMachine {
     }
 }
 
-/// Applies an entry to the v2 store alone. All other state has it already.
+/// Applies an entry only to the v2 store. The rest of the state already includes it.
 fn replay(store: &mut Store, entry: &Entry) {
     match Payload::decode(entry) {
         Ok(Payload::ConfChange(change)) => {
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_of_etcd_is_brought_up_to_what_is_applied() {
+    fn a_v2_store_from_etcd_is_replayed_up_to_the_applied_index() {
         let mut member = Member::new();
         let normal = EntryType::EntryNormal;
         member.entry(normal, request("PUT", "/1/saved").to_entry());
@@ -241,12 +241,12 @@ mod tests {
         let ops = member.machine.seed_v2(Some(saved), &since);
         assert!(ops.len() > 3);
         assert_eq!(member.shared.v2().save("{}"), whole);
-        // Once is enough.
+        // A second call does nothing.
         assert!(member.machine.seed_v2(None, &since).is_empty());
         assert_eq!(member.shared.v2().save("{}"), whole);
     }
 
-    /// Bytes that etcd's own encoder makes of a request.
+    /// The expected bytes come from etcd's encoder.
     #[test]
     fn an_entry_is_encoded_as_etcd_does() {
         let mut put = request("PUT", "/1/a");

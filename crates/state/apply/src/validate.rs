@@ -18,7 +18,6 @@ use crate::ApplyError;
 /// as requests but not as Raft entries, which add a level.
 pub(crate) const TXN_DEPTH_MAX: usize = 49;
 
-/// Checks a range.
 pub fn check_range(request: &RangeRequest) -> Result<(), Error> {
     if request.key.is_empty() {
         return Err(Error::EmptyKey);
@@ -59,7 +58,6 @@ pub fn check_range_stream(request: &RangeRequest) -> Result<(), ApplyError> {
     Ok(())
 }
 
-/// Checks a put.
 pub fn check_put(request: &PutRequest) -> Result<(), Error> {
     if request.key.is_empty() {
         return Err(Error::EmptyKey);
@@ -73,7 +71,6 @@ pub fn check_put(request: &PutRequest) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks a delete.
 pub fn check_delete_range(request: &DeleteRangeRequest) -> Result<(), Error> {
     if request.key.is_empty() { Err(Error::EmptyKey) } else { Ok(()) }
 }

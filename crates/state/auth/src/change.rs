@@ -1,11 +1,11 @@
-//! Changes of users, roles and permissions, and what is shown of them.
+//! Changes and queries of users, roles and permissions.
 //!
-//! Every function checks first and writes last: a refusal changes nothing. Whether the caller may
-//! ask for a change is [`check`](crate::AuthStore::check_admin)'s matter.
+//! Every function validates before it writes, so a rejected request changes nothing. The caller
+//! must authorize the request with [`check_admin`](crate::AuthStore::check_admin).
 
 use api::{
     authpb::{self, Permission, Role, UserAddOptions, permission::Type},
-    error::Error as Refusal,
+    error::Error as ApiError,
     etcdserverpb as pb,
     ids::RaftIndex,
 };
@@ -15,14 +15,15 @@ use bytes::Bytes;
 use crate::{AuthStore, Error, ROOT_ROLE, ROOT_USER, order, password};
 
 impl AuthStore {
-    /// Turns authentication on: there must be a user root with role root. No change when it is on.
+    /// Enables authentication, unless it is enabled. The user `root` must exist and have the role
+    /// `root`.
     pub fn enable(&mut self, ops: &mut Vec<Op>) -> Result<(), Error> {
         if self.enabled {
             return Ok(());
         }
         match self.user(ROOT_USER) {
-            None => Err(Refusal::RootUserNotExist.into()),
-            Some(root) if !root.is_root() => Err(Refusal::RootRoleNotExist.into()),
+            None => Err(ApiError::RootUserNotExist.into()),
+            Some(root) if !root.is_root() => Err(ApiError::RootRoleNotExist.into()),
             Some(_) => {
                 ops.push(schema::auth::put_enabled(true));
                 self.enabled = true;
@@ -31,7 +32,7 @@ impl AuthStore {
         }
     }
 
-    /// Turns authentication off. No change when it is off.
+    /// Disables authentication, unless it is disabled.
     pub fn disable(&mut self, ops: &mut Vec<Op>) {
         if self.enabled {
             ops.push(schema::auth::put_enabled(false));
@@ -40,17 +41,17 @@ impl AuthStore {
         }
     }
 
-    /// Adds a user. `at` is the index of the entry, for the salt of a password that an old release
-    /// left in clear text.
+    /// Adds a user. `at` is the entry's index, which salts a password that an old release sent in
+    /// clear text.
     pub fn user_add(
         &mut self,
         request: &pb::AuthUserAddRequest,
         at: RaftIndex,
         ops: &mut Vec<Op>,
     ) -> Result<(), Error> {
-        check_name(&request.name, Refusal::UserEmpty)?;
+        check_name(&request.name, ApiError::UserEmpty)?;
         if self.user(&request.name).is_some() {
-            return Err(Refusal::UserAlreadyExist.into());
+            return Err(ApiError::UserAlreadyExist.into());
         }
         let options = request.options.unwrap_or(UserAddOptions { no_password: false });
         let given = (&request.password[..], &request.hashed_password[..]);
@@ -65,10 +66,10 @@ impl AuthStore {
         Ok(())
     }
 
-    /// Removes a user; never root while authentication is on.
+    /// Deletes a user. `root` cannot be deleted while authentication is enabled.
     pub fn user_delete(&mut self, name: &str, ops: &mut Vec<Op>) -> Result<(), Error> {
         if self.enabled && name == ROOT_USER {
-            return Err(Refusal::InvalidAuthManagement.into());
+            return Err(ApiError::InvalidAuthManagement.into());
         }
         let name = self.known_user(name)?.record.name.clone();
         self.users.remove(&name);
@@ -77,7 +78,7 @@ impl AuthStore {
         Ok(())
     }
 
-    /// Gives a user another password; a user without one stays without.
+    /// Changes a user's password. A user with the `no_password` option stays without one.
     pub fn user_change_password(
         &mut self,
         request: &pb::AuthUserChangePasswordRequest,
@@ -96,8 +97,8 @@ impl AuthStore {
         Ok(())
     }
 
-    /// Gives a user a role. Role root may be given though no such role was ever made. A role that
-    /// the user has already is no change.
+    /// Grants a role, unless the user has it. The role `root` can be granted even if it does not
+    /// exist.
     pub fn user_grant_role(
         &mut self,
         user: &str,
@@ -118,7 +119,7 @@ impl AuthStore {
         Ok(())
     }
 
-    /// Takes a role from a user; never root's from root while authentication is on.
+    /// Revokes a role. The user `root` cannot lose the role `root` while authentication is enabled.
     pub fn user_revoke_role(
         &mut self,
         user: &str,
@@ -126,30 +127,29 @@ impl AuthStore {
         ops: &mut Vec<Op>,
     ) -> Result<(), Error> {
         if self.enabled && user == ROOT_USER && role == ROOT_ROLE {
-            return Err(Refusal::InvalidAuthManagement.into());
+            return Err(ApiError::InvalidAuthManagement.into());
         }
         let record = self.known_user(user)?.record.clone();
-        let record = without_role(&record, role).ok_or(Refusal::RoleNotGranted)?;
+        let record = without_role(&record, role).ok_or(ApiError::RoleNotGranted)?;
         self.put_user(record, ops);
         self.commit_revision(ops);
         Ok(())
     }
 
-    /// The roles of a user.
+    /// Returns a user's roles.
     pub fn user_get(&self, name: &str) -> Result<Vec<String>, Error> {
         Ok(self.known_user(name)?.record.roles.clone())
     }
 
-    /// The names of all users, in the order of their bytes.
+    /// Returns the sorted names of all users.
     pub fn user_list(&self) -> Vec<String> {
         self.users.keys().map(text).collect()
     }
 
-    /// Adds a role without permissions.
     pub fn role_add(&mut self, name: &str, ops: &mut Vec<Op>) -> Result<(), Error> {
-        check_name(name, Refusal::RoleEmpty)?;
+        check_name(name, ApiError::RoleEmpty)?;
         if self.roles.contains_key(name.as_bytes()) {
-            return Err(Refusal::RoleAlreadyExist.into());
+            return Err(ApiError::RoleAlreadyExist.into());
         }
         let name = Bytes::copy_from_slice(name.as_bytes());
         self.put_role(Role { name, key_permission: Vec::new() }, ops);
@@ -157,10 +157,11 @@ impl AuthStore {
         Ok(())
     }
 
-    /// Removes a role, also from its users; never root while authentication is on.
+    /// Deletes a role and revokes it from its users. `root` cannot be deleted while authentication
+    /// is enabled.
     pub fn role_delete(&mut self, name: &str, ops: &mut Vec<Op>) -> Result<(), Error> {
         if self.enabled && name == ROOT_ROLE {
-            return Err(Refusal::InvalidAuthManagement.into());
+            return Err(ApiError::InvalidAuthManagement.into());
         }
         let key = self.known_role(name)?.name.clone();
         self.roles.remove(&key);
@@ -174,7 +175,7 @@ impl AuthStore {
         Ok(())
     }
 
-    /// The permissions of a role. Role root has every one, whatever is stored for it.
+    /// Returns a role's permissions. The role `root` has all of them, regardless of what is stored.
     pub fn role_get(&self, name: &str) -> Result<Vec<Permission>, Error> {
         let role = self.known_role(name)?;
         if name == ROOT_ROLE {
@@ -184,24 +185,24 @@ impl AuthStore {
         Ok(role.key_permission.clone())
     }
 
-    /// The names of all roles, in the order of their bytes.
+    /// Returns the sorted names of all roles.
     pub fn role_list(&self) -> Vec<String> {
         self.roles.keys().map(text).collect()
     }
 
-    /// Gives a role a permission, or changes the kind of the one on the same range.
+    /// Grants a permission, or changes the type of an existing one on the same range.
     ///
-    /// As in etcd only the first permission on a key is looked at: of two ranges with one start,
-    /// granting the second again adds it again. Which one is first is a matter of [`order`].
+    /// As in etcd, only the first permission with this key is compared. If two ranges have the same
+    /// start, granting the second again adds a duplicate. [`order`] determines which is first.
     pub fn role_grant_permission(
         &mut self,
         role: &str,
         permission: Option<&Permission>,
         ops: &mut Vec<Op>,
     ) -> Result<(), Error> {
-        let permission = permission.ok_or(Refusal::PermissionNotGiven)?;
+        let permission = permission.ok_or(ApiError::PermissionNotGiven)?;
         if !is_valid(permission) {
-            return Err(Refusal::InvalidAuthManagement.into());
+            return Err(ApiError::InvalidAuthManagement.into());
         }
         let mut role = self.known_role(role)?.clone();
         let held = &mut role.key_permission;
@@ -220,7 +221,7 @@ impl AuthStore {
         Ok(())
     }
 
-    /// Takes the permissions on exactly this range from a role.
+    /// Revokes every permission on exactly this range.
     pub fn role_revoke_permission(
         &mut self,
         request: &pb::AuthRoleRevokePermissionRequest,
@@ -230,7 +231,7 @@ impl AuthStore {
         let before = role.key_permission.len();
         role.key_permission.retain(|held| !is_on(held, &request.key, &request.range_end));
         if role.key_permission.len() == before {
-            return Err(Refusal::PermissionNotGranted.into());
+            return Err(ApiError::PermissionNotGranted.into());
         }
         self.put_role(role, ops);
         self.commit_revision(ops);
@@ -238,16 +239,16 @@ impl AuthStore {
     }
 }
 
-/// A name must not be empty, and must fit the store's keys.
-fn check_name(name: &str, empty: Refusal) -> Result<(), Error> {
+/// A name must not be empty, and must fit in a backend key.
+fn check_name(name: &str, empty: ApiError) -> Result<(), Error> {
     match name.len() {
         0 => Err(empty.into()),
-        length if length > KEY_BYTES_MAX => Err(Refusal::RequestTooLarge.into()),
+        length if length > KEY_BYTES_MAX => Err(ApiError::RequestTooLarge.into()),
         _ => Ok(()),
     }
 }
 
-/// A permission is on one key, on a range that ends after its start, or on all keys from one on.
+/// A permission must cover one key, a range that ends after its start, or an open-ended range.
 fn is_valid(permission: &Permission) -> bool {
     let (key, end) = (&permission.key, &permission.range_end);
     !key.is_empty() && (end.is_empty() || key < end || end[..] == [0])
@@ -257,16 +258,15 @@ fn is_on(permission: &Permission, key: &[u8], range_end: &[u8]) -> bool {
     permission.key == key && permission.range_end == range_end
 }
 
-/// The user without a role; `None` if it does not have it.
+/// Returns the user without `role`, or `None` if the user does not have it.
 fn without_role(record: &authpb::User, role: &str) -> Option<authpb::User> {
     let mut changed = record.clone();
     changed.roles.retain(|held| held != role);
     (changed.roles.len() < record.roles.len()).then_some(changed)
 }
 
-/// What is stored as a user's password: the hash that the proposer made. Releases before 3.5 put
-/// the password itself into the log; its hash is then made here, with a salt that every member
-/// derives alike.
+/// Returns the hash to store, which the proposer has normally computed. Releases before 3.5
+/// proposed the password itself. It is then hashed here, with the same salt on every member.
 fn stored_password(
     (clear, hashed): (&str, &str),
     user: &str,

@@ -1,88 +1,86 @@
-//! Whether a user may do something.
+//! Permission checks.
 //!
-//! The order of refusals is etcd's. For keys: nobody named, an old revision, then the rights. For
-//! administration: nobody named, an unknown user, then the role; the revision does not count.
+//! Errors come in etcd's order. For keys, that is a missing user name, an outdated auth revision,
+//! and then the permissions. For administration, it is a missing user name, an unknown user, and
+//! then the role. The auth revision is not checked there.
 
-use api::{error::Error as Refusal, range::KeyRange};
+use api::{error::Error as ApiError, range::KeyRange};
 
-use crate::{AuthStore, Error, ROOT_USER, User, rights::Access};
+use crate::{AuthStore, Error, ROOT_USER, User, merged::Access};
 
-/// Who asks, and the auth revision at which that was found out.
+/// The sender of a request, and the auth revision at which it was authenticated.
 ///
-/// Revision 0 stands for nobody: a request without credentials.
+/// Revision 0 means that the request has no credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// The user's name.
     pub user: String,
-    /// The auth revision that the credentials are of.
     pub revision: u64,
 }
 
 impl Identity {
-    /// A request without credentials.
+    /// Returns the identity of a request without credentials.
     pub fn nobody() -> Identity {
         Identity::default()
     }
 }
 
 impl AuthStore {
-    /// The user that members act as themselves: for what they propose, like revoking what expired.
+    /// Returns the identity with which members make their own proposals, such as revoking expired
+    /// leases.
     pub fn root(&self) -> Identity {
         Identity { user: ROOT_USER.to_owned(), revision: self.revision }
     }
 
-    /// Whether all keys of a range may be read.
+    /// Checks read permission for every key of a range.
     pub fn check_read(&self, who: &Identity, range: &KeyRange) -> Result<(), Error> {
         self.check_keys(who, |user| self.may(user, Access::Read, range))
     }
 
-    /// Whether a key may be read.
     pub fn check_read_key(&self, who: &Identity, key: &[u8]) -> Result<(), Error> {
         self.check_keys(who, |user| self.may_key(user, Access::Read, key))
     }
 
-    /// Whether all keys of a range may be written, which includes deleting them.
+    /// Checks write permission for every key of a range. That includes deleting.
     pub fn check_write(&self, who: &Identity, range: &KeyRange) -> Result<(), Error> {
         self.check_keys(who, |user| self.may(user, Access::Write, range))
     }
 
-    /// Whether a key may be written.
     pub fn check_write_key(&self, who: &Identity, key: &[u8]) -> Result<(), Error> {
         self.check_keys(who, |user| self.may_key(user, Access::Write, key))
     }
 
-    /// Whether a user may administer: users, roles, members, the store as a whole.
+    /// Checks that the user may administer users, roles, members and the backend.
     pub fn check_admin(&self, who: &Identity) -> Result<(), Error> {
         if !self.enabled {
             return Ok(());
         }
         if who.user.is_empty() {
-            return Err(Refusal::UserEmpty.into());
+            return Err(ApiError::UserEmpty.into());
         }
         match self.user(&who.user) {
-            None => Err(Refusal::UserNotFound.into()),
+            None => Err(ApiError::UserNotFound.into()),
             Some(user) if user.is_root() => Ok(()),
-            Some(_) => Err(Refusal::PermissionDenied.into()),
+            Some(_) => Err(ApiError::PermissionDenied.into()),
         }
     }
 
-    /// Whether a user may see what is stored of a user: itself, or any as root.
+    /// Users may see their own record, and root may see any.
     pub fn check_see_user(&self, who: &Identity, name: &str) -> Result<(), Error> {
         self.check_admin(who)
             .or_else(|refusal| if who.user == name { Ok(()) } else { Err(refusal) })
     }
 
-    /// Whether a user may see a role: one of its own, or any as root.
+    /// Users may see their own roles, and root may see any.
     pub fn check_see_role(&self, who: &Identity, name: &str) -> Result<(), Error> {
         let holds = || self.user(&who.user).is_some_and(|user| has_role(user, name));
         self.check_admin(who).or_else(|refusal| if holds() { Ok(()) } else { Err(refusal) })
     }
 
-    /// Whether what was found out at `who.revision` still holds. Nobody's request never ages: where
-    /// it is let through at all, authentication is off.
+    /// Checks that `who.revision` is the current auth revision. A request without credentials
+    /// always passes, because it is accepted only while authentication is disabled.
     pub fn check_current(&self, who: &Identity) -> Result<(), Error> {
         if who.revision != 0 && who.revision != self.revision {
-            return Err(Refusal::AuthOldRevision.into());
+            return Err(ApiError::AuthOldRevision.into());
         }
         Ok(())
     }
@@ -92,15 +90,15 @@ impl AuthStore {
             return Ok(());
         }
         if who.revision == 0 {
-            return Err(Refusal::UserEmpty.into());
+            return Err(ApiError::UserEmpty.into());
         }
         if who.revision < self.revision && !mutants::is_on(mutants::Mutant::AuthRevisionIgnored) {
-            return Err(Refusal::AuthOldRevision.into());
+            return Err(ApiError::AuthOldRevision.into());
         }
         if self.user(&who.user).is_some_and(may) {
             return Ok(());
         }
-        Err(Refusal::PermissionDenied.into())
+        Err(ApiError::PermissionDenied.into())
     }
 }
 

@@ -1,29 +1,27 @@
-//! Why a request about users and roles is refused, as its client sees it.
+//! The errors of auth requests, as clients see them.
 
 use api::error::Code;
 
-/// A refusal. Most are rows of the table of [`api::error`]; a few of etcd's have no row there and
-/// reach the client as Unknown, with the text that they have inside the server.
+/// An auth error. Most are in the table of [`api::error`]. A few of etcd's are not, and reach the
+/// client with the code `Unknown` and their internal message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// The gRPC code.
     pub code: Code,
-    /// The text.
     pub message: &'static str,
     /// The row of etcd's error table, if this error is one.
     pub known: Option<api::error::Error>,
 }
 
 impl Error {
-    /// A password was given for a user that has none; also a hash that cannot be decoded.
+    /// A password was given for a user without one, or a password hash cannot be decoded.
     pub const NO_PASSWORD_USER: Error = Error {
         code: Code::Unknown,
         message: "auth: authentication failed, password was given for no password user",
         known: None,
     };
 
-    /// Whether it is this one of the table.
+    /// Whether this is the given error of etcd's table.
     pub fn is(&self, error: api::error::Error) -> bool {
         self.known == Some(error)
     }

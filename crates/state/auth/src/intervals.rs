@@ -1,22 +1,20 @@
-//! The ranges of a user's permissions as etcd searches them, for the questions whose answer hangs on
-//! how it searches.
+//! A replica of etcd's interval tree, for the permission checks whose result depends on its shape.
 //!
-//! A range that ends before it starts has no keys, and etcd neither allows nor refuses it as such: it
-//! looks for permissions around it in a red-black tree of intervals, and what it meets there depends
-//! on the shape of the tree, hence on the order in which the permissions were inserted. The answer
-//! decides whether a transaction is applied, so members of etcd and of this release must give the
-//! same one. The same goes for permissions on such ranges, and on the empty key, which old releases
-//! of etcd let pass.
+//! A range that ends before it starts has no keys, but etcd does not treat it specially. It
+//! searches a red-black tree of intervals, and the result depends on the tree's shape and thus on
+//! the order of insertion. The result decides whether a transaction is applied, so etcd and this
+//! release must agree. The same holds for permissions on such ranges or on the empty key, which old
+//! releases of etcd accepted.
 //!
-//! Source: Cormen and others, "Introduction to Algorithms", chapters 13 and 14.3, with the comparisons
-//! of etcd's `pkg/adt`.
+//! Source: Cormen and others, "Introduction to Algorithms", chapters 13 and 14.3, with the
+//! comparisons of etcd's `pkg/adt`.
 
 use std::cmp::Ordering;
 
 use api::range::KeyRange;
 use bytes::Bytes;
 
-/// An end of an interval. The empty one is greater than every other: no key is beyond it.
+/// A bound of an interval. The empty key sorts after all others.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Bound {
     is_last: bool,
@@ -29,7 +27,7 @@ impl Bound {
     }
 }
 
-/// From the first bound up to the second, which may be less.
+/// An interval from the first bound to the second, which may be smaller.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Interval(Bound, Bound);
 
@@ -44,8 +42,8 @@ impl Interval {
         Interval(Bound::new(start), Bound::new(end))
     }
 
-    /// Where this one lies as seen from another; `Equal` if they overlap.
-    fn lies(&self, other: &Interval) -> Ordering {
+    /// Compares this interval with another. Overlapping intervals are `Equal`.
+    fn compare(&self, other: &Interval) -> Ordering {
         if self.0 < other.0 && self.1 <= other.0 {
             Ordering::Less
         } else if self.0 >= other.1 {
@@ -63,13 +61,13 @@ const RIGHT: usize = 1;
 struct Node {
     interval: Interval,
     /// The greatest end in the subtree.
-    reach: Bound,
+    max_end: Bound,
     parent: Option<usize>,
     children: [Option<usize>; 2],
     is_red: bool,
 }
 
-/// A tree that is made once and only searched then.
+/// An interval tree that is immutable once built.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Intervals {
     nodes: Vec<Node>,
@@ -77,41 +75,41 @@ pub(crate) struct Intervals {
 }
 
 impl Intervals {
-    /// The tree that these ranges make when they are inserted one after the other.
+    /// Builds the tree by inserting the ranges in order.
     pub(crate) fn new(ranges: impl Iterator<Item = KeyRange>) -> Intervals {
         let mut tree = Intervals::default();
         for range in ranges {
             tree.insert(Interval::new(&range));
         }
         if let Some(root) = tree.root {
-            tree.measure(root);
+            tree.update_max_end(root);
         }
         tree
     }
 
-    /// Whether etcd allows a range by these permissions.
+    /// Whether etcd would allow a range with these permissions.
     pub(crate) fn allow(&self, range: &KeyRange) -> bool {
         let asked = Interval::new(range);
         match range {
-            KeyRange::Single(_) => self.meets(&asked),
+            KeyRange::Single(_) => self.intersects(&asked),
             KeyRange::Span(..) | KeyRange::From(_) => self.covers(&asked),
         }
     }
 
-    /// Whether a search for one interval that overlaps ends at one.
-    fn meets(&self, asked: &Interval) -> bool {
+    /// Whether etcd's search for one overlapping interval finds one.
+    fn intersects(&self, asked: &Interval) -> bool {
         let mut at = self.root;
         while let Some(node) = at.map(|at| &self.nodes[at]) {
-            if asked.lies(&node.interval) == Ordering::Equal {
+            if asked.compare(&node.interval) == Ordering::Equal {
                 return true;
             }
             let [left, right] = node.children;
-            at = left.filter(|left| self.nodes[*left].reach > asked.0).or(right);
+            at = left.filter(|left| self.nodes[*left].max_end > asked.0).or(right);
         }
         false
     }
 
-    /// Whether the intervals that a search finds join each other from start to end.
+    /// Whether the overlapping intervals that etcd's search finds cover `asked` without gaps.
     fn covers(&self, asked: &Interval) -> bool {
         let mut found: Option<Interval> = None;
         let is_joined = self.search(self.root, asked, &mut |interval| {
@@ -130,26 +128,26 @@ impl Intervals {
         is_joined && found.is_some_and(|found| found.0 <= asked.0 && found.1 >= asked.1)
     }
 
-    /// Shows the overlapping intervals below a node, in order, until `see` has enough.
+    /// Visits the overlapping intervals of a subtree in order, until `visit` returns false.
     fn search(
         &self,
         at: Option<usize>,
         asked: &Interval,
-        see: &mut impl FnMut(&Interval) -> bool,
+        visit: &mut impl FnMut(&Interval) -> bool,
     ) -> bool {
         let Some(node) = at.map(|at| &self.nodes[at]) else { return true };
         let [left, right] = node.children;
-        match asked.lies(&node.interval) {
-            Ordering::Less => self.search(left, asked, see),
+        match asked.compare(&node.interval) {
+            Ordering::Less => self.search(left, asked, visit),
             Ordering::Equal => {
-                self.search(left, asked, see)
-                    && see(&node.interval)
-                    && self.search(right, asked, see)
+                self.search(left, asked, visit)
+                    && visit(&node.interval)
+                    && self.search(right, asked, visit)
             }
             Ordering::Greater => {
-                let below = Interval(node.interval.0.clone(), node.reach.clone());
-                below.lies(asked) != Ordering::Equal
-                    || self.search(left, asked, see) && self.search(right, asked, see)
+                let below = Interval(node.interval.0.clone(), node.max_end.clone());
+                below.compare(asked) != Ordering::Equal
+                    || self.search(left, asked, visit) && self.search(right, asked, visit)
             }
         }
     }
@@ -168,17 +166,17 @@ impl Intervals {
                 self.nodes[parent].children[side] = Some(new);
             }
         }
-        let reach = interval.1.clone();
-        self.nodes.push(Node { interval, reach, parent, children: [None; 2], is_red: true });
+        let max_end = interval.1.clone();
+        self.nodes.push(Node { interval, max_end, parent, children: [None; 2], is_red: true });
         self.balance(new);
     }
 
-    /// On which side of a node an interval belongs: equal ones to the right.
+    /// Returns the side of a node on which an interval belongs. Equal intervals go right.
     fn side_of(&self, at: usize, interval: &Interval) -> usize {
         if *interval < self.nodes[at].interval { LEFT } else { RIGHT }
     }
 
-    /// Restores the colours after a red node was put below another.
+    /// Restores the red-black invariants after an insertion.
     fn balance(&mut self, mut at: usize) {
         while let Some(parent) = self.nodes[at].parent.filter(|parent| self.nodes[*parent].is_red) {
             let above = self.nodes[parent].parent.expect("a red node is not the root");
@@ -208,7 +206,7 @@ impl Intervals {
         if self.nodes[parent].children[LEFT] == Some(child) { LEFT } else { RIGHT }
     }
 
-    /// Puts a node below its child of the other side, on this side of it.
+    /// Rotates a node down towards `side`.
     fn rotate(&mut self, at: usize, side: usize) {
         let child = self.nodes[at].children[1 - side].expect("the side that is too deep has nodes");
         let moved = self.nodes[child].children[side].replace(at);
@@ -227,15 +225,15 @@ impl Intervals {
         }
     }
 
-    /// Finds out how far each subtree reaches. The depth is logarithmic.
-    fn measure(&mut self, at: usize) -> Bound {
+    /// Computes `max_end` for a subtree. The recursion depth is logarithmic.
+    fn update_max_end(&mut self, at: usize) -> Bound {
         for child in self.nodes[at].children.into_iter().flatten() {
-            let reach = self.measure(child);
-            let own = &mut self.nodes[at].reach;
-            if reach > *own {
-                *own = reach;
+            let max_end = self.update_max_end(child);
+            let own = &mut self.nodes[at].max_end;
+            if max_end > *own {
+                *own = max_end;
             }
         }
-        self.nodes[at].reach.clone()
+        self.nodes[at].max_end.clone()
     }
 }

@@ -1,26 +1,28 @@
-//! Users, roles and permissions as a deterministic state machine, and the tokens of who logged in.
+//! Users, roles and permissions as a deterministic state machine, and the tokens of logged-in
+//! users.
 //!
-//! [`AuthStore`] is changed by committed entries alone and stores what it changed as
-//! [`backend::Op`]s; everyone else asks it whether a user may do something. [`SimpleTokens`] maps
-//! tokens to users for as long as they are used.
+//! Only committed entries change the [`AuthStore`], which stores its changes by returning
+//! [`backend::Op`]s. Other threads use it to check permissions. [`SimpleTokens`] maps tokens to
+//! users until they expire.
 //!
-//! **Invariants**
-//! - Every change of users or roles, and turning authentication off, raises the auth revision by one.
-//!   Turning it on does not.
-//! - A refused change leaves everything as it was, the revision too.
-//! - The rights of a user are always those that the users and roles say: they are merged anew by the
-//!   change that touches them.
-//! - No password is kept or compared here but as a bcrypt hash.
+//! Invariants:
+//! - Every change to users or roles, and disabling authentication, increments the auth revision.
+//!   Enabling authentication does not.
+//! - A rejected change has no effect, not even on the revision.
+//! - A user's merged permissions are recomputed by every change that affects them.
+//! - Passwords are stored and compared only as bcrypt hashes.
 //!
-//! Source: etcd's auth store (`docs/internals/spec/grpc.md`, section 9; `docs/internals/spec/storage.md`, section 2).
+//! Source: etcd's auth store (`docs/internals/spec/grpc.md`, section 9;
+//! `docs/internals/spec/storage.md`, section 2).
+#![forbid(unsafe_code)]
 
 mod change;
 mod check;
 mod error;
 mod intervals;
+mod merged;
 mod order;
 pub mod password;
-mod rights;
 mod store;
 mod tokens;
 
@@ -29,7 +31,7 @@ pub use error::Error;
 pub use store::{AuthStore, User};
 pub use tokens::SimpleTokens;
 
-/// The user that authentication cannot be on without.
+/// The user that must exist before authentication can be enabled.
 pub const ROOT_USER: &str = "root";
-/// The role that may do everything.
+/// The role that has all permissions.
 pub const ROOT_ROLE: &str = "root";

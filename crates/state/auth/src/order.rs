@@ -1,23 +1,23 @@
-//! Sorts permissions by key as etcd does, to the place of each among its equals.
+//! Sorts permissions by key exactly as etcd does, including the order of equal keys.
 //!
-//! Which of two permissions with one key stands first decides what a later grant changes, so members
-//! of etcd and of this release must agree on it. etcd sorts with Go's `sort.Sort`, a
-//! pattern-defeating quicksort: it moves equal elements about, always in the same way. Every
-//! comparison and swap here is one of that algorithm, as Go has had it since 1.19.
+//! The order of two permissions with the same key decides which one a later grant changes, so etcd
+//! and this release must agree on it. etcd uses Go's `sort.Sort`, a pattern-defeating quicksort,
+//! which is unstable but deterministic. This module makes the same comparisons and swaps as Go 1.19
+//! and later.
 //!
 //! Go's package `sort` is Copyright 2009 The Go Authors, under the BSD licence that
 //! `packaging/notices.txt` reproduces.
 
 use api::authpb::Permission;
 
-/// Up to so many elements are sorted by insertion, which keeps the order of equal ones.
-const INSERTED_MAX: usize = 12;
-/// From this length on, pivots are medians of nine elements, and elements out of place are moved
-/// before anything is divided.
+/// Ranges up to this length use insertion sort, which is stable.
+const INSERTION_SORT_MAX: usize = 12;
+/// From this length on, the pivot is the median of nine elements, and a nearly sorted range is
+/// repaired before it is partitioned.
 const LONG: usize = 50;
-/// Exchanges while a pivot of nine elements is found among falling ones.
-const FALLING: usize = 12;
-/// Elements out of place that are moved before a range is given up as not sorted.
+/// The number of swaps that choosing a pivot from nine elements takes if they are descending.
+const DESCENDING_SWAPS: usize = 12;
+/// The most misplaced elements that are moved before a range counts as unsorted.
 const MOVED_MAX: usize = 5;
 
 /// Sorts the permissions of a role after one was appended.
@@ -27,15 +27,15 @@ pub(crate) fn sort_by_key(permissions: &mut [Permission]) {
 
 fn sort<T>(items: &mut [T], less: impl Fn(&T, &T) -> bool) {
     let (length, bad_pivots) = (items.len(), bits(items.len()));
-    Sorter { items, less }.quick(0, length, bad_pivots);
+    Sorter { items, less }.quicksort(0, length, bad_pivots);
 }
 
-/// How many bits a number takes.
+/// Returns the bit length of a number.
 fn bits(number: usize) -> u32 {
     usize::BITS - number.leading_zeros()
 }
 
-/// All ranges are of places in `items`: from the first one up to, not including, the second.
+/// All ranges are half-open ranges of positions in `items`.
 struct Sorter<'a, T, F> {
     items: &'a mut [T],
     less: F,
@@ -46,52 +46,53 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
         (self.less)(&self.items[a], &self.items[b])
     }
 
-    fn quick(&mut self, mut from: usize, mut to: usize, mut bad_pivots: u32) {
+    fn quicksort(&mut self, mut from: usize, mut to: usize, mut bad_pivots: u32) {
         let (mut balanced, mut untouched) = (true, true);
         loop {
             let length = to - from;
-            if length <= INSERTED_MAX {
+            if length <= INSERTION_SORT_MAX {
                 return (from + 1..to).for_each(|at| self.sink(at, from));
             }
             if bad_pivots == 0 {
-                return self.heap(from, to);
+                return self.heapsort(from, to);
             }
             if !balanced {
-                self.scatter(from, to);
+                self.break_patterns(from, to);
                 bad_pivots -= 1;
             }
-            let (mut pivot, exchanges) = self.pivot(from, to);
-            if exchanges == FALLING {
+            let (mut pivot, swaps) = self.pivot(from, to);
+            if swaps == DESCENDING_SWAPS {
                 self.items[from..to].reverse();
                 pivot = to - 1 - (pivot - from);
             }
-            let rising = exchanges == 0 || exchanges == FALLING;
+            let rising = swaps == 0 || swaps == DESCENDING_SWAPS;
             if balanced && untouched && rising && self.nearly_sorted(from, to) {
                 return;
             }
             self.items.swap(from, pivot);
-            // Nothing here is less than what stands before the range: take the equals out at once.
+            // The pivot equals the element before the range, so the elements that equal it are
+            // split off at once.
             if from > 0 && !self.less(from - 1, from) {
-                (from, _) = self.divide(from, to, |this, at| !this.less(from, at));
+                (from, _) = self.partition(from, to, |this, at| !this.less(from, at));
                 continue;
             }
-            let (greater, in_place) = self.divide(from, to, |this, at| this.less(at, from));
+            let (greater, in_place) = self.partition(from, to, |this, at| this.less(at, from));
             let middle = greater - 1;
             self.items.swap(from, middle);
             untouched = in_place;
             let (left, right) = (middle - from, to - middle);
             balanced = left.min(right) >= length / 8;
             if left < right {
-                self.quick(from, middle, bad_pivots);
+                self.quicksort(from, middle, bad_pivots);
                 from = middle + 1;
             } else {
-                self.quick(middle + 1, to, bad_pivots);
+                self.quicksort(middle + 1, to, bad_pivots);
                 to = middle;
             }
         }
     }
 
-    /// Moves an element towards the start while it is less than the one before it.
+    /// Moves an element left while it is less than its predecessor.
     fn sink(&mut self, mut at: usize, floor: usize) {
         while at > floor && self.less(at, at - 1) {
             self.items.swap(at, at - 1);
@@ -99,9 +100,9 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
         }
     }
 
-    /// Brings the elements after the first one that belong to the left before all others. Returns
-    /// where the others begin, and whether everything was in place.
-    fn divide(
+    /// Partitions the elements after the first by `is_left`. Returns the start of the right part,
+    /// and whether they were already partitioned.
+    fn partition(
         &mut self,
         from: usize,
         to: usize,
@@ -125,8 +126,8 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
         }
     }
 
-    /// Moves the few elements that are out of place; whether the range is sorted then. Short ranges
-    /// are only looked at.
+    /// Moves a few misplaced elements, and returns whether the range is then sorted. Short ranges
+    /// are only checked.
     fn nearly_sorted(&mut self, from: usize, to: usize) -> bool {
         let mut at = from + 1;
         for _ in 0..MOVED_MAX {
@@ -141,7 +142,7 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
             }
             self.items.swap(at, at - 1);
             if at - from >= 2 {
-                // Go looks beyond the start of the range, too.
+                // Go also compares with elements before the start of the range.
                 self.sink(at - 1, 0);
             }
             let mut next = at + 1;
@@ -153,29 +154,29 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
         false
     }
 
-    /// Where the pivot is, and how many exchanges it took to find it.
+    /// Returns the pivot's position, and the number of swaps that choosing it took.
     fn pivot(&self, from: usize, to: usize) -> (usize, usize) {
         let length = to - from;
-        let mut exchanges = 0;
+        let mut swaps = 0;
         let mut three = [1, 2, 3].map(|quarter| from + length / 4 * quarter);
         if length >= LONG {
-            three = three.map(|at| self.median([at - 1, at, at + 1], &mut exchanges));
+            three = three.map(|at| self.median([at - 1, at, at + 1], &mut swaps));
         }
-        (self.median(three, &mut exchanges), exchanges)
+        (self.median(three, &mut swaps), swaps)
     }
 
-    fn median(&self, mut three: [usize; 3], exchanges: &mut usize) -> usize {
+    fn median(&self, mut three: [usize; 3], swaps: &mut usize) -> usize {
         for at in [0, 1, 0] {
             if self.less(three[at + 1], three[at]) {
                 three.swap(at, at + 1);
-                *exchanges += 1;
+                *swaps += 1;
             }
         }
         three[1]
     }
 
-    /// Exchanges three elements in the middle with others, the same for each length.
-    fn scatter(&mut self, from: usize, to: usize) {
+    /// Swaps three elements in the middle with pseudo-random others. The length is the seed.
+    fn break_patterns(&mut self, from: usize, to: usize) {
         let length = to - from;
         let mask = (1 << bits(length)) - 1;
         let mut random = length as u64;
@@ -189,19 +190,19 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
         }
     }
 
-    /// Sorts by a heap, where too many pivots were bad.
-    fn heap(&mut self, from: usize, to: usize) {
+    /// Falls back to heapsort after too many bad pivots.
+    fn heapsort(&mut self, from: usize, to: usize) {
         let length = to - from;
         for root in (0..=(length - 1) / 2).rev() {
-            self.sift(from, root, length);
+            self.sift_down(from, root, length);
         }
         for last in (0..length).rev() {
             self.items.swap(from, from + last);
-            self.sift(from, 0, last);
+            self.sift_down(from, 0, last);
         }
     }
 
-    fn sift(&mut self, from: usize, mut root: usize, length: usize) {
+    fn sift_down(&mut self, from: usize, mut root: usize, length: usize) {
         loop {
             let mut child = 2 * root + 1;
             if child >= length {
@@ -223,8 +224,8 @@ impl<T, F: Fn(&T, &T) -> bool> Sorter<'_, T, F> {
 mod tests {
     use super::*;
 
-    /// `sorts.txt` has what Go 1.26 makes of keys with many equals. A line is the number of bad pivots
-    /// after which a heap is used, the keys, and the places that the sorted ones had.
+    /// `sorts.txt` has the results of Go 1.26 for inputs with many equal keys. Each line has the
+    /// limit of bad pivots, the keys, and the original positions of the sorted keys.
     #[test]
     fn equal_elements_move_as_in_go() {
         let numbers = |text: &str| -> Vec<usize> {
@@ -235,7 +236,7 @@ mod tests {
                 line.split(':').map(numbers).collect::<Vec<_>>().try_into().unwrap();
             let mut items: Vec<_> = keys.into_iter().zip(0..).collect();
             let (length, less) = (items.len(), |a: &(usize, usize), b: &(usize, usize)| a.0 < b.0);
-            Sorter { items: &mut items, less }.quick(0, length, bad_pivots[0] as u32);
+            Sorter { items: &mut items, less }.quicksort(0, length, bad_pivots[0] as u32);
             let places: Vec<usize> = items.into_iter().map(|(_, place)| place).collect();
             assert_eq!(places, expected, "{line}");
         }

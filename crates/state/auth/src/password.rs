@@ -11,21 +11,21 @@ use sha1::{Digest, Sha1};
 
 /// The cost when none is configured.
 pub const DEFAULT_COST: u32 = 10;
-/// The costs that bcrypt knows.
+/// The costs that bcrypt supports.
 pub const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
-/// The longest password; bcrypt looks at no more.
+/// The longest password. bcrypt ignores further bytes.
 pub const BYTES_MAX: usize = 72;
 
-/// The encoding of hashes in requests. Go's decoder does not mind bits left over at the end.
+/// The encoding of hashes in requests. Like Go's decoder, it accepts trailing bits.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
 );
 
-/// Hashes a password; `None` when it is longer than [`BYTES_MAX`].
+/// Hashes a password. Returns `None` if it is longer than [`BYTES_MAX`].
 ///
 /// # Panics
-/// When `cost` is not one of [`COSTS`].
+/// If `cost` is not in [`COSTS`].
 pub fn hash(password: &[u8], cost: u32, salt: [u8; 16]) -> Option<String> {
     if password.len() > BYTES_MAX {
         return None;
@@ -35,25 +35,26 @@ pub fn hash(password: &[u8], cost: u32, salt: [u8; 16]) -> Option<String> {
     Some(parts.format_for_version(bcrypt::Version::TwoA))
 }
 
-/// Whether a password is the one of a hash. What is no hash has no password.
+/// Whether a password matches a hash. An invalid hash matches nothing.
 pub fn matches(password: &[u8], hash: &[u8]) -> bool {
     let Ok(hash) = std::str::from_utf8(hash) else { return false };
     bcrypt::verify(password, hash).unwrap_or(false)
 }
 
-/// The text of a hash as requests carry it.
+/// Encodes a hash for a request.
 pub fn encode(hash: &str) -> String {
     BASE64.encode(hash)
 }
 
-/// The hash that a request carries.
+/// Decodes the hash in a request.
 pub(crate) fn decode(text: &str) -> Option<Bytes> {
     let text: String = text.chars().filter(|letter| !matches!(letter, '\r' | '\n')).collect();
     BASE64.decode(text).ok().map(Bytes::from)
 }
 
-/// Hashes a password that a release before 3.5 left in the log. Every member gets the same hash: the
-/// salt follows from the entry and the user. (etcd takes a random one, so its members differ.)
+/// Hashes a password that a release before 3.5 proposed in clear text. The salt is derived from the
+/// entry's index and the user, so every member gets the same hash. (etcd uses a random salt, so its
+/// members differ.)
 pub(crate) fn hash_logged(password: &str, user: &str, at: RaftIndex) -> Option<Bytes> {
     let mut digest = Sha1::new();
     digest.update(at.0.to_be_bytes());
@@ -69,16 +70,16 @@ mod tests {
     const SALT: [u8; 16] = *b"sixteen bytes...";
 
     #[test]
-    fn a_hash_is_of_its_password_alone() {
+    fn a_hash_matches_only_its_password() {
         let hash = hash(b"secret", 4, SALT).unwrap();
         assert!(hash.starts_with("$2a$04$") && hash.len() == 60, "{hash}");
         assert!(matches(b"secret", hash.as_bytes()));
         assert!(!matches(b"Secret", hash.as_bytes()) && !matches(b"", hash.as_bytes()));
     }
 
-    /// Made by real etcd 3.5 for the password `rootpw`.
+    /// etcd 3.5 created this hash for the password `rootpw`.
     #[test]
-    fn a_hash_of_etcd_is_understood() {
+    fn a_hash_from_etcd_is_verified() {
         let stored = b"$2a$04$bLtI4tiO1VJrm63ZyIu5bu4x7Q55TEOUnMnPaxqh92.mpRYbcGYfa";
         assert!(matches(b"rootpw", stored));
         assert!(!matches(b"other", stored));
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn the_empty_password_is_one() {
+    fn the_empty_password_is_valid() {
         let hashed = hash(b"", 4, SALT).unwrap();
         assert!(matches(b"", hashed.as_bytes()) && !matches(b"x", hashed.as_bytes()));
     }
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn logged_passwords_hash_alike_on_every_member() {
+    fn clear_text_passwords_get_the_same_hash_on_every_member() {
         let one = hash_logged("pw", "alice", RaftIndex(7)).unwrap();
         assert_eq!(one, hash_logged("pw", "alice", RaftIndex(7)).unwrap());
         assert_ne!(one, hash_logged("pw", "bob", RaftIndex(7)).unwrap());

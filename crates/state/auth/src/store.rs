@@ -1,4 +1,4 @@
-//! The store: what it holds, how it is read back, and how an entry in it is replaced.
+//! The auth store's state, and how it is loaded and updated.
 
 use std::collections::BTreeMap;
 
@@ -11,55 +11,54 @@ use bytes::Bytes;
 
 use crate::{
     Error, ROOT_ROLE,
-    rights::{Access, Rights},
+    merged::{Access, MergedPermissions},
 };
 
-/// A user and what its roles add up to.
+/// A user and the merged permissions of its roles.
 #[derive(Clone, Debug, PartialEq)]
 pub struct User {
-    /// As stored.
+    /// The stored record.
     pub(crate) record: authpb::User,
-    pub(crate) rights: Rights,
+    pub(crate) merged: MergedPermissions,
 }
 
 impl User {
-    /// Whether the user logs in with a certificate only.
+    /// Whether the user can log in only with a certificate.
     pub fn has_no_password(&self) -> bool {
         self.record.options.is_some_and(|options| options.no_password)
     }
 
-    /// The bcrypt hash of the password, as text.
+    /// Returns the bcrypt hash of the password.
     pub fn password_hash(&self) -> Bytes {
         self.record.password.clone()
     }
 
-    /// The names of the user's roles, sorted.
+    /// Returns the sorted names of the user's roles.
     pub fn roles(&self) -> &[String] {
         &self.record.roles
     }
 
-    /// Whether the user may do everything.
     pub(crate) fn is_root(&self) -> bool {
         self.record.roles.iter().any(|role| role == ROOT_ROLE)
     }
 }
 
-/// Users, roles, whether authentication is on, and the revision of all that.
+/// The users and roles, whether authentication is enabled, and the auth revision.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AuthStore {
     pub(crate) enabled: bool,
     pub(crate) revision: u64,
     pub(crate) users: BTreeMap<Bytes, User>,
     pub(crate) roles: BTreeMap<Bytes, Role>,
-    /// The revision is the first one and is not in the store yet.
+    /// Whether the initial revision has not been written to the backend yet.
     unsaved: bool,
 }
 
-/// The revision of a store that never changed.
+/// The revision of a new auth store.
 const FIRST_REVISION: u64 = 1;
 
 impl AuthStore {
-    /// What a store holds. Used at start and again after the store was replaced by a snapshot.
+    /// Loads the auth store, at startup and after a snapshot is installed.
     pub fn load(view: &dyn ReadTx) -> Result<AuthStore, backend::Error> {
         let enabled = schema::auth::read_enabled(view)?;
         let stored = schema::auth::read_revision(view)?;
@@ -73,36 +72,34 @@ impl AuthStore {
         };
         for record in schema::auth_users::all(view)? {
             let name = record.name.clone();
-            let rights = store.rights_of(&record);
-            store.users.insert(name, User { record, rights });
+            let merged = store.merge_permissions(&record);
+            store.users.insert(name, User { record, merged });
         }
         Ok(store)
     }
 
-    /// Records the first revision, once: etcd writes it when it makes a store, and it counts in the
-    /// hash of the store.
+    /// Writes the initial revision if it is not stored yet. etcd writes it when it creates a
+    /// backend, and it is part of the backend's hash.
     pub fn save_first_revision(&mut self, ops: &mut Vec<Op>) {
         if std::mem::take(&mut self.unsaved) {
             ops.push(schema::auth::put_revision(self.revision));
         }
     }
 
-    /// Whether requests need an identity.
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
 
-    /// Grows with every change that can change what a user may do.
+    /// Returns the auth revision, which increases with every change that can affect permissions.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// A user, if there is one of this name.
     pub fn user(&self, name: &str) -> Option<&User> {
         self.users.get(name.as_bytes())
     }
 
-    /// How many users there are, and roles.
+    /// Returns the numbers of users and roles.
     pub fn counts(&self) -> (usize, usize) {
         (self.users.len(), self.roles.len())
     }
@@ -110,33 +107,31 @@ impl AuthStore {
     /// Whether a user may access all keys of a range.
     pub(crate) fn may(&self, user: &User, access: Access, range: &KeyRange) -> bool {
         let permissions = || self.permissions_of(&user.record);
-        user.is_root() || user.rights.allow(access, range, permissions)
+        user.is_root() || user.merged.allow(access, range, permissions)
     }
 
     /// Whether a user may access a key.
     pub(crate) fn may_key(&self, user: &User, access: Access, key: &[u8]) -> bool {
         let permissions = || self.permissions_of(&user.record);
-        user.is_root() || user.rights.allow_key(access, key, permissions)
+        user.is_root() || user.merged.allow_key(access, key, permissions)
     }
 
-    /// A user to be changed, or the refusal.
     pub(crate) fn known_user(&self, name: &str) -> Result<&User, Error> {
         self.user(name).ok_or_else(|| api::error::Error::UserNotFound.into())
     }
 
-    /// A role, or the refusal.
     pub(crate) fn known_role(&self, name: &str) -> Result<&Role, Error> {
         self.roles.get(name.as_bytes()).ok_or_else(|| api::error::Error::RoleNotFound.into())
     }
 
-    /// Stores a user, new or changed.
+    /// Inserts or updates a user.
     pub(crate) fn put_user(&mut self, record: authpb::User, ops: &mut Vec<Op>) {
         ops.push(schema::auth_users::put(&record));
-        let rights = self.rights_of(&record);
-        self.users.insert(record.name.clone(), User { record, rights });
+        let merged = self.merge_permissions(&record);
+        self.users.insert(record.name.clone(), User { record, merged });
     }
 
-    /// Stores a role, new or changed, and what that means for its users.
+    /// Inserts or updates a role, and recomputes the permissions of its users.
     pub(crate) fn put_role(&mut self, role: Role, ops: &mut Vec<Op>) {
         ops.push(schema::auth_roles::put(&role));
         let name = role.name.clone();
@@ -144,7 +139,7 @@ impl AuthStore {
         self.refresh_users_of(&name);
     }
 
-    /// Raises the revision: the last step of every change.
+    /// Increments and stores the auth revision. This is the last step of every change.
     pub(crate) fn commit_revision(&mut self, ops: &mut Vec<Op>) {
         self.revision += 1;
         self.unsaved = false;
@@ -160,18 +155,17 @@ impl AuthStore {
             .map(|(name, _)| name.clone())
             .collect();
         for name in names {
-            let rights = self.rights_of(&self.users[&name].record);
+            let merged = self.merge_permissions(&self.users[&name].record);
             let user = self.users.get_mut(&name).expect("its name was just found");
-            user.rights = rights;
+            user.merged = merged;
         }
     }
 
-    fn rights_of(&self, record: &authpb::User) -> Rights {
-        Rights::merge(self.permissions_of(record))
+    fn merge_permissions(&self, record: &authpb::User) -> MergedPermissions {
+        MergedPermissions::merge(self.permissions_of(record))
     }
 
-    /// The permissions of a user's roles, one role after the other; a role that does not exist gives
-    /// none.
+    /// Returns the permissions of a user's roles in order. Missing roles are skipped.
     fn permissions_of<'s>(
         &'s self,
         record: &'s authpb::User,

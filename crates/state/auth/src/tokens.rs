@@ -1,98 +1,94 @@
-//! Simple tokens: random text given at login, known to every member, good for as long as it is used.
+//! Simple tokens, which are random strings that are assigned at login and known to every member.
 //!
-//! A token lives in memory only. Each use prolongs its life to the full time from then on, at the
-//! member that was asked. Time is a number of milliseconds that the caller passes in.
+//! Tokens are kept only in memory. Each use restarts a token's TTL on the member that served the
+//! request. The caller passes in the time in milliseconds.
 
 use std::collections::{BTreeMap, HashMap};
 
-/// A token that was used at least this long ago is looked at by the next [`SimpleTokens::sweep`].
+/// The granularity with which [`SimpleTokens::sweep`] finds expired tokens.
 const RESOLUTION_MS: u64 = 1000;
 
-/// The tokens that are good now.
+/// The valid tokens.
 #[derive(Debug)]
 pub struct SimpleTokens {
     enabled: bool,
     ttl_ms: u64,
     tokens: HashMap<String, Token>,
-    /// When to look at which tokens, by second. Each known token stands in one place at least; its
-    /// life may have been prolonged since.
+    /// The tokens to check in each second. Every token is listed at least once, and may have been
+    /// used since.
     due: BTreeMap<u64, Vec<String>>,
 }
 
 #[derive(Debug)]
 struct Token {
     user: String,
-    ends_ms: u64,
+    expires_ms: u64,
 }
 
 impl SimpleTokens {
-    /// No tokens, and none are taken until [`SimpleTokens::enable`]. `ttl_ms` is how long an unused
-    /// token lives.
+    /// Creates an empty set that ignores new tokens until [`SimpleTokens::enable`]. An unused token
+    /// expires after `ttl_ms`.
     pub fn new(ttl_ms: u64) -> SimpleTokens {
         SimpleTokens { enabled: false, ttl_ms, tokens: HashMap::new(), due: BTreeMap::new() }
     }
 
-    /// Authentication was turned on.
     pub fn enable(&mut self) {
         self.enabled = true;
     }
 
-    /// Authentication was turned off: all tokens are void.
+    /// Invalidates all tokens, and ignores new ones.
     pub fn disable(&mut self) {
         *self = SimpleTokens::new(self.ttl_ms);
     }
 
-    /// Gives a user a token.
     pub fn assign(&mut self, user: &str, token: String, now_ms: u64) {
         if !self.enabled {
             return;
         }
-        let ends_ms = now_ms.saturating_add(self.ttl_ms);
-        self.schedule(token.clone(), ends_ms);
-        self.tokens.insert(token, Token { user: user.to_owned(), ends_ms });
+        let expires_ms = now_ms.saturating_add(self.ttl_ms);
+        self.schedule(token.clone(), expires_ms);
+        self.tokens.insert(token, Token { user: user.to_owned(), expires_ms });
     }
 
-    /// The user of a token, which lives on from now.
+    /// Returns the user of a valid token, and restarts its TTL.
     pub fn user_of(&mut self, token: &str, now_ms: u64) -> Option<&str> {
-        let known = self.tokens.get_mut(token).filter(|token| now_ms <= token.ends_ms)?;
-        known.ends_ms = now_ms.saturating_add(self.ttl_ms);
+        let known = self.tokens.get_mut(token).filter(|token| now_ms <= token.expires_ms)?;
+        known.expires_ms = now_ms.saturating_add(self.ttl_ms);
         Some(&known.user)
     }
 
-    /// Voids the tokens of a user: it is gone, or has another password.
+    /// Invalidates the tokens of a user who was deleted or has a new password.
     pub fn invalidate_user(&mut self, user: &str) {
         self.retain_users(|name| name != user);
     }
 
-    /// Voids the tokens of all users but these.
+    /// Invalidates the tokens of the users for whom `keep` returns false.
     pub fn retain_users(&mut self, keep: impl Fn(&str) -> bool) {
         self.tokens.retain(|_, token| keep(&token.user));
     }
 
-    /// Drops the tokens whose life has ended; to be called about once a second.
+    /// Removes expired tokens. Call it about once a second.
     pub fn sweep(&mut self, now_ms: u64) {
         while let Some(entry) = self.due.first_entry() {
             if entry.key().saturating_mul(RESOLUTION_MS) > now_ms {
                 return;
             }
             for name in entry.remove() {
-                match self.tokens.get(&name).map(|token| token.ends_ms) {
-                    Some(ends_ms) if ends_ms < now_ms => {
+                match self.tokens.get(&name).map(|token| token.expires_ms) {
+                    Some(expires_ms) if expires_ms < now_ms => {
                         self.tokens.remove(&name);
                     }
-                    Some(ends_ms) => self.schedule(name, ends_ms.max(now_ms + RESOLUTION_MS)),
+                    Some(expires_ms) => self.schedule(name, expires_ms.max(now_ms + RESOLUTION_MS)),
                     None => {}
                 }
             }
         }
     }
 
-    /// How many tokens are known.
     pub fn len(&self) -> usize {
         self.tokens.len()
     }
 
-    /// Whether no token is known.
     pub fn is_empty(&self) -> bool {
         self.tokens.is_empty()
     }
@@ -113,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn use_prolongs_a_token() {
+    fn using_a_token_restarts_its_ttl() {
         let mut tokens = tokens();
         tokens.assign("alice", "a.1".into(), 0);
         tokens.assign("bob", "b.2".into(), 0);
@@ -128,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_ends_though_nobody_swept() {
+    fn a_token_expires_without_a_sweep() {
         let mut tokens = tokens();
         tokens.assign("alice", "a.1".into(), 5);
         assert_eq!(tokens.user_of("a.1", 300_006), None);
@@ -149,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_none_while_authentication_is_off() {
+    fn no_token_is_kept_while_authentication_is_disabled() {
         let mut tokens = SimpleTokens::new(1000);
         tokens.assign("alice", "a.1".into(), 0);
         assert!(tokens.is_empty());
@@ -160,7 +156,7 @@ mod tests {
         assert_eq!(tokens.user_of("a.1", 0), None);
     }
 
-    /// With `--auth-token-ttl` beyond all reason.
+    /// This happens with a huge `--auth-token-ttl`.
     #[test]
     fn a_token_may_live_for_ever() {
         let mut tokens = SimpleTokens::new(u64::MAX);
@@ -170,9 +166,9 @@ mod tests {
         assert_eq!(tokens.user_of("a.1", 1_000_000), Some("alice"));
     }
 
-    /// A token that is used all the time is looked at once a life, not once a use.
+    /// A busy token is checked once per TTL, not once per use.
     #[test]
-    fn a_busy_token_stands_in_one_place() {
+    fn a_busy_token_is_scheduled_only_once() {
         let mut tokens = tokens();
         tokens.assign("alice", "a.1".into(), 0);
         for now in (0..2_000_000).step_by(500) {

@@ -1,5 +1,5 @@
-//! Roles with many permissions of one start: what etcd 3.7.1 made of them, kept in
-//! `testdata/roles.txt`, which the test `rights` of package `conformance` writes and explains.
+//! Compares roles that have many permissions with the same start key with etcd 3.7.1. The test
+//! `rights` of the `conformance` package writes `testdata/roles.txt` and describes its format.
 
 use api::{authpb::Permission, etcdserverpb as pb, ids::RaftIndex, range::KeyRange};
 use auth::{AuthStore, Identity, password};
@@ -12,7 +12,7 @@ fn permission(word: &str) -> Permission {
     Permission { perm_type: kind.parse().unwrap(), key, range_end }
 }
 
-/// A store with user `ada`, who has role `r`, and authentication on.
+/// Returns a store with authentication enabled and a user `ada` who has the role `r`.
 fn store(ops: &mut Vec<Op>) -> AuthStore {
     let backend = MemBackend::new();
     let mut store = AuthStore::load(&*backend.read().unwrap()).unwrap();

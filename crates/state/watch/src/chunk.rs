@@ -1,8 +1,8 @@
-//! A stretch of history shared by all watchers that are fed from it.
+//! A range of revisions that is shared by all watchers that are served from it.
 //!
-//! What watchers receive is built once for each distinct set of events and then shared; a replaced
-//! value is looked up once for each event, and only when somebody wants it. Both are forgotten when they
-//! exceed twice the size of the largest delivery.
+//! The events to send are built once for each distinct selection and then shared. Each previous
+//! value is looked up at most once, and only if a watcher wants it. Both caches are cleared when
+//! they exceed twice the size of the largest delivery.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,7 +15,7 @@ use api::{
 
 use crate::{history::History, watcher::Watcher};
 
-/// Events by position in the chunk, as sent to watchers. See [`Chunk::build`].
+/// The built events for each selection of positions. See [`Chunk::build`].
 type Built = BTreeMap<Vec<u32>, Option<Arc<[mvccpb::Event]>>>;
 
 /// The limits on the events of one delivery.
@@ -23,17 +23,18 @@ type Built = BTreeMap<Vec<u32>, Option<Arc<[mvccpb::Event]>>>;
 pub(crate) struct Sizes {
     /// No further revision is added once the previous values have this size.
     pub(crate) replaced_bytes: usize,
-    /// The most memory that they may take.
+    /// The memory limit of the events.
     pub(crate) bytes_max: usize,
 }
 
-/// Consecutive changes, flattened to events in order.
+/// The events of consecutive revisions, in order.
 pub(crate) struct Chunk<'a> {
     history: &'a dyn History,
-    events: Vec<&'a Event>,
-    /// Positions of the events ordered by key, then by position; built when first needed.
+    /// A *position* is an index into this vector.
+    pub(crate) events: Vec<&'a Event>,
+    /// The positions of the events, ordered by key and then by position. It is built lazily.
     by_key: Option<Vec<u32>>,
-    /// Replaced values: outside whether it was looked up, inside what was found.
+    /// The previous values that have been looked up, by position.
     replaced: BTreeMap<u32, Option<RawKeyValue>>,
     plain: Built,
     with_prev: Built,
@@ -42,7 +43,6 @@ pub(crate) struct Chunk<'a> {
 }
 
 impl<'a> Chunk<'a> {
-    /// The events of `changes`.
     pub(crate) fn new(changes: &'a [Changes], history: &'a dyn History) -> Chunk<'a> {
         Chunk {
             history,
@@ -55,17 +55,11 @@ impl<'a> Chunk<'a> {
         }
     }
 
-    /// The events in order; a position in the chunk is an index here.
-    pub(crate) fn events(&self) -> &[&'a Event] {
-        &self.events
-    }
-
-    /// Main revision of the event at a position.
     pub(crate) fn revision(&self, position: u32) -> i64 {
         self.events[position as usize].revision.main
     }
 
-    /// Positions, in order, of the events from the watcher's cursor on that it wants.
+    /// Returns the sorted positions of the events that match a watcher, from its cursor on.
     pub(crate) fn select(&mut self, watcher: &Watcher) -> Vec<u32> {
         let events = &self.events;
         let by_key = self.by_key.get_or_insert_with(|| {
@@ -92,8 +86,8 @@ impl<'a> Chunk<'a> {
         positions
     }
 
-    /// Builds the events at the first of these positions in the form that is sent: as many whole revisions
-    /// as `sizes` allow. Returns `None` if the first revision alone is too large.
+    /// Builds the events at these positions in their wire form, for as many whole revisions as
+    /// `sizes` allow. Returns `None` if the first revision alone is too large.
     pub(crate) fn build(
         &mut self,
         positions: &[u32],
@@ -121,7 +115,7 @@ impl<'a> Chunk<'a> {
             }
             let prev_kv = if prev_kv { self.replaced(*position) } else { None };
             replaced_bytes += prev_kv.as_ref().map_or(0, |kv| kv.0.len());
-            let event = sent_form(event, prev_kv);
+            let event = wire_form(event, prev_kv);
             bytes += memory_of(&event);
             if bytes > sizes.bytes_max {
                 built.truncate(whole);
@@ -142,15 +136,15 @@ impl<'a> Chunk<'a> {
     }
 }
 
-/// The value that an event replaced. etcd reads it at the revision before the event's and says
-/// nothing when that revision is compacted, even where the value itself is still there.
+/// Returns the value that an event replaced. etcd reads it at the preceding revision, and omits it
+/// if that revision is compacted, even if the value still exists.
 pub(crate) fn replaced_by(event: &Event, history: &dyn History) -> Option<RawKeyValue> {
     let readable = event.revision.main > history.compact_revision();
     event.prev.filter(|_| readable).and_then(|prev| history.value(prev))
 }
 
-/// Returns an event in the form that is sent.
-pub(crate) fn sent_form(event: &Event, prev_kv: Option<RawKeyValue>) -> mvccpb::Event {
+/// Converts an event to its wire form.
+pub(crate) fn wire_form(event: &Event, prev_kv: Option<RawKeyValue>) -> mvccpb::Event {
     let kind = match event.kind {
         EventKind::Put => EventType::Put,
         EventKind::Delete => EventType::Delete,

@@ -1,4 +1,4 @@
-//! What leaves the hub, and the bounded queue to each client that takes it.
+//! The messages that the hub sends, and the interface of the bounded queues that receive them.
 
 use std::sync::Arc;
 
@@ -6,20 +6,18 @@ use api::mvccpb;
 
 use crate::large::Large;
 
-/// One gRPC watch stream, numbered by the server.
+/// Identifies a gRPC watch stream. The server assigns the numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StreamId(pub u64);
 
-/// One watcher: its stream, and the id it has there.
+/// Identifies a watcher.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WatcherKey {
-    /// The stream that the watcher belongs to.
     pub stream: StreamId,
-    /// The id within the stream.
     pub watch_id: i64,
 }
 
-/// The `watch_id` of an answer that concerns no single watcher.
+/// The `watch_id` of a response that concerns no single watcher.
 pub const NO_WATCH_ID: i64 = -1;
 
 /// One message for a stream. Cloning shares the events.
@@ -27,40 +25,32 @@ pub const NO_WATCH_ID: i64 = -1;
 pub enum Delivery {
     /// Events of whole revisions, in order; never empty.
     Events {
-        /// The watcher.
         watch_id: i64,
-        /// For the response header; at least the revision of the last event.
+        /// The revision for the response header, which is at least that of the last event.
         header_revision: i64,
-        /// The events as they go on the wire, shared by all watchers that receive the same ones.
+        /// The events in their wire form, shared by all watchers that receive the same ones.
         events: Arc<[mvccpb::Event]>,
         /// Whether the client accepts a response in fragments.
         fragment: bool,
     },
     /// The events of one revision, which the stream has to read itself.
-    Large {
-        /// The watcher.
-        watch_id: i64,
-        /// The description of the events.
-        events: Arc<Large>,
-    },
-    /// The watcher asked for history that is gone; it has been dropped.
+    Large { watch_id: i64, events: Arc<Large> },
+    /// The watcher needs compacted history, and has been removed.
     Compacted {
-        /// The watcher.
         watch_id: i64,
         /// The oldest revision that can be watched.
         compact_revision: i64,
     },
     /// Everything up to a revision has been sent.
     Progress {
-        /// The watcher, or [`NO_WATCH_ID`] when it holds for all of the stream.
+        /// The watcher, or [`NO_WATCH_ID`] for all watchers of the stream.
         watch_id: i64,
-        /// The revision.
         revision: i64,
     },
 }
 
 impl Delivery {
-    /// About how many bytes the message takes, for queues that are bounded in bytes.
+    /// Estimates the size of the message, for queues with a limit in bytes.
     pub fn size(&self) -> usize {
         const HEADER_BYTES: usize = 48;
         match self {
@@ -73,7 +63,6 @@ impl Delivery {
         }
     }
 
-    /// Returns the watcher that the message is for.
     pub fn watch_id(&self) -> i64 {
         let (Delivery::Events { watch_id, .. }
         | Delivery::Large { watch_id, .. }
@@ -82,7 +71,6 @@ impl Delivery {
         *watch_id
     }
 
-    /// Returns the number of events.
     pub fn count(&self) -> usize {
         match self {
             Delivery::Events { events, .. } => events.len(),
@@ -92,24 +80,24 @@ impl Delivery {
     }
 }
 
-/// Bytes of one event on the wire, nearly.
+/// Estimates the size of an event on the wire.
 fn event_size(event: &mvccpb::Event) -> usize {
     let kvs = event.kv.iter().chain(&event.prev_kv);
     8 + kvs.map(|kv| kv.0.len()).sum::<usize>()
 }
 
-/// A stream's queue has no room.
+/// A stream's queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full;
 
-/// The bounded queues to the clients, one a stream, in the hands of the server.
+/// The server's bounded queues to its clients, one per stream.
 ///
-/// After [`Full`] the hub offers nothing more to that stream until `WatchHub::stream_has_room`.
-/// The server must not lose that wake-up: a queue that was emptied between the refusal and the
-/// moment its consumer could know of it has to be noticed too (look again after marking the queue
-/// as full, or compare `WatchHub::blocked_streams` with the queues on a timer).
+/// After [`Full`], the hub offers nothing to that stream until `WatchHub::stream_has_room`. The
+/// server must not lose that wake-up, even if the queue is drained before its consumer learns that
+/// it was full. It can check the queue again after marking it as full, or periodically compare
+/// `WatchHub::blocked_streams` with the queues.
 pub trait Sink {
-    /// Takes the message or refuses it; never waits. A stream whose client is gone may take
-    /// messages and drop them.
+    /// Accepts or rejects a message without blocking. If the client has disconnected, it may accept
+    /// and discard it.
     fn offer(&mut self, stream: StreamId, delivery: Delivery) -> Result<(), Full>;
 }

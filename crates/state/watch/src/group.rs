@@ -1,4 +1,4 @@
-//! Watchers by what they watch: exact keys in a hash map, ranges in an interval map.
+//! Finds the watchers of a key. Single keys are in a hash map, and ranges in an interval map.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -10,18 +10,16 @@ use crate::{interval_map::IntervalMap, watcher::Slot};
 /// The watchers that live changes are matched against.
 #[derive(Debug)]
 pub(crate) struct Group {
-    /// Never iterated: its order shows nowhere.
+    /// This is never iterated, so its order cannot affect determinism.
     exact: HashMap<Bytes, BTreeSet<Slot>>,
     ranges: IntervalMap<BTreeSet<Slot>>,
 }
 
 impl Group {
-    /// A group of none.
     pub(crate) fn new() -> Group {
         Group { exact: HashMap::new(), ranges: IntervalMap::new() }
     }
 
-    /// Puts a watcher in.
     pub(crate) fn add(&mut self, range: &KeyRange, slot: Slot) {
         let slots = match range {
             KeyRange::Single(key) => self.exact.entry(key.clone()).or_default(),
@@ -30,7 +28,6 @@ impl Group {
         assert!(slots.insert(slot), "watch group: a watcher is put twice");
     }
 
-    /// Takes a watcher out.
     pub(crate) fn remove(&mut self, range: &KeyRange, slot: Slot) {
         let slots = match range {
             KeyRange::Single(key) => self.exact.get_mut(key),
@@ -53,7 +50,7 @@ impl Group {
         count
     }
 
-    /// Shows every watcher of `key`, each once.
+    /// Visits every watcher of `key` once.
     pub(crate) fn matching(&self, key: &[u8], mut visit: impl FnMut(Slot)) {
         if let Some(slots) = self.exact.get(key) {
             slots.iter().copied().for_each(&mut visit);

@@ -1,4 +1,4 @@
-//! What the hub asks of the store: events of the past, and replaced values.
+//! The interface through which the hub reads past events and previous values.
 
 use api::{
     event::{Changes, Event},
@@ -6,19 +6,19 @@ use api::{
     kv::RawKeyValue,
 };
 
-/// The history of the store, as the hub reads it.
+/// The history of the key space.
 ///
-/// The store publishes a revision before the hub is told of it: `revision()` is never behind what
-/// was passed to `WatchHub::notify`.
+/// A revision is readable before the hub is notified of it, so `revision()` is never behind the
+/// changes that were passed to `WatchHub::notify`.
 pub trait History {
-    /// The newest revision that can be read.
+    /// Returns the newest revision that can be read.
     fn revision(&self) -> i64;
 
-    /// The oldest revision that can be replayed; -1 when nothing was ever compacted.
+    /// Returns the oldest revision that can be replayed, or -1 before the first compaction.
     fn compact_revision(&self) -> i64;
 
-    /// The changes of revision `from` and later, oldest first, without gaps, at most
-    /// `max_revisions` of them and of about `max_bytes`, but at least one when there is one.
+    /// Returns consecutive revisions starting at `from`, up to `max_revisions` and about
+    /// `max_bytes`. It returns at least one if there is any.
     fn events(
         &self,
         from: i64,
@@ -26,24 +26,23 @@ pub trait History {
         max_bytes: usize,
     ) -> Result<Vec<Changes>, HistoryError>;
 
-    /// The events of one transaction from the sub revision of `from` on, of about `max_bytes`, but at
-    /// least one when there is one.
+    /// Returns about `max_bytes` of one transaction's events, starting at the sub revision of
+    /// `from`. It returns at least one if there is any.
     fn events_of(&self, from: Revision, max_bytes: usize) -> Result<Vec<Event>, HistoryError>;
 
-    /// The key-value that was put at `at`; `None` when it was compacted away.
+    /// Returns the key-value that was put at `at`, or `None` if it has been compacted.
     fn value(&self, at: Revision) -> Option<RawKeyValue>;
 }
 
-/// Why history could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
-    /// The wanted revision is older than the oldest one kept.
+    /// The requested revision has been compacted.
     #[error("history before revision {compact_revision} has been compacted")]
     Compacted {
         /// The oldest revision that can be replayed.
         compact_revision: i64,
     },
-    /// The store could not be read; watchers stay where they are.
+    /// The backend could not be read. Watchers keep their positions.
     #[error("failed to read the event history")]
     Failed(#[source] Box<dyn std::error::Error + Send + Sync>),
 }

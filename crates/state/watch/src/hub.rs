@@ -1,4 +1,4 @@
-//! The hub: every watcher of the member, and the revision up to which live changes were handed out.
+//! The hub, which holds all watchers of a member and the revision up to which changes were delivered.
 //!
 //! ```text
 //!            notify: the next revision            sync: any older revision
@@ -6,17 +6,17 @@
 //!                                 v          v
 //!                     synced (cursor = hub) / waiting (own cursor)
 //!                                 \          /
-//!                                  sink: a bounded queue a stream
+//!                                  sink: a bounded queue per stream
 //! ```
 //!
-//! A watcher is synced when nothing at or below the hub's revision is left for it. It begins to
-//! wait when it asks for older history or when its stream's queue refuses a delivery, and is synced
-//! again once it has read up to the hub. The hub itself can fall behind the store (changes were
-//! dropped on the way to it, or a snapshot replaced the store); it then reads history on behalf of
-//! all synced watchers together, so that a lag costs the number of events and not of watchers.
+//! A watcher is synced if it has been offered every event up to the hub's revision. It starts waiting
+//! if it requests older history or its stream's queue is full, and is synced again once it has caught
+//! up. The hub itself falls behind if changes are dropped on the way to it or a snapshot is installed.
+//! It then reads history once for all synced watchers, so the cost of a lag does not depend on their
+//! number.
 //!
-//! Not thread safe and never blocking: one thread owns it, calls `notify` with each batch, and
-//! `sync` between batches for as long as it says that there is more.
+//! The hub is not thread-safe and never blocks. Its thread calls `notify` with each batch, and `sync`
+//! between batches while there is more to do.
 
 mod catch_up;
 mod live;
@@ -34,24 +34,24 @@ use crate::{
     delivery::{Delivery, Sink, StreamId, WatcherKey},
     group::Group,
     large::Large,
-    lineup::Lineup,
+    scheduler::Scheduler,
     watcher::{Slot, State, Watcher, WatcherSpec},
 };
 
-/// How much one call does, and how much one delivery holds.
+/// The limits on the work of one call, and on the size of one delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
-    /// Waiting watchers looked at in one `sync`.
+    /// The most waiting watchers that one `sync` serves.
     pub max_watchers: usize,
-    /// Revisions read from history at a time, and in one delivery.
+    /// The most revisions in one read from history, and in one delivery.
     pub max_revisions: usize,
-    /// Bytes of key-values read from history at a time, and in one delivery; a single larger
-    /// transaction is delivered whole.
+    /// The most bytes of key-values in one read from history, and in one delivery. A larger
+    /// transaction is not split.
     pub max_bytes: usize,
 }
 
 impl Budget {
-    /// etcd's numbers of watchers and revisions; etcd has no limit in bytes.
+    /// etcd's limits on watchers and revisions. etcd has no limit on bytes.
     pub const ETCD: Budget = Budget {
         max_watchers: 512,
         max_revisions: thresholds::WATCH_BATCH_REVISIONS,
@@ -59,45 +59,44 @@ impl Budget {
     };
 }
 
-/// What `sync` left.
+/// The work that remains after `sync`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncState {
-    /// There is work that can be done now: call again soon.
+    /// Whether more work can be done now, so that `sync` should be called again soon.
     pub more: bool,
-    /// Watchers that have not caught up, those of streams without room included.
+    /// The number of watchers that have not caught up, including those of blocked streams.
     pub waiting: usize,
 }
 
-/// Numbers for metrics.
+/// The hub's metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stats {
-    /// Open streams.
     pub streams: usize,
-    /// Watchers of all streams.
     pub watchers: usize,
-    /// Watchers that are not synced.
+    /// The number of watchers that are not synced.
     pub slow_watchers: usize,
-    /// Streams whose queue is full.
+    /// The number of streams whose queue is full.
     pub blocked_streams: usize,
-    /// Events taken by queues since the hub was made. Less those sent, they are pending.
+    /// The number of events that queues have accepted so far. Those that were not sent yet are
+    /// pending.
     pub delivered_events: u64,
 }
 
-/// One client stream.
 #[derive(Debug, Default)]
 struct Stream {
     watchers: BTreeMap<i64, Slot>,
-    /// Watchers dropped for compacted history that the client has not cancelled. In etcd they keep
-    /// their id, and no progress is reported for all of the stream until they are cancelled.
+    /// The watchers that were removed because of a compaction, and that the client has not
+    /// cancelled. As in etcd, their IDs stay in use, and the stream gets no progress notification
+    /// until they are cancelled.
     dropped: BTreeSet<i64>,
 }
 
 /// All watchers of a member.
 #[derive(Debug)]
 pub struct WatchHub {
-    /// Synced watchers were offered everything up to here.
+    /// Synced watchers have been offered every event up to this revision.
     revision: i64,
-    /// The next change will not come through `notify`: it has to be read.
+    /// Whether the next revision must be read from history, because `notify` will not deliver it.
     behind: bool,
     budget: Budget,
     /// See `limit_deliveries()`.
@@ -106,14 +105,14 @@ pub struct WatchHub {
     free: Vec<Slot>,
     streams: BTreeMap<StreamId, Stream>,
     synced: Group,
-    lineup: Lineup,
+    scheduler: Scheduler,
     /// See `unreadable()`.
     unreadable: Option<StreamId>,
     delivered_events: u64,
 }
 
 impl WatchHub {
-    /// A hub without watchers that will be told of every change after `revision`.
+    /// Creates an empty hub that expects to be notified of every change after `revision`.
     pub fn new(revision: i64, budget: Budget) -> WatchHub {
         assert!(budget.max_watchers > 0 && budget.max_revisions > 0, "watch hub: empty budget");
         WatchHub {
@@ -125,7 +124,7 @@ impl WatchHub {
             free: Vec::new(),
             streams: BTreeMap::new(),
             synced: Group::new(),
-            lineup: Lineup::default(),
+            scheduler: Scheduler::default(),
             unreadable: None,
             delivered_events: 0,
         }
@@ -137,29 +136,28 @@ impl WatchHub {
         self.delivery_bytes_max = bytes_max;
     }
 
-    /// Every synced watcher was offered everything up to this revision.
+    /// Returns the revision up to which synced watchers have been offered every event.
     pub fn revision(&self) -> i64 {
         self.revision
     }
 
-    /// Begins a stream.
     pub fn open_stream(&mut self, stream: StreamId) {
         let before = self.streams.insert(stream, Stream::default());
         assert!(before.is_none(), "watch hub: a stream is opened twice");
     }
 
-    /// Ends a stream and all its watchers; false when it is not open.
+    /// Closes a stream and removes its watchers. Returns false if it is not open.
     pub fn close_stream(&mut self, stream: StreamId) -> bool {
         let Some(closed) = self.streams.remove(&stream) else { return false };
         for slot in closed.watchers.into_values() {
             self.release(slot);
         }
-        self.lineup.unblock(stream);
+        self.scheduler.unblock(stream);
         true
     }
 
-    /// Adds a watcher; false when its stream is not open. The caller has given out the id
-    /// (`request::StreamState`) and has queued the `created` reply before.
+    /// Adds a watcher. Returns false if its stream is not open. The caller must have assigned the
+    /// ID (`request::StreamState`) and queued the `created` response.
     pub fn create(&mut self, key: WatcherKey, spec: WatcherSpec) -> bool {
         if !self.streams.contains_key(&key.stream) {
             return false;
@@ -178,12 +176,13 @@ impl WatchHub {
         let before = stream.watchers.insert(key.watch_id, slot);
         let fresh = before.is_none() && !stream.dropped.contains(&key.watch_id);
         assert!(fresh, "watch hub: a watch id is given out twice on a stream");
-        self.place(slot);
+        self.enlist(slot);
         true
     }
 
-    /// Removes a watcher, or what is left of a dropped one; false when there is none. Nothing of it
-    /// is offered afterwards, so a `canceled` reply that is queued now comes last.
+    /// Removes a watcher, including one that was dropped after a compaction. Returns false if there
+    /// is none. It gets no further deliveries, so a `canceled` response that is queued next comes
+    /// last.
     pub fn cancel(&mut self, key: WatcherKey) -> bool {
         let Some(stream) = self.streams.get_mut(&key.stream) else { return false };
         match stream.watchers.remove(&key.watch_id) {
@@ -195,28 +194,28 @@ impl WatchHub {
         }
     }
 
-    /// The stream's queue can take deliveries again. Harmless when it was never full.
+    /// Resumes deliveries to a stream whose queue was full. Calling it for any other stream is
+    /// harmless.
     pub fn stream_has_room(&mut self, stream: StreamId) {
-        self.lineup.unblock(stream);
+        self.scheduler.unblock(stream);
     }
 
-    /// Streams that refused a delivery and are not offered any until they have room.
+    /// Returns the streams that have rejected a delivery and have not been resumed.
     pub fn blocked_streams(&self) -> impl Iterator<Item = StreamId> {
-        self.lineup.blocked()
+        self.scheduler.blocked()
     }
 
     /// Whether `sync` has work that can be done now.
     pub fn needs_sync(&self) -> bool {
-        self.behind || self.lineup.is_ready()
+        self.behind || self.scheduler.is_ready()
     }
 
-    /// Numbers for metrics.
     pub fn stats(&self) -> Stats {
         Stats {
             streams: self.streams.len(),
             watchers: self.watchers.len() - self.free.len(),
-            slow_watchers: self.lineup.len(),
-            blocked_streams: self.lineup.blocked().count(),
+            slow_watchers: self.scheduler.len(),
+            blocked_streams: self.scheduler.blocked().count(),
             delivered_events: self.delivered_events,
         }
     }
@@ -237,55 +236,55 @@ impl WatchHub {
         self.watchers[slot.0 as usize].as_mut().expect("watch hub: a slot in use holds a watcher")
     }
 
-    /// Puts a watcher that is in neither half where its cursor belongs.
-    fn place(&mut self, slot: Slot) {
+    /// Makes a watcher synced or waiting, depending on its cursor.
+    fn enlist(&mut self, slot: Slot) {
         let (stream, cursor) = (self.watcher(slot).key.stream, self.watcher(slot).cursor);
         let state = if cursor > self.revision {
             self.synced.add(&self.watcher(slot).spec.range.clone(), slot);
             State::Synced
         } else {
-            State::Waiting(self.lineup.join(stream, slot))
+            State::Waiting(self.scheduler.join(stream, slot))
         };
         self.watcher_mut(slot).state = state;
     }
 
-    /// A synced watcher begins to wait: `cursor` is the first revision that it was not offered.
-    fn fall_back(&mut self, slot: Slot, cursor: i64) {
+    /// Makes a synced watcher wait. `cursor` is the first revision that it has not received.
+    fn unsync(&mut self, slot: Slot, cursor: i64) {
         let range = self.watcher(slot).spec.range.clone();
         self.synced.remove(&range, slot);
-        let ticket = self.lineup.join(self.watcher(slot).key.stream, slot);
+        let ticket = self.scheduler.join(self.watcher(slot).key.stream, slot);
         let watcher = self.watcher_mut(slot);
         watcher.cursor = cursor;
         watcher.state = State::Waiting(ticket);
     }
 
-    /// Forgets a watcher that its stream no longer lists.
+    /// Frees a watcher that has been removed from its stream.
     fn release(&mut self, slot: Slot) {
         let watcher = self.watchers[slot.0 as usize].take();
         let watcher = watcher.expect("watch hub: a slot in use holds a watcher");
         match watcher.state {
             State::Synced => self.synced.remove(&watcher.spec.range, slot),
-            State::Waiting(ticket) => self.lineup.leave(watcher.key.stream, ticket),
+            State::Waiting(ticket) => self.scheduler.leave(watcher.key.stream, ticket),
             State::Serving => {}
         }
         self.free.push(slot);
     }
 
-    /// Offers one message; false when the stream has no room, which is then remembered.
+    /// Offers one message. If the queue is full, blocks the stream and returns false.
     fn offer(&mut self, stream: StreamId, delivery: Delivery, sink: &mut dyn Sink) -> bool {
-        if self.lineup.is_blocked(stream) {
+        if self.scheduler.is_blocked(stream) {
             return false;
         }
         let taken = sink.offer(stream, delivery).is_ok();
         if !taken {
-            self.lineup.block(stream);
+            self.scheduler.block(stream);
         }
         taken
     }
 
-    /// Offers a watcher these events of the chunk. When its stream has no room for all of them, the error
-    /// is the first revision that was not taken.
-    fn feed(
+    /// Offers a watcher these events of the chunk. If its queue fills up, the error is the first
+    /// revision that was not accepted.
+    fn deliver(
         &mut self,
         slot: Slot,
         mut positions: &[u32],
@@ -299,7 +298,7 @@ impl WatchHub {
             let (Watcher { key, spec, .. }, revision) =
                 (self.watcher(slot), chunk.revision(*first));
             let (WatcherKey { stream, watch_id }, fragment) = (*key, spec.fragment);
-            if self.lineup.is_blocked(stream) {
+            if self.scheduler.is_blocked(stream) {
                 return Err(revision);
             }
             let delivery = match chunk.build(positions, spec.prev_kv, sizes) {

@@ -1,18 +1,18 @@
-//! Key ranges to values: which ranges hold a given key.
+//! A map from key ranges to values, which finds the ranges that contain a key.
 //!
-//! An AVL tree ordered by (start, end); each node knows the largest end below it, so that a lookup
-//! leaves out every subtree whose ranges all end at or before the key. A lookup that finds k of n
+//! It is an AVL tree ordered by (start, end). Each node stores the largest end in its subtree, so a
+//! lookup skips subtrees whose ranges all end at or before the key. A lookup that finds k of n
 //! ranges visits O(log n + k log n) nodes.
 //!
-//! Invariants: heights of siblings differ by at most one; `max_end` is the largest end of the
-//! subtree; no two nodes have the same range.
+//! Invariants: the heights of siblings differ by at most one, `max_end` is the largest end in the
+//! subtree, and no two nodes have the same range.
 
 use std::cmp::Ordering;
 
 use api::range::KeyRange;
 use bytes::Bytes;
 
-/// Where a range ends: before a key, or never. Ordered as written.
+/// The exclusive end of a range. `Never` sorts last.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum End {
     Before(Bytes),
@@ -62,25 +62,22 @@ struct Node<V> {
     right: Link<V>,
 }
 
-/// A map from key ranges to values that can be asked for a key.
 #[derive(Debug)]
 pub(crate) struct IntervalMap<V> {
     root: Link<V>,
 }
 
 impl<V> IntervalMap<V> {
-    /// An empty map.
     pub(crate) fn new() -> IntervalMap<V> {
         IntervalMap { root: None }
     }
 
-    /// Whether there is no range at all.
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.root.is_none()
     }
 
-    /// The value of exactly this range, made first if it is not there.
+    /// Returns the value of exactly this range, and inserts it with `make` if it is missing.
     pub(crate) fn entry(&mut self, range: &KeyRange, make: impl FnOnce() -> V) -> &mut V {
         let interval = Interval::new(range);
         if find(&mut self.root, &interval).is_none() {
@@ -89,19 +86,17 @@ impl<V> IntervalMap<V> {
         find(&mut self.root, &interval).expect("the range was there or has just been put")
     }
 
-    /// The value of exactly this range.
     pub(crate) fn get_mut(&mut self, range: &KeyRange) -> Option<&mut V> {
         find(&mut self.root, &Interval::new(range))
     }
 
-    /// Takes exactly this range out.
     pub(crate) fn remove(&mut self, range: &KeyRange) -> Option<V> {
         let mut removed = None;
         self.root = remove(self.root.take(), &Interval::new(range), &mut removed);
         removed
     }
 
-    /// Shows the value of every range that holds `key`.
+    /// Visits the value of every range that contains `key`.
     pub(crate) fn stab(&self, key: &[u8], visit: &mut impl FnMut(&V)) {
         stab(&self.root, key, visit);
     }
@@ -130,7 +125,7 @@ fn stab<V>(link: &Link<V>, key: &[u8], visit: &mut impl FnMut(&V)) {
     }
 }
 
-/// Puts a range that is not there yet.
+/// Inserts a range that is not in the tree.
 fn insert<V>(link: Link<V>, interval: Interval, value: V) -> Box<Node<V>> {
     let Some(mut node) = link else {
         let max_end = interval.end.clone();
@@ -158,7 +153,7 @@ fn remove<V>(link: Link<V>, interval: &Interval, removed: &mut Option<V>) -> Lin
     Some(balance(node))
 }
 
-/// One tree of two siblings whose parent is gone.
+/// Joins the two children of a removed node.
 fn join<V>(left: Link<V>, right: Link<V>) -> Link<V> {
     let Some(right) = right else { return left };
     let (rest, mut first) = take_first(right);
@@ -183,7 +178,7 @@ fn height<V>(link: &Link<V>) -> u8 {
     link.as_ref().map_or(0, |node| node.height)
 }
 
-/// Makes `height` and `max_end` true again after a child changed.
+/// Recomputes `height` and `max_end` after a child has changed.
 fn refresh<V>(node: &mut Node<V>) {
     node.height = 1 + height(&node.left).max(height(&node.right));
     let children = node.left.iter().chain(&node.right).map(|child| &child.max_end);
@@ -234,7 +229,7 @@ mod tests {
 
     use super::*;
 
-    /// Checks every invariant of a subtree; returns its height and largest end.
+    /// Checks every invariant of a subtree, and returns its height and largest end.
     fn check<V>(link: &Link<V>) -> (u8, Option<End>) {
         let Some(node) = link else { return (0, None) };
         let (left, left_end) = check(&node.left);
@@ -267,7 +262,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(200))]
 
         #[test]
-        fn finds_what_a_scan_of_all_ranges_finds(
+        fn lookups_match_a_linear_scan(
             steps in proptest::collection::vec((range(), any::<bool>()), 1..120),
             keys in proptest::collection::vec(key(), 1..20),
         ) {

@@ -9,7 +9,7 @@ use std::vec::IntoIter;
 use api::{event::Event, ids::Revision, mvccpb};
 
 use crate::{
-    chunk::{memory_of, replaced_by, sent_form},
+    chunk::{memory_of, replaced_by, wire_form},
     history::{History, HistoryError},
     watcher::WatcherSpec,
 };
@@ -20,13 +20,10 @@ const BATCH_BYTES: usize = 64 << 10;
 /// Describes the events of one revision for one watcher.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Large {
-    /// The revision for the response header.
     pub header_revision: i64,
-    /// The revision of the events.
     pub revision: i64,
     /// The number of events that the watcher receives.
     pub count: usize,
-    /// What the watcher has asked for.
     pub spec: WatcherSpec,
 }
 
@@ -47,7 +44,6 @@ impl Pieces {
         Pieces { spec, batch: IntoIter::default(), next, left: large.count }
     }
 
-    /// Returns whether all events have been read.
     pub fn is_done(&self) -> bool {
         self.left == 0
     }
@@ -71,7 +67,7 @@ impl Pieces {
             };
             if self.spec.range.contains(&event.key) && self.spec.admits(&event) {
                 let prev_kv = self.spec.prev_kv.then(|| replaced_by(&event, history)).flatten();
-                let event = sent_form(&event, prev_kv);
+                let event = wire_form(&event, prev_kv);
                 taken += memory_of(&event);
                 events.push(event);
                 self.left -= 1;

@@ -1,18 +1,22 @@
-//! Watching: the hub that carries every change to the watchers of its key, in order, once each.
+//! The watch hub, which delivers every change to the watchers of its key, in order and exactly
+//! once.
 //!
-//! A watcher is a cursor over the history of the store: the next revision that it has not been
-//! sent. Synced watchers stand where the hub stands and are fed from the batches of the apply path
-//! (`hub/live.rs`); all others read history until they have caught up (`hub/catch_up.rs`). A
-//! watcher whose client reads too slowly goes back to its cursor, costs nothing but that number,
-//! and delays nobody.
+//! A watcher is a cursor into the history: the next revision that it has not received. Synced
+//! watchers are at the hub's revision, and are served from the batches of the apply thread
+//! (`hub/live.rs`). All others read history until they have caught up (`hub/catch_up.rs`). A
+//! watcher with a slow client falls back to its cursor, so it buffers nothing and delays no other
+//! watcher.
 //!
-//! The crate does no I/O: history is a trait that mvcc fulfils, the queue to a client is a trait
-//! that the server fulfils. Behaviour follows etcd's Watch service (its `mvcc/watchable_store.go`
-//! and `v3rpc/watch.go` were read for facts).
+//! The crate does no I/O and uses no other state crate. History and the queues to clients are
+//! traits that its caller implements. The behaviour is that of etcd's Watch service
+//! (`mvcc/watchable_store.go` and `v3rpc/watch.go`).
 //!
-//! **Architecture invariants:** knows only `api`. For each watcher, what was delivered is exactly
-//! the matching, unfiltered events of its range with a revision in `[start, cursor)`. No revision
-//! is split over two deliveries. No progress revision passes an event that is still undelivered.
+//! Invariants:
+//! - A watcher has received exactly the events that match its range and filters and have a revision
+//!   in `[start, cursor)`.
+//! - No revision is split over two deliveries.
+//! - A progress notification never overtakes an event.
+#![forbid(unsafe_code)]
 
 mod chunk;
 pub mod delivery;
@@ -21,7 +25,7 @@ pub mod history;
 pub mod hub;
 mod interval_map;
 pub mod large;
-mod lineup;
 pub mod request;
 pub mod response;
+mod scheduler;
 pub mod watcher;

@@ -1,4 +1,5 @@
-//! The rules of a watch stream that need neither store nor hub: ids, refusals, order of replies.
+//! Handles the requests of a watch stream: assigns IDs, rejects invalid watchers, and orders the
+//! responses.
 
 use std::collections::BTreeSet;
 
@@ -17,53 +18,44 @@ use crate::{
     watcher::{Start, WatcherSpec},
 };
 
-/// Why a watcher over no keys is refused.
+/// etcd's cancel reason for an empty range.
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
-/// Why a watcher with an id in use is refused.
+/// etcd's cancel reason for an ID that is in use.
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 
-/// What the service has to do, in this order, each step done before the next.
+/// A step for the service. Each must be complete before the next starts.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// Queue this reply (its header has the revision alone). Replies share the queue with the
-    /// stream's deliveries and wait for room.
+    /// Queue this response, whose header has only the revision. It shares the queue with the
+    /// stream's deliveries, and waits if that is full.
     Reply(WatchResponse),
     /// Add a watcher to the hub.
-    Create {
-        /// Its id on the stream.
-        watch_id: i64,
-        /// What it wants.
-        spec: WatcherSpec,
-    },
+    Create { watch_id: i64, spec: WatcherSpec },
     /// Remove a watcher from the hub.
-    Cancel {
-        /// Its id on the stream.
-        watch_id: i64,
-    },
-    /// Have the hub report progress.
+    Cancel { watch_id: i64 },
+    /// Request a progress notification from the hub.
     Progress,
 }
 
-/// What a stream remembers of the requests it has had: the ids in use.
+/// The watch IDs that a stream is using.
 ///
-/// An id stays in use until the client cancels it, even when the server dropped its watcher because
-/// of a compaction, as in etcd.
+/// As in etcd, an ID stays in use until the client cancels it, even if the server has removed its
+/// watcher because of a compaction.
 #[derive(Debug, Default)]
 pub struct StreamState {
     ids: BTreeSet<i64>,
-    /// Where the search for an unused id begins; only grows.
+    /// The lowest ID that may be assigned next. It never decreases.
     next_id: i64,
 }
 
 impl StreamState {
-    /// A stream without watchers.
     pub fn new() -> StreamState {
         StreamState::default()
     }
 
-    /// Decides about one request. `revision` is the store's current one: the reply shows it, and a
-    /// watcher without a start revision begins after it. `permit` says whether the caller may read
-    /// the range.
+    /// Returns the steps that handle a request. `revision` is the current revision, which goes into
+    /// the response. A watcher without a start revision begins after it. `permit` checks that the
+    /// client may read the range.
     pub fn handle(
         &mut self,
         request: WatchRequest,
@@ -98,7 +90,7 @@ impl StreamState {
         }
     }
 
-    /// Ends a watcher whose caller has lost the right to its range.
+    /// Cancels a watcher whose client has lost read permission for its range.
     pub fn forbid(&mut self, watch_id: i64, revision: i64, refusal: Error) -> Vec<Action> {
         if !self.ids.remove(&watch_id) {
             return Vec::new();
@@ -108,7 +100,7 @@ impl StreamState {
         vec![Action::Cancel { watch_id }, Action::Reply(canceled)]
     }
 
-    /// Checks a new watcher in etcd's order and gives it an id; the error is the reason to cancel.
+    /// Validates a new watcher in etcd's order, and assigns its ID. The error is the cancel reason.
     fn create(
         &mut self,
         request: WatchCreateRequest,
@@ -129,7 +121,7 @@ impl StreamState {
         let filters = |kind: FilterType| request.filters.contains(&(kind as i32));
         let start = match request.start_revision {
             0 => Start::After(revision),
-            asked => Start::At(asked),
+            requested => Start::At(requested),
         };
         let spec = WatcherSpec {
             range,
@@ -143,16 +135,16 @@ impl StreamState {
         Ok((watch_id, spec))
     }
 
-    /// The asked id, or for 0 the next one that is not in use.
-    fn take_id(&mut self, asked: i64) -> Result<i64, String> {
-        let id = if asked == 0 {
+    /// Reserves the requested ID, or the next unused one if that is 0.
+    fn take_id(&mut self, requested: i64) -> Result<i64, String> {
+        let id = if requested == 0 {
             while self.ids.contains(&self.next_id) {
                 self.next_id += 1;
             }
             self.next_id += 1;
             self.next_id - 1
         } else {
-            asked
+            requested
         };
         if !self.ids.insert(id) {
             return Err(DUPLICATE_ID.to_owned());
@@ -161,14 +153,14 @@ impl StreamState {
     }
 }
 
-/// A reply with the header that every reply has.
 fn reply(watch_id: i64, revision: i64) -> WatchResponse {
     let header = ResponseHeader { revision, ..ResponseHeader::default() };
     WatchResponse { header: Some(header), watch_id, ..WatchResponse::default() }
 }
 
-/// The reason shown to a client that may not watch: a whole gRPC status in text, as etcd has it.
-/// Any error other than those of authentication and overload is shown as a missing permission.
+/// Returns the cancel reason for a client that may not watch. As in etcd, it is a whole gRPC status
+/// as text. Errors other than those of authentication and overload are reported as a denied
+/// permission.
 fn not_permitted(error: Error) -> String {
     let shown = match error {
         Error::InvalidAuthToken

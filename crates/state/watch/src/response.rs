@@ -1,12 +1,12 @@
-//! Deliveries as responses of the Watch service, whole or in fragments.
+//! Converts deliveries to responses of the Watch service, and splits those into fragments.
 
 use api::etcdserverpb::{ResponseHeader, WatchResponse};
 use prost::{Message, encoding::encoded_len_varint};
 
 use crate::delivery::Delivery;
 
-/// The response for a delivery. Its header has the revision alone: the service fills in the ids, and the
-/// events of a large revision.
+/// Converts a delivery to a response whose header has only the revision. The service fills in the
+/// IDs, and the events of a large revision.
 pub fn response(delivery: Delivery) -> WatchResponse {
     match delivery {
         Delivery::Events { watch_id, header_revision, events, .. } => WatchResponse {
@@ -38,8 +38,8 @@ fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }
 
-/// Splits a response so that each part is smaller than `limit_bytes`, an event that is larger by
-/// itself excepted. All parts but the last say `fragment`. For watchers that accept fragments.
+/// Splits a response into parts below `limit_bytes`. A single event is never split. All parts
+/// except the last have `fragment` set. Use it only for watchers that accept fragments.
 pub fn fragment(response: WatchResponse, limit_bytes: usize) -> Vec<WatchResponse> {
     if response.encoded_len() < limit_bytes || response.events.len() < 2 {
         return vec![response];
@@ -84,7 +84,7 @@ mod tests {
         response(Delivery::Events { watch_id: 3, header_revision: 9, events, fragment: true })
     }
 
-    /// Splits a response with events of these value sizes; returns the sizes of each part.
+    /// Splits a response with events of these value sizes, and checks the sizes in each part.
     #[track_caller]
     fn check(sizes: &[usize], limit_bytes: usize, expected: &[&[usize]]) {
         let whole = events(sizes);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_as_large_as_the_limit_lets_them_be() {
+    fn parts_are_filled_up_to_the_limit() {
         check(&[10, 10, 10], 1000, &[&[10, 10, 10]]);
         check(&[100, 100, 100], 230, &[&[100], &[100], &[100]]);
         check(&[100, 100, 100], 231, &[&[100, 100], &[100]]);

@@ -1,8 +1,8 @@
-//! Entries about users, roles and logins, and what each sender may do.
+//! Tests auth requests and permission checks.
 
 use api::{
     authpb::{Permission, permission::Type},
-    etcdserverpb::{self as pb, RequestHeader, RequestOp, request_op::Request},
+    etcdserverpb::{self as pb, RequestHeader, RequestOp},
     raftpb::EntryType,
     range::KeyRange,
 };
@@ -10,10 +10,12 @@ use prost::Message;
 
 use super::*;
 use crate::harness::{
-    Member, del, exists, get, put, put_lease, put_with, show, txn, txn_request, value_is,
+    Member, del, exists, get, lease_grant, lease_revoke, put, put_lease, put_with, raft_request,
+    show, txn, txn_request, value_is,
 };
 
-/// A member with authentication on, `root`, and `alice`, who may read `r*`, write `w*`, both `b*`.
+/// A member with authentication enabled, and the users `root` and `alice`. Alice may read `r*`,
+/// write `w*`, and read and write `b*`.
 struct Guarded {
     member: Member,
 }
@@ -74,27 +76,6 @@ fn login(name: &str, simple_token: &str) -> InternalRaftRequest {
     InternalRaftRequest { authenticate, ..Default::default() }
 }
 
-fn lease_grant(id: i64) -> InternalRaftRequest {
-    let lease_grant = Some(pb::LeaseGrantRequest { id, ttl: 60 });
-    InternalRaftRequest { lease_grant, ..Default::default() }
-}
-
-fn lease_revoke(id: i64) -> InternalRaftRequest {
-    let lease_revoke = Some(pb::LeaseRevokeRequest { id });
-    InternalRaftRequest { lease_revoke, ..Default::default() }
-}
-
-fn of_op(op: RequestOp) -> InternalRaftRequest {
-    let mut request = InternalRaftRequest::default();
-    match op.request.unwrap() {
-        Request::RequestRange(range) => request.range = Some(range),
-        Request::RequestPut(put) => request.put = Some(put),
-        Request::RequestDeleteRange(delete) => request.delete_range = Some(delete),
-        Request::RequestTxn(txn) => request.txn = Some(txn),
-    }
-    request
-}
-
 const DENIED: &str = "etcdserver: permission denied";
 
 impl Guarded {
@@ -121,7 +102,7 @@ impl Guarded {
         self.member.shared.auth().revision()
     }
 
-    /// Applies a request as one of a user whose identity is of auth revision `revision`.
+    /// Applies a request from a user who was authenticated at auth revision `revision`.
     fn at(&mut self, user: &str, revision: u64, mut request: InternalRaftRequest) -> String {
         let header = RequestHeader { id: 5, username: user.to_owned(), auth_revision: revision };
         request.header = Some(header);
@@ -129,7 +110,7 @@ impl Guarded {
         if applied.result.is_err() {
             assert!(applied.changes.is_none(), "a refused request changed something");
         }
-        applied.result.map_or_else(|error| error.message().to_owned(), |answer| show(&answer))
+        applied.result.map_or_else(|error| error.message().to_owned(), |response| show(&response))
     }
 
     fn by(&mut self, user: &str, request: InternalRaftRequest) -> String {
@@ -139,18 +120,18 @@ impl Guarded {
 
     #[track_caller]
     fn check(&mut self, user: &str, op: RequestOp, expected: &str) {
-        let answer = self.by(user, of_op(op));
-        assert!(answer.starts_with(expected), "{answer:?} is not {expected:?}");
+        let response = self.by(user, raft_request(op));
+        assert!(response.starts_with(expected), "{response:?} is not {expected:?}");
     }
 
     fn do_as_root(&mut self, request: InternalRaftRequest) {
-        let answer = self.by("root", request);
-        assert!(!answer.starts_with("etcdserver"), "{answer}");
+        let response = self.by("root", request);
+        assert!(!response.starts_with("etcdserver"), "{response}");
     }
 }
 
 #[test]
-fn keys_need_rights() {
+fn keys_need_permissions() {
     let mut guarded = Guarded::new();
     guarded.check("alice", put("w1", "v"), "put");
     guarded.check("alice", put("r1", "v"), DENIED);
@@ -163,13 +144,13 @@ fn keys_need_rights() {
     guarded.check("root", del("w", "x"), "del");
     guarded.check("ghost", get("r1", ""), DENIED);
     guarded.check("", get("r1", ""), DENIED);
-    let nobody = guarded.at("", 0, of_op(get("r1", "")));
+    let nobody = guarded.at("", 0, raft_request(get("r1", "")));
     assert_eq!(nobody, "etcdserver: user name is empty");
 }
 
-/// CVE-2026-44283: what was before is shown to readers only, wherever the put stands.
+/// CVE-2026-44283: `prev_kv` needs read permission, also within a transaction.
 #[test]
-fn cve_2026_44283_previous_values_need_the_right_to_read() {
+fn cve_2026_44283_previous_values_need_read_permission() {
     let mut guarded = Guarded::new();
     let with_prev = || put_with("w1", "v", |put| put.prev_kv = true);
     guarded.check("alice", with_prev(), DENIED);
@@ -183,7 +164,7 @@ fn cve_2026_44283_previous_values_need_the_right_to_read() {
     guarded.check("root", get("w1", ""), "get@2 0");
 }
 
-/// CVE-2026-33343: nothing in a transaction is let through unseen, however deep, in whichever branch.
+/// CVE-2026-33343: every operation of a transaction is checked, at any depth and in both branches.
 #[test]
 fn cve_2026_33343_nested_transactions_are_checked_at_every_level() {
     let mut guarded = Guarded::new();
@@ -199,17 +180,21 @@ fn cve_2026_33343_nested_transactions_are_checked_at_every_level() {
             }
         }
     }
-    let guards = || txn(vec![value_is("w1", "v")], vec![], vec![]);
-    guarded.check("alice", guards(), DENIED);
-    guarded.check("alice", txn(vec![], vec![], vec![txn(vec![], vec![guards()], vec![])]), DENIED);
+    let comparisons = || txn(vec![value_is("w1", "v")], vec![], vec![]);
+    guarded.check("alice", comparisons(), DENIED);
+    guarded.check(
+        "alice",
+        txn(vec![], vec![], vec![txn(vec![], vec![comparisons()], vec![])]),
+        DENIED,
+    );
     let allowed =
         txn(vec![exists("r1")], vec![put("w1", "v")], vec![put("b1", "v"), get("r1", "")]);
     guarded.check("alice", txn(vec![], vec![allowed], vec![]), "then@2");
 }
 
-/// Read-only transactions never go through raft, but are judged by the same code.
+/// Read-only transactions bypass Raft, but the same code checks them.
 #[test]
-fn read_only_transactions_are_judged_alike() {
+fn read_only_transactions_get_the_same_checks() {
     let guarded = Guarded::new();
     let revision = guarded.auth_revision();
     let shared = &guarded.member.shared;
@@ -222,50 +207,51 @@ fn read_only_transactions_are_judged_alike() {
 }
 
 #[test]
-fn keys_of_a_lease_go_together() {
+fn using_a_lease_needs_write_permission_for_all_its_keys() {
     let mut guarded = Guarded::new();
-    guarded.do_as_root(lease_grant(7));
+    guarded.do_as_root(lease_grant(7, 60));
     guarded.check("alice", put_lease("w1", 7), "put");
     guarded.check("root", put_lease("secret", 7), "put");
-    // alice could not revoke the lease, so she may not tie more keys to it.
+    // Alice cannot revoke the lease, so she may not attach more keys to it.
     guarded.check("alice", put_lease("w2", 7), DENIED);
     guarded.check("alice", txn(vec![], vec![put_lease("w2", 7)], vec![]), DENIED);
     assert_eq!(guarded.by("alice", lease_revoke(7)), DENIED);
     guarded.do_as_root(lease_revoke(7));
-    guarded.do_as_root(lease_grant(8));
+    guarded.do_as_root(lease_grant(8, 60));
     guarded.check("alice", put_lease("w1", 8), "put");
     assert!(guarded.by("alice", lease_revoke(8)).starts_with("LeaseRevoke"));
     let unknown = guarded.by("alice", lease_revoke(99));
     assert_eq!(unknown, "etcdserver: requested lease not found");
-    guarded.do_as_root(lease_grant(9));
+    guarded.do_as_root(lease_grant(9, 60));
     assert!(guarded.at("", 0, lease_revoke(9)).starts_with("LeaseRevoke"), "a lease without keys");
 }
 
 #[test]
-fn members_revoke_what_expired_as_root() {
+fn members_revoke_expired_leases_as_root() {
     let mut guarded = Guarded::new();
-    guarded.do_as_root(lease_grant(7));
+    guarded.do_as_root(lease_grant(7, 60));
     guarded.check("root", put_lease("secret", 7), "put");
     let identity = guarded.member.shared.auth().root();
-    // The identity may have aged on its way: for root that does not count.
+    // The auth revision can become outdated before the entry is applied, which does not matter for
+    // root.
     guarded.do_as_root(user_add("late"));
-    let answer = guarded.at(&identity.user, identity.revision, lease_revoke(7));
-    assert!(answer.starts_with("LeaseRevoke"), "{answer}");
+    let response = guarded.at(&identity.user, identity.revision, lease_revoke(7));
+    assert!(response.starts_with("LeaseRevoke"), "{response}");
 }
 
 #[test]
-fn an_identity_from_before_a_change_is_old() {
+fn an_outdated_auth_revision_is_rejected() {
     let mut guarded = Guarded::new();
     let before = guarded.auth_revision();
     guarded.do_as_root(role_add("other"));
     let old = "etcdserver: revision of auth store is old";
-    assert_eq!(guarded.at("alice", before, of_op(put("w1", "v"))), old);
-    assert_eq!(guarded.at("root", before, of_op(put("w1", "v"))), old);
+    assert_eq!(guarded.at("alice", before, raft_request(put("w1", "v"))), old);
+    assert_eq!(guarded.at("root", before, raft_request(put("w1", "v"))), old);
     guarded.check("alice", put("w1", "v"), "put");
 }
 
 #[test]
-fn administration_is_roots_alone() {
+fn only_root_may_administer() {
     let mut guarded = Guarded::new();
     let password = pb::AuthUserChangePasswordRequest { name: "alice".into(), ..Default::default() };
     let revoke_role = pb::AuthUserRevokeRoleRequest { name: "alice".into(), role: "mixed".into() };
@@ -326,8 +312,8 @@ fn users_see_themselves_and_their_roles() {
 fn a_login_gives_every_member_the_token() {
     let mut guarded = Guarded::new();
     guarded.member.context.now_ms = 1000;
-    let answer = guarded.member.request(login("alice", "abcdefghijklmnop")).result.unwrap();
-    let Response::Authenticate { response, revision } = answer else { panic!("{answer:?}") };
+    let response = guarded.member.request(login("alice", "abcdefghijklmnop")).result.unwrap();
+    let Response::Authenticate { response, revision } = response else { panic!("{response:?}") };
     let index = guarded.member.machine.applied().0;
     assert_eq!(response.token, format!("abcdefghijklmnop.{}", index - 1), "as real etcd counts");
     assert_eq!(revision, guarded.auth_revision());
@@ -349,8 +335,8 @@ fn a_login_gives_every_member_the_token() {
 #[test]
 fn signed_tokens_are_not_remembered() {
     let mut guarded = Guarded::new();
-    let answer = guarded.member.request(login("alice", "")).result.unwrap();
-    let Response::Authenticate { response, .. } = answer else { panic!("{answer:?}") };
+    let response = guarded.member.request(login("alice", "")).result.unwrap();
+    let Response::Authenticate { response, .. } = response else { panic!("{response:?}") };
     assert_eq!(response.token, "");
     assert!(guarded.member.shared.tokens().is_empty());
 }
@@ -370,12 +356,12 @@ fn tokens_end_with_their_user_and_with_authentication() {
 }
 
 #[test]
-fn without_authentication_identities_do_not_count() {
+fn identities_are_ignored_without_authentication() {
     let mut guarded = Guarded::new();
     guarded.do_as_root(disable());
     guarded.check("ghost", put("r1", "v"), "put");
-    let answer = guarded.at("", 0, role_add("free"));
-    assert!(answer.starts_with("AuthChange"), "{answer}");
+    let response = guarded.at("", 0, role_add("free"));
+    assert!(response.starts_with("AuthChange"), "{response}");
 }
 
 #[test]
@@ -396,14 +382,14 @@ fn a_crash_loses_no_user() {
     let third = again.crash();
     assert!(third.shared.auth().is_enabled());
     assert_eq!(third.shared.auth().revision(), revision);
-    // Enabled at start: tokens are taken at once.
+    // Authentication is enabled at startup, so tokens are accepted at once.
     let mut third = Guarded { member: third };
     third.member.request(login("late", "t")).result.unwrap();
     assert_eq!(third.member.shared.tokens().len(), 1);
 }
 
 #[test]
-fn a_snapshot_brings_its_users() {
+fn a_snapshot_replaces_the_users() {
     let guarded = Guarded::new();
     guarded.member.flush();
     let other = Member::new();
@@ -416,7 +402,7 @@ fn a_snapshot_brings_its_users() {
 }
 
 #[test]
-fn a_snapshot_voids_tokens_of_users_that_changed() {
+fn a_snapshot_invalidates_the_tokens_of_changed_users() {
     let mut guarded = Guarded::new();
     for name in ["gone", "changed", "same"] {
         guarded.do_as_root(user_add(name));

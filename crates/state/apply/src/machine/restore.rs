@@ -1,5 +1,4 @@
-//! Reading the state from a backend: when the member starts, and when a snapshot of its leader has
-//! replaced the backend under it.
+//! Loads the state from the backend, at startup and after a snapshot from the leader is installed.
 
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use membership::Membership;
 use super::{Config, OpenError, StateMachine};
 use crate::{Alarms, Shared, cluster};
 
-/// Everything but the keys.
+/// All replicated state except the key space.
 struct Loaded {
     membership: Membership,
     lessor: ::lease::Lessor,
@@ -39,7 +38,7 @@ impl Loaded {
     }
 }
 
-/// Reads all of it for a member that starts.
+/// Loads all state at startup.
 pub(super) fn open(
     backend: &Arc<dyn Backend>,
     config: &Config,
@@ -57,9 +56,8 @@ pub(super) fn open(
 }
 
 impl StateMachine {
-    /// Follows a backend that a snapshot of the leader has replaced, after
-    /// [`mvcc::Store::replace`], which found `attachments`. From now on the entry after `at` is the
-    /// next.
+    /// Reloads the state after a snapshot has replaced the backend. `attachments` is the result of
+    /// [`mvcc::Store::replace`], and `at` becomes the applied index.
     pub fn restore(
         &mut self,
         backend: &dyn Backend,

@@ -1,11 +1,11 @@
-//! Entries of every family, one by one.
+//! Tests applying each kind of entry.
 
 use api::{
     error::{Code, Error},
     etcdserverpb::{
-        AlarmMember, AlarmRequest, AlarmType, AuthStatusRequest, CompactionRequest,
-        DowngradeVersionTestRequest, InternalAuthenticateRequest, LeaseCheckpoint,
-        LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest, alarm_request::AlarmAction,
+        AlarmMember, AlarmRequest, AlarmType, AuthStatusRequest, DowngradeVersionTestRequest,
+        InternalAuthenticateRequest, LeaseCheckpoint, LeaseCheckpointRequest,
+        alarm_request::AlarmAction,
     },
     event::EventKind,
     ids::{LeaseId, Revision, Term},
@@ -31,24 +31,11 @@ const CORRUPT: i32 = AlarmType::Corrupt as i32;
 const NOSPACE: i32 = AlarmType::Nospace as i32;
 const NO_SPACE_TEXT: &str = "etcdserver: mvcc: database space exceeded";
 
-fn grant(id: i64, ttl: i64) -> InternalRaftRequest {
-    InternalRaftRequest { lease_grant: Some(LeaseGrantRequest { id, ttl }), ..Default::default() }
-}
-
-fn revoke(id: i64) -> InternalRaftRequest {
-    InternalRaftRequest { lease_revoke: Some(LeaseRevokeRequest { id }), ..Default::default() }
-}
-
 fn checkpoint(id: i64, remaining_ttl: i64) -> InternalRaftRequest {
     let checkpoints =
         vec![LeaseCheckpoint { id, remaining_ttl }, LeaseCheckpoint { id: 404, remaining_ttl }];
     let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints });
     InternalRaftRequest { lease_checkpoint, ..Default::default() }
-}
-
-fn compaction(revision: i64) -> InternalRaftRequest {
-    let compaction = Some(CompactionRequest { revision, physical: true });
-    InternalRaftRequest { compaction, ..Default::default() }
 }
 
 fn cluster_version(ver: &str) -> InternalRaftRequest {
@@ -60,7 +47,7 @@ fn alarm(member: &mut Member, action: i32, member_id: u64, alarm: i32) -> Vec<Al
     let alarm = Some(AlarmRequest { action, member_id, alarm });
     match member.request(InternalRaftRequest { alarm, ..Default::default() }).result {
         Ok(Response::Alarm(response)) => response.alarms,
-        other => panic!("{other:?} is no answer to an alarm request"),
+        other => panic!("{other:?} is not an alarm response"),
     }
 }
 
@@ -85,7 +72,7 @@ fn keys_of(member: &Member, lease: i64) -> Vec<Bytes> {
     member.shared.lessor().lock().keys(LeaseId(lease)).unwrap()
 }
 
-/// A request of the former v2 API as a member of etcd 3.5 writes it.
+/// Encodes a v2 put as etcd 3.5 does.
 fn v2_put(path: &str, value: &str) -> Vec<u8> {
     let mut data = vec![8, 99, 18, 3];
     data.extend(b"PUT");
@@ -93,7 +80,7 @@ fn v2_put(path: &str, value: &str) -> Vec<u8> {
         data.extend([tag, text.len() as u8]);
         data.extend(text.bytes());
     }
-    // Dir, prevIndex and others are always there, as zeros.
+    // etcd always writes `Dir`, `PrevIndex` and other fields, even if they are zero.
     data.extend([0x28, 0, 0x32, 0, 0x38, 0]);
     data
 }
@@ -111,7 +98,7 @@ fn older_members_publish_themselves_by_v2_requests() {
     let membership = member.shared.membership().clone();
     assert_eq!(membership.member(MemberId(1)).map(|one| one.name.as_str()), Some("m1"));
     assert_eq!(membership.cluster_version(), Version::parse("3.5.0"));
-    // Members are told of in no other way.
+    // No other v2 request can change a member.
     let applied = member.entry(EntryType::EntryNormal, v2_put("/0/members/1/other", "x"));
     assert_eq!(applied.effects, [Effect::UnknownRequest]);
 }
@@ -119,12 +106,12 @@ fn older_members_publish_themselves_by_v2_requests() {
 #[test]
 fn revoking_deletes_the_keys_in_order_at_one_revision() {
     let mut member = Member::new();
-    member.request(grant(5, 60)).result.unwrap();
+    member.request(lease_grant(5, 60)).result.unwrap();
     for key in ["b", "c", "a"] {
         member.run(put_lease(key, 5));
     }
     member.run(put("d", "v"));
-    let applied = member.request(revoke(5));
+    let applied = member.request(lease_revoke(5));
     let Ok(Response::LeaseRevoke(response)) = applied.result else { panic!("not revoked") };
     assert_eq!(response.header.unwrap().revision, 6);
     let changes = applied.changes.unwrap();
@@ -140,16 +127,16 @@ fn revoking_deletes_the_keys_in_order_at_one_revision() {
     assert!(stored_leases(&member).is_empty());
 
     let missing = "etcdserver: requested lease not found";
-    assert_eq!(error(member.request(revoke(5))), missing);
+    assert_eq!(error(member.request(lease_revoke(5))), missing);
     assert_eq!(member.run(put_lease("a", 5)), missing);
-    member.request(grant(6, 60)).result.unwrap();
-    let applied = member.request(revoke(6));
+    member.request(lease_grant(6, 60)).result.unwrap();
+    let applied = member.request(lease_revoke(6));
     assert!(applied.changes.is_none());
     assert_eq!(member.shared.store().revision(), 6);
 }
 
 #[test]
-fn grants_answer_the_granted_time() {
+fn a_grant_returns_the_granted_ttl() {
     let mut member = Member::new();
     let granted = |applied: Applied| match applied.result {
         Ok(Response::LeaseGrant(response)) => {
@@ -157,10 +144,13 @@ fn grants_answer_the_granted_time() {
         }
         other => panic!("{other:?} is no grant"),
     };
-    assert_eq!(granted(member.request(grant(-3, 0))), (-3, 2, 1));
-    assert_eq!(error(member.request(grant(-3, 0))), "etcdserver: lease already exists");
-    assert_eq!(error(member.request(grant(4, 9_000_000_001))), "etcdserver: too large lease TTL");
-    assert_eq!(error(member.request(grant(0, 1))), "etcdserver: requested lease not found");
+    assert_eq!(granted(member.request(lease_grant(-3, 0))), (-3, 2, 1));
+    assert_eq!(error(member.request(lease_grant(-3, 0))), "etcdserver: lease already exists");
+    assert_eq!(
+        error(member.request(lease_grant(4, 9_000_000_001))),
+        "etcdserver: too large lease TTL"
+    );
+    assert_eq!(error(member.request(lease_grant(0, 1))), "etcdserver: requested lease not found");
     assert_eq!(stored_leases(&member), [leasepb::Lease { id: -3, ttl: 2, remaining_ttl: 0 }]);
 }
 
@@ -168,7 +158,7 @@ fn grants_answer_the_granted_time() {
 fn keys_move_between_leases() {
     let mut member = Member::new();
     for id in [5, 6] {
-        member.request(grant(id, 60)).result.unwrap();
+        member.request(lease_grant(id, 60)).result.unwrap();
     }
     member.run(put_lease("a", 5));
     member.run(put_lease("b", 5));
@@ -179,7 +169,7 @@ fn keys_move_between_leases() {
     member.run(put("b", "v"));
     member.run(del("a", ""));
     assert!(keys_of(&member, 5).is_empty() && keys_of(&member, 6).is_empty());
-    // Within a transaction, and off again by an inner one.
+    // Attaches keys in a transaction, and detaches them in a nested one.
     member.run(txn(vec![], vec![put_lease("x", 5), put_lease("y", 6), put_lease("z", 6)], vec![]));
     member.run(txn(vec![], vec![txn(vec![], vec![del("x", "z")], vec![])], vec![]));
     assert!(keys_of(&member, 5).is_empty());
@@ -189,7 +179,7 @@ fn keys_move_between_leases() {
 #[test]
 fn checkpoints_are_stored_once_the_cluster_is_new_enough() {
     let mut member = Member::new();
-    member.request(grant(5, 600)).result.unwrap();
+    member.request(lease_grant(5, 600)).result.unwrap();
     let remaining = |member: &Member| stored_leases(member)[0].remaining_ttl;
     member.request(checkpoint(5, 300)).result.unwrap();
     assert_eq!(remaining(&member), 0);
@@ -203,7 +193,7 @@ fn checkpoints_are_stored_once_the_cluster_is_new_enough() {
     assert_eq!(remaining(&member), 0);
 
     let mut always = Member::with(Config { store_checkpoints: true, ..config() });
-    always.request(grant(5, 600)).result.unwrap();
+    always.request(lease_grant(5, 600)).result.unwrap();
     always.request(checkpoint(5, 300)).result.unwrap();
     assert_eq!(remaining(&always), 300);
 }
@@ -244,37 +234,37 @@ fn alarms_are_listed_raised_and_disarmed() {
 }
 
 #[test]
-fn a_full_cluster_takes_only_what_does_not_grow_it() {
+fn nospace_rejects_only_requests_that_need_space() {
     let mut member = Member::new();
-    member.request(grant(5, 60)).result.unwrap();
+    member.request(lease_grant(5, 60)).result.unwrap();
     member.run(put_lease("a", 5));
     member.run(put("b", "1"));
     raise(&mut member, NOSPACE);
     assert_eq!(member.run(put("c", "1")), NO_SPACE_TEXT);
     assert_eq!(member.run(txn(vec![exists("none")], vec![put("c", "1")], vec![])), NO_SPACE_TEXT);
-    assert_eq!(error(member.request(grant(6, 60))), NO_SPACE_TEXT);
+    assert_eq!(error(member.request(lease_grant(6, 60))), NO_SPACE_TEXT);
     assert_eq!(member.run(get("b", "")), "get@3 1[b=1:3/3v1]");
     assert_eq!(member.run(txn(vec![], vec![del("b", "")], vec![])), "then@4(del@4 1[b=1:3/3v1])");
     assert_eq!(member.run(del("b", "")), "del@4 0[]");
-    member.request(revoke(5)).result.unwrap();
+    member.request(lease_revoke(5)).result.unwrap();
     member.request(compaction(4)).result.unwrap();
     disarm(&mut member, NOSPACE);
     assert_eq!(member.run(put("c", "1")), "put@6");
 }
 
 #[test]
-fn a_corrupt_cluster_leaves_keys_and_leases_alone() {
+fn the_corrupt_alarm_rejects_key_and_lease_requests() {
     let mut member = Member::new();
-    member.request(grant(5, 60)).result.unwrap();
+    member.request(lease_grant(5, 60)).result.unwrap();
     member.run(put("a", "1"));
-    // A corrupt cluster says so even when it is full as well.
+    // The CORRUPT alarm takes precedence over NOSPACE.
     raise(&mut member, NOSPACE);
     raise(&mut member, CORRUPT);
     let corrupt = Error::Corrupt.message();
     for op in [get("a", ""), put("a", "2"), del("a", ""), txn(vec![], vec![get("a", "")], vec![])] {
         assert_eq!(member.run(op), corrupt);
     }
-    for request in [compaction(2), grant(6, 60), revoke(5)] {
+    for request in [compaction(2), lease_grant(6, 60), lease_revoke(5)] {
         let applied = member.request(request);
         assert!(applied.ops.is_empty() && applied.effects.is_empty());
         assert_eq!(error(applied), corrupt);
@@ -287,36 +277,29 @@ fn a_corrupt_cluster_leaves_keys_and_leases_alone() {
 }
 
 #[test]
-fn the_quota_decides_the_answer_but_not_the_state() {
+fn the_quota_affects_the_response_but_not_the_state() {
     let mut full = Member::with(Config { quota_bytes: 10_000, ..config() });
-    let mut roomy = Member::with(Config { quota_bytes: 10_000, ..config() });
+    let mut not_full = Member::with(Config { quota_bytes: 10_000, ..config() });
     full.context.size_in_use = 10_000 - 256 - 2;
-    roomy.context.size_in_use = 10_000 - 256 - 3;
-    let write = || InternalRaftRequest {
-        put: Some(api::etcdserverpb::PutRequest {
-            key: "k".into(),
-            value: "v".into(),
-            ..Default::default()
-        }),
-        ..Default::default()
-    };
+    not_full.context.size_in_use = 10_000 - 256 - 3;
+    let write = || raft_request(put("k", "v"));
     let refused = full.request(write());
     assert_eq!(refused.effects, [Effect::RaiseNoSpace]);
     assert!(refused.changes.is_some());
     assert_eq!(error(refused), NO_SPACE_TEXT);
-    let taken = roomy.request(write());
+    let taken = not_full.request(write());
     assert!(taken.result.is_ok() && taken.effects.is_empty());
-    assert_eq!(full.hash_kv(), roomy.hash_kv());
+    assert_eq!(full.hash_kv(), not_full.hash_kv());
 
     full.context.size_in_use = 10_000;
-    // A request that would fail anyway gets its own error; one that takes no space passes.
+    // A request that fails anyway keeps its own error, and one that needs no space succeeds.
     assert_eq!(full.run(put_lease("k", 9)), "etcdserver: requested lease not found");
     assert_eq!(full.run(del("k", "")), "del@3 1[k=v:2/2v1]");
     assert_eq!(full.run(txn(vec![], vec![del("k", "")], vec![])), "then@3(del@3 0[])");
-    let granted = full.request(grant(5, 60));
+    let granted = full.request(lease_grant(5, 60));
     assert_eq!(granted.effects, [Effect::RaiseNoSpace]);
     assert_eq!(error(granted), NO_SPACE_TEXT);
-    // With the alarm raised nothing is applied, and it is not raised again.
+    // While the alarm is active, the write is not applied and the alarm is not raised again.
     raise(&mut full, NOSPACE);
     let capped = full.request(write());
     assert!(capped.ops.is_empty() && capped.effects.is_empty());
@@ -324,7 +307,7 @@ fn the_quota_decides_the_answer_but_not_the_state() {
 }
 
 #[test]
-fn compaction_names_its_revision() {
+fn a_compaction_checks_and_reports_its_revision() {
     let mut member = Member::new();
     for _ in 0..3 {
         member.run(put("a", "1"));
@@ -341,7 +324,7 @@ fn compaction_names_its_revision() {
 }
 
 #[test]
-fn entries_of_raft_itself_have_effects_only() {
+fn empty_and_unknown_entries_have_only_effects() {
     let mut member = Member::new();
     let applied = member.entry(EntryType::EntryNormal, Vec::new());
     assert_eq!(applied.effects, [Effect::LeaderElected { term: Term(2) }]);
@@ -353,7 +336,7 @@ fn entries_of_raft_itself_have_effects_only() {
     let applied = member
         .request(InternalRaftRequest { downgrade_version_test: Some(test), ..Default::default() });
     assert!(applied.effects.is_empty() && applied.ops.is_empty());
-    // The id of old members stands outside of the header.
+    // Old members put the ID outside the header.
     let old = InternalRaftRequest { id: 77, ..Default::default() };
     let applied = member.entry(EntryType::EntryNormal, old.encode_to_vec());
     assert_eq!(applied.request_id, 77);
@@ -400,7 +383,7 @@ fn remove_member(id: u64) -> ConfChange {
 }
 
 #[test]
-fn conf_changes_reach_raft_whether_they_are_carried_out_or_not() {
+fn raft_is_informed_of_accepted_and_rejected_conf_changes() {
     let mut member = Member::new();
     let applied = member.conf_change(&add_member(1, false));
     assert_eq!(applied.request_id, 501);
@@ -414,7 +397,8 @@ fn conf_changes_reach_raft_whether_they_are_carried_out_or_not() {
     let applied = member.conf_change(&add_member(2, false));
     let refused = ConfChange { node_id: 0, ..add_member(2, false) };
     assert_eq!(applied.effects, [Effect::ConfChange(refused)]);
-    // The v2 store counts it: the members of an etcd's database may be ahead of the log.
+    // The v2 store still records it, because the `members` bucket of etcd's database can be ahead
+    // of the log.
     let of_v2 = |op: &Op| matches!(op, Op::Put { bucket, .. } | Op::Delete { bucket, .. } if *bucket == Bucket::V2);
     assert!(applied.ops.iter().all(of_v2));
     assert_eq!(applied.result, Err(Error::MemberExist.into()));
@@ -476,7 +460,7 @@ fn panics(action: impl FnOnce() + std::panic::UnwindSafe, message: &str) {
 }
 
 #[test]
-fn broken_invariants_stop_the_member_by_name() {
+fn a_violated_invariant_panics_with_a_message() {
     let normal = EntryType::EntryNormal;
     panics(|| drop(Member::new().entry(normal, vec![0xff])), "entry 1 is corrupt: no request");
     panics(

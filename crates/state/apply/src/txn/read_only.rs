@@ -1,4 +1,4 @@
-//! Transactions without writes: run by services beside apply, at one revision.
+//! Read-only transactions, which services run at one revision outside the apply thread.
 
 use api::{
     etcdserverpb::{
@@ -25,7 +25,7 @@ pub fn read_only(store: &Store, request: &TxnRequest) -> Result<TxnResponse, App
             at.all_hold(request).and_then(|succeeded| at.branch(request, succeeded)?.read(store));
         match read {
             Ok(Response::Txn(response)) => return Ok(response),
-            Ok(other) => unreachable!("apply: a transaction was answered by {other:?}"),
+            Ok(other) => unreachable!("apply: a transaction returned {other:?}"),
             Err(_) if at.is_compacted() => {}
             Err(error) => return Err(error.into()),
         }
@@ -39,7 +39,6 @@ pub struct ReadOnly<'s> {
 }
 
 impl<'s> ReadOnly<'s> {
-    /// Reads `store` at `revision`.
     pub fn at(store: &'s Store, revision: i64) -> ReadOnly<'s> {
         ReadOnly { store, revision }
     }
@@ -54,7 +53,6 @@ impl<'s> ReadOnly<'s> {
         Comparisons::new(request, self).all_hold(request)
     }
 
-    /// Evaluates one comparison.
     pub fn holds(&self, compare: &Compare) -> Result<bool, ReadError> {
         compare::holds(compare, self)
     }
@@ -88,7 +86,7 @@ impl Before for ReadOnly<'_> {
         target: Option<CompareTarget>,
         test: &mut dyn FnMut(&KeyValue) -> bool,
     ) -> Result<bool, ReadError> {
-        // Answers without values are made from the index, which shows no leases.
+        // Results without values come from the index alone, and have no leases.
         let whole = matches!(target, Some(CompareTarget::Value | CompareTarget::Lease));
         let query = RangeQuery {
             revision: self.revision,

@@ -1,4 +1,4 @@
-//! Transactions as tables: a request, and its whole answer as text.
+//! Tests transactions by comparing their responses as text.
 
 use std::ops::ControlFlow;
 
@@ -14,7 +14,8 @@ use backend::{Backend, Bucket, schema::key::RevisionKey};
 use super::*;
 use crate::harness::*;
 
-/// a=1 at revision 2, b=2 at 3 and 4, c gone since 6; the next write is 7.
+/// Returns a member with a=1 at revision 2, b=2 at 3 and 4, and c deleted at 6. The next write is
+/// 7.
 fn member() -> Member {
     let mut member = Member::new();
     for op in [put("a", "1"), put("b", "2"), put("b", "2"), put("c", "3"), del("c", "")] {
@@ -25,18 +26,18 @@ fn member() -> Member {
 }
 
 #[track_caller]
-fn check(txn: RequestOp, answer: &str) -> Member {
+fn check(txn: RequestOp, expected: &str) -> Member {
     let mut member = member();
-    assert_eq!(member.run(txn), answer);
+    assert_eq!(member.run(txn), expected);
     member
 }
 
-/// Which branch these guards choose, asked of apply and of the read path.
+/// Checks which branch these comparisons choose, both when applied and on the read-only path.
 #[track_caller]
-fn check_guards(guards: Vec<Compare>, hold: bool) {
+fn check_comparisons(comparisons: Vec<Compare>, hold: bool) {
     let mut member = member();
     let branch = if hold { "then@6()" } else { "else@6()" };
-    let request = txn(guards, Vec::new(), Vec::new());
+    let request = txn(comparisons, Vec::new(), Vec::new());
     let read = read_only(member.shared.store(), &txn_request(request.clone())).unwrap();
     assert_eq!(show_txn(&read), branch);
     assert_eq!(member.run(request), branch);
@@ -63,30 +64,24 @@ fn operations_see_those_before_them() {
 }
 
 #[test]
-fn no_change_is_no_revision() {
+fn a_transaction_without_changes_creates_no_revision() {
     check(
         txn(vec![], vec![del("x", "y"), get("a", "")], vec![]),
         "then@6(del@6 0[], get@6 1[a=1:2/2v1])",
     );
     let mut member = member();
-    let applied = member.request(api::etcdserverpb::InternalRaftRequest {
-        txn: Some(txn_request(txn(vec![], vec![del("x", "y")], vec![]))),
-        ..Default::default()
-    });
+    let applied = member.request(raft_request(txn(vec![], vec![del("x", "y")], vec![])));
     assert!(applied.ops.is_empty() && applied.changes.is_none());
 }
 
 #[test]
 fn one_transaction_is_one_revision_with_a_change_per_operation() {
     let mut member = member();
-    let applied = member.request(api::etcdserverpb::InternalRaftRequest {
-        txn: Some(txn_request(txn(
-            vec![],
-            vec![put("z", "1"), txn(vec![], vec![put("y", "2")], vec![]), del("a", "c")],
-            vec![],
-        ))),
-        ..Default::default()
-    });
+    let applied = member.request(raft_request(txn(
+        vec![],
+        vec![put("z", "1"), txn(vec![], vec![put("y", "2")], vec![]), del("a", "c")],
+        vec![],
+    )));
     let changes = applied.changes.unwrap();
     assert_eq!(changes.revision, 7);
     let subs: Vec<(i64, i64)> =
@@ -95,7 +90,7 @@ fn one_transaction_is_one_revision_with_a_change_per_operation() {
 }
 
 #[test]
-fn inner_headers_are_empty_and_inner_guards_see_the_state_before() {
+fn nested_headers_are_empty_and_nested_comparisons_see_the_state_before() {
     check(
         txn(
             vec![],
@@ -115,12 +110,12 @@ fn inner_headers_are_empty_and_inner_guards_see_the_state_before() {
 }
 
 #[test]
-fn a_put_answers_with_the_version_before() {
+fn a_put_returns_the_previous_version() {
     let prev = |key| put_with(key, "x", |put| put.prev_kv = true);
     check(prev("b"), "put@7 was b=2:3/4v2");
     check(prev("c"), "put@7");
     check(prev("new"), "put@7");
-    // Also with one of the same transaction: an open-ended delete may stand beside puts.
+    // This also holds after a delete in the same transaction, which is allowed if it is open-ended.
     check(
         txn(vec![], vec![del("a", "\0"), prev("a")], vec![]),
         "then@7(del@7 2[a=1:2/2v1 b=2:3/4v2], put@7)",
@@ -130,10 +125,7 @@ fn a_put_answers_with_the_version_before() {
 #[test]
 fn a_put_can_keep_value_or_lease() {
     let mut member = member();
-    member.request(api::etcdserverpb::InternalRaftRequest {
-        lease_grant: Some(api::etcdserverpb::LeaseGrantRequest { id: 5, ttl: 60 }),
-        ..Default::default()
-    });
+    member.request(lease_grant(5, 60));
     let keep_value = |key, lease| {
         put_with(key, "", move |put| {
             put.ignore_value = true;
@@ -162,7 +154,8 @@ fn a_put_can_keep_value_or_lease() {
             missing
         );
     }
-    // Put before in the same transaction does not help: the check is on the state before.
+    // An earlier put in the same transaction does not count, because the check uses the state
+    // before it.
     assert_eq!(
         member.run(txn(
             vec![],
@@ -174,7 +167,7 @@ fn a_put_can_keep_value_or_lease() {
     assert_eq!(member.shared.store().revision(), 9);
 }
 
-/// etcd crashes on this one.
+/// etcd panics on these requests.
 #[test]
 fn a_put_cannot_keep_what_the_transaction_has_deleted() {
     let keep = || {
@@ -222,19 +215,14 @@ fn ranges_of_a_transaction_have_their_own_rule_of_revisions() {
     check(read(-9), compacted);
 
     let mut member = member();
-    let compaction = api::etcdserverpb::CompactionRequest { revision: 4, physical: false };
-    let request = api::etcdserverpb::InternalRaftRequest {
-        compaction: Some(compaction),
-        ..Default::default()
-    };
-    member.request(request).result.unwrap();
+    member.request(compaction(4)).result.unwrap();
     assert_eq!(member.run(read(-1)), compacted);
     assert_eq!(member.run(read(3)), compacted);
     assert_eq!(member.run(read(4)), "then@7(get@6 1[b=2:3/4v2], put@7)");
 }
 
 #[test]
-fn guards_on_one_key() {
+fn comparisons_of_one_key() {
     use CompareResult::{Equal, Greater, Less, NotEqual};
     use CompareTarget::{Create, Lease, Mod, Value, Version};
     let int = |target, n| match target {
@@ -246,72 +234,69 @@ fn guards_on_one_key() {
     };
     // b has version 2, create revision 3, mod revision 4, no lease.
     for (target, n) in [(Version, 2), (Create, 3), (Mod, 4), (Lease, 0)] {
-        let guard = |result, n| vec![compare("b", "", target, result, Some(int(target, n)))];
-        check_guards(guard(Equal, n), true);
-        check_guards(guard(NotEqual, n), false);
-        check_guards(guard(Greater, n - 1), true);
-        check_guards(guard(Greater, n), false);
-        check_guards(guard(Less, n + 1), true);
-        check_guards(guard(Less, n), false);
-        // A missing key compares as zeros; without a union the number is zero.
-        check_guards(vec![compare("c", "", target, Equal, Some(int(target, 0)))], true);
-        check_guards(vec![compare("none", "", target, Equal, None)], true);
-        check_guards(vec![compare("none", "", target, NotEqual, None)], false);
+        let comparison = |result, n| vec![compare("b", "", target, result, Some(int(target, n)))];
+        check_comparisons(comparison(Equal, n), true);
+        check_comparisons(comparison(NotEqual, n), false);
+        check_comparisons(comparison(Greater, n - 1), true);
+        check_comparisons(comparison(Greater, n), false);
+        check_comparisons(comparison(Less, n + 1), true);
+        check_comparisons(comparison(Less, n), false);
+        // A missing key compares as zeros, and so does a missing operand.
+        check_comparisons(vec![compare("c", "", target, Equal, Some(int(target, 0)))], true);
+        check_comparisons(vec![compare("none", "", target, Equal, None)], true);
+        check_comparisons(vec![compare("none", "", target, NotEqual, None)], false);
     }
     let value = |result, text: &'static str| {
         vec![compare("b", "", Value, result, Some(TargetUnion::Value(text.into())))]
     };
-    check_guards(value(Equal, "2"), true);
-    check_guards(value(Less, "20"), true);
-    check_guards(value(Greater, "1zzz"), true);
-    check_guards(value(Greater, ""), true);
-    // A union of another kind counts as empty.
-    check_guards(vec![compare("b", "", Value, Greater, Some(TargetUnion::Version(9)))], true);
-    // No value, no comparing: even "not equal" fails.
+    check_comparisons(value(Equal, "2"), true);
+    check_comparisons(value(Less, "20"), true);
+    check_comparisons(value(Greater, "1zzz"), true);
+    check_comparisons(value(Greater, ""), true);
+    // An operand of the wrong kind counts as empty.
+    check_comparisons(vec![compare("b", "", Value, Greater, Some(TargetUnion::Version(9)))], true);
+    // A comparison with the value of a missing key always fails, even "not equal".
     for result in [Equal, NotEqual, Greater, Less] {
-        check_guards(vec![compare("c", "", Value, result, None)], false);
-        check_guards(vec![compare("x", "z", Value, result, None)], false);
+        check_comparisons(vec![compare("c", "", Value, result, None)], false);
+        check_comparisons(vec![compare("x", "z", Value, result, None)], false);
     }
 }
 
 #[test]
-fn unknown_guards_do_as_etcd() {
-    let mut guard = exists("none");
-    guard.result = 9;
-    check_guards(vec![guard.clone()], true);
-    guard.result = CompareResult::NotEqual as i32;
-    guard.target = 9;
-    check_guards(vec![guard.clone()], false);
-    guard.result = CompareResult::Equal as i32;
-    check_guards(vec![guard], true);
+fn unknown_targets_and_results_behave_as_in_etcd() {
+    let mut comparison = exists("none");
+    comparison.result = 9;
+    check_comparisons(vec![comparison.clone()], true);
+    comparison.result = CompareResult::NotEqual as i32;
+    comparison.target = 9;
+    check_comparisons(vec![comparison.clone()], false);
+    comparison.result = CompareResult::Equal as i32;
+    check_comparisons(vec![comparison], true);
 }
 
 #[test]
-fn a_guard_on_a_range_is_about_each_key_in_it() {
+fn a_comparison_of_a_range_must_hold_for_each_key() {
     use CompareResult::{Greater, Less};
     use CompareTarget::Mod;
     let at_most = |n| Some(TargetUnion::ModRevision(n));
-    check_guards(vec![compare("a", "z", Mod, Less, at_most(5))], true);
-    check_guards(vec![compare("a", "z", Mod, Less, at_most(4))], false);
-    check_guards(vec![compare("a", "\0", Mod, Greater, at_most(1))], true);
-    check_guards(vec![compare("a", "b", Mod, Less, at_most(4))], true);
-    // An empty range is one missing key.
-    check_guards(vec![compare("z", "a", Mod, Less, at_most(1))], true);
-    check_guards(vec![exists("a"), exists("c")], false);
-    check_guards(vec![exists("a"), exists("b")], true);
+    check_comparisons(vec![compare("a", "z", Mod, Less, at_most(5))], true);
+    check_comparisons(vec![compare("a", "z", Mod, Less, at_most(4))], false);
+    check_comparisons(vec![compare("a", "\0", Mod, Greater, at_most(1))], true);
+    check_comparisons(vec![compare("a", "b", Mod, Less, at_most(4))], true);
+    // An empty range counts as one missing key.
+    check_comparisons(vec![compare("z", "a", Mod, Less, at_most(1))], true);
+    check_comparisons(vec![exists("a"), exists("c")], false);
+    check_comparisons(vec![exists("a"), exists("b")], true);
 }
 
 #[test]
-fn a_guard_on_the_lease_sees_it_on_the_read_path_too() {
+fn a_lease_comparison_works_on_the_read_path() {
     let mut member = member();
-    member.request(api::etcdserverpb::InternalRaftRequest {
-        lease_grant: Some(api::etcdserverpb::LeaseGrantRequest { id: 5, ttl: 60 }),
-        ..Default::default()
-    });
+    member.request(lease_grant(5, 60));
     member.run(put_lease("l", 5));
-    let guard =
+    let comparison =
         compare("l", "", CompareTarget::Lease, CompareResult::Equal, Some(TargetUnion::Lease(5)));
-    let request = txn(vec![guard], vec![], vec![]);
+    let request = txn(vec![comparison], vec![], vec![]);
     let read = read_only(member.shared.store(), &txn_request(request.clone())).unwrap();
     assert!(read.succeeded);
     assert_eq!(member.run(request), "then@7()");
@@ -362,7 +347,7 @@ fn kinds_of_transactions() {
 }
 
 #[test]
-fn without_a_waiter_the_store_changes_alike() {
+fn the_writes_are_the_same_without_a_waiter() {
     let (mut here, mut there) = (member(), member());
     there.context.has_waiter = false;
     let request = || txn(vec![], vec![get("a", "z"), put("a", "9"), get("b", "")], vec![]);
@@ -374,9 +359,9 @@ fn without_a_waiter_the_store_changes_alike() {
     assert_eq!(here.hash_kv(), there.hash_kv());
 }
 
-/// Damaged is the row of a; c is untouched by all.
+/// The row of key a is corrupt, and each write needs it only for its response.
 #[test]
-fn a_write_takes_effect_also_where_its_answer_is_damaged() {
+fn a_write_takes_effect_even_if_its_response_needs_a_corrupt_row() {
     let history = |member: &Member| {
         member.flush();
         let mut rows = Vec::new();
@@ -399,12 +384,12 @@ fn a_write_takes_effect_also_where_its_answer_is_damaged() {
     let before = member();
     before.flush();
     for write in writes {
-        let (mut sound, mut damaged) = (before.crash(), before.crash());
+        let (mut intact, mut corrupt) = (before.crash(), before.crash());
         let row = RevisionKey::new(Revision { main: 2, sub: 0 }, false);
-        assert!(damaged.backend.damage_row(Bucket::Key, &row));
-        sound.result(write.clone()).unwrap();
-        assert_eq!(damaged.run(write), api::error::Error::Corrupt.message());
-        assert_eq!(damaged.shared.store().revision(), 7);
-        assert_eq!(history(&damaged), history(&sound));
+        assert!(corrupt.backend.damage_row(Bucket::Key, &row));
+        intact.result(write.clone()).unwrap();
+        assert_eq!(corrupt.run(write), api::error::Error::Corrupt.message());
+        assert_eq!(corrupt.shared.store().revision(), 7);
+        assert_eq!(history(&corrupt), history(&intact));
     }
 }

@@ -1,4 +1,4 @@
-//! Transactions that can write: run by apply, all at one revision.
+//! Transactions that can write. The apply thread runs each at one revision.
 
 use api::{
     etcdserverpb::{
@@ -21,34 +21,37 @@ use crate::{
     outcome::{Effects, header},
 };
 
-/// Runs a transaction. Where nobody waits for the answer its ranges are left out: they change
-/// nothing.
+/// Runs a transaction. Its ranges are skipped if no client waits for the response.
 pub(crate) fn write(
     shared: &Shared,
     request: &TxnRequest,
     has_waiter: bool,
     mut reads: Reads,
-    traces: &mut Effects,
+    out: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    let mut txn = shared.store().write(&mut traces.ops);
+    let mut txn = shared.store().write(&mut out.ops);
     let unchecked = is_on(Mutant::TxnCheckedWhereAwaited) && !has_waiter;
     let before = Unchanged(&txn, unchecked);
     let plan = Plan::choose(request, &before)?;
     plan.check(&before, &|put| kv::check_lease(shared.lessor(), put))?;
-    let mut run =
-        Run { txn: &mut txn, lessor: shared.lessor(), has_waiter, reads: &mut reads, unread: None };
+    let mut run = Run {
+        txn: &mut txn,
+        lessor: shared.lessor(),
+        has_waiter,
+        reads: &mut reads,
+        read_error: None,
+    };
     let mut response = run.execute(&plan);
-    let unread = run.unread;
+    let read_error = run.read_error;
     response.header = header(txn.revision());
-    traces.changes = txn.end();
-    match unread {
+    out.changes = txn.end();
+    match read_error {
         Some(error) => Err(error.into()),
         None => Ok(reads.respond(shared.store(), Response::Txn(response))),
     }
 }
 
-/// A write transaction in which nothing has been written yet; whether revisions go unchecked (a
-/// mutant).
+/// A write transaction before its first write. The flag is for a mutant that skips revision checks.
 struct Unchanged<'t, 's>(&'t WriteTxn<'s>, bool);
 
 impl Before for Unchanged<'_, '_> {
@@ -92,12 +95,13 @@ struct Run<'r, 's> {
     lessor: &'r Mutex<::lease::Lessor>,
     has_waiter: bool,
     reads: &'r mut Reads,
-    /// Why a part of the answer cannot be read. All writes are made nevertheless.
-    unread: Option<ReadError>,
+    /// An error from reading part of the response. All writes are still made.
+    read_error: Option<ReadError>,
 }
 
 impl Run<'_, '_> {
-    /// Executes a plan. The answer's header is left empty: only the outermost has a revision.
+    /// Executes a plan. The header is left empty, because only the outermost response has a
+    /// revision.
     fn execute(&mut self, plan: &Plan<'_>) -> TxnResponse {
         let mut inner = plan.inner.iter();
         let responses = plan.ops.iter().map(|op| self.execute_op(op, &mut inner)).collect();
@@ -110,38 +114,39 @@ impl Run<'_, '_> {
         op: &RequestOp,
         inner: &mut std::slice::Iter<'p, Plan<'a>>,
     ) -> ResponseOp {
-        use response_op::Response as Answer;
+        use response_op::Response as OpResponse;
         let response = op.request.as_ref().map(|request| match request {
-            Request::RequestRange(range) => Answer::ResponseRange(self.range(range)),
+            Request::RequestRange(range) => OpResponse::ResponseRange(self.range(range)),
             Request::RequestPut(put) => {
-                let answer = kv::put_in(self.txn, self.lessor, put, self.reads);
-                Answer::ResponsePut(self.read(answer))
+                let result = kv::put_in(self.txn, self.lessor, put, self.reads);
+                OpResponse::ResponsePut(self.read(result))
             }
             Request::RequestDeleteRange(delete) => {
-                let answer = kv::delete_in(self.txn, self.lessor, delete, self.reads);
-                Answer::ResponseDeleteRange(self.read(answer))
+                let result = kv::delete_in(self.txn, self.lessor, delete, self.reads);
+                OpResponse::ResponseDeleteRange(self.read(result))
             }
-            Request::RequestTxn(_) => Answer::ResponseTxn(self.execute(next(inner))),
+            Request::RequestTxn(_) => OpResponse::ResponseTxn(self.execute(next(inner))),
         });
         ResponseOp { response }
     }
 
-    /// A part of the answer, or nothing in its place.
+    /// Returns a part of the response, or records its error and returns an empty part.
     ///
     /// # Panics
-    /// When revisions are at fault: they were checked, and writes must not end halfway.
-    fn read<T: Default>(&mut self, answer: Result<T, ReadError>) -> T {
-        answer.unwrap_or_else(|error| {
+    /// If the revision is invalid. Revisions were checked in advance, and a transaction must not
+    /// stop halfway.
+    fn read<T: Default>(&mut self, result: Result<T, ReadError>) -> T {
+        result.unwrap_or_else(|error| {
             let is_storage = matches!(error, ReadError::Storage(_));
             assert!(is_storage, "apply: a range failed within a transaction: {error}");
-            self.unread = Some(error);
+            self.read_error = Some(error);
             T::default()
         })
     }
 
     fn range(&mut self, request: &RangeRequest) -> RangeResponse {
         let query = self.has_waiter.then(|| RangeQuery::from(request));
-        let answer = self.reads.next(self.txn, query).map(kv::range_response);
-        self.read(answer)
+        let result = self.reads.next(self.txn, query).map(kv::range_response);
+        self.read(result)
     }
 }

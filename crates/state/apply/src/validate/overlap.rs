@@ -1,10 +1,9 @@
-//! No key may be changed twice by one transaction: not put twice, not put and deleted.
+//! Rejects a transaction that puts a key twice, or both puts and deletes it.
 //!
-//! Deletes may overlap deletes. The branches of an inner transaction exclude each other, so a key
-//! may be put in both. Two holes are etcd's, and clients may lean on them: a delete "to the last
-//! key" (`range_end` of one zero byte) overlaps nothing, and a put of an inner transaction is
-//! compared with deletes of the level around it and of the inner transactions before it, but not of
-//! those after it.
+//! Deletes may overlap. The branches of a nested transaction exclude each other, so both may put
+//! the same key. etcd has two gaps that clients may rely on. An open-ended delete (a `range_end` of
+//! one zero byte) overlaps nothing. And a put in a nested transaction is compared with the deletes
+//! of the enclosing level and of earlier nested transactions, but not of later ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +61,7 @@ impl<'a> Changed<'a> {
     }
 }
 
-/// Deleted spans of keys: disjoint, from start to end (exclusive).
+/// Disjoint ranges of deleted keys, as a map from start to exclusive end.
 #[derive(Default)]
 pub(crate) struct Deletes(BTreeMap<Vec<u8>, Vec<u8>>);
 
@@ -70,7 +69,7 @@ impl Deletes {
     pub(crate) fn add_request(&mut self, request: &DeleteRangeRequest) {
         let start = request.key.to_vec();
         let end = if request.range_end.is_empty() {
-            // The first key after a single key.
+            // The smallest key after `key`.
             [&request.key[..], &[0]].concat()
         } else {
             request.range_end.to_vec()
@@ -84,8 +83,8 @@ impl Deletes {
         }
     }
 
-    /// Adds a span and joins it with those that it meets. An empty one is left out; a delete "to
-    /// the last key" is written as one.
+    /// Adds a span, and merges it with those that it touches. An empty span is ignored, and an
+    /// open-ended delete looks like one.
     fn add_span(&mut self, mut start: Vec<u8>, mut end: Vec<u8>) {
         if end <= start {
             return;
@@ -101,7 +100,7 @@ impl Deletes {
         self.0.insert(start, end);
     }
 
-    /// The span that starts last at or before `key`.
+    /// Returns the last span that starts at or before `key`.
     fn last_before(&self, key: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
         let (start, end) = self.0.range(..=key.to_vec()).next_back()?;
         Some((start.clone(), end.clone()))

@@ -1,4 +1,4 @@
-//! Requests with faults, and which fault is answered.
+//! Tests which error an invalid request gets.
 
 use api::etcdserverpb::InternalRaftRequest;
 use prost::Message;
@@ -103,7 +103,7 @@ fn each_operation_is_checked_before_overlaps() {
     let keep = put_with("a", "v", |p| p.ignore_value = true);
     check(then(vec![then(vec![keep])]), 9, Err(Error::ValueProvided));
     check(then(vec![then(vec![put("", "1")])]), 9, no_key);
-    // The failure branch is looked at last.
+    // Every operation is checked before overlaps, even in the failure branch.
     check(txn(vec![], vec![put("a", "1"); 2], vec![put("", "")]), 9, no_key);
 }
 
@@ -122,7 +122,7 @@ fn a_key_is_changed_once() {
     check(then(vec![del("a", "c"), del("x", "z"), put("w", "1")]), 9, Ok(()));
 }
 
-/// Observed of etcd 3.5.
+/// This is the observed behaviour of etcd 3.5.
 #[test]
 fn open_and_empty_deletes_overlap_nothing() {
     check(then(vec![del("a", "\0"), put("b", "1")]), 9, Ok(()));
@@ -131,7 +131,7 @@ fn open_and_empty_deletes_overlap_nothing() {
     check(then(vec![then(vec![del("a", "\0")]), put("zz", "1")]), 9, Ok(()));
 }
 
-/// Observed of etcd 3.5.
+/// This is the observed behaviour of etcd 3.5.
 #[test]
 fn inner_transactions() {
     let inner = |success, failure| txn(vec![], success, failure);

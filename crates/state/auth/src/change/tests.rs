@@ -1,11 +1,11 @@
-//! Changes of users, roles and permissions: refusals, revisions, what is stored.
+//! Tests changes to users, roles and permissions: their errors, revisions and stored rows.
 
 use backend::{Backend, mem::MemBackend};
 
 use super::*;
 use crate::{Identity, ROOT_ROLE};
 
-/// A store and everything it wrote.
+/// An auth store and all operations that it has returned.
 struct Stored {
     store: AuthStore,
     ops: Vec<Op>,
@@ -50,7 +50,7 @@ impl Stored {
         Identity { user: user.to_owned(), revision: self.store.revision() }
     }
 
-    /// What a member that reads the store back would have.
+    /// Returns the store as a member would load it from those operations.
     fn reloaded(&self) -> AuthStore {
         let backend = MemBackend::new();
         backend.commit(&self.ops).unwrap();
@@ -64,9 +64,9 @@ fn permission(kind: Type, key: &str, end: &str) -> Permission {
     Permission { perm_type: kind as i32, key, range_end }
 }
 
-fn refused(result: Result<(), Error>) -> Refusal {
+fn refused(result: Result<(), Error>) -> ApiError {
     let error = result.expect_err("this is refused");
-    *Refusal::ALL.iter().find(|known| error.is(**known)).expect("a known refusal")
+    *ApiError::ALL.iter().find(|known| error.is(**known)).expect("a known refusal")
 }
 
 #[test]
@@ -102,10 +102,10 @@ fn the_first_revision_is_stored_once() {
 fn enabling_needs_root_with_its_role() {
     let mut stored = Stored::new();
     let refusal = refused(stored.store.enable(&mut stored.ops));
-    assert_eq!(refusal, Refusal::RootUserNotExist);
+    assert_eq!(refusal, ApiError::RootUserNotExist);
     stored.user("root").unwrap();
     let refusal = refused(stored.store.enable(&mut stored.ops));
-    assert_eq!(refusal, Refusal::RootRoleNotExist);
+    assert_eq!(refusal, ApiError::RootRoleNotExist);
     stored.grant("root", ROOT_ROLE).unwrap();
     stored.store.enable(&mut stored.ops).unwrap();
     assert!(stored.store.is_enabled() && stored.reloaded().is_enabled());
@@ -117,10 +117,10 @@ fn root_stays_while_authentication_is_on() {
     stored.role("root").unwrap();
     let ops = &mut Vec::new();
     let store = &mut stored.store;
-    assert_eq!(refused(store.user_delete("root", ops)), Refusal::InvalidAuthManagement);
-    assert_eq!(refused(store.role_delete("root", ops)), Refusal::InvalidAuthManagement);
+    assert_eq!(refused(store.user_delete("root", ops)), ApiError::InvalidAuthManagement);
+    assert_eq!(refused(store.role_delete("root", ops)), ApiError::InvalidAuthManagement);
     let revoked = store.user_revoke_role("root", "root", ops);
-    assert_eq!(refused(revoked), Refusal::InvalidAuthManagement);
+    assert_eq!(refused(revoked), ApiError::InvalidAuthManagement);
     assert!(ops.is_empty());
     store.disable(ops);
     store.user_revoke_role("root", "root", ops).unwrap();
@@ -131,38 +131,38 @@ fn root_stays_while_authentication_is_on() {
 #[test]
 fn names_are_unique_and_not_empty() {
     let mut stored = Stored::new();
-    assert_eq!(refused(stored.user("")), Refusal::UserEmpty);
-    assert_eq!(refused(stored.role("")), Refusal::RoleEmpty);
+    assert_eq!(refused(stored.user("")), ApiError::UserEmpty);
+    assert_eq!(refused(stored.role("")), ApiError::RoleEmpty);
     stored.user("a").unwrap();
     stored.role("a").unwrap();
-    assert_eq!(refused(stored.user("a")), Refusal::UserAlreadyExist);
-    assert_eq!(refused(stored.role("a")), Refusal::RoleAlreadyExist);
+    assert_eq!(refused(stored.user("a")), ApiError::UserAlreadyExist);
+    assert_eq!(refused(stored.role("a")), ApiError::RoleAlreadyExist);
     let long = "n".repeat(KEY_BYTES_MAX + 1);
-    assert_eq!(refused(stored.user(&long)), Refusal::RequestTooLarge);
+    assert_eq!(refused(stored.user(&long)), ApiError::RequestTooLarge);
     stored.role(&long[1..]).unwrap();
     assert_eq!(stored.store.revision(), 4);
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn missing_users_and_roles_are_reported() {
     let mut stored = Stored::new();
-    assert_eq!(refused(stored.grant("a", "r")), Refusal::UserNotFound);
+    assert_eq!(refused(stored.grant("a", "r")), ApiError::UserNotFound);
     stored.user("a").unwrap();
-    assert_eq!(refused(stored.grant("a", "r")), Refusal::RoleNotFound);
-    assert_eq!(refused(stored.permit("r", Type::Read, "k", "")), Refusal::RoleNotFound);
+    assert_eq!(refused(stored.grant("a", "r")), ApiError::RoleNotFound);
+    assert_eq!(refused(stored.permit("r", Type::Read, "k", "")), ApiError::RoleNotFound);
     let ops = &mut Vec::new();
     let store = &mut stored.store;
-    assert_eq!(refused(store.user_revoke_role("a", "r", ops)), Refusal::RoleNotGranted);
-    assert_eq!(refused(store.user_revoke_role("b", "r", ops)), Refusal::UserNotFound);
-    assert_eq!(refused(store.user_delete("b", ops)), Refusal::UserNotFound);
-    assert_eq!(refused(store.role_delete("r", ops)), Refusal::RoleNotFound);
+    assert_eq!(refused(store.user_revoke_role("a", "r", ops)), ApiError::RoleNotGranted);
+    assert_eq!(refused(store.user_revoke_role("b", "r", ops)), ApiError::UserNotFound);
+    assert_eq!(refused(store.user_delete("b", ops)), ApiError::UserNotFound);
+    assert_eq!(refused(store.role_delete("r", ops)), ApiError::RoleNotFound);
     let password = pb::AuthUserChangePasswordRequest { name: "b".into(), ..Default::default() };
     let changed = store.user_change_password(&password, RaftIndex(1), ops);
-    assert_eq!(refused(changed), Refusal::UserNotFound);
+    assert_eq!(refused(changed), ApiError::UserNotFound);
     let revoke = pb::AuthRoleRevokePermissionRequest { role: "r".into(), ..Default::default() };
-    assert_eq!(refused(store.role_revoke_permission(&revoke, ops)), Refusal::RoleNotFound);
-    assert_eq!(refused(store.user_get("b").map(drop)), Refusal::UserNotFound);
-    assert_eq!(refused(store.role_get("r").map(drop)), Refusal::RoleNotFound);
+    assert_eq!(refused(store.role_revoke_permission(&revoke, ops)), ApiError::RoleNotFound);
+    assert_eq!(refused(store.user_get("b").map(drop)), ApiError::UserNotFound);
+    assert_eq!(refused(store.role_get("r").map(drop)), ApiError::RoleNotFound);
     assert!(ops.is_empty());
 }
 
@@ -171,10 +171,10 @@ fn permissions_need_a_range() {
     let mut stored = Stored::new();
     stored.role("r").unwrap();
     let none = stored.store.role_grant_permission("missing", None, &mut stored.ops);
-    assert_eq!(refused(none), Refusal::PermissionNotGiven);
+    assert_eq!(refused(none), ApiError::PermissionNotGiven);
     for (key, end) in [("", ""), ("", "z"), ("b", "a"), ("b", "b")] {
         let refusal = refused(stored.permit("missing", Type::Read, key, end));
-        assert_eq!(refusal, Refusal::InvalidAuthManagement, "{key}..{end}");
+        assert_eq!(refusal, ApiError::InvalidAuthManagement, "{key}..{end}");
     }
     for (key, end) in [("b", ""), ("b", "c"), ("b", "\0"), ("\0", "\0")] {
         stored.permit("r", Type::Read, key, end).unwrap();
@@ -203,7 +203,7 @@ fn permissions_are_sorted_and_replaced_in_place() {
     stored.store.role_revoke_permission(&request, &mut stored.ops).unwrap();
     assert_eq!(stored.store.role_get("r").unwrap().len(), 2, "all on the range are gone");
     let again = stored.store.role_revoke_permission(&request, &mut stored.ops);
-    assert_eq!(refused(again), Refusal::PermissionNotGranted);
+    assert_eq!(refused(again), ApiError::PermissionNotGranted);
     assert_eq!(stored.reloaded(), stored.store);
 }
 
@@ -232,7 +232,7 @@ fn a_deleted_role_is_taken_from_its_users() {
     assert_eq!(stored.store.user_get("alice").unwrap(), ["writers"]);
     let who = stored.who("alice");
     let refusal = refused(stored.store.check_read_key(&who, b"k"));
-    assert_eq!(refusal, Refusal::PermissionDenied);
+    assert_eq!(refusal, ApiError::PermissionDenied);
     assert_eq!(stored.reloaded(), stored.store);
 }
 
@@ -297,7 +297,7 @@ fn records_are_encoded_as_etcd_does() {
 }
 
 #[test]
-fn rights_of_several_roles_add_up() {
+fn permissions_of_several_roles_are_combined() {
     let mut stored = Stored::enabled();
     stored.user("alice").unwrap();
     for (role, key, end) in [("low", "a", "m"), ("high", "m", "z")] {
@@ -310,31 +310,31 @@ fn rights_of_several_roles_add_up() {
     stored.store.check_read(&who, &range).unwrap();
     stored.store.check_write(&who, &range).unwrap();
     let wider = api::range::KeyRange::new("b".into(), "zz".into());
-    assert_eq!(refused(stored.store.check_read(&who, &wider)), Refusal::PermissionDenied);
+    assert_eq!(refused(stored.store.check_read(&who, &wider)), ApiError::PermissionDenied);
 }
 
 #[test]
-fn refusals_come_in_etcds_order() {
+fn errors_come_in_etcds_order() {
     let mut stored = Stored::enabled();
     let nobody = Identity::nobody();
     let store = &stored.store;
-    assert_eq!(refused(store.check_read_key(&nobody, b"k")), Refusal::UserEmpty);
-    assert_eq!(refused(store.check_admin(&nobody)), Refusal::UserEmpty);
+    assert_eq!(refused(store.check_read_key(&nobody, b"k")), ApiError::UserEmpty);
+    assert_eq!(refused(store.check_admin(&nobody)), ApiError::UserEmpty);
     let ghost = stored.who("ghost");
-    assert_eq!(refused(store.check_read_key(&ghost, b"k")), Refusal::PermissionDenied);
-    assert_eq!(refused(store.check_admin(&ghost)), Refusal::UserNotFound);
+    assert_eq!(refused(store.check_read_key(&ghost, b"k")), ApiError::PermissionDenied);
+    assert_eq!(refused(store.check_admin(&ghost)), ApiError::UserNotFound);
     let root = stored.who("root");
     stored.user("alice").unwrap();
     let store = &stored.store;
-    assert_eq!(refused(store.check_read_key(&root, b"k")), Refusal::AuthOldRevision);
+    assert_eq!(refused(store.check_read_key(&root, b"k")), ApiError::AuthOldRevision);
     store.check_admin(&root).unwrap();
-    assert_eq!(refused(store.check_current(&root)), Refusal::AuthOldRevision);
+    assert_eq!(refused(store.check_current(&root)), ApiError::AuthOldRevision);
     store.check_current(&nobody).unwrap();
     let alice = stored.who("alice");
-    assert_eq!(refused(store.check_admin(&alice)), Refusal::PermissionDenied);
+    assert_eq!(refused(store.check_admin(&alice)), ApiError::PermissionDenied);
     store.check_see_user(&alice, "alice").unwrap();
-    assert_eq!(refused(store.check_see_user(&alice, "root")), Refusal::PermissionDenied);
-    assert_eq!(refused(store.check_see_role(&alice, "root")), Refusal::PermissionDenied);
+    assert_eq!(refused(store.check_see_user(&alice, "root")), ApiError::PermissionDenied);
+    assert_eq!(refused(store.check_see_role(&alice, "root")), ApiError::PermissionDenied);
     store.check_see_role(&stored.who("root"), "anything").unwrap();
     stored.store.disable(&mut stored.ops);
     stored.store.check_admin(&nobody).unwrap();

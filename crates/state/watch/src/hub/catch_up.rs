@@ -1,8 +1,9 @@
-//! The history path: watchers that have not caught up, served in turn.
+//! Serves the watchers that have not caught up from history, in turns.
 //!
-//! The watcher whose turn it is decides which stretch of history is read; every other one of the
-//! round whose cursor lies in that stretch is served from the same read. A watcher far in the past
-//! therefore takes one read a turn like any other, and never holds up those that are nearly there.
+//! The first watcher of a round determines which revisions are read. Every other watcher of the
+//! round whose cursor lies in that range is served from the same read. A watcher that is far behind
+//! therefore gets one read per turn like any other, and does not delay those that have almost
+//! caught up.
 
 use std::collections::VecDeque;
 
@@ -11,21 +12,21 @@ use crate::{
     chunk::Chunk,
     delivery::{Delivery, Sink, StreamId},
     history::{History, HistoryError},
-    lineup::Turn,
+    scheduler::Turn,
     watcher::State,
 };
 
-/// A stretch of history that was read.
-struct Stretch<'a> {
+/// A range of revisions that was read from history.
+struct Batch<'a> {
     chunk: Chunk<'a>,
     first: i64,
-    /// Every revision from `first` to here was read.
+    /// The last revision that the read covers.
     last: i64,
     header_revision: i64,
 }
 
 impl WatchHub {
-    /// Does one budget's worth of reading for the hub, if it is behind, and for watchers that wait.
+    /// Does one budget of catch-up work: for the hub if it is behind, and for waiting watchers.
     pub fn sync(
         &mut self,
         history: &dyn History,
@@ -40,7 +41,7 @@ impl WatchHub {
         }
         let mut turns = VecDeque::new();
         while turns.len() < self.budget.max_watchers
-            && let Some(turn) = self.lineup.next()
+            && let Some(turn) = self.scheduler.next()
         {
             self.watcher_mut(turn.slot).state = State::Serving;
             turns.push_back(turn);
@@ -52,11 +53,11 @@ impl WatchHub {
             self.put_back(turn);
         }
         outcome?;
-        Ok(SyncState { more: self.needs_sync(), waiting: self.lineup.len() })
+        Ok(SyncState { more: self.needs_sync(), waiting: self.scheduler.len() })
     }
 
-    /// After a `sync` that failed: the stream of the watcher whose history could not be read. `None`
-    /// when it was read for the hub itself.
+    /// After a failed `sync`, returns the stream whose history could not be read. Returns `None` if
+    /// the read was for the hub itself.
     pub fn unreadable(&self) -> Option<StreamId> {
         self.unreadable
     }
@@ -77,9 +78,9 @@ impl WatchHub {
         {
             let watcher = self.watcher(turn.slot);
             let cursor = watcher.cursor;
-            if self.lineup.is_blocked(watcher.key.stream) || cursor < compact_revision {
+            if self.scheduler.is_blocked(watcher.key.stream) || cursor < compact_revision {
                 let turn = turns.pop_front().expect("looked at above");
-                self.refuse(turn, compact_revision, sink);
+                self.skip_or_drop(turn, compact_revision, sink);
                 continue;
             }
             let current = history.revision();
@@ -98,46 +99,48 @@ impl WatchHub {
             let last = changes.last().map_or(current, |change| change.revision);
             let header_revision = last.max(current);
             let chunk = Chunk::new(&changes, history);
-            let mut stretch = Stretch { chunk, first: cursor, last, header_revision };
-            self.serve_from(&mut stretch, turns, sink);
+            let mut batch = Batch { chunk, first: cursor, last, header_revision };
+            self.serve_from(&mut batch, turns, sink);
         }
         Ok(())
     }
 
-    /// Serves every watcher whose next revision lies in the stretch, in order of their turns.
+    /// Serves, in turn order, every watcher whose cursor lies in the batch.
     fn serve_from(
         &mut self,
-        stretch: &mut Stretch<'_>,
+        batch: &mut Batch<'_>,
         turns: &mut VecDeque<Turn>,
         sink: &mut dyn Sink,
     ) {
         for _ in 0..turns.len() {
             let turn = turns.pop_front().expect("as many as were counted");
             let cursor = self.watcher(turn.slot).cursor;
-            if stretch.first <= cursor && cursor <= stretch.last {
-                self.serve_one(turn, stretch, sink);
+            if batch.first <= cursor && cursor <= batch.last {
+                self.serve_one(turn, batch, sink);
             } else {
                 turns.push_back(turn);
             }
         }
     }
 
-    /// Offers a watcher what it wants of the stretch, and puts it where it then belongs.
-    fn serve_one(&mut self, turn: Turn, stretch: &mut Stretch<'_>, sink: &mut dyn Sink) {
+    /// Offers a watcher its events from the batch, and then makes it synced or waiting.
+    fn serve_one(&mut self, turn: Turn, batch: &mut Batch<'_>, sink: &mut dyn Sink) {
         let slot = turn.slot;
-        let positions = stretch.chunk.select(self.watcher(slot));
-        let header_revision = stretch.header_revision;
-        if let Err(first) = self.feed(slot, &positions, header_revision, &mut stretch.chunk, sink) {
+        let positions = batch.chunk.select(self.watcher(slot));
+        let header_revision = batch.header_revision;
+        if let Err(first) = self.deliver(slot, &positions, header_revision, &mut batch.chunk, sink)
+        {
             self.watcher_mut(slot).cursor = first;
             self.put_back(turn);
             return;
         }
-        self.watcher_mut(slot).cursor = stretch.last + 1;
-        self.place(slot);
+        self.watcher_mut(slot).cursor = batch.last + 1;
+        self.enlist(slot);
     }
 
-    /// A watcher that cannot be served: its stream has no room, or its history is gone.
-    fn refuse(&mut self, turn: Turn, compact_revision: i64, sink: &mut dyn Sink) {
+    /// Handles a watcher that cannot be served, because its stream is blocked or its history is
+    /// compacted.
+    fn skip_or_drop(&mut self, turn: Turn, compact_revision: i64, sink: &mut dyn Sink) {
         let slot = turn.slot;
         let (key, cursor) = (self.watcher(slot).key, self.watcher(slot).cursor);
         let notice = Delivery::Compacted { watch_id: key.watch_id, compact_revision };
@@ -152,10 +155,10 @@ impl WatchHub {
         self.release(slot);
     }
 
-    /// Lets a watcher wait on at its old place.
+    /// Returns a watcher to its previous position in the queue.
     fn put_back(&mut self, turn: Turn) {
         let stream = self.watcher(turn.slot).key.stream;
-        self.lineup.put_back(stream, turn);
-        self.watcher_mut(turn.slot).state = State::Waiting(turn.ticket());
+        self.scheduler.put_back(stream, turn);
+        self.watcher_mut(turn.slot).state = State::Waiting(turn.ticket);
     }
 }

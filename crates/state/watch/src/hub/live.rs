@@ -1,7 +1,7 @@
-//! The live path: changes as they are applied, to the watchers that stand where the hub stands.
+//! Delivers changes to synced watchers as they are applied.
 //!
-//! Changes that one batch brings are delivered together: a watcher receives one message a batch (in
-//! etcd one a transaction), so that a burst of small writes does not fill its queue.
+//! The changes of one batch are delivered together. A watcher gets one message per batch, not one
+//! per transaction as in etcd, so a burst of small writes does not fill its queue.
 
 use api::{event::Changes, ids::Revision};
 use mutants::{Mutant, is_on};
@@ -14,33 +14,33 @@ use crate::{
     watcher::{Slot, State},
 };
 
-/// The most events and matches with watchers, counted together, that are little work.
+/// The most events plus matching watchers for which a batch counts as light.
 const LIGHT_WORK_MAX: usize = 16;
-/// The most bytes of such events.
+/// The most bytes of events for which a batch counts as light.
 const LIGHT_BYTES_MAX: usize = 64 << 10;
-/// The most matches of events and watchers that are listed at once. Their number is the product of both,
-/// so the events of the watchers that have further matches are selected for one watcher at a time.
+/// The most matches of events and watchers that are collected at once. There can be as many as
+/// their product, so watchers with further matches select their events one watcher at a time.
 const HITS_MAX: usize = if cfg!(test) { 8 } else { 1 << 19 };
 
 impl WatchHub {
-    /// Changes that were applied, oldest first. Those that the hub has seen are passed over; when
-    /// others are missing before them, all are left to be read from history.
+    /// Delivers applied changes, which must be in order. Revisions that the hub has seen are
+    /// skipped. After a gap, the rest is left to be read from history.
     pub fn notify(&mut self, changes: &[Changes], history: &dyn History, sink: &mut dyn Sink) {
         let seen = changes.partition_point(|change| change.revision <= self.revision);
-        let news = &changes[seen..];
-        if self.behind || news.is_empty() {
+        let unseen = &changes[seen..];
+        if self.behind || unseen.is_empty() {
             return;
         }
         let expected = self.revision + 1..;
-        let next = news.iter().zip(expected).take_while(|(change, at)| change.revision == *at);
+        let next = unseen.iter().zip(expected).take_while(|(change, at)| change.revision == *at);
         let next = next.count();
-        self.behind = next < news.len();
-        self.hand_out(&news[..next], history, sink);
+        self.behind = next < unseen.len();
+        self.dispatch(&unseen[..next], history, sink);
     }
 
-    /// Returns whether [`WatchHub::notify`] has little work with these changes: there are no watchers,
-    /// or a few small events concern a few of them and every previous value that these want is
-    /// `in_memory`.
+    /// Returns whether [`WatchHub::notify`] is cheap for these changes. It is if there are no
+    /// watchers, or if a few small events match a few watchers and every previous value that they
+    /// need is `in_memory`.
     pub fn is_light(&self, changes: &[Changes], in_memory: impl Fn(Revision) -> bool) -> bool {
         if !self.has_watchers() {
             return true;
@@ -65,9 +65,9 @@ impl WatchHub {
         self.watchers.len() > self.free.len()
     }
 
-    /// The store is at `revision`, and not everything up to there will come through `notify`: the queue
-    /// was full, or a snapshot has replaced the store. It will be read from history instead, or, where
-    /// that no longer has it, reported as compacted; no watcher loses any.
+    /// Reports that the store is at `revision`, and that `notify` will miss some changes because a
+    /// queue was full or a snapshot was installed. The hub reads them from history, or reports them
+    /// as compacted, so no watcher silently misses events.
     pub fn lagged(&mut self, revision: i64) {
         self.behind |= revision > self.revision;
         if is_on(Mutant::WatchBack) {
@@ -75,14 +75,17 @@ impl WatchHub {
         }
     }
 
-    /// Brings the hub nearer to the store by one read of history.
+    /// Advances the hub by one read from history.
     pub(super) fn advance(
         &mut self,
         history: &dyn History,
         sink: &mut dyn Sink,
     ) -> Result<(), HistoryError> {
         let current = history.revision();
-        assert!(current >= self.revision, "watch hub: told of a revision before it can be read");
+        assert!(
+            current >= self.revision,
+            "watch hub: notified of a revision before it can be read"
+        );
         if current > self.revision {
             let from = self.revision + 1;
             let compact_revision = history.compact_revision();
@@ -91,7 +94,7 @@ impl WatchHub {
             }
             let Budget { max_revisions, max_bytes, .. } = self.budget;
             let changes = history.events(from, max_revisions, max_bytes)?;
-            self.hand_out(&changes, history, sink);
+            self.dispatch(&changes, history, sink);
             if changes.is_empty() {
                 self.revision = current;
             }
@@ -100,8 +103,8 @@ impl WatchHub {
         Ok(())
     }
 
-    /// History that synced watchers were still to be given is gone: those that needed it begin to
-    /// wait, and will be told so; the hub goes on at the oldest revision that is left.
+    /// Moves the hub past compacted history. The synced watchers that needed it start waiting, and
+    /// will be notified of the compaction.
     pub(super) fn skip_to(&mut self, compact_revision: i64) {
         let next = self.revision + 1;
         assert!(compact_revision > next, "watch hub: history after a compaction is refused");
@@ -109,14 +112,14 @@ impl WatchHub {
             let Some(watcher) = &self.watchers[index] else { continue };
             let cursor = watcher.cursor.max(next);
             if watcher.state == State::Synced && cursor < compact_revision {
-                self.fall_back(Slot(index as u32), cursor);
+                self.unsync(Slot(index as u32), cursor);
             }
         }
         self.revision = compact_revision - 1;
     }
 
-    /// Hands changes that follow the hub's revision out, in runs that fit one delivery.
-    fn hand_out(&mut self, changes: &[Changes], history: &dyn History, sink: &mut dyn Sink) {
+    /// Delivers the changes that follow the hub's revision, in runs that fit in one delivery.
+    fn dispatch(&mut self, changes: &[Changes], history: &dyn History, sink: &mut dyn Sink) {
         if !self.has_watchers() {
             self.revision = changes.last().map_or(self.revision, |last| last.revision);
             return;
@@ -124,12 +127,12 @@ impl WatchHub {
         let mut rest = changes;
         while !rest.is_empty() {
             let (run, after) = rest.split_at(self.run_length(rest));
-            self.hand_out_run(run, history, sink);
+            self.dispatch_run(run, history, sink);
             rest = after;
         }
     }
 
-    /// How many of these changes go into one delivery.
+    /// Returns how many of these changes fit in one delivery.
     fn run_length(&self, changes: &[Changes]) -> usize {
         let mut bytes = 0;
         let fitting = changes.iter().take(self.budget.max_revisions).take_while(|change| {
@@ -139,12 +142,12 @@ impl WatchHub {
         fitting.count().max(1)
     }
 
-    /// Offers one run to every synced watcher that wants some of it.
-    fn hand_out_run(&mut self, run: &[Changes], history: &dyn History, sink: &mut dyn Sink) {
+    /// Offers one run to every synced watcher that it matches.
+    fn dispatch_run(&mut self, run: &[Changes], history: &dyn History, sink: &mut dyn Sink) {
         let last = run.last().expect("a run is not empty").revision;
         let mut chunk = Chunk::new(run, history);
         let (mut hits, mut has_more) = (Vec::<(Slot, u32)>::new(), Vec::new());
-        for (position, event) in chunk.events().iter().enumerate() {
+        for (position, event) in chunk.events.iter().enumerate() {
             self.synced.matching(&event.key, |slot| {
                 let watcher = self.watcher(slot);
                 let due = watcher.cursor <= event.revision.main || is_on(Mutant::FutureEvents);
@@ -161,9 +164,9 @@ impl WatchHub {
         }
         hits.sort_unstable();
         let mut offer = |hub: &mut WatchHub, slot, positions: &[u32], chunk: &mut Chunk<'_>| {
-            if let Err(first) = hub.feed(slot, positions, last, chunk, sink) {
+            if let Err(first) = hub.deliver(slot, positions, last, chunk, sink) {
                 let lost = is_on(Mutant::EventsLostWhenFull);
-                hub.fall_back(slot, if lost { last + 1 } else { first });
+                hub.unsync(slot, if lost { last + 1 } else { first });
             }
         };
         let mut positions = Vec::new();

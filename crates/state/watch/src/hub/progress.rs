@@ -1,6 +1,6 @@
-//! Progress notifications: "everything up to this revision was sent".
+//! Progress notifications, which report that every event up to a revision has been sent.
 //!
-//! They go through the same queue as events, so they cannot overtake any.
+//! They share the queue with events, so they cannot overtake any.
 
 use super::WatchHub;
 use crate::{
@@ -9,17 +9,17 @@ use crate::{
 };
 
 impl WatchHub {
-    /// A client asked for progress. It is told, once for all of the stream, if every watcher of the
-    /// stream is synced and past its start revision; returns what it was told. Like etcd, says
-    /// nothing otherwise, nor for a stream without watchers, nor while a watcher that was dropped
-    /// for compacted history has not been cancelled.
+    /// Handles a client's progress request. If every watcher of the stream is synced and has
+    /// reached its start revision, sends one notification for the stream and returns its revision.
+    /// As in etcd, nothing is sent otherwise, nor for a stream without watchers, nor while a
+    /// watcher that was dropped after a compaction has not been cancelled.
     pub fn progress(
         &mut self,
         stream: StreamId,
         history: &dyn History,
         sink: &mut dyn Sink,
     ) -> Option<i64> {
-        if !self.draw_level(history, sink) {
+        if !self.catch_up_hub(history, sink) {
             return None;
         }
         let revision = self.revision;
@@ -34,10 +34,10 @@ impl WatchHub {
         self.offer(stream, notice, sink).then_some(revision)
     }
 
-    /// The progress interval of a stream has passed: every watcher that asked for it, is synced,
-    /// past its start revision, and was sent no event since the last tick is told the revision.
+    /// Runs once per progress interval. Notifies every watcher that has requested progress, is
+    /// synced, has reached its start revision, and has had no event since the last tick.
     pub fn progress_tick(&mut self, stream: StreamId, history: &dyn History, sink: &mut dyn Sink) {
-        self.draw_level(history, sink);
+        self.catch_up_hub(history, sink);
         let revision = self.revision;
         let Some(state) = self.streams.get(&stream) else { return };
         let watchers: Vec<_> = state.watchers.iter().map(|(id, slot)| (*id, *slot)).collect();
@@ -54,10 +54,10 @@ impl WatchHub {
         }
     }
 
-    /// Hands out what the store has and the hub was not told yet, so that progress is reported as
-    /// of now; false when that is more than one read. What cannot be read is on its way to `notify`
-    /// all the same, so a failure changes nothing.
-    fn draw_level(&mut self, history: &dyn History, sink: &mut dyn Sink) -> bool {
+    /// Delivers the revisions that the hub has not been notified of yet, so that progress is
+    /// current. Returns false if one read is not enough. A failed read is harmless, because
+    /// `notify` will still get those revisions.
+    fn catch_up_hub(&mut self, history: &dyn History, sink: &mut dyn Sink) -> bool {
         let current = history.revision();
         let read = self.revision >= current || self.advance(history, sink).is_ok();
         read && self.revision >= current

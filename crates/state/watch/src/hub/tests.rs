@@ -1,4 +1,5 @@
-//! Scenarios of `docs/internals/spec/grpc.md`, section 5, each through the hub's public calls alone.
+//! Tests the scenarios of `docs/internals/spec/grpc.md`, section 5, through the hub's public
+//! methods.
 
 mod model;
 mod progress;
@@ -14,7 +15,7 @@ use crate::{
 use world::{World, spec};
 
 #[test]
-fn a_change_reaches_the_watchers_of_its_key_and_nobody_else() {
+fn a_change_reaches_only_the_watchers_of_its_key() {
     let mut world = World::new(1, 100);
     world.watch_now(0, 0, "a", "");
     world.watch_now(0, 1, "a", "b");
@@ -35,7 +36,7 @@ fn a_change_reaches_the_watchers_of_its_key_and_nobody_else() {
 }
 
 #[test]
-fn a_transaction_is_one_delivery_and_a_batch_too() {
+fn a_transaction_or_a_batch_is_one_delivery() {
     let mut world = World::new(2, 100);
     world.watch_now(0, 0, "a", "c");
     world.watch_now(1, 0, "b", "");
@@ -80,7 +81,7 @@ fn the_budget_bounds_deliveries_but_never_splits_a_transaction() {
 }
 
 #[test]
-fn history_comes_first_and_then_what_happens() {
+fn history_is_delivered_before_live_changes() {
     let mut world = World::new(1, 100);
     world.put("a", "1");
     world.put("b", "2");
@@ -117,12 +118,12 @@ fn a_watcher_ahead_of_the_hub_gets_nothing_twice_and_misses_nothing() {
     world.watch(0, 0, spec("a", "", Start::At(2)));
     let first = world.store.write(&[("a", Some("1"))]);
     let second = world.store.write(&[("a", Some("2"))]);
-    // The hub has not been told yet, the client knows of the first.
+    // The hub has not been notified yet, but the client has seen the first revision.
     world.watch(0, 1, spec("a", "", Start::After(2)));
     world.notify(&[first]);
     world.notify(&[second]);
     assert_eq!(world.read(0), "0@2: a=1/2\n0@3: a=2/3\n1@3: a=2/3");
-    // One that reads history is ahead of the hub, too.
+    // A watcher that reads history gets ahead of the hub too.
     let third = world.store.write(&[("a", Some("3"))]);
     world.watch(0, 2, spec("a", "", Start::At(2)));
     world.sync();
@@ -132,7 +133,7 @@ fn a_watcher_ahead_of_the_hub_gets_nothing_twice_and_misses_nothing() {
 }
 
 #[test]
-fn a_start_before_the_compaction_is_answered_with_it() {
+fn a_compacted_start_revision_is_reported() {
     let mut world = World::new(1, 100);
     for value in ["1", "2", "3", "4"] {
         world.put("a", value);
@@ -145,7 +146,7 @@ fn a_start_before_the_compaction_is_answered_with_it() {
     assert_eq!(world.hub.stats().watchers, 1);
     world.put("a", "5");
     assert_eq!(world.read(0), "1@6: a=5/6");
-    // The dropped one holds progress back until it is cancelled.
+    // The dropped watcher blocks progress notifications until it is cancelled.
     assert_eq!(world.progress(0), None);
     assert!(world.cancel(0, 0));
     assert!(!world.cancel(0, 0));
@@ -153,7 +154,7 @@ fn a_start_before_the_compaction_is_answered_with_it() {
 }
 
 #[test]
-fn filters_leave_kinds_out_and_send_no_empty_batches() {
+fn filters_omit_events_and_send_no_empty_batches() {
     let mut world = World::new(1, 100);
     let puts = WatcherSpec { filter_delete: true, ..spec("a", "", Start::At(2)) };
     let deletes = WatcherSpec { filter_put: true, ..spec("a", "", Start::At(2)) };
@@ -212,7 +213,7 @@ fn a_replaced_value_is_absent_when_the_revision_before_is_compacted() {
     world.watch(0, 1, WatcherSpec { prev_kv: true, ..spec("a", "", Start::At(4)) });
     world.sync();
     assert_eq!(world.read(0), "1@5: a=3/4 a=4/5<3");
-    // A change that the hub is told of only after it was compacted.
+    // The hub is notified of this change only after it was compacted.
     let change = world.store.write(&[("a", Some("5"))]);
     world.store.compact(6);
     world.store.scrub();
@@ -264,7 +265,7 @@ fn a_full_queue_holds_its_watcher_at_the_revision_that_did_not_fit() {
 }
 
 #[test]
-fn a_blocked_watcher_whose_history_is_compacted_is_told() {
+fn a_blocked_watcher_is_notified_of_a_compaction() {
     let mut world = World::new(1, 1);
     world.watch_now(0, 0, "a", "");
     for value in ["1", "2", "3"] {
@@ -278,7 +279,7 @@ fn a_blocked_watcher_whose_history_is_compacted_is_told() {
 }
 
 #[test]
-fn the_notice_of_a_compaction_waits_for_room_as_well() {
+fn a_compaction_notice_waits_for_a_full_queue() {
     let mut world = World::new(1, 1);
     world.put("a", "1");
     world.put("a", "2");
@@ -302,7 +303,7 @@ fn dropped_batches_are_read_from_history() {
     assert!(world.hub.needs_sync());
     world.notify(&dropped[..1]);
     assert!(world.hub.needs_sync(), "one of them is not all of them");
-    // What is told while the hub is behind is read, too.
+    // A change that arrives while the hub is behind is read from history too.
     world.put("a", "4");
     assert_eq!(world.read(0), "0@2: a=1/2");
     world.sync();
@@ -315,7 +316,7 @@ fn dropped_batches_are_read_from_history() {
 }
 
 #[test]
-fn a_gap_is_noticed_and_a_repeat_passed_over() {
+fn a_gap_is_detected_and_repeated_changes_are_skipped() {
     let mut world = World::new(1, 100);
     world.watch_now(0, 0, "a", "");
     let first = world.store.write(&[("a", Some("1"))]);
@@ -331,7 +332,7 @@ fn a_gap_is_noticed_and_a_repeat_passed_over() {
 }
 
 #[test]
-fn a_snapshot_is_replayed_as_far_as_it_goes_back() {
+fn after_a_snapshot_uncompacted_history_is_replayed() {
     let mut world = World::new(1, 100);
     world.watch_now(0, 0, "a", "");
     world.watch(0, 1, spec("a", "", Start::At(6)));
@@ -353,7 +354,7 @@ fn a_snapshot_is_replayed_as_far_as_it_goes_back() {
 }
 
 #[test]
-fn a_watcher_far_in_the_past_does_not_hold_up_one_that_is_nearly_there() {
+fn a_watcher_that_is_far_behind_does_not_delay_others() {
     let budget = Budget { max_watchers: 512, max_revisions: 10, max_bytes: 1 << 20 };
     let mut world = World::with_budget(3, 1000, budget);
     for value in 0..2000 {
@@ -388,7 +389,7 @@ fn many_watchers_share_one_read() {
 }
 
 #[test]
-fn history_that_cannot_be_read_loses_nothing() {
+fn a_failed_history_read_loses_no_events() {
     let mut world = World::new(1, 100);
     world.put("a", "1");
     world.watch(0, 0, spec("a", "", Start::At(2)));
@@ -426,7 +427,7 @@ fn a_closed_stream_leaves_nothing_behind() {
 }
 
 #[test]
-fn one_that_never_reads_costs_a_number_and_delays_none_of_a_thousand() {
+fn a_client_that_never_reads_buffers_nothing_and_delays_no_other() {
     const QUEUE: usize = 4;
     let mut world = World::new(1001, QUEUE);
     for stream in 0..=1000 {
@@ -443,7 +444,7 @@ fn one_that_never_reads_costs_a_number_and_delays_none_of_a_thousand() {
     assert_eq!(stuck.len(), QUEUE);
     assert_eq!(world.sink.refusals, 1);
     assert_eq!(world.hub.stats().slow_watchers, 1);
-    // None of the built events is kept but those in the queue.
+    // The hub keeps no built events beyond those in the queue.
     for delivery in stuck {
         let Delivery::Events { events, .. } = delivery else { panic!("not events") };
         assert_eq!(Arc::strong_count(events), 1);

@@ -1,4 +1,4 @@
-//! The rules of `docs/internals/spec/grpc.md`, section 5, that concern requests, one scenario each.
+//! Tests the rules for watch requests in `docs/internals/spec/grpc.md`, section 5.
 
 use api::etcdserverpb::{WatchCancelRequest, WatchProgressRequest};
 
@@ -15,7 +15,7 @@ fn cancel(watch_id: i64) -> WatchRequest {
     WatchRequest { request_union: Some(RequestUnion::CancelRequest(request)) }
 }
 
-/// One line per action.
+/// Formats one action per line.
 fn shown(actions: &[Action]) -> String {
     let show = |action: &Action| match action {
         Action::Reply(reply) => {
@@ -91,7 +91,7 @@ fn ids_count_up_past_those_in_use_and_are_not_given_twice() {
 }
 
 #[test]
-fn cancelling_an_unknown_id_is_not_answered() {
+fn cancelling_an_unknown_id_gets_no_response() {
     let mut state = StreamState::new();
     check(&mut state, cancel(0), "");
     assert_eq!(ids(&mut state, &[5]), [5]);
@@ -101,7 +101,7 @@ fn cancelling_an_unknown_id_is_not_answered() {
 }
 
 #[test]
-fn what_cannot_be_watched_is_created_and_canceled_in_one_reply() {
+fn an_invalid_watcher_is_created_and_canceled_in_one_response() {
     let mut state = StreamState::new();
     let compacted = "reply -1 @9 created canceled \
         etcdserver: mvcc: required revision has been compacted";
@@ -109,7 +109,7 @@ fn what_cannot_be_watched_is_created_and_canceled_in_one_reply() {
     let empty = "reply -1 @9 created canceled mvcc: watcher range is empty";
     check(&mut state, create(|r| r.range_end = "k".into()), empty);
     check(&mut state, create(|r| r.range_end = "a".into()), empty);
-    // No id was used up.
+    // The rejected requests have not consumed an ID.
     assert_eq!(ids(&mut state, &[0]), [0]);
 }
 
@@ -127,7 +127,7 @@ fn refusals_are_checked_in_order() {
 }
 
 #[test]
-fn a_refused_caller_reads_a_whole_status() {
+fn a_denied_watcher_gets_a_grpc_status_as_its_reason() {
     let mut state = StreamState::new();
     for (error, text) in [
         (Error::InvalidAuthToken, "Unauthenticated desc = etcdserver: invalid auth token"),
@@ -159,7 +159,7 @@ fn filters_and_options_are_taken_over_and_unknown_filters_ignored() {
 }
 
 #[test]
-fn progress_is_the_hubs_to_answer_and_an_empty_request_nobodys() {
+fn a_progress_request_goes_to_the_hub_and_an_empty_one_is_ignored() {
     let mut state = StreamState::new();
     let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
     check(&mut state, WatchRequest { request_union: Some(progress) }, "progress");

@@ -1,8 +1,8 @@
-//! Whole logs: equal on every member, and made good after a crash.
+//! Tests that whole logs give the same state on every member, after a crash and after a snapshot.
 
 use super::*;
 
-/// A log with something of everything; `seed` makes it another one.
+/// Returns a random log with every kind of entry.
 fn busy_log(seed: u64) -> Vec<Entry> {
     let mut member = Member::new();
     member.conf_change(&add_member(1, false));
@@ -18,8 +18,8 @@ fn busy_log(seed: u64) -> Vec<Entry> {
         let (key, other) = (format!("k{}", draw(20)), format!("k{}", draw(20)));
         let lease = 1 + draw(4) as i64;
         match draw(12) {
-            0 => drop(member.request(grant(lease, 60))),
-            1 => drop(member.request(revoke(lease))),
+            0 => drop(member.request(lease_grant(lease, 60))),
+            1 => drop(member.request(lease_revoke(lease))),
             2 => drop(member.request(checkpoint(lease, 30))),
             3 => drop(member.request(compaction(step))),
             4 => drop(member.run(del(&key, &other))),
@@ -37,7 +37,7 @@ fn busy_log(seed: u64) -> Vec<Entry> {
     member.log
 }
 
-/// Everything of a member that must be equal on all.
+/// Returns the state that must be equal on all members.
 fn state(member: &Member) -> (u32, String) {
     let hash = member.hash_kv();
     let view = member.backend.read().unwrap();
@@ -71,7 +71,7 @@ fn the_same_entries_give_the_same_state() {
 }
 
 #[test]
-fn a_crash_at_any_point_is_made_good_by_the_log() {
+fn replaying_the_log_recovers_from_a_crash_at_any_point() {
     for seed in 0..5 {
         let log = busy_log(seed);
         let mut whole = Member::open(Default::default(), config(), log.clone());
@@ -107,7 +107,7 @@ fn an_entry_that_is_applied_already_has_no_effect() {
     assert_eq!(state(&member), before);
 }
 
-/// Everything in a backend, as operations for an empty one.
+/// Returns the operations that recreate a member's backend.
 fn dump(member: &Member) -> Vec<backend::Op> {
     let mut ops = Vec::new();
     let view = member.backend.read().unwrap();
@@ -123,7 +123,7 @@ fn dump(member: &Member) -> Vec<backend::Op> {
 }
 
 #[test]
-fn a_member_goes_on_from_the_state_of_another() {
+fn a_member_continues_from_a_snapshot_of_another() {
     for (seed, behind, sent) in [(0, 1, 200), (1, 57, 391), (2, 200, 205), (3, 0, 403)] {
         let log = busy_log(seed);
         let mut whole = Member::open(Default::default(), config(), log.clone());

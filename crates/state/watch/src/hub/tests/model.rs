@@ -1,5 +1,6 @@
-//! Any order of writes, watchers, slow clients, lags, compactions: every watcher receives exactly
-//! the events of its range from its start on, in order, or the notice that they are compacted.
+//! Runs writes, watchers, slow clients, lags and compactions in random order. Every watcher must
+//! receive exactly the events of its range from its start revision on, in order, or a compaction
+//! notice.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,16 +23,15 @@ const KEYS: [&str; 5] = ["a", "aa", "ab", "b", "c"];
 const RANGES: [(&str, &str); 7] =
     [("a", ""), ("b", ""), ("c", ""), ("a", "b"), ("aa", "c"), ("a", "\0"), ("b", "\0")];
 
-/// One thing that happens.
 #[derive(Clone, Debug)]
 enum Step {
-    /// A transaction over keys (delete or put); the hub is told later.
+    /// A transaction of puts and deletes. The hub is notified later.
     Write(Vec<(usize, bool)>),
-    /// The hub is told of what it has not been told of, at most so many at once.
+    /// Notifies the hub of at most this many pending revisions.
     Notify(usize),
-    /// The queue to the hub is lost; the hub learns that something was (or only by the gap).
+    /// Drops the pending revisions. Unless that is `reported`, the hub must detect the gap.
     Drop {
-        told: bool,
+        reported: bool,
     },
     Watch {
         stream: u64,
@@ -43,13 +43,13 @@ enum Step {
         stream: u64,
         nth: usize,
     },
-    /// A client reads so many messages.
+    /// A client reads this many messages.
     Read {
         stream: u64,
         count: usize,
     },
     Sync,
-    /// Compact so many revisions below the current one.
+    /// Compacts all but the last `keep` revisions.
     Compact {
         keep: i64,
     },
@@ -68,7 +68,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         12 => proptest::collection::vec(op, 1..4).prop_map(Step::Write),
         12 => (1usize..5).prop_map(Step::Notify),
-        1 => any::<bool>().prop_map(|told| Step::Drop { told }),
+        1 => any::<bool>().prop_map(|reported| Step::Drop { reported }),
         4 => (stream.clone(), 0..RANGES.len(), -8i64..8, any::<u8>())
             .prop_map(|(stream, range, start, flags)| Step::Watch { stream, range, start, flags }),
         1 => (stream.clone(), any::<usize>()).prop_map(|(stream, nth)| Step::Cancel { stream, nth }),
@@ -81,17 +81,17 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a watcher's client knows.
-struct Follower {
+/// The client's view of a watcher.
+struct Client {
     spec: WatcherSpec,
-    /// Everything before this was received.
+    /// The first revision that has not been received.
     next: i64,
-    /// Told that everything up to here was sent.
+    /// The revision of the last progress notification.
     progress: i64,
     compacted: bool,
 }
 
-/// The events that a watcher must receive of a transaction.
+/// Returns the events of a transaction that a watcher must receive.
 fn wanted<'a>(spec: &'a WatcherSpec, change: &'a Changes) -> Vec<&'a Event> {
     let wants = |event: &&Event| {
         let filtered = match event.kind {
@@ -103,8 +103,8 @@ fn wanted<'a>(spec: &'a WatcherSpec, change: &'a Changes) -> Vec<&'a Event> {
     change.events.iter().filter(wants).collect()
 }
 
-impl Follower {
-    /// Receives events: exactly the next ones that are wanted, in whole transactions.
+impl Client {
+    /// Checks that these are exactly the next matching events, in whole transactions.
     fn receive(&mut self, events: &[mvccpb::Event], header_revision: i64, store: &Store) {
         assert!(!events.is_empty() && !self.compacted);
         let mut rest = events;
@@ -139,7 +139,7 @@ impl Follower {
         assert_eq!(received.kv.as_ref(), Some(&wanted.kv));
         match &received.prev_kv {
             None if self.spec.prev_kv => {
-                // It may have been compacted since, but not have come back.
+                // The previous value may be missing only if it is compacted.
                 assert_eq!(store.prev_kv(wanted), None);
             }
             None => {}
@@ -152,7 +152,7 @@ impl Follower {
         }
     }
 
-    /// Receives "everything up to `revision` was sent".
+    /// Checks a progress notification.
     fn receive_progress(&mut self, revision: i64, store: &Store) {
         assert!(!self.compacted);
         let undelivered = store.all().iter().filter(|change| {
@@ -168,15 +168,15 @@ impl Follower {
     }
 }
 
-/// A world and what its clients know.
+/// A hub and its clients.
 struct Model {
     world: World,
-    untold: Vec<Changes>,
-    followers: BTreeMap<(u64, i64), Follower>,
+    pending: Vec<Changes>,
+    clients: BTreeMap<(u64, i64), Client>,
     next_id: i64,
-    /// Cancelled while messages of them were still queued.
+    /// The cancelled watchers, which may still have queued messages.
     cancelled: BTreeSet<(u64, i64)>,
-    /// Stream progress notices that are queued: the watchers that there were.
+    /// For each queued stream-wide progress notification, the watchers that existed at the time.
     notices: BTreeMap<u64, VecDeque<Vec<i64>>>,
 }
 
@@ -185,8 +185,8 @@ impl Model {
         let world = World::with_budget(STREAMS, capacity, budget);
         Model {
             world,
-            untold: Vec::new(),
-            followers: BTreeMap::new(),
+            pending: Vec::new(),
+            clients: BTreeMap::new(),
             next_id: 0,
             cancelled: BTreeSet::new(),
             notices: BTreeMap::new(),
@@ -198,13 +198,13 @@ impl Model {
         match step {
             Step::Write(ops) => self.write(ops),
             Step::Notify(count) => {
-                let count = (*count).min(self.untold.len());
-                let batch: Vec<Changes> = self.untold.drain(..count).collect();
+                let count = (*count).min(self.pending.len());
+                let batch: Vec<Changes> = self.pending.drain(..count).collect();
                 world.notify(&batch);
             }
-            Step::Drop { told } => {
-                let dropped = std::mem::take(&mut self.untold);
-                if let (true, Some(last)) = (told, dropped.last()) {
+            Step::Drop { reported } => {
+                let dropped = std::mem::take(&mut self.pending);
+                if let (true, Some(last)) = (reported, dropped.last()) {
                     world.hub.lagged(last.revision);
                 }
             }
@@ -239,10 +239,10 @@ impl Model {
         let ops: BTreeMap<&str, Option<&str>> =
             ops.iter().map(|(key, put)| (KEYS[*key], put.then_some(&value[..]))).collect();
         let mut ops: Vec<_> = ops.into_iter().collect();
-        // Deletes of nothing change nothing; this one always changes something.
+        // Deleting a missing key changes nothing, so this put guarantees a new revision.
         ops.push(("z", Some(&value)));
         let change = self.world.store.write(&ops);
-        self.untold.push(change);
+        self.pending.push(change);
     }
 
     fn watch(&mut self, stream: u64, range: usize, start: i64, flags: u8) {
@@ -261,14 +261,14 @@ impl Model {
         };
         self.world.watch(stream, self.next_id, spec.clone());
         let next = start.first_revision();
-        let follower = Follower { spec, next, progress: 0, compacted: false };
-        self.followers.insert((stream, self.next_id), follower);
+        let client = Client { spec, next, progress: 0, compacted: false };
+        self.clients.insert((stream, self.next_id), client);
         self.next_id += 1;
     }
 
-    /// Watchers of a stream that were not cancelled.
+    /// Returns the watchers of a stream that have not been cancelled.
     fn ids(&self, stream: u64) -> Vec<i64> {
-        let of_stream = self.followers.range((stream, i64::MIN)..=(stream, i64::MAX));
+        let of_stream = self.clients.range((stream, i64::MIN)..=(stream, i64::MAX));
         of_stream.map(|((_, id), _)| *id).collect()
     }
 
@@ -276,7 +276,7 @@ impl Model {
         let ids = self.ids(stream);
         if let Some(id) = ids.get(nth % ids.len().max(1)) {
             assert!(self.world.cancel(stream, *id), "an id is in use until it is cancelled");
-            self.followers.remove(&(stream, *id));
+            self.clients.remove(&(stream, *id));
             self.cancelled.insert((stream, *id));
         }
     }
@@ -294,39 +294,39 @@ impl Model {
         let store = &self.world.store;
         let watch_id = delivery.watch_id();
         if let Delivery::Progress { watch_id: NO_WATCH_ID, revision } = delivery {
-            // It holds for the watchers that there were when it was queued.
-            let told = self.notices.entry(stream).or_default().pop_front();
-            for watch_id in told.expect("every notice was asked for") {
-                if let Some(follower) = self.followers.get_mut(&(stream, watch_id)) {
-                    follower.receive_progress(revision, store);
+            // The notification applies to the watchers that existed when it was queued.
+            let reported = self.notices.entry(stream).or_default().pop_front();
+            for watch_id in reported.expect("every notice was asked for") {
+                if let Some(client) = self.clients.get_mut(&(stream, watch_id)) {
+                    client.receive_progress(revision, store);
                 }
             }
             return;
         }
-        let Some(follower) = self.followers.get_mut(&(stream, watch_id)) else {
+        let Some(client) = self.clients.get_mut(&(stream, watch_id)) else {
             assert!(self.cancelled.contains(&(stream, watch_id)), "an unknown watcher");
             return;
         };
         match delivery {
             Delivery::Events { header_revision, events, .. } => {
-                follower.receive(&events, header_revision, store);
+                client.receive(&events, header_revision, store);
             }
             Delivery::Large { .. } => unreachable!("deliveries have no limit"),
             Delivery::Compacted { compact_revision, .. } => {
                 assert!(compact_revision <= store.compact_revision());
-                assert!(follower.next < compact_revision && !follower.compacted);
-                follower.compacted = true;
+                assert!(client.next < compact_revision && !client.compacted);
+                client.compacted = true;
             }
             Delivery::Progress { revision, .. } => {
-                assert!(follower.spec.progress_notify);
-                follower.receive_progress(revision, store);
+                assert!(client.spec.progress_notify);
+                client.receive_progress(revision, store);
             }
         }
     }
 
-    /// Lets everything settle, and checks that nobody is left without what it was to have.
+    /// Lets all watchers catch up, and checks that none has missed an event.
     fn finish(mut self) {
-        self.untold.clear();
+        self.pending.clear();
         self.world.hub.lagged(self.world.store.revision());
         for round in 0.. {
             assert!(round < 10_000, "does not settle");
@@ -338,15 +338,15 @@ impl Model {
                 break;
             }
         }
-        let (current, open) = (self.world.store.revision(), self.followers.values());
+        let (current, open) = (self.world.store.revision(), self.clients.values());
         assert_eq!(self.world.hub.revision(), current);
-        let open: Vec<&Follower> = open.filter(|follower| !follower.compacted).collect();
+        let open: Vec<&Client> = open.filter(|client| !client.compacted).collect();
         assert_eq!(self.world.hub.stats().watchers, open.len());
-        for follower in open {
+        for client in open {
             let missing = self.world.store.all().iter().filter(|change| {
-                change.revision >= follower.next && !wanted(&follower.spec, change).is_empty()
+                change.revision >= client.next && !wanted(&client.spec, change).is_empty()
             });
-            assert_eq!(missing.count(), 0, "events never came: {:?}", follower.spec);
+            assert_eq!(missing.count(), 0, "events never came: {:?}", client.spec);
         }
         for stream in 0..STREAMS {
             assert!(self.world.hub.close_stream(StreamId(stream)));

@@ -1,4 +1,4 @@
-//! What clients are told of progress, and when they are told nothing.
+//! Tests when progress notifications are sent.
 
 use super::world::{World, spec};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
 };
 
 #[test]
-fn progress_is_told_only_when_every_watcher_of_the_stream_is_there() {
+fn progress_is_reported_only_if_every_watcher_of_the_stream_is_synced() {
     let mut world = World::new(1, 100);
     assert_eq!(world.progress(0), None, "no watchers");
     assert_eq!(world.hub.progress(StreamId(9), &world.store, &mut world.sink), None);
@@ -26,7 +26,7 @@ fn progress_is_told_only_when_every_watcher_of_the_stream_is_there() {
 }
 
 #[test]
-fn progress_hands_out_first_what_the_hub_was_not_told_yet() {
+fn a_progress_request_first_delivers_pending_revisions() {
     let mut world = World::new(1, 100);
     world.watch_now(0, 0, "a", "");
     let change = world.store.write(&[("a", Some("1"))]);
@@ -47,14 +47,14 @@ fn progress_does_not_pass_a_full_queue() {
     world.store.write(&[("a", Some("4"))]);
     assert_eq!(world.progress(0), None);
     assert_eq!(world.read(0), "0@3: a=2/3");
-    assert_eq!(world.progress(0), None, "there is room, but events come first");
+    assert_eq!(world.progress(0), None, "the queue has space, but events come first");
     world.sync();
     assert_eq!(world.read(0), "0@5: a=3/4 a=4/5");
     assert_eq!(world.progress(0), Some(5));
 }
 
 #[test]
-fn a_tick_tells_idle_watchers_that_asked_for_it() {
+fn a_tick_notifies_idle_watchers_that_requested_progress() {
     let mut world = World::new(1, 100);
     let notify = |key, start| WatcherSpec { progress_notify: true, ..spec(key, "", start) };
     world.watch(0, 0, notify("a", Start::After(1)));
@@ -79,25 +79,25 @@ fn a_tick_tells_idle_watchers_that_asked_for_it() {
 }
 
 #[test]
-fn a_tick_does_not_go_back_behind_events_that_were_read_ahead_of_the_hub() {
+fn a_tick_never_reports_a_revision_below_delivered_events() {
     let mut world = World::new(1, 100);
     world.put("a", "1");
-    let untold = ["2", "3"].map(|value| world.store.write(&[("a", Some(value))]));
+    let pending = ["2", "3"].map(|value| world.store.write(&[("a", Some(value))]));
     let notify = |key, start| WatcherSpec { progress_notify: true, ..spec(key, "", start) };
     world.watch(0, 0, notify("a", Start::At(2)));
     world.watch(0, 1, notify("b", Start::At(2)));
     world.watch_now(0, 2, "a", "");
     world.sync();
     assert_eq!(world.read(0), "0@4: a=1/2 a=2/3 a=3/4");
-    // What the hub was not told yet can no longer be read.
+    // The revisions that the hub has not been notified of can no longer be read.
     world.store.compact(4);
     for _ in 0..2 {
         world.tick(0);
         assert_eq!(world.progress(0), None);
     }
     assert_eq!(world.read(0), "");
-    assert!(!world.hub.needs_sync(), "it is still to be told");
-    world.notify(&untold);
+    assert!(!world.hub.needs_sync(), "a notification is still expected");
+    world.notify(&pending);
     world.tick(0);
     assert_eq!(world.read(0), "0 progress 4\n1 progress 4");
 }

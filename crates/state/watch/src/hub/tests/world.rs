@@ -1,4 +1,4 @@
-//! A store that keeps everything in vectors, bounded queues, and a hub between them.
+//! Test fixtures: an in-memory history, bounded queues, and a hub between them.
 
 use std::{
     cell::Cell,
@@ -34,8 +34,8 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// One transaction: puts and deletes (`None`) of distinct keys, at least one of which changes
-    /// something.
+    /// Writes one transaction of puts and deletes (`None`) of distinct keys. At least one must
+    /// change something.
     pub(super) fn write(&mut self, ops: &[(&str, Option<&str>)]) -> Changes {
         let main = self.revision() + 1;
         let mut events: Vec<Event> = Vec::new();
@@ -74,13 +74,13 @@ impl Store {
         Some(Event { kind, key, kv: kv.to_raw(), revision, prev })
     }
 
-    /// Refuses history before `revision` from now on. The values are still there until `scrub`.
+    /// Makes history before `revision` unreadable. The values remain until `scrub`.
     pub(super) fn compact(&mut self, revision: i64) {
         assert!(revision > self.compact_revision() && revision <= self.revision());
         self.compacted = Some(revision);
     }
 
-    /// Removes the values that nobody can read any more, as the store does some time later.
+    /// Removes the compacted values, as the real store does some time after a compaction.
     pub(super) fn scrub(&mut self) {
         let compacted = self.compact_revision();
         for change in self.changes.iter().take_while(|change| change.revision <= compacted) {
@@ -90,13 +90,13 @@ impl Store {
         }
     }
 
-    /// The key-value that an event replaced, if etcd would show it now.
+    /// Returns the key-value that an event replaced, if etcd would return it now.
     pub(super) fn prev_kv(&self, event: &Event) -> Option<RawKeyValue> {
         let readable = event.revision.main > self.compact_revision();
         event.prev.filter(|_| readable).and_then(|prev| self.values.get(&prev).cloned())
     }
 
-    /// Every change since the store was empty, compacted ones too.
+    /// Returns every change, including compacted ones.
     pub(super) fn all(&self) -> &[Changes] {
         &self.changes
     }
@@ -145,7 +145,7 @@ impl History for Store {
     }
 }
 
-/// Queues of one size.
+/// One queue per stream, all with the same capacity.
 pub(super) struct Queues {
     pub(super) capacity: usize,
     pub(super) queues: BTreeMap<StreamId, VecDeque<Delivery>>,
@@ -164,7 +164,7 @@ impl Sink for Queues {
     }
 }
 
-/// A watcher that wants all there is of a range.
+/// Returns the options of a watcher without filters.
 pub(super) fn spec(key: &str, range_end: &str, start: Start) -> WatcherSpec {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     WatcherSpec {
@@ -178,7 +178,7 @@ pub(super) fn spec(key: &str, range_end: &str, start: Start) -> WatcherSpec {
     }
 }
 
-/// Everything that a scenario plays with.
+/// A store, a hub and its queues.
 pub(super) struct World {
     pub(super) store: Store,
     pub(super) hub: WatchHub,
@@ -186,7 +186,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// An empty store, and streams 0..`streams` with queues of `capacity`.
+    /// Creates an empty store, and the streams `0..streams` with queues of `capacity`.
     pub(super) fn new(streams: u64, capacity: usize) -> World {
         World::with_budget(streams, capacity, Budget::ETCD)
     }
@@ -204,7 +204,7 @@ impl World {
         assert!(self.hub.create(key, spec));
     }
 
-    /// Creates a watcher of everything from now on.
+    /// Creates a watcher that starts after the current revision.
     pub(super) fn watch_now(&mut self, stream: u64, watch_id: i64, key: &str, range_end: &str) {
         let start = Start::After(self.store.revision());
         self.watch(stream, watch_id, spec(key, range_end, start));
@@ -214,7 +214,7 @@ impl World {
         self.hub.cancel(WatcherKey { stream: StreamId(stream), watch_id })
     }
 
-    /// A transaction that the hub is told of at once.
+    /// Writes a transaction and notifies the hub.
     pub(super) fn write(&mut self, ops: &[(&str, Option<&str>)]) {
         let changes = self.store.write(ops);
         self.notify(&[changes]);
@@ -228,7 +228,7 @@ impl World {
         self.hub.notify(changes, &self.store, &mut self.sink);
     }
 
-    /// Syncs until the hub says that there is no more; returns how many calls it took.
+    /// Syncs until no work is left, and returns the number of calls.
     pub(super) fn sync(&mut self) -> usize {
         for calls in 1..100_000 {
             let state = self.hub.sync(&self.store, &mut self.sink).unwrap();
@@ -248,14 +248,14 @@ impl World {
         self.hub.progress_tick(StreamId(stream), &self.store, &mut self.sink);
     }
 
-    /// The client reads all that is queued; the hub is told that there is room.
+    /// Drains a stream's queue, and resumes the stream.
     pub(super) fn take(&mut self, stream: u64) -> Vec<Delivery> {
         let queue = self.sink.queues.remove(&StreamId(stream)).unwrap_or_default();
         self.hub.stream_has_room(StreamId(stream));
         queue.into()
     }
 
-    /// As `take`, one line a message: `id@header: key=value/revision ..`.
+    /// Works like `take`, but formats each message as a line: `id@header: key=value/revision ..`.
     pub(super) fn read(&mut self, stream: u64) -> String {
         let lines: Vec<String> = self.take(stream).iter().map(shown).collect();
         lines.join("\n")

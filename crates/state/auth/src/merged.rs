@@ -1,8 +1,8 @@
-//! What a user may read and write: the permissions of all its roles, merged into disjoint ranges.
+//! The permissions of all of a user's roles, merged into disjoint ranges.
 //!
-//! A requested range is allowed when the ranges of one or several permissions cover it without a
-//! gap; they need not come from one role. Where there is no range of keys, in a request that ends
-//! before it starts or in a permission of old data, the answer is that of [`Intervals`].
+//! A requested range is allowed if permissions cover it without a gap, even if they come from
+//! different roles. If the request or an old permission has an invalid range, such as one that ends
+//! before it starts, [`Intervals`] decides instead.
 
 use std::sync::OnceLock;
 
@@ -11,12 +11,12 @@ use bytes::Bytes;
 
 use crate::intervals::Intervals;
 
-/// Sorted ranges that neither overlap nor touch. `None` as an end is "to the last key".
+/// Sorted ranges that neither overlap nor touch. An end of `None` is unbounded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ranges(Vec<(Bytes, Option<Bytes>)>);
 
 impl Ranges {
-    /// The union of ranges in any order. Empty ones are left out.
+    /// Merges ranges, ignoring empty ones.
     pub(crate) fn union(ranges: impl IntoIterator<Item = KeyRange>) -> Ranges {
         let mut spans: Vec<_> = ranges.into_iter().filter_map(span).collect();
         spans.sort();
@@ -36,30 +36,30 @@ impl Ranges {
 
     /// Whether a key lies in one of the ranges.
     pub(crate) fn has(&self, key: &[u8]) -> bool {
-        self.around(key).is_some()
+        self.end_of(key).is_some()
     }
 
-    /// Whether all of a range is covered. It must not end before it begins.
+    /// Whether the whole range is covered. It must not end before it starts.
     pub(crate) fn covers(&self, range: &KeyRange) -> bool {
         match range {
             KeyRange::Single(key) => self.has(key),
             KeyRange::Span(start, end) => self
-                .around(start)
+                .end_of(start)
                 .is_some_and(|last| last.as_ref().is_none_or(|last| end[..] <= last[..])),
-            KeyRange::From(start) => self.around(start).is_some_and(Option::is_none),
+            KeyRange::From(start) => self.end_of(start).is_some_and(Option::is_none),
         }
     }
 
-    /// The end of the range that holds `key`.
-    fn around(&self, key: &[u8]) -> Option<&Option<Bytes>> {
+    /// Returns the end of the range that contains `key`.
+    fn end_of(&self, key: &[u8]) -> Option<&Option<Bytes>> {
         let after = self.0.partition_point(|(start, _)| &start[..] <= key);
         let (_, end) = self.0.get(after.checked_sub(1)?)?;
         end.as_ref().is_none_or(|end| key < &end[..]).then_some(end)
     }
 }
 
-/// A range as start and end; a single key ends before its successor. `None` if it has no keys; the
-/// empty key is none.
+/// Converts a range to its start and exclusive end. Returns `None` if it is empty or starts at the
+/// empty key.
 fn span(range: KeyRange) -> Option<(Bytes, Option<Bytes>)> {
     if range.is_empty() || range.start().is_empty() {
         return None;
@@ -81,7 +81,7 @@ fn reaches(end: &Option<Bytes>, start: &Bytes) -> bool {
     end.as_ref().is_none_or(|end| start <= end)
 }
 
-/// Whether `this` ends before `that`; no end is the last.
+/// Whether `this` ends before `that`. `None` is unbounded.
 fn ends_before(this: &Option<Bytes>, that: &Option<Bytes>) -> bool {
     match (this, that) {
         (None, _) => false,
@@ -90,31 +90,29 @@ fn ends_before(this: &Option<Bytes>, that: &Option<Bytes>) -> bool {
     }
 }
 
-/// The merged rights of a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rights {
+pub(crate) struct MergedPermissions {
     read: Ranges,
     write: Ranges,
-    /// Some permission is on no range of keys: `read` and `write` say nothing.
-    is_odd: bool,
-    searched: Searched,
+    /// Whether any permission has an invalid range, in which case `read` and `write` are not used.
+    has_invalid_range: bool,
+    trees: Trees,
 }
 
-/// The permissions to read, and those to write, as etcd searches them. Few are ever asked for: they
-/// are made then.
+/// etcd's interval trees for reading and writing. They are rarely needed, so they are built lazily.
 #[derive(Clone, Debug, Default)]
-struct Searched([OnceLock<Intervals>; 2]);
+struct Trees([OnceLock<Intervals>; 2]);
 
-/// It follows from the permissions, whether it was made or not.
-impl PartialEq for Searched {
-    fn eq(&self, _: &Searched) -> bool {
+/// The trees are derived from the permissions, so comparisons ignore them.
+impl PartialEq for Trees {
+    fn eq(&self, _: &Trees) -> bool {
         true
     }
 }
 
-impl Eq for Searched {}
+impl Eq for Trees {}
 
-/// What is asked for: to read or to write, which includes deleting.
+/// The kind of access. Writing includes deleting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Read,
@@ -122,8 +120,8 @@ pub(crate) enum Access {
 }
 
 impl Access {
-    /// Whether a permission gives it. A type that this release does not know gives nothing.
-    fn is_given_by(self, permission: &Permission) -> bool {
+    /// Whether a permission grants this access. An unknown permission type grants nothing.
+    fn is_granted_by(self, permission: &Permission) -> bool {
         let kind = match self {
             Access::Read => Type::Read,
             Access::Write => Type::Write,
@@ -132,17 +130,18 @@ impl Access {
     }
 }
 
-impl Rights {
-    /// Whether a key may be accessed; `permissions` are those that were merged, in the same order.
+impl MergedPermissions {
+    /// Whether a key may be accessed. `permissions` must return the merged permissions in their
+    /// original order.
     pub(crate) fn allow_key<'p, P: Iterator<Item = &'p Permission>>(
         &self,
         access: Access,
         key: &[u8],
         permissions: impl FnOnce() -> P,
     ) -> bool {
-        if self.is_odd {
+        if self.has_invalid_range {
             let range = KeyRange::Single(Bytes::copy_from_slice(key));
-            return self.searched(access, permissions).allow(&range);
+            return self.trees(access, permissions).allow(&range);
         }
         self.merged(access).has(key)
     }
@@ -154,8 +153,8 @@ impl Rights {
         range: &KeyRange,
         permissions: impl FnOnce() -> P,
     ) -> bool {
-        if self.is_odd || range.is_empty() {
-            return self.searched(access, permissions).allow(range);
+        if self.has_invalid_range || range.is_empty() {
+            return self.trees(access, permissions).allow(range);
         }
         self.merged(access).covers(range)
     }
@@ -167,26 +166,28 @@ impl Rights {
         }
     }
 
-    fn searched<'p, P: Iterator<Item = &'p Permission>>(
+    fn trees<'p, P: Iterator<Item = &'p Permission>>(
         &self,
         access: Access,
         permissions: impl FnOnce() -> P,
     ) -> &Intervals {
-        self.searched.0[access as usize].get_or_init(|| {
-            let given = permissions().filter(|permission| access.is_given_by(permission));
+        self.trees.0[access as usize].get_or_init(|| {
+            let given = permissions().filter(|permission| access.is_granted_by(permission));
             Intervals::new(given.map(key_range))
         })
     }
 
-    /// The rights that these permissions give together.
-    pub(crate) fn merge<'p>(permissions: impl Iterator<Item = &'p Permission> + Clone) -> Rights {
+    pub(crate) fn merge<'p>(
+        permissions: impl Iterator<Item = &'p Permission> + Clone,
+    ) -> MergedPermissions {
         let of = |access: Access| {
-            let given = permissions.clone().filter(move |given| access.is_given_by(given));
+            let given = permissions.clone().filter(move |given| access.is_granted_by(given));
             Ranges::union(given.map(key_range))
         };
         let (read, write) = (of(Access::Read), of(Access::Write));
-        let is_odd = permissions.clone().any(|permission| span(key_range(permission)).is_none());
-        Rights { read, write, is_odd, searched: Searched::default() }
+        let has_invalid_range =
+            permissions.clone().any(|permission| span(key_range(permission)).is_none());
+        MergedPermissions { read, write, has_invalid_range, trees: Trees::default() }
     }
 }
 
@@ -207,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn touching_ranges_are_one() {
+    fn adjacent_ranges_are_merged() {
         let ranges = Ranges::union([range("c", "e"), range("a", "c"), range("x", "")]);
         assert!(ranges.covers(&range("a", "e")) && ranges.covers(&range("b", "d")));
         assert!(!ranges.covers(&range("a", "f")) && !ranges.covers(&range("a", "\0")));
@@ -216,20 +217,20 @@ mod tests {
     }
 
     #[test]
-    fn single_keys_touch_what_begins_after_them() {
+    fn a_single_key_merges_with_the_range_after_it() {
         let ranges = Ranges::union([range("a", ""), range("a\0", "b")]);
         assert!(ranges.covers(&range("a", "b")));
     }
 
     #[test]
-    fn an_open_range_swallows_what_lies_after_it() {
+    fn an_open_range_absorbs_later_ranges() {
         let ranges = Ranges::union([range("m", "\0"), range("p", "q"), range("a", "b")]);
         assert!(ranges.covers(&range("n", "\0")) && ranges.covers(&range("z", "zz")));
         assert!(!ranges.covers(&range("a", "\0")) && !ranges.covers(&range("a", "n")));
         assert_eq!(ranges.0.len(), 2);
     }
 
-    /// GHSA-xg4h-6gfc-h4m8: an open-ended request is more than its first key.
+    /// GHSA-xg4h-6gfc-h4m8: permission for its first key does not allow an open-ended range.
     #[test]
     fn ghsa_xg4h_6gfc_h4m8_an_open_request_needs_an_open_grant() {
         let ranges = Ranges::union([range("k", "")]);
@@ -243,9 +244,9 @@ mod tests {
         assert_eq!(ranges, Ranges::default());
     }
 
-    /// `searches.txt` has what etcd's interval tree answers: in every other case some permissions end
-    /// before they start, or are on the empty key. A range is written with a dash between its ends; an
-    /// end that is missing is that of a single key.
+    /// `searches.txt` has the results of etcd's interval tree. In half of the cases, some
+    /// permissions end before they start or are on the empty key. A range is written as
+    /// `start-end`, and a single key has no end.
     #[test]
     fn ranges_without_keys_are_searched_as_in_etcd() {
         let ranges = |line: &'static str| {
@@ -260,13 +261,13 @@ mod tests {
                 range_end: end.into(),
             });
             let held: Vec<Permission> = held.collect();
-            let rights = Rights::merge(held.iter());
+            let merged = MergedPermissions::merge(held.iter());
             for (line, expected) in [(case[1], true), (case[2], false)] {
                 for (key, end) in ranges(line) {
                     let asked = range(key, end);
-                    let found = rights.allow(Access::Read, &asked, || held.iter());
+                    let found = merged.allow(Access::Read, &asked, || held.iter());
                     assert_eq!(found, expected, "{asked:?} by {}", case[0]);
-                    assert!(!rights.allow(Access::Write, &asked, || held.iter()));
+                    assert!(!merged.allow(Access::Write, &asked, || held.iter()));
                     backwards += usize::from(expected && asked.is_empty());
                 }
             }
@@ -274,7 +275,7 @@ mod tests {
         assert!(backwards > 50, "{backwards} ranges without keys are allowed");
     }
 
-    /// One-byte keys, so that every key of a range can be tried.
+    /// Generates ranges of one-byte keys, so that every key can be tested.
     fn small_range() -> impl Strategy<Value = KeyRange> {
         (1_u8..9, 0_u8..10).prop_map(|(key, end)| {
             let end = match end {
@@ -292,7 +293,7 @@ mod tests {
             granted in prop::collection::vec(small_range(), 0..6),
             asked in small_range(),
         ) {
-            // Single keys end before their successor of two bytes: try those too.
+            // A single key ends at its two-byte successor, so those keys are tested too.
             let keys: BTreeSet<Vec<u8>> =
                 (1..10_u8).flat_map(|key| [vec![key], vec![key, 0], vec![key, 1]]).collect();
             let allowed = |key: &[u8]| granted.iter().any(|range| range.contains(key));
