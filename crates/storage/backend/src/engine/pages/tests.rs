@@ -77,9 +77,9 @@ fn a_file_that_passes_the_check_can_be_read() {
         let lower = usize::from(u16_at(&intact, page + 12));
         let entry = usize::from(u16_at(&intact, page + HEADER + 2 * random((lower - HEADER) / 2)));
         let at = page + [random(lower), entry + random(ENTRY)][random(2)];
-        let mut damaged = intact.clone();
-        damaged[at] ^= 1 << random(8);
-        std::fs::write(&path, &damaged).unwrap();
+        let mut corrupt = intact.clone();
+        corrupt[at] ^= 1 << random(8);
+        std::fs::write(&path, &corrupt).unwrap();
         if !faults(dir.path()).is_empty() {
             found += 1;
             continue;
@@ -118,7 +118,7 @@ fn a_scrub_continues_after_an_unreadable_page() {
     let path = dir.path().join("data.mdb");
     let intact = std::fs::read(&path).unwrap();
     let leaves = (2..intact.len() / 4096).filter(|page| u16_at(&intact[page * 4096..], 10) == LEAF);
-    let mut damaged = 0;
+    let mut corrupt = 0;
     for page in leaves {
         let mut file = intact.clone();
         file[page * 4096 + 10] = 0;
@@ -126,10 +126,10 @@ fn a_scrub_continues_after_an_unreadable_page() {
         let Ok(backend) = LmdbBackend::open(dir.path(), LmdbOptions::default()) else { continue };
         let mut from = Position::default();
         while let Ok(step) = scrub::step(&backend, &from, 10_000) {
-            damaged += step.damaged;
+            corrupt += step.damaged;
             let Some(next) = step.next else { break };
             from = next;
         }
     }
-    assert!(damaged > 10, "{damaged}");
+    assert!(corrupt > 10, "{corrupt}");
 }

@@ -101,14 +101,14 @@ fn an_incremental_scrub_finds_every_corrupt_row() {
         flip(dir.path(), &value(number), 1);
     }
     let backend = open(dir.path());
-    let (mut at, mut rows, mut damaged, mut pieces) = (Some(scrub::Position::default()), 0, 0, 0);
+    let (mut at, mut rows, mut corrupt, mut pieces) = (Some(scrub::Position::default()), 0, 0, 0);
     while let Some(from) = at {
         let from = scrub::Position::from_bytes(&from.to_bytes());
         let step = scrub::step(&backend, &from, 500).unwrap();
-        (at, rows, damaged, pieces) =
-            (step.next, rows + step.rows, damaged + step.damaged, pieces + 1);
+        (at, rows, corrupt, pieces) =
+            (step.next, rows + step.rows, corrupt + step.damaged, pieces + 1);
     }
-    assert_eq!((rows, damaged), (2 * 99 - 4, 4));
+    assert_eq!((rows, corrupt), (2 * 99 - 4, 4));
     assert!(pieces > 5, "{pieces}");
     assert_eq!(backend.take_damage().len(), 4);
 }

@@ -208,7 +208,7 @@ impl Backend for Arc<DataFile> {
         let in_use = allocated.min((pages as u64).saturating_mul(page_bytes));
         // Without a valid logical size, the quota counts the pages in use.
         let logical = self.logical_size(&txn, active).ok().flatten().unwrap_or(in_use);
-        Ok(Size { allocated, in_use, logical, room: self.room(allocated) })
+        Ok(Size { allocated, in_use, logical, room: self.free_space(allocated) })
     }
 }
 

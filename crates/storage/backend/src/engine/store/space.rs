@@ -81,13 +81,13 @@ impl DataFile {
     }
 
     /// Returns the bytes by which the file can still grow.
-    pub(super) fn room(&self, file_bytes: u64) -> u64 {
+    pub(super) fn free_space(&self, file_bytes: u64) -> u64 {
         let map = self.env.info().map_size;
-        let mut room = (map as u64).saturating_sub(file_bytes);
-        if room < MAP_STEP_BYTES as u64 {
-            room += step(map).unwrap_or(0) as u64;
+        let mut free = (map as u64).saturating_sub(file_bytes);
+        if free < MAP_STEP_BYTES as u64 {
+            free += step(map).unwrap_or(0) as u64;
         }
-        disk_room(&self.data_file).map_or(room, |disk| room.min(disk))
+        disk_room(&self.data_file).map_or(free, |disk| free.min(disk))
     }
 
     /// Converts the error of a write. LMDB reports a short write to a full disk as `EIO`.
@@ -96,7 +96,7 @@ impl DataFile {
         let is_full = match source.raw_os_error() {
             Some(libc::ENOSPC | libc::EDQUOT) => true,
             Some(libc::EIO) => {
-                disk_room(&self.data_file).is_some_and(|room| room < DISK_FULL_BYTES)
+                disk_room(&self.data_file).is_some_and(|free| free < DISK_FULL_BYTES)
             }
             _ => false,
         };
