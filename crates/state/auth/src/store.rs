@@ -99,11 +99,6 @@ impl AuthStore {
         self.users.get(name.as_bytes())
     }
 
-    /// Returns the numbers of users and roles.
-    pub fn counts(&self) -> (usize, usize) {
-        (self.users.len(), self.roles.len())
-    }
-
     /// Whether a user may access all keys of a range.
     pub(crate) fn may(&self, user: &User, access: Access, range: &KeyRange) -> bool {
         let permissions = || self.permissions_of(&user.record);
