@@ -57,114 +57,91 @@ pub(crate) fn flat(name: &str) -> Option<Field> {
     Some(Field { path, structure, kind, go_type: "", one_text: as_text })
 }
 
-/// Builds fields from rows of a path, a Go struct, and either a value's kind or a section's Go
-/// type.
-macro_rules! fields {
-    ($($path:literal, $structure:literal, $what:expr;)*) => {
-        &[$(field($path, $structure, $what)),*]
+/// Builds the fields of sections. Each section has this form:
+///
+/// ```text
+/// "path" in "Go struct of the section": "Go type" as "Go struct of its keys" {
+///     "key" => field.of.config, Kind;
+/// }
+/// ```
+///
+/// The Go names appear only in error texts.
+macro_rules! sections {
+    ($($path:literal in $parent:literal: $go_type:literal as $structure:literal {
+        $($key:literal => $($field:ident).+, $kind:ident $(($argument:expr))?;)*
+    })*) => {
+        &[$(
+            Field { path: $path, structure: $parent, kind: None, go_type: $go_type, one_text: false },
+            $(Field {
+                path: concat!($path, ".", $key),
+                structure: $structure,
+                kind: Some(Kind::$kind(|config| &mut config.$($field).+ $(, $argument)?)),
+                go_type: "",
+                one_text: false,
+            },)*
+        )*]
     };
 }
-
-enum What {
-    Value(Kind),
-    Section(&'static str),
-}
-
-const fn field(path: &'static str, structure: &'static str, what: What) -> Field {
-    let (kind, go_type) = match what {
-        What::Value(kind) => (Some(kind), ""),
-        What::Section(go_type) => (None, go_type),
-    };
-    Field { path, structure, kind, go_type, one_text: false }
-}
-
-use What::{Section, Value};
 
 /// The sections and their keys.
-pub(crate) const FIELDS: &[Field] = fields! {
-    "client-transport-security", "configYAML.configJSON", Section("embed.securityConfig");
-    "client-transport-security.cert-file", "securityConfig.configJSON",
-    Value(Kind::Text(|c| &mut c.client_tls.cert_file));
-    "client-transport-security.key-file", "securityConfig.configJSON",
-    Value(Kind::Text(|c| &mut c.client_tls.key_file));
-    "client-transport-security.client-cert-file", "securityConfig.configJSON",
-    Value(Kind::Text(|c| &mut c.client_tls.client_cert_file));
-    "client-transport-security.client-key-file", "securityConfig.configJSON",
-    Value(Kind::Text(|c| &mut c.client_tls.client_key_file));
-    "client-transport-security.client-cert-auth", "securityConfig.configJSON",
-    Value(Kind::Bool(|c| &mut c.client_tls.client_cert_auth));
-    "client-transport-security.trusted-ca-file", "securityConfig.configJSON",
-    Value(Kind::Text(|c| &mut c.client_tls.trusted_ca_file));
-    "client-transport-security.auto-tls", "securityConfig.configJSON",
-    Value(Kind::Bool(|c| &mut c.client_tls.auto_tls));
-    "client-transport-security.allowed-cn", "securityConfig.configJSON",
-    Value(Kind::Words(|c| &mut c.client_tls.allowed_cn));
-    "client-transport-security.allowed-hostname", "securityConfig.configJSON",
-    Value(Kind::Words(|c| &mut c.client_tls.allowed_hostname));
-    "client-transport-security.skip-client-san-verification", "securityConfig.configJSON",
-    Value(Kind::Bool(|c| &mut c.client_tls.skip_client_san_verification));
-    "peer-transport-security", "configYAML.configJSON", Section("embed.securityConfig");
-    "peer-transport-security.cert-file", "securityConfig.configJSON",
-    Value(Kind::Text(|c| &mut c.peer_tls.cert_file));
-    "peer-transport-security.key-file", "securityConfig.configJSON",
-    Value(Kind::Text(|c| &mut c.peer_tls.key_file));
-    "peer-transport-security.client-cert-file", "securityConfig.configJSON",
-    Value(Kind::Text(|c| &mut c.peer_tls.client_cert_file));
-    "peer-transport-security.client-key-file", "securityConfig.configJSON",
-    Value(Kind::Text(|c| &mut c.peer_tls.client_key_file));
-    "peer-transport-security.client-cert-auth", "securityConfig.configJSON",
-    Value(Kind::Bool(|c| &mut c.peer_tls.client_cert_auth));
-    "peer-transport-security.trusted-ca-file", "securityConfig.configJSON",
-    Value(Kind::Text(|c| &mut c.peer_tls.trusted_ca_file));
-    "peer-transport-security.auto-tls", "securityConfig.configJSON",
-    Value(Kind::Bool(|c| &mut c.peer_tls.auto_tls));
-    "peer-transport-security.allowed-cn", "securityConfig.configJSON",
-    Value(Kind::Words(|c| &mut c.peer_tls.allowed_cn));
-    "peer-transport-security.allowed-hostname", "securityConfig.configJSON",
-    Value(Kind::Words(|c| &mut c.peer_tls.allowed_hostname));
-    "peer-transport-security.skip-client-san-verification", "securityConfig.configJSON",
-    Value(Kind::Bool(|c| &mut c.peer_tls.skip_client_san_verification));
-    "socket-options", "configYAML.Config", Section("transport.SocketOpts");
-    "socket-options.reuse-port", "SocketOpts.Config",
-    Value(Kind::Bool(|c| &mut c.socket_reuse_port));
-    "socket-options.reuse-address", "SocketOpts.Config",
-    Value(Kind::Bool(|c| &mut c.socket_reuse_address));
-    "discovery-config", "configYAML.Config", Section("v3discovery.DiscoveryConfig");
-    "discovery-config.token", "DiscoveryConfig.Config",
-    Value(Kind::Text(|c| &mut c.discovery.token));
-    "discovery-config.client", "DiscoveryConfig.Config", Section("clientv3.ConfigSpec");
-    "discovery-config.client.endpoints", "ConfigSpec.Config",
-    Value(Kind::Words(|c| &mut c.discovery.endpoints));
-    "discovery-config.client.request-timeout", "ConfigSpec.Config",
-    Value(Kind::Duration(|c| &mut c.discovery.request_timeout));
-    "discovery-config.client.dial-timeout", "ConfigSpec.Config",
-    Value(Kind::Duration(|c| &mut c.discovery.dial_timeout));
-    "discovery-config.client.keepalive-time", "ConfigSpec.Config",
-    Value(Kind::Duration(|c| &mut c.discovery.keepalive_time));
-    "discovery-config.client.keepalive-timeout", "ConfigSpec.Config",
-    Value(Kind::Duration(|c| &mut c.discovery.keepalive_timeout));
-    "discovery-config.client.max-request-bytes", "ConfigSpec.Config",
-    Value(Kind::Int(|c| &mut c.discovery.max_request_bytes, "int"));
-    "discovery-config.client.max-recv-bytes", "ConfigSpec.Config",
-    Value(Kind::Int(|c| &mut c.discovery.max_recv_bytes, "int"));
-    "discovery-config.client.secure", "ConfigSpec.Config", Section("clientv3.SecureConfig");
-    "discovery-config.client.secure.cert", "SecureConfig.Config",
-    Value(Kind::Text(|c| &mut c.discovery.cert));
-    "discovery-config.client.secure.key", "SecureConfig.Config",
-    Value(Kind::Text(|c| &mut c.discovery.key));
-    "discovery-config.client.secure.cacert", "SecureConfig.Config",
-    Value(Kind::Text(|c| &mut c.discovery.cacert));
-    "discovery-config.client.secure.server-name", "SecureConfig.Config",
-    Value(Kind::Text(|c| &mut c.discovery.server_name));
-    "discovery-config.client.secure.insecure-transport", "SecureConfig.Config",
-    Value(Kind::Bool(|c| &mut c.discovery.insecure_transport));
-    "discovery-config.client.secure.insecure-skip-tls-verify", "SecureConfig.Config",
-    Value(Kind::Bool(|c| &mut c.discovery.insecure_skip_tls_verify));
-    "discovery-config.client.auth", "ConfigSpec.Config", Section("clientv3.AuthConfig");
-    "discovery-config.client.auth.username", "AuthConfig.Config",
-    Value(Kind::Text(|c| &mut c.discovery.user));
-    "discovery-config.client.auth.password", "AuthConfig.Config",
-    Value(Kind::Text(|c| &mut c.discovery.password));
-    "discovery-config.client.auth.token", "AuthConfig.Config",
-    Value(Kind::Text(|c| &mut c.discovery.auth_token));
+pub(crate) const FIELDS: &[Field] = sections! {
+    "client-transport-security" in "configYAML.configJSON":
+    "embed.securityConfig" as "securityConfig.configJSON" {
+        "cert-file" => client_tls.cert_file, Text;
+        "key-file" => client_tls.key_file, Text;
+        "client-cert-file" => client_tls.client_cert_file, Text;
+        "client-key-file" => client_tls.client_key_file, Text;
+        "client-cert-auth" => client_tls.client_cert_auth, Bool;
+        "trusted-ca-file" => client_tls.trusted_ca_file, Text;
+        "auto-tls" => client_tls.auto_tls, Bool;
+        "allowed-cn" => client_tls.allowed_cn, Words;
+        "allowed-hostname" => client_tls.allowed_hostname, Words;
+        "skip-client-san-verification" => client_tls.skip_client_san_verification, Bool;
+    }
+    "peer-transport-security" in "configYAML.configJSON":
+    "embed.securityConfig" as "securityConfig.configJSON" {
+        "cert-file" => peer_tls.cert_file, Text;
+        "key-file" => peer_tls.key_file, Text;
+        "client-cert-file" => peer_tls.client_cert_file, Text;
+        "client-key-file" => peer_tls.client_key_file, Text;
+        "client-cert-auth" => peer_tls.client_cert_auth, Bool;
+        "trusted-ca-file" => peer_tls.trusted_ca_file, Text;
+        "auto-tls" => peer_tls.auto_tls, Bool;
+        "allowed-cn" => peer_tls.allowed_cn, Words;
+        "allowed-hostname" => peer_tls.allowed_hostname, Words;
+        "skip-client-san-verification" => peer_tls.skip_client_san_verification, Bool;
+    }
+    "socket-options" in "configYAML.Config": "transport.SocketOpts" as "SocketOpts.Config" {
+        "reuse-port" => socket_reuse_port, Bool;
+        "reuse-address" => socket_reuse_address, Bool;
+    }
+    "discovery-config" in "configYAML.Config":
+    "v3discovery.DiscoveryConfig" as "DiscoveryConfig.Config" {
+        "token" => discovery.token, Text;
+    }
+    "discovery-config.client" in "DiscoveryConfig.Config":
+    "clientv3.ConfigSpec" as "ConfigSpec.Config" {
+        "endpoints" => discovery.endpoints, Words;
+        "request-timeout" => discovery.request_timeout, Duration;
+        "dial-timeout" => discovery.dial_timeout, Duration;
+        "keepalive-time" => discovery.keepalive_time, Duration;
+        "keepalive-timeout" => discovery.keepalive_timeout, Duration;
+        "max-request-bytes" => discovery.max_request_bytes, Int("int");
+        "max-recv-bytes" => discovery.max_recv_bytes, Int("int");
+    }
+    "discovery-config.client.secure" in "ConfigSpec.Config":
+    "clientv3.SecureConfig" as "SecureConfig.Config" {
+        "cert" => discovery.cert, Text;
+        "key" => discovery.key, Text;
+        "cacert" => discovery.cacert, Text;
+        "server-name" => discovery.server_name, Text;
+        "insecure-transport" => discovery.insecure_transport, Bool;
+        "insecure-skip-tls-verify" => discovery.insecure_skip_tls_verify, Bool;
+    }
+    "discovery-config.client.auth" in "ConfigSpec.Config":
+    "clientv3.AuthConfig" as "AuthConfig.Config" {
+        "username" => discovery.user, Text;
+        "password" => discovery.password, Text;
+        "token" => discovery.auth_token, Text;
+    }
 };
