@@ -37,7 +37,7 @@ fn to_clap<R>(command: &'static Command<R>) -> Clap {
 
 fn argument(flag: &'static Flag, global: bool) -> Arg {
     let mut argument = Arg::new(flag.name()).long(flag.name()).help(flag.help()).global(global);
-    if let Some(short) = flag.letter() {
+    if let Some(short) = flag.short {
         argument = argument.short(short);
     }
     argument = match flag.kind() {

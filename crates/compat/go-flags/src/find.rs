@@ -1,6 +1,8 @@
 //! Finds the command that a command line names. At each level, the first word that is neither a
 //! flag nor a flag's value selects a subcommand.
 
+use strsim::levenshtein;
+
 use super::{
     Command, Group,
     flag::{Flag, Flags},
@@ -156,26 +158,10 @@ fn similar<R>(command: &'static Command<R>, word: &str) -> Vec<&'static str> {
         .iter()
         .filter(|child| child.group != Some(Group::Own))
         .map(|child| child.name())
-        .filter(|name| distance(&word, name) <= 2 || name.starts_with(&word))
+        .filter(|name| levenshtein(&word, name) <= 2 || name.starts_with(&word))
         .collect();
     names.sort_unstable();
     names
-}
-
-/// Returns the Levenshtein distance.
-pub(crate) fn distance(left: &str, right: &str) -> usize {
-    let right: Vec<char> = right.chars().collect();
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in right.iter().enumerate() {
-            let replaced = diagonal + usize::from(a != *b);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[right.len()]
 }
 
 #[cfg(test)]
@@ -187,7 +173,7 @@ mod tests {
         for (left, right, edits) in
             [("gte", "get", 2), ("get", "get", 0), ("", "ab", 2), ("kitten", "sitting", 3)]
         {
-            assert_eq!(distance(left, right), edits);
+            assert_eq!(levenshtein(left, right), edits);
         }
     }
 }

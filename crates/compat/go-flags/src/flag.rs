@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::find::distance;
 use go_text::{duration::GoDuration, number, quote::quote, words};
 
 /// The type of a flag's value.
@@ -24,7 +23,7 @@ pub enum Kind {
 #[derive(Debug)]
 pub struct Flag {
     name: &'static str,
-    short: Option<char>,
+    pub(crate) short: Option<char>,
     kind: Kind,
     default: &'static str,
     help: &'static str,
@@ -123,10 +122,6 @@ impl Flag {
 
     pub fn name(&self) -> &'static str {
         self.name
-    }
-
-    pub(crate) fn letter(&self) -> Option<char> {
-        self.short
     }
 
     pub fn kind(&self) -> Kind {
@@ -241,7 +236,7 @@ impl Flags {
 
     /// Returns a flag with a similar name, to suggest after a typo.
     pub(crate) fn similar(&self, name: &str) -> Option<&'static Flag> {
-        let near = self.all().map(|flag| (distance(name, flag.name), flag));
+        let near = self.all().map(|flag| (strsim::levenshtein(name, flag.name), flag));
         let (edits, flag) = near.min_by_key(|(edits, _)| *edits)?;
         (edits <= 2 && edits * 2 < name.len()).then_some(flag)
     }
@@ -333,7 +328,7 @@ impl Flags {
         }
     }
 
-    /// The value of a [`Kind::List`] or [`Kind::Texts`] flag.
+    /// Returns the value of a [`Kind::List`] or [`Kind::Texts`] flag.
     pub fn list(&self, name: &str) -> &[String] {
         match &self.slot(name).value {
             Value::List(value) => value,

@@ -109,7 +109,7 @@ pub fn flag_usages(flags: &[&Flag], command: &str) -> String {
 }
 
 fn head(flag: &Flag) -> String {
-    let dashes = match flag.letter() {
+    let dashes = match flag.short {
         Some(short) => format!("  -{short}, --{}", flag.name()),
         None => format!("      --{}", flag.name()),
     };
