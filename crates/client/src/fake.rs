@@ -112,6 +112,10 @@ impl Fake {
         Fake { address, shared, task }
     }
 
+    pub(crate) async fn client(&self) -> crate::Client {
+        crate::Client::connect([self.address.to_string()]).await.unwrap()
+    }
+
     /// Returns the messages received for this method.
     pub(crate) fn received(&self, method: &str) -> Vec<Received> {
         let received = self.shared.received.lock();

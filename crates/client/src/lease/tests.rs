@@ -1,18 +1,9 @@
 //! Tests of lease renewals against scripted servers.
 
 use super::*;
-use crate::{
-    config::Config,
-    endpoint::Endpoint,
-    fake::{Fake, Step, send},
-};
+use crate::fake::{Fake, Step, send};
 
 const METHOD: &str = "Lease/LeaseKeepAlive";
-
-async fn client(server: &Fake) -> Client {
-    let endpoint = Endpoint::parse(&server.address.to_string());
-    Client::new(Config::new(vec![endpoint])).await.unwrap()
-}
 
 fn renewed(id: i64, ttl: i64) -> Step {
     send(&LeaseKeepAliveResponse { header: None, id, ttl })
@@ -26,7 +17,7 @@ async fn renewals_survive_a_lost_connection_and_end_with_the_lease() {
         _ => vec![renewed(4, 0)],
     })
     .await;
-    let mut renewals = client(&server).await.keep_alive(4);
+    let mut renewals = server.client().await.keep_alive(4);
     for _ in 0..2 {
         assert_eq!(renewals.next().await.map(|response| response.ttl), Some(600));
         // A third of the TTL has passed.
@@ -45,7 +36,7 @@ async fn without_responses_a_lease_is_lost_after_its_ttl() {
         _ => Vec::new(),
     })
     .await;
-    let mut renewals = client(&server).await.keep_alive(4);
+    let mut renewals = server.client().await.keep_alive(4);
     assert!(renewals.next().await.is_some());
     assert!(renewals.next().await.is_none());
     let has_tried = async {
@@ -64,7 +55,7 @@ async fn a_single_renewal_fails_for_a_lease_that_is_gone() {
         _ => vec![renewed(4, 0)],
     })
     .await;
-    let client = client(&server).await;
+    let client = server.client().await;
     assert_eq!(client.keep_alive_once(4).await.unwrap().ttl, 30);
     let gone = client.keep_alive_once(4).await.unwrap_err();
     assert!(gone.is(api::error::Error::LeaseNotFound));

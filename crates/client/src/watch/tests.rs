@@ -3,18 +3,9 @@
 use api::{etcdserverpb::WatchRequest, kv::KeyValue};
 
 use super::*;
-use crate::{
-    config::Config,
-    endpoint::Endpoint,
-    fake::{Fake, Received, Step, send},
-};
+use crate::fake::{Fake, Received, Step, send};
 
 const METHOD: &str = "Watch/Watch";
-
-async fn client(server: &Fake) -> Client {
-    let endpoint = Endpoint::parse(&server.address.to_string());
-    Client::new(Config::new(vec![endpoint])).await.unwrap()
-}
 
 fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
@@ -60,7 +51,7 @@ async fn a_lost_watch_begins_after_what_was_delivered() {
         _ => vec![created(9), events(&[8, 8], true), events(&[8, 9], false)],
     })
     .await;
-    let mut watcher = client(&server).await.watch(WatchCreateRequest::default()).await;
+    let mut watcher = server.client().await.watch(WatchCreateRequest::default()).await;
     assert_eq!(revisions(&watcher.next().await.unwrap()), [6, 7]);
     // A partial revision is neither delivered nor repeated.
     assert_eq!(revisions(&watcher.next().await.unwrap()), [8, 8, 8, 9]);
@@ -77,7 +68,7 @@ async fn a_given_revision_is_kept_until_events_pass_it() {
     })
     .await;
     let request = WatchCreateRequest { start_revision: 3, ..WatchCreateRequest::default() };
-    let mut watcher = client(&server).await.watch(request).await;
+    let mut watcher = server.client().await.watch(request).await;
     assert_eq!(revisions(&watcher.next().await.unwrap()), [3]);
     let waiting = tokio::spawn(async move { watcher.next().await.is_none() });
     while server.received(METHOD).len() < 3 {
@@ -99,7 +90,7 @@ async fn a_progress_notification_advances_the_start_revision() {
         _ => vec![created(12)],
     })
     .await;
-    let mut watcher = client(&server).await.watch(WatchCreateRequest::default()).await;
+    let mut watcher = server.client().await.watch(WatchCreateRequest::default()).await;
     watcher.progress_handle().request().await;
     let progress = watcher.next().await.unwrap();
     assert!(progress.is_progress() && progress.header.revision == 12);
@@ -135,7 +126,7 @@ async fn the_end_of_a_watch_has_its_reason() {
         _ => vec![Step::Status(12, "unknown service")],
     })
     .await;
-    let client = client(&server).await;
+    let client = server.client().await;
     let mut ends = Vec::new();
     for _ in 0..6 {
         let mut watcher = client.watch(WatchCreateRequest::default()).await;
@@ -161,7 +152,7 @@ async fn an_unread_watch_does_not_break_the_connection() {
         _ => crate::fake::reply(&api::etcdserverpb::RangeResponse::default()),
     })
     .await;
-    let client = client(&server).await;
+    let client = server.client().await;
     let mut watchers = Vec::new();
     for _ in 0..3 {
         watchers.push(client.watch(WatchCreateRequest::default()).await);

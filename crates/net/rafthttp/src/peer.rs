@@ -71,11 +71,7 @@ impl Peer {
         for kind in [StreamKind::MsgAppV2, StreamKind::Message] {
             let reader = Reader {
                 kind,
-                peer: id,
-                config: config.clone(),
-                picker: pipe.picker.clone(),
-                status: pipe.status.clone(),
-                stats: pipe.stats.clone(),
+                pipe: pipe.clone(),
                 inbound: inbound.clone(),
                 log_limiter: LogLimiter::default(),
                 paused: paused.clone(),

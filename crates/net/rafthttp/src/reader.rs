@@ -15,25 +15,19 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{
     codec::{self, Input, MessageDecoder, MsgAppV2Decoder},
-    config::Config,
     exchange::{Exchange, ExchangeError, request, within},
     headers,
     inbound::Inbound,
     log_limiter::LogLimiter,
+    pipeline::Pipe,
     sink::advice_on_mismatch,
-    stats::PeerStats,
-    status::{Failure, Status},
+    status::Failure,
     stream::StreamKind,
-    url::Picker,
 };
 
 pub(crate) struct Reader {
     pub(crate) kind: StreamKind,
-    pub(crate) peer: MemberId,
-    pub(crate) config: Arc<Config>,
-    pub(crate) picker: Arc<Picker>,
-    pub(crate) status: Arc<Status>,
-    pub(crate) stats: Arc<PeerStats>,
+    pub(crate) pipe: Pipe,
     pub(crate) inbound: Inbound,
     pub(crate) log_limiter: LogLimiter,
     /// While this is set, received messages are dropped. Tests use it to simulate partitions.
@@ -93,42 +87,42 @@ impl Reader {
             let started = Instant::now();
             match self.dial().await {
                 Ok((exchange, body)) => {
-                    self.status.activate();
+                    self.pipe.status.activate();
                     tracing::info!(
                         "stream-reader-type" = kind,
-                        "local-member-id" = %self.config.member,
-                        "remote-peer-id" = %self.peer,
+                        "local-member-id" = %self.pipe.config.member,
+                        "remote-peer-id" = %self.pipe.peer,
                         "established TCP streaming connection with remote peer"
                     );
                     let error = self.read(exchange, body).await;
                     tracing::warn!(
                         "stream-reader-type" = kind,
-                        "local-member-id" = %self.config.member,
-                        "remote-peer-id" = %self.peer,
+                        "local-member-id" = %self.pipe.config.member,
+                        "remote-peer-id" = %self.pipe.peer,
                         %error,
                         "lost TCP streaming connection with remote peer"
                     );
                     if !matches!(error, ReadError::End) {
                         let failure = Failure { action: "read", source: kind };
-                        self.status.deactivate(failure, &error);
+                        self.pipe.status.deactivate(failure, &error);
                     }
                 }
                 Err(DialError::Unsupported) => {}
                 Err(error) => {
-                    self.status.deactivate(Failure { action: "dial", source: kind }, &error);
+                    self.pipe.status.deactivate(Failure { action: "dial", source: kind }, &error);
                 }
             }
-            sleep_until(started + self.config.timing.redial).await;
+            sleep_until(started + self.pipe.config.timing.redial).await;
         }
     }
 
     async fn dial(&self) -> Result<(Exchange, Incoming), DialError> {
-        let url = self.picker.pick();
+        let url = self.pipe.picker.pick();
         let dialed = self.request_stream(&url).await;
         if let Err(error) = &dialed {
-            self.picker.unreachable(&url);
+            self.pipe.picker.unreachable(&url);
             if matches!(error, DialError::Removed) {
-                self.inbound.sink.removed(self.peer);
+                self.inbound.sink.removed(self.pipe.peer);
             }
         }
         dialed
@@ -138,11 +132,11 @@ impl Reader {
         &self,
         url: &crate::url::PeerUrl,
     ) -> Result<(Exchange, Incoming), DialError> {
-        let config = &self.config;
+        let config = &self.pipe.config;
         let path = format!("{}/{}", self.kind.path(), config.member);
         let mut request = request(Method::GET, url, &path, http_stack::base::empty())?;
         headers::of_request(config, request.headers_mut());
-        request.headers_mut().insert(headers::RAFT_TO, headers::id_value(self.peer.0));
+        request.headers_mut().insert(headers::RAFT_TO, headers::id_value(self.pipe.peer.0));
         let mut exchange = Exchange::open(config, url).await?;
         let stalled = config.timing.stalled;
         let response = within(stalled, "read", exchange.send(request)).await?;
@@ -153,7 +147,7 @@ impl Reader {
         match response.status() {
             StatusCode::OK => Ok((exchange, response.into_body())),
             StatusCode::GONE => Err(DialError::Removed),
-            StatusCode::NOT_FOUND => Err(DialError::NotFound(self.peer, config.member)),
+            StatusCode::NOT_FOUND => Err(DialError::NotFound(self.pipe.peer, config.member)),
             StatusCode::PRECONDITION_FAILED => {
                 Err(self.precondition_error(exchange, response, stalled).await)
             }
@@ -178,8 +172,8 @@ impl Reader {
             "incompatible version" => {
                 if self.log_limiter.may_log() {
                     tracing::warn!(
-                        "local-member-id" = %self.config.member,
-                        "remote-peer-id" = %self.peer,
+                        "local-member-id" = %self.pipe.config.member,
+                        "remote-peer-id" = %self.pipe.peer,
                         "request sent was ignored by remote peer due to server version \
                          incompatibility"
                     );
@@ -189,10 +183,10 @@ impl Reader {
             "cluster ID mismatch" => {
                 if self.log_limiter.may_log() {
                     tracing::warn!(
-                        "remote-peer-id" = %self.peer,
+                        "remote-peer-id" = %self.pipe.peer,
                         "remote-peer-cluster-id" = cluster,
-                        "local-member-id" = %self.config.member,
-                        "local-member-cluster-id" = %self.config.cluster,
+                        "local-member-id" = %self.pipe.config.member,
+                        "local-member-cluster-id" = %self.pipe.config.cluster,
                         advice = advice_on_mismatch(&*self.inbound.sink),
                         "request sent was ignored by remote peer due to cluster ID mismatch"
                     );
@@ -206,12 +200,12 @@ impl Reader {
     async fn read(&self, mut exchange: Exchange, mut body: Incoming) -> ReadError {
         let mut decoder = match self.kind {
             StreamKind::MsgAppV2 => {
-                Decoder::MsgAppV2(MsgAppV2Decoder::new(self.config.member, self.peer))
+                Decoder::MsgAppV2(MsgAppV2Decoder::new(self.pipe.config.member, self.pipe.peer))
             }
             StreamKind::Message => Decoder::Message(MessageDecoder::default()),
         };
         let mut input = Input::new();
-        let stalled = self.config.timing.stalled;
+        let stalled = self.pipe.config.timing.stalled;
         let mut last_read = Instant::now();
         // The timer is reset only when it fires, which is cheaper than resetting it on each read.
         let mut timer = std::pin::pin!(sleep_until(last_read + stalled));
@@ -231,7 +225,7 @@ impl Reader {
                 None => return ReadError::End,
                 Some(Err(error)) => return error.into(),
                 Some(Ok(bytes)) => {
-                    self.stats.received_bytes.add(bytes.len() as u64);
+                    self.pipe.stats.received_bytes.add(bytes.len() as u64);
                     input.push(bytes);
                 }
             }

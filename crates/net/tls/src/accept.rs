@@ -282,8 +282,8 @@ impl Source for Files {
 
     fn build(&self) -> Loaded {
         let policy = &self.options.policy;
-        let builder = ServerConfig::builder_with_provider(policy.provider())
-            .with_protocol_versions(policy.versions())
+        let builder = ServerConfig::builder_with_provider(policy.provider.clone())
+            .with_protocol_versions(&policy.versions)
             .expect("a policy has a suite for each of its versions");
         let builder = match &self.roots {
             None => builder.with_no_client_auth(),

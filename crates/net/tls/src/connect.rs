@@ -288,8 +288,8 @@ impl Source for Files {
                 allowed: self.options.allowed.clone(),
             }),
         });
-        let builder = ClientConfig::builder_with_provider(policy.provider())
-            .with_protocol_versions(policy.versions())
+        let builder = ClientConfig::builder_with_provider(policy.provider.clone())
+            .with_protocol_versions(&policy.versions)
             .expect("a policy has a suite for each of its versions")
             .dangerous()
             .with_custom_certificate_verifier(verifier);

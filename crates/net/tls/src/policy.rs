@@ -75,8 +75,9 @@ const UNSUPPORTED: [&str; 16] = [
 /// Versions and cipher suites.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    provider: Arc<CryptoProvider>,
-    versions: Vec<&'static SupportedProtocolVersion>,
+    pub(crate) provider: Arc<CryptoProvider>,
+    /// Never empty.
+    pub(crate) versions: Vec<&'static SupportedProtocolVersion>,
 }
 
 impl Default for Policy {
@@ -120,15 +121,6 @@ impl Policy {
             return Err(Error::Options(text));
         }
         Ok(Policy { provider: Arc::new(provider), versions })
-    }
-
-    pub(crate) fn provider(&self) -> Arc<CryptoProvider> {
-        self.provider.clone()
-    }
-
-    /// Returns the enabled versions. There is at least one.
-    pub(crate) fn versions(&self) -> &[&'static SupportedProtocolVersion] {
-        &self.versions
     }
 }
 
@@ -174,7 +166,7 @@ mod tests {
         let names: Vec<String> = names.iter().map(|name| name.to_string()).collect();
         let policy = Policy::new(&names, min, max).map_err(|error| error.to_string())?;
         let of_version = |suite: &&SupportedCipherSuite| {
-            policy.versions().iter().any(|version| version.version == suite.version().version)
+            policy.versions.iter().any(|version| version.version == suite.version().version)
         };
         Ok(policy.provider.cipher_suites.iter().filter(of_version).map(|s| s.suite()).collect())
     }

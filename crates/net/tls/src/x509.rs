@@ -2,7 +2,7 @@
 //! restrict its use, and the signed bytes. Parsing decides nothing about trust; `chain` does that.
 //!
 //! `x509_cert::Certificate` cannot parse the certificate as a whole, because it rejects some that
-//! oxetcd has always accepted. The version, the dates and the alternative names are decoded
+//! oxetcd must accept. The version, the dates and the alternative names are decoded
 //! with its types. The following are read as plain DER on purpose, and each has a test:
 //!
 //! | field | what the library rejects |

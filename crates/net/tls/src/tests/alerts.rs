@@ -131,7 +131,7 @@ async fn a_server_name_with_a_port_is_refused_with_the_remedy() {
     use tokio::io::AsyncWriteExt as _;
 
     // rustls sends no invalid name, so a valid one of the same length is replaced in its hello.
-    let config = rustls::ClientConfig::builder_with_provider(crate::Policy::default().provider())
+    let config = rustls::ClientConfig::builder_with_provider(crate::Policy::default().provider)
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(rustls::RootCertStore::empty())
