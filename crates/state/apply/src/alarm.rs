@@ -25,7 +25,6 @@ impl Alarms {
         Alarms(stored.into_iter().map(|alarm| (alarm.alarm, MemberId(alarm.member_id))).collect())
     }
 
-    /// Whether any member has raised this alarm.
     pub fn has(&self, kind: AlarmType) -> bool {
         self.list(kind as i32).next().is_some()
     }

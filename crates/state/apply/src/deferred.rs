@@ -87,7 +87,6 @@ impl Unfinished {
         Unfinished { response, positions, queries, pin: pin.map(Arc::new) }
     }
 
-    /// Returns the reads that the response still needs.
     pub fn queries(&self) -> &[RangeQuery] {
         &self.queries
     }

@@ -27,7 +27,6 @@ pub(crate) struct Member {
     pub(crate) shared: Shared,
     pub(crate) backend: MemBackend,
     pub(crate) window: Window,
-    /// Every entry so far.
     pub(crate) log: Vec<Entry>,
     pub(crate) context: Context,
     pub(crate) config: Config,

@@ -26,7 +26,6 @@ use crate::{
     outcome::{Effect, Effects, header},
 };
 
-/// The lease ID of a key that has no lease.
 const NO_LEASE: LeaseId = LeaseId(0);
 
 /// Reads a range that was proposed through Raft.
@@ -81,7 +80,6 @@ pub(crate) fn needs_previous(request: &PutRequest) -> bool {
     request.ignore_value || request.ignore_lease
 }
 
-/// Checks that the lease that a put names exists.
 pub(crate) fn check_lease(
     lessor: &Mutex<::lease::Lessor>,
     request: &PutRequest,

@@ -25,7 +25,6 @@ use crate::{
     txn, v2,
 };
 
-/// The IDs and settings that a state machine needs.
 #[derive(Clone, Debug)]
 pub struct Config {
     pub member_id: MemberId,
@@ -79,7 +78,6 @@ pub enum OpenError {
     Membership(#[from] membership::LoadError),
     #[error(transparent)]
     V2(#[from] v2store::LoadError),
-    /// The cluster version is newer than this release.
     #[error(
         "invalid downgrade; server version is lower than determined cluster version \
          (cluster version {0})"

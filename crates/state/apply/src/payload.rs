@@ -19,7 +19,6 @@ pub enum Payload {
     Empty,
     /// A request of the v3 API, or an internal request of a member.
     Request(Box<InternalRaftRequest>),
-    /// A request of the v2 API.
     V2(V2Request),
     ConfChange(ConfChange),
 }
@@ -27,13 +26,10 @@ pub enum Payload {
 /// The reason why an entry cannot be decoded. No member writes such an entry.
 #[derive(Debug, thiserror::Error)]
 pub enum PayloadError {
-    /// A normal entry holds neither a v3 nor a v2 request.
     #[error("no request can be decoded from it: {0}")]
     Request(prost::DecodeError),
-    /// A membership change is malformed.
     #[error("no conf change can be decoded from it: {0}")]
     ConfChange(prost::DecodeError),
-    /// The entry's type is unknown or unused.
     #[error("it has type {0}, which no member writes")]
     EntryType(i32),
 }

@@ -55,7 +55,6 @@ impl Permit<'_> {
         }
     }
 
-    /// A range needs read permission.
     pub fn range(&self, request: &RangeRequest) -> Result<(), Error> {
         self.read(&request.key, &request.range_end)
     }

@@ -9,7 +9,6 @@ use api::etcdserverpb::{InternalRaftRequest, PutRequest, RequestOp, TxnRequest, 
 pub const LEASE_COST: u64 = 64;
 /// The cost of a key in bytes, in addition to its name and value.
 const KEY_OVERHEAD: u64 = 256;
-/// The quota when none is configured.
 const DEFAULT_BYTES: u64 = 2 << 30;
 
 /// The size to which the backend may grow.
@@ -27,7 +26,6 @@ impl Quota {
         }
     }
 
-    /// Returns the limit in bytes, if there is one.
     pub fn bytes(self) -> Option<u64> {
         self.0
     }

@@ -132,7 +132,6 @@ impl Check<'_> {
     }
 }
 
-/// Returns the plan of the next nested transaction.
 pub(crate) fn next<'p, 'a>(inner: &mut std::slice::Iter<'p, Plan<'a>>) -> &'p Plan<'a> {
     inner.next().expect("a plan holds one inner plan per inner transaction")
 }

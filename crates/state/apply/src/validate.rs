@@ -30,7 +30,6 @@ pub fn check_range(request: &RangeRequest) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks a range whose response is streamed.
 pub fn check_range_stream(request: &RangeRequest) -> Result<(), ApplyError> {
     check_range(request)?;
     let unsupported = |what: &str| {

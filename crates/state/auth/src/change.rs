@@ -32,7 +32,6 @@ impl AuthStore {
         }
     }
 
-    /// Disables authentication, unless it is disabled.
     pub fn disable(&mut self, ops: &mut Vec<Op>) {
         if self.enabled {
             ops.push(schema::auth::put_enabled(false));
@@ -136,7 +135,6 @@ impl AuthStore {
         Ok(())
     }
 
-    /// Returns a user's roles.
     pub fn user_get(&self, name: &str) -> Result<Vec<String>, Error> {
         Ok(self.known_user(name)?.record.roles.clone())
     }

@@ -31,7 +31,6 @@ impl AuthStore {
         Identity { user: ROOT_USER.to_owned(), revision: self.revision }
     }
 
-    /// Checks read permission for every key of a range.
     pub fn check_read(&self, who: &Identity, range: &KeyRange) -> Result<(), Error> {
         self.check_keys(who, |user| self.may(user, Access::Read, range))
     }

@@ -21,7 +21,6 @@ impl Error {
         known: None,
     };
 
-    /// Whether this is the given error of etcd's table.
     pub fn is(&self, error: api::error::Error) -> bool {
         self.known == Some(error)
     }

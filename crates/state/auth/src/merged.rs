@@ -34,7 +34,6 @@ impl Ranges {
         Ranges(merged)
     }
 
-    /// Whether a key lies in one of the ranges.
     pub(crate) fn has(&self, key: &[u8]) -> bool {
         self.end_of(key).is_some()
     }

@@ -9,9 +9,7 @@ use base64::{
 use bytes::Bytes;
 use sha1::{Digest, Sha1};
 
-/// The cost when none is configured.
 pub const DEFAULT_COST: u32 = 10;
-/// The costs that bcrypt supports.
 pub const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 /// The longest password. bcrypt ignores further bytes.
 pub const BYTES_MAX: usize = 72;

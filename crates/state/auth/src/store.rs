@@ -17,7 +17,6 @@ use crate::{
 /// A user and the merged permissions of its roles.
 #[derive(Clone, Debug, PartialEq)]
 pub struct User {
-    /// The stored record.
     pub(crate) record: authpb::User,
     pub(crate) merged: MergedPermissions,
 }
@@ -54,7 +53,6 @@ pub struct AuthStore {
     unsaved: bool,
 }
 
-/// The revision of a new auth store.
 const FIRST_REVISION: u64 = 1;
 
 impl AuthStore {
@@ -99,13 +97,11 @@ impl AuthStore {
         self.users.get(name.as_bytes())
     }
 
-    /// Whether a user may access all keys of a range.
     pub(crate) fn may(&self, user: &User, access: Access, range: &KeyRange) -> bool {
         let permissions = || self.permissions_of(&user.record);
         user.is_root() || user.merged.allow(access, range, permissions)
     }
 
-    /// Whether a user may access a key.
     pub(crate) fn may_key(&self, user: &User, access: Access, key: &[u8]) -> bool {
         let permissions = || self.permissions_of(&user.record);
         user.is_root() || user.merged.allow_key(access, key, permissions)
@@ -119,7 +115,6 @@ impl AuthStore {
         self.roles.get(name.as_bytes()).ok_or_else(|| api::error::Error::RoleNotFound.into())
     }
 
-    /// Inserts or updates a user.
     pub(crate) fn put_user(&mut self, record: authpb::User, ops: &mut Vec<Op>) {
         ops.push(schema::auth_users::put(&record));
         let merged = self.merge_permissions(&record);

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, HashMap};
 /// The granularity with which [`SimpleTokens::sweep`] finds expired tokens.
 const RESOLUTION_MS: u64 = 1000;
 
-/// The valid tokens.
 #[derive(Debug)]
 pub struct SimpleTokens {
     enabled: bool,

@@ -13,7 +13,6 @@ use mutants::{Mutant, is_on};
 
 use crate::expiry::{Deadlines, pace};
 
-/// The longest TTL that can be granted, in seconds.
 const MAX_TTL_S: i64 = 9_000_000_000;
 
 #[derive(Clone, Debug)]
@@ -43,7 +42,6 @@ pub enum LeaseAction {
     Checkpoint(Vec<LeaseCheckpoint>),
 }
 
-/// Why a grant or a revoke was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error("lease not found")]
@@ -65,10 +63,8 @@ impl From<Error> for api::error::Error {
     }
 }
 
-/// Why a lease was not renewed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RenewError {
-    /// The request must be sent to the primary.
     #[error("not a primary lessor")]
     NotPrimary,
     #[error("lease not found")]

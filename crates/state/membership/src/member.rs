@@ -7,7 +7,6 @@ use api::{etcdserverpb, ids::MemberId};
 pub struct Member {
     pub id: MemberId,
     pub peer_urls: Vec<String>,
-    /// Whether the member replicates the log without voting.
     pub is_learner: bool,
     /// Empty until the member has started and published its attributes.
     pub name: String,

@@ -19,7 +19,6 @@ use backend::{Op, schema};
 
 use crate::{Change, Member, Version, json};
 
-/// The state of a cluster downgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Downgrade {
     pub enabled: bool,

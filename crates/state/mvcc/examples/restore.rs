@@ -32,7 +32,6 @@ use mvcc::{
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The operations per commit.
 const FLUSH_OPS: usize = 20_000;
 
 fn main() -> Result<(), Box<dyn Error>> {

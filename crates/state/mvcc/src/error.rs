@@ -8,7 +8,6 @@ pub enum ReadError {
     /// The revision is above the current revision.
     #[error("required revision is a future revision")]
     Future,
-    /// The backend failed or is corrupt.
     #[error(transparent)]
     Storage(#[from] backend::Error),
 }

@@ -52,18 +52,15 @@ impl Meter {
         Meter { mode: Mode::Measure, ..Meter::up_to(bytes_max) }
     }
 
-    /// Limits the number of keys that may be visited.
     #[must_use]
     pub fn visiting(self, keys_max: usize) -> Meter {
         Meter { keys_max, ..self }
     }
 
-    /// Returns the number of keys that were visited.
     pub fn keys(&self) -> usize {
         self.keys
     }
 
-    /// Returns the memory that the results hold.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -87,7 +84,6 @@ impl Meter {
         self.keys += keys;
     }
 
-    /// Counts visited keys and held bytes.
     pub(crate) fn add(&mut self, keys: usize, bytes: usize) -> Result<(), Stop> {
         self.keys += keys;
         self.bytes += bytes;

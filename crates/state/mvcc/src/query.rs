@@ -35,7 +35,6 @@ pub struct RangeQuery {
     pub limit: i64,
     pub order: SortOrder,
     pub target: SortTarget,
-    /// Returns only the number of keys.
     pub count_only: bool,
     /// Allows the count to be 0 if it would need another pass over the index. It is used for paged
     /// reads.
@@ -83,7 +82,6 @@ impl RangeQuery {
         };
     }
 
-    /// Whether any revision filter is set.
     pub fn has_filters(&self) -> bool {
         self.min_mod_revision != 0
             || self.max_mod_revision != 0
@@ -142,7 +140,6 @@ impl From<&RangeRequest> for RangeQuery {
     }
 }
 
-/// The result of a [`RangeQuery`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeAnswer {
     /// The key-values after sorting, filtering and applying the limit. It is empty for

@@ -69,7 +69,6 @@ impl Event {
         Event { action, node, below: Vec::new(), prev: None, etcd_index, refresh: false }
     }
 
-    /// Whether the node did not exist before.
     pub fn is_created(&self) -> bool {
         match self.action {
             Action::Create => true,

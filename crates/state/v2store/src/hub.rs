@@ -32,7 +32,6 @@ pub(crate) struct Hub {
     watchers: BTreeMap<String, Vec<Watcher>>,
     paths: HashMap<WatcherId, String>,
     next: u64,
-    /// The number of watch requests so far.
     pub(crate) requests: u64,
 }
 

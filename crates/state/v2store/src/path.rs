@@ -7,7 +7,6 @@ pub fn join(prefix: &str, path: &str) -> String {
     clean(&format!("{prefix}/{path}"))
 }
 
-/// Returns the components of a clean path.
 pub(crate) fn parts(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|part| !part.is_empty())
 }

@@ -55,7 +55,6 @@ pub struct Counts {
     pub writes: [(&'static str, u64, u64); 6],
     pub expired: u64,
     pub watch_requests: u64,
-    /// The current number of watchers.
     pub watchers: u64,
 }
 

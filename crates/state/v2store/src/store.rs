@@ -20,7 +20,6 @@ const EXPIRE_MIN: i64 = 946_684_800 * crate::text::SECOND_NS;
 
 const READ_ONLY: [&str; 3] = ["/", "/0", "/1"];
 
-/// The TTL options of a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ttl {
     /// When the node expires, or `None` for never.
@@ -39,7 +38,6 @@ pub struct Compare<'a> {
     pub index: u64,
 }
 
-/// A member's v2 store.
 #[derive(Debug)]
 pub struct Store {
     tree: Tree,
@@ -106,7 +104,6 @@ impl Store {
         self.hub.len()
     }
 
-    /// Whether any node has a TTL.
     pub fn has_ttl(&self) -> bool {
         self.tree.has_ttl()
     }
@@ -176,7 +173,6 @@ impl Store {
         Ok(self.modify(id, at, value, ttl, Action::Update))
     }
 
-    /// Sets the value of a file if it matches `compare`.
     pub fn compare_and_swap(
         &mut self,
         at: &str,
@@ -211,7 +207,6 @@ impl Store {
         Ok(self.remove(checked?, at, Action::Delete, now))
     }
 
-    /// Removes a file if it matches `compare`.
     pub fn compare_and_delete(&mut self, at: &str, compare: Compare<'_>, now: i64) -> EventResult {
         let at = path::clean(at);
         let id = self.find(&at).inspect_err(|_| self.stats.compare_and_delete_fail += 1)?;

@@ -279,7 +279,6 @@ impl Tree {
     }
 }
 
-/// Sets the expiration time and the remaining TTL.
 fn show_expiration(view: &mut NodeView, expire: Option<i64>, now: i64) {
     view.expiration = expire;
     let left = expire.map_or(0, |expire| expire.saturating_sub(now));

@@ -143,7 +143,6 @@ pub(crate) fn replaced_by(event: &Event, history: &dyn History) -> Option<RawKey
     event.prev.filter(|_| readable).and_then(|prev| history.value(prev))
 }
 
-/// Converts an event to its wire form.
 pub(crate) fn wire_form(event: &Event, prev_kv: Option<RawKeyValue>) -> mvccpb::Event {
     let kind = match event.kind {
         EventKind::Put => EventType::Put,

@@ -36,7 +36,6 @@ pub trait History {
 
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
-    /// The requested revision has been compacted.
     #[error("history before revision {compact_revision} has been compacted")]
     Compacted {
         /// The oldest revision that can be replayed.

@@ -68,7 +68,6 @@ pub struct SyncState {
     pub waiting: usize,
 }
 
-/// The hub's metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stats {
     pub streams: usize,

@@ -38,7 +38,6 @@ pub struct Pieces {
 }
 
 impl Pieces {
-    /// Starts at the first event.
     pub fn new(large: &Large) -> Pieces {
         let (spec, next) = (large.spec.clone(), Revision { main: large.revision, sub: 0 });
         Pieces { spec, batch: IntoIter::default(), next, left: large.count }

@@ -13,7 +13,6 @@ use mutants::{Mutant, is_on};
 
 use crate::delivery::WatcherKey;
 
-/// Where a watcher begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     /// No revision was requested, so the watcher starts after this one, which the `created`
@@ -40,7 +39,6 @@ impl Start {
     }
 }
 
-/// The options of a watcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatcherSpec {
     /// The watched keys. The range is never empty.

@@ -55,7 +55,6 @@ pub enum Defragmented {
     Held,
     /// The step closed the old file, or an abandoned copy.
     Released,
-    /// The defragmentation is complete.
     Done,
 }
 

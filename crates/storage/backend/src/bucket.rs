@@ -87,9 +87,7 @@ impl Bucket {
 /// A change to one row. Cloning shares the bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
-    /// Inserts or overwrites a row.
     Put { bucket: Bucket, key: Bytes, value: Bytes },
-    /// Removes a row if it exists.
     Delete { bucket: Bucket, key: Bytes },
 }
 

@@ -49,7 +49,6 @@ pub(crate) struct CorruptionLog(Mutex<Found>);
 #[derive(Default)]
 struct Found {
     known: BTreeSet<Damage>,
-    /// The known rows that have not been reported yet.
     unreported: Vec<Damage>,
 }
 

@@ -18,7 +18,6 @@ pub enum Error {
     Damaged(crate::Damage),
     #[error("storage {action} {}: {source}", .path.display())]
     Io { action: &'static str, path: PathBuf, source: std::io::Error },
-    /// The disk is full.
     #[error("write {}: no space left on device", .0.display())]
     Full(PathBuf),
     /// The file has outgrown the address space of the process.

@@ -30,7 +30,6 @@ impl Position {
     }
 }
 
-/// The result of one step of a scrub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     /// Where to continue, or `None` at the end.

@@ -329,7 +329,6 @@ mod tests {
         assert_eq!(backend.read().unwrap().get(Bucket::Lease, b"a").unwrap(), None);
     }
 
-    /// A backend whose commits fail.
     struct Broken;
 
     impl Backend for Broken {

@@ -74,7 +74,6 @@ impl FaultFs {
         self.state.lock().counts.get(&operation).copied().unwrap_or(0)
     }
 
-    /// Whether every scheduled fault has happened.
     pub fn exhausted(&self) -> bool {
         self.state.lock().plans.is_empty()
     }

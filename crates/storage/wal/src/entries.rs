@@ -38,7 +38,6 @@ impl Keep {
     /// Keeps no entry.
     pub const NONE: Keep = Keep::after(RaftIndex(u64::MAX));
 
-    /// Keeps the entries after `index`.
     pub const fn after(index: RaftIndex) -> Keep {
         Keep { after: index.0, earlier_bytes: 0 }
     }

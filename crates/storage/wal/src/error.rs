@@ -17,10 +17,8 @@ pub enum Error {
     /// when the WAL is opened.
     #[error("unexpected EOF: in file '{file}' at position: {position}")]
     UnexpectedEof { file: String, position: u64 },
-    /// A record cannot be decoded.
     #[error("wal: invalid record in file '{file}' at position: {position}: {source}")]
     InvalidRecord { file: String, position: u64, source: prost::DecodeError },
-    /// A record has an unknown type.
     #[error("unexpected block type {0}")]
     UnexpectedBlockType(i64),
     #[error("wal: file not found")]
@@ -55,7 +53,6 @@ pub enum Error {
         /// The number of entries before the gap.
         entries: usize,
     },
-    /// A snapshot to be saved has no conf state.
     #[error("Saved (not-initial) snapshot is missing ConfState: index:{index} term:{term}")]
     MissingConfState { index: u64, term: u64 },
     /// The last segment has the highest possible sequence number, or the last entry the highest index.

@@ -89,7 +89,6 @@ impl<'a> Reader<'a> {
         Reader { offset: position.offset, crc: position.crc, ..Reader::new(segments) }
     }
 
-    /// Returns the position of the next record.
     pub(crate) fn position(&self) -> Option<Position> {
         let segment = self.segments.first()?.name;
         Some(Position { segment, offset: self.offset, crc: self.crc })

@@ -22,7 +22,6 @@ use prost::encoding::encode_varint;
 /// The size of the length word, and the alignment of frames.
 pub(crate) const FRAME_BYTES: u64 = 8;
 
-/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Metadata = 1,

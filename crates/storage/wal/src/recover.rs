@@ -25,7 +25,6 @@ use crate::{
 /// The contents of a WAL after the snapshot at which it was read.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recovered {
-    /// The member and cluster IDs.
     pub metadata: Metadata,
     /// The last saved hard state, or zeros if there is none.
     pub hard_state: HardState,

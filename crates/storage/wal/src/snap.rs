@@ -24,7 +24,6 @@ pub enum Error {
     /// No readable file matches.
     #[error("snap: no available snapshot")]
     NoSnapshot,
-    /// The file, or the snapshot in it, is empty.
     #[error("snap: empty snapshot")]
     EmptySnapshot,
     #[error("snap: crc mismatch")]

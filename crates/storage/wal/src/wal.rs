@@ -34,7 +34,6 @@ const UNSYNCED_BYTES_MAX: usize = thresholds::WAL_UNSYNCED_BYTES_MAX;
 /// After a large write, the buffer shrinks back to this capacity.
 const BUFFER_BYTES_MAX: usize = 4 << 20;
 
-/// The settings for writing a WAL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The size that is reserved for each segment. A write that reaches it is followed by a new
@@ -58,9 +57,7 @@ impl Default for Options {
 /// The counters of a WAL since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// The number of segment syncs.
     pub syncs: u64,
-    /// The number of entries saved.
     pub entries: u64,
     /// The number of bytes written to segments, including headers and padding.
     pub bytes: u64,
@@ -82,7 +79,6 @@ pub struct Wal {
     offset: u64,
     blocks: blocks::Blocks,
     encoder: Encoder,
-    /// The last hard state that was saved.
     hard_state: HardState,
     /// The index of the last saved entry, or of a later snapshot with a higher index.
     last_index: u64,
@@ -97,7 +93,6 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// Returns whether `dir` contains a WAL.
     pub fn exists(fs: &dyn Fs, dir: &Path) -> Result<bool, Error> {
         match segment::list(fs, dir) {
             Ok(_) => Ok(true),

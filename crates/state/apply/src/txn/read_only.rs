@@ -48,7 +48,6 @@ impl<'s> ReadOnly<'s> {
         self.store.compact_revision() > self.revision
     }
 
-    /// Returns whether all comparisons of a transaction hold.
     pub fn all_hold(&self, request: &TxnRequest) -> Result<bool, ReadError> {
         Comparisons::new(request, self).all_hold(request)
     }

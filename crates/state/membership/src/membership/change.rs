@@ -61,7 +61,6 @@ impl Membership {
         (self.learner_limit()..self.max_learners()).contains(&self.learners().count())
     }
 
-    /// Returns whether this member is the only voter.
     pub fn is_last_voter(&self, id: MemberId) -> bool {
         self.voters().map(|voter| voter.id).eq([id])
     }

@@ -11,7 +11,6 @@ pub struct InitialCluster(BTreeMap<String, Vec<String>>);
 /// Why the initial cluster is invalid. The messages are etcd's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BootstrapError {
-    /// A URL is invalid.
     #[error("{0}")]
     Url(String),
     #[error("couldn't find local name {0:?} in the initial cluster configuration")]
@@ -42,7 +41,6 @@ pub enum BootstrapError {
     Unset,
     #[error("member exists with identical ID {0}")]
     IdenticalId(api::ids::MemberId),
-    /// The running cluster has a different number of members.
     #[error("member count is unequal")]
     CountUnequal,
     /// No listed member has the URLs of a member of the running cluster.

@@ -5,7 +5,6 @@ use backend::{ReadTx, schema};
 
 use crate::{Membership, Version, json};
 
-/// Why the stored membership could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The backend failed, or a key is not a valid member ID.

@@ -21,7 +21,6 @@ fn first_checksum(revision: i64) -> u32 {
     crc32c::crc32c(&revision.to_le_bytes())
 }
 
-/// A file that is being written.
 pub(crate) struct Writer {
     file: Box<dyn File>,
     /// Describes what has been written so far.
@@ -112,7 +111,6 @@ fn ensure(holds: bool) -> Result<(), CheckpointError> {
     if holds { Ok(()) } else { Err(CheckpointError::Mismatch) }
 }
 
-/// Removes both files if they exist.
 pub(crate) fn remove(dir: &CheckpointDir) -> io::Result<()> {
     let remove = |is_second| match dir.fs.remove(&path(dir, is_second)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -22,7 +22,6 @@ use std::{path::PathBuf, sync::Arc};
 
 use crate::Threads;
 
-/// The directory that holds a store's checkpoints.
 #[derive(Clone)]
 pub struct CheckpointDir {
     fs: Arc<dyn vfs::Fs>,
@@ -62,12 +61,10 @@ pub enum Origin {
 /// Why a checkpoint cannot be read or written. The store works without one.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
-    /// The file system failed, or the file is missing.
     #[error(transparent)]
     File(#[from] std::io::Error),
     #[error(transparent)]
     Storage(#[from] backend::Error),
-    /// The file does not match the seal.
     #[error(
         "the index checkpoint is corrupt, or was written for another backend or by another \
          release"

@@ -26,9 +26,7 @@ pub struct CheckpointRules {
     /// A smaller store gets no checkpoint, because it starts quickly anyway. An existing checkpoint
     /// is removed below half of this size.
     pub(crate) versions_min: u64,
-    /// Bytes that a step writes.
     pub(crate) step_bytes: usize,
-    /// The most keys in a stored chunk.
     pub(crate) chunk_keys: usize,
 }
 

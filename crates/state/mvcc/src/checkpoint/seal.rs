@@ -19,7 +19,6 @@ pub(crate) struct Seal {
     pub(crate) is_second: bool,
     /// The file has every version up to this main revision, and some later ones.
     pub(crate) revision: i64,
-    /// The length of the file.
     pub(crate) bytes: u64,
     /// The checksum of its last block, which covers all blocks.
     pub(super) checksum: u32,

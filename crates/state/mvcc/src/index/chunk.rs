@@ -179,7 +179,6 @@ fn with_head(mut row: Row, head: Version, lease: i64) -> Row {
 }
 
 impl Chunk {
-    /// Creates a chunk with one key.
     pub(super) fn of(key: &[u8], head: Version, lease: i64) -> Chunk {
         let mut chunk = Chunk::between(key, key, 1, WIDTHS);
         chunk.insert(0, key, head, lease);
@@ -217,13 +216,11 @@ impl Chunk {
         self.len() == CHUNK_KEYS_MAX || self.len() > 1 && self.key_bytes() > CHUNK_BYTES_MAX
     }
 
-    /// Whether the two chunks are small enough to be joined.
     pub(super) fn can_join(&self, next: &Chunk) -> bool {
         self.len() + next.len() <= CHUNK_KEYS_FILL
             && self.key_bytes() + next.key_bytes() <= CHUNK_BYTES_MAX
     }
 
-    /// Counts the versions of all keys.
     pub(super) fn versions(&self) -> u64 {
         (self.len() + self.older.iter().map(Vec::len).sum::<usize>()) as u64
     }
@@ -270,7 +267,6 @@ impl Chunk {
         Err(low)
     }
 
-    /// Whether the first key is at or before `key`.
     pub(super) fn starts_at_or_before(&self, key: &[u8]) -> bool {
         let Some(rest) = self.rest_of(key) else { return self.prefix() < key };
         self.hints[0].cmp(&hint(rest)).then_with(|| self.entry(0).compare(rest)).is_le()
@@ -359,7 +355,6 @@ impl Chunk {
         upper
     }
 
-    /// Appends the keys of the next chunk.
     pub(super) fn append(&mut self, mut next: Chunk) {
         let mut both = Chunk::between(
             self.prefix(),

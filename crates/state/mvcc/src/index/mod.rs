@@ -73,7 +73,6 @@ pub(crate) struct Index {
 }
 
 impl Index {
-    /// Counts the versions of all keys.
     pub(crate) fn versions(&self) -> u64 {
         self.added - self.removed
     }
@@ -284,7 +283,6 @@ impl Index {
         info.changed = created.changed;
     }
 
-    /// Splits a full chunk in half.
     fn split(&mut self, at: usize) {
         let lower = Arc::make_mut(&mut self.chunks[at]);
         let upper = lower.split();
@@ -301,7 +299,6 @@ impl Index {
     }
 }
 
-/// Computes the summary of a chunk.
 fn summarize(chunk: &Chunk, changed: i64) -> Summary {
     let mut info = Summary { changed, ..Summary::default() };
     for entry in chunk.entries() {

@@ -105,7 +105,6 @@ impl Loader {
         self.chunks.iter().map(Chunk::versions).sum()
     }
 
-    /// Merges the batch into the chunks.
     pub(crate) fn merge(&mut self) {
         if self.batch.len() == 0 {
             return;

@@ -9,7 +9,6 @@ pub(super) const COLUMNS: usize = 8;
 /// The bytes after the last row, which allow an eight-byte load at every number.
 const PADDING: usize = 8;
 
-/// The minimum growth of a vector.
 const GROWTH_BYTES_MIN: usize = 256;
 
 pub(super) type Row = [u64; COLUMNS];
@@ -34,7 +33,6 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// Creates an empty table with capacity for `rows`.
     pub(super) fn new(widths: [u8; COLUMNS], rows: usize) -> Table {
         let (mut offsets, mut stride) = ([0; COLUMNS], 0);
         for (offset, width) in offsets.iter_mut().zip(widths) {
@@ -106,7 +104,6 @@ impl Table {
         *bytes = (u64::from_le_bytes(*bytes) & others | number).to_le_bytes();
     }
 
-    /// Appends rows of another table.
     pub(super) fn extend(&mut self, from: &Table, rows: Range<usize>) {
         if self.widths != from.widths {
             return rows.for_each(|at| self.insert(self.len(), &from.row(at)));

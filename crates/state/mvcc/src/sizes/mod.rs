@@ -16,14 +16,11 @@ pub(crate) use table::Change;
 use table::Table;
 pub use table::{Listing, Size};
 
-/// The result of a step of the background count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SizeStep {
-    /// The count needs more steps.
     Advanced,
     /// The step did nothing, because some revisions to count are not in the backend yet.
     Blocked,
-    /// No count is in progress any more.
     Done,
 }
 
@@ -85,12 +82,10 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// Returns whether sizes are tracked.
     pub fn is_tracked(&self) -> bool {
         self.complete.is_some() || self.counting.is_some()
     }
 
-    /// Returns whether a count is in progress.
     pub fn is_counting(&self) -> bool {
         self.counting.is_some()
     }

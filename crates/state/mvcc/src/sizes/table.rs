@@ -144,7 +144,6 @@ impl Table {
             || !self.candidates.is_empty() && self.memory < self.memory_max / 4
     }
 
-    /// Lists the `limit` largest prefixes.
     pub(super) fn largest(&self, limit: usize) -> Listing {
         let mut rows: Vec<_> = self.rows.iter().filter(|(_, size)| size.versions > 0).collect();
         let order = |(prefix, size): &(&Bytes, &Size), (other, its): &(&Bytes, &Size)| {

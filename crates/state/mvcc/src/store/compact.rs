@@ -46,7 +46,6 @@ const WAITING_MAX: usize = REMEMBERED_MAX;
 pub enum Compaction {
     /// Run another step after a pause.
     More,
-    /// No compaction is running or waiting.
     Done,
 }
 
@@ -56,7 +55,6 @@ pub enum CompactionStep {
     /// The step did nothing: there is no compaction, its `scheduledCompactRev` is not committed
     /// yet, or an older revision is pinned.
     Idle,
-    /// The compaction needs more steps.
     Advanced,
     /// The compaction at this revision is finished once the step's operations are committed. Later
     /// compactions may still be queued.
@@ -175,7 +173,6 @@ impl Store {
         queue.waiting.back().or(queue.running.as_ref()).map(|request| request.revision)
     }
 
-    /// Returns whether a compaction is queued and has not begun.
     pub fn has_waiting_compaction(&self) -> bool {
         !self.compaction.queue.lock().waiting.is_empty()
     }
@@ -236,7 +233,6 @@ impl Store {
         }
     }
 
-    /// Runs one step of the current phase.
     fn phase_step(
         &self,
         job: &mut Job,

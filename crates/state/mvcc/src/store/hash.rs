@@ -25,7 +25,6 @@ use crate::{
 
 /// The number of compaction hashes that are cached.
 pub(super) const REMEMBERED_MAX: usize = thresholds::COMPACTIONS_REMEMBERED;
-/// Bytes that one step of a compaction hashes.
 const STEP_BYTES_MAX: usize = thresholds::HASH_STEP_BYTES;
 
 /// A hash and the revisions that it covers.

@@ -74,7 +74,6 @@ pub struct Store {
     sizing: Mutex<()>,
 }
 
-/// The result of opening a store.
 pub struct Opened {
     pub store: Store,
     /// The live keys that have a lease, in key order.
@@ -87,7 +86,6 @@ pub struct Opened {
 pub struct Stats {
     /// The number of live keys (`etcd_debugging_mvcc_keys_total`).
     pub keys: usize,
-    /// Bytes of recent revisions that are held in memory.
     pub recent_bytes: usize,
 }
 

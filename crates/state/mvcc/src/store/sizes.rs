@@ -47,7 +47,6 @@ impl Stored {
     }
 }
 
-/// Returns the size of the row that stores an event.
 fn size_of_event(event: &Event) -> u64 {
     let row = match (event.kind, event.key.len()) {
         (EventKind::Put, _) => key::KEY_BYTES + event.kv.0.len(),

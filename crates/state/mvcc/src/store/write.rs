@@ -181,7 +181,6 @@ impl WriteTxn<'_> {
         if self.changed() { self.main } else { self.main - 1 }
     }
 
-    /// Returns whether this transaction has changed anything.
     pub fn changed(&self) -> bool {
         !self.events.is_empty()
     }

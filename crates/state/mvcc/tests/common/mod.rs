@@ -44,7 +44,6 @@ impl Member {
         Member { backend, store, window: Window::new(), attachments, applied }
     }
 
-    /// Applies one entry.
     pub fn write<T>(
         &mut self,
         change: impl FnOnce(&mut WriteTxn<'_>) -> T,

@@ -48,7 +48,6 @@ impl Model {
         Model { history: Vec::new(), keys: BTreeMap::new(), revision: 1, compacted: -1 }
     }
 
-    /// Returns the last of a key's changes before a revision.
     fn last_before(&self, changes: &[usize], revision: Revision) -> Option<&Change> {
         changes.iter().map(|at| &self.history[*at]).rfind(|change| change.revision < revision)
     }

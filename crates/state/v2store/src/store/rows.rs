@@ -28,7 +28,6 @@ pub(crate) struct Stored {
     events: Option<(u64, u64)>,
 }
 
-/// Why the v2 store could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     #[error(transparent)]

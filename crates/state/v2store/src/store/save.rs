@@ -18,7 +18,6 @@ use crate::{
 /// Go's zero time, which means that a node never expires.
 const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
-/// Why the v2 store of a snapshot could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
     #[error("the v2 store of a snapshot cannot be read: {0}")]
@@ -126,7 +125,6 @@ impl EventJson {
 }
 
 impl Event {
-    /// Encodes the event as it is stored in the history.
     pub(crate) fn to_stored_json(&self) -> String {
         let mut json = self.to_json("", true);
         if self.refresh {

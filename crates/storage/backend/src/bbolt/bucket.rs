@@ -16,9 +16,7 @@ pub struct Bucket<'d, S> {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Root {
-    /// The ID of the root page.
     Page(u64),
-    /// The bytes of the inline page.
     Inline(Vec<u8>),
 }
 
@@ -50,7 +48,6 @@ impl<'d, S: Source> Bucket<'d, S> {
         Ok(entry.map(|entry| entry.value.to_vec()))
     }
 
-    /// Returns the nested bucket with this name.
     pub fn bucket(&self, name: &[u8]) -> Result<Option<Bucket<'d, S>>, Error> {
         let mut cursor = self.cursor();
         cursor.seek(name)?;

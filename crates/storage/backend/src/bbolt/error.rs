@@ -4,23 +4,18 @@ use std::io;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No meta page has bbolt's magic number.
     #[error("invalid database")]
     Invalid,
     #[error("version mismatch")]
     VersionMismatch,
-    /// Neither meta page has a valid checksum.
     #[error("checksum error")]
     Checksum,
-    /// The file is too short for two meta pages.
     #[error("file size too small {0}")]
     TooSmall(u64),
     #[error("file is truncated: it has {actual} bytes, its pages need {expected}")]
     Truncated { expected: u64, actual: u64 },
-    /// A page is malformed.
     #[error("page {page}: {what}")]
     Corrupt { page: u64, what: &'static str },
-    /// Reading the source or writing to the sink failed.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// An entry or bucket does not sort after the previous one.

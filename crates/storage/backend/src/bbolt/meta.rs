@@ -50,7 +50,6 @@ impl Meta {
         })
     }
 
-    /// Encodes the record with its checksum.
     pub(crate) fn encode(&self) -> [u8; META_BYTES] {
         let mut bytes = [0; META_BYTES];
         bytes[..4].copy_from_slice(&MAGIC.to_le_bytes());

@@ -20,7 +20,6 @@ pub(crate) struct Node {
     pub(crate) id: u64,
     pub(crate) is_leaf: bool,
     pub(crate) count: usize,
-    /// The number of overflow pages.
     pub(crate) overflow: u32,
     bytes: Vec<u8>,
 }

@@ -97,7 +97,6 @@ impl<'s> Writer<'s> {
         Ok(())
     }
 
-    /// Adds an entry to the current bucket.
     pub fn entry(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         let (_, tree) = self.bucket.as_mut().expect("a bucket was begun");
         check_key(key, Some(&self.last))?;

@@ -26,7 +26,6 @@ const PIECES: usize = LONG + 1;
 /// The overhead that is charged per row, so that a step of tiny rows takes no longer than others.
 pub(super) const ROW_BYTES: usize = 64;
 
-/// The bucket and key of a row.
 pub(super) type Row = (Bucket, Vec<u8>);
 
 /// A copy in progress.

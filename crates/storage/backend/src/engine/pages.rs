@@ -113,7 +113,6 @@ impl Set {
 struct Pages {
     file: File,
     page_bytes: usize,
-    /// The number of pages in the file.
     count: u64,
     /// The number of pages according to the meta page. The file may be shorter if its last pages
     /// are free.
@@ -332,7 +331,6 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Checks the value of a leaf's entry.
     fn value(
         &mut self,
         pages: &mut Pages,
@@ -372,7 +370,6 @@ impl Walk<'_> {
         }
     }
 
-    /// Checks the overflow pages of a value.
     fn overflow_value(
         &mut self,
         pages: &mut Pages,

@@ -113,7 +113,6 @@ impl DataFile {
         Ok(usize::from(self.state.get(txn, ACTIVE)? == Some(&[1])))
     }
 
-    /// Returns all databases of a generation.
     pub(super) fn databases(
         &self,
         generation: usize,

@@ -71,7 +71,6 @@ fn error<T>(kind: ErrorKind) -> io::Result<T> {
     Err(kind.into())
 }
 
-/// Returns the components of a path.
 fn parts(path: &Path) -> io::Result<Vec<&str>> {
     let mut parts = Vec::new();
     for component in path.components() {
@@ -111,7 +110,6 @@ impl Tree {
         }
     }
 
-    /// Returns a path's parent directory and file name.
     fn parent(&self, path: &Path) -> io::Result<(DirId, String)> {
         let parts = parts(path)?;
         let Some(name) = parts.last() else { return error(ErrorKind::InvalidInput) };

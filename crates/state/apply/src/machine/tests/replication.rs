@@ -107,7 +107,6 @@ fn an_entry_that_is_applied_already_has_no_effect() {
     assert_eq!(state(&member), before);
 }
 
-/// Returns the operations that recreate a member's backend.
 fn dump(member: &Member) -> Vec<backend::Op> {
     let mut ops = Vec::new();
     let view = member.backend.read().unwrap();

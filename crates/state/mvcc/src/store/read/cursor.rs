@@ -44,19 +44,15 @@ impl Value {
     }
 }
 
-/// The size of a list of key-values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ListSize {
-    /// The number of key-values.
     pub keys: usize,
     /// Their length as a repeated field of a message, including each tag and length.
     pub bytes: usize,
-    /// The length of the longest key-value.
     pub longest: usize,
 }
 
 impl ListSize {
-    /// Counts a key-value of `length` bytes.
     pub fn add(&mut self, length: usize) {
         self.keys += 1;
         self.bytes += 1 + encoded_len_varint(length as u64) + length;
@@ -119,7 +115,6 @@ impl Store {
 }
 
 impl Cursor {
-    /// Returns whether all keys have been passed.
     pub fn is_done(&self) -> bool {
         self.next == self.chosen.len() && self.rest.is_none()
     }

@@ -152,7 +152,6 @@ impl Client {
         }
     }
 
-    /// Checks a progress notification.
     fn receive_progress(&mut self, revision: i64, store: &Store) {
         assert!(!self.compacted);
         let undelivered = store.all().iter().filter(|change| {

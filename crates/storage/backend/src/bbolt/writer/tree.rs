@@ -33,9 +33,7 @@ impl<'s> Out<'s> {
 
 /// Where a finished bucket is stored.
 pub(super) enum Finished {
-    /// The id of its root page.
     Page(u64),
-    /// The bytes of its inline page.
     Inline(Vec<u8>),
 }
 

@@ -21,7 +21,6 @@ use crate::{
 
 /// Fewer revisions than this are read without prefetching.
 const REVISIONS_MIN: i64 = 20_000;
-/// The number of concurrent page reads.
 const THREADS: usize = 16;
 /// The distance between the revisions that are looked up. A page holds a few dozen.
 const STRIDE: i64 = 16;

@@ -25,7 +25,6 @@ use crate::{
     },
 };
 
-/// The name of LMDB's file in the backend's directory.
 pub const DATA_NAME: &str = "data.mdb";
 /// The name of the database with the engine's own records.
 const STATE: &str = "engine";

@@ -16,7 +16,6 @@ pub(super) const FORMAT: u8 = 2;
 pub(in crate::engine) const FORMAT_WITH_PIECES: u8 = 3;
 /// The format of a backend that has ever stored a compressed value.
 pub(in crate::engine) const FORMAT_COMPRESSED: u8 = 4;
-/// The key of the format among the engine's records.
 pub(in crate::engine) const FORMAT_KEY: &[u8] = b"format";
 
 /// Raises the format number to at least `format`, so that releases without that format refuse the

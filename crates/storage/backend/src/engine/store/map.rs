@@ -142,7 +142,6 @@ mod tests {
         usize::from_str_radix(line[0].split('-').next().unwrap(), 16).unwrap()
     }
 
-    /// Returns the resident size of the map in MiB.
     fn mapped_mib(backend: &DataFile) -> usize {
         let maps = std::fs::read_to_string("/proc/self/smaps").unwrap();
         let own = maps.split_once(&format!("\n{:x}-", listed(backend))).unwrap().1;

@@ -19,7 +19,6 @@ const BATCH_BYTES: usize = thresholds::REPLACE_BATCH_BYTES;
 /// A transaction is also committed once it has this many operations.
 const BATCH_OPS: usize = thresholds::REPLACE_BATCH_OPS;
 
-/// See [`crate::Backend::replace`].
 pub(in crate::engine) fn replace(
     backend: &DataFile,
     ops: &mut dyn Iterator<Item = Result<Op, Error>>,

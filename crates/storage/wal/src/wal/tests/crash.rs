@@ -33,7 +33,6 @@ enum Step {
     Crash {
         seed: u64,
     },
-    /// Schedules the failure of a file system operation.
     Fail {
         operation: Operation,
         nth: u64,
