@@ -78,7 +78,8 @@ fn render(mut format: &[u8], time: Duration, utc: bool) -> Result<Vec<u8>, Strin
 fn calendar(time: Duration, utc: bool) -> Option<libc::tm> {
     let seconds = time.as_secs().try_into().ok()?;
     let split = if utc { libc::gmtime_r } else { libc::localtime_r };
-    // SAFETY: zeroes are a valid `tm`, and both pointers are valid for the call.
+    // SAFETY: `tm` is a plain C struct, for which zeroes are valid, and both pointers refer to
+    // local variables that outlive the call.
     unsafe {
         let mut calendar = std::mem::zeroed();
         (!split(&seconds, &mut calendar).is_null()).then_some(calendar)
@@ -87,7 +88,8 @@ fn calendar(time: Duration, utc: bool) -> Option<libc::tm> {
 
 fn convert(letter: u8, calendar: &libc::tm) -> String {
     let (format, mut text) = ([b'%', letter, 0], [0_u8; 64]);
-    // SAFETY: the format ends with a zero byte, and at most `text.len()` bytes are written.
+    // SAFETY: the format ends with a zero byte, `calendar` was filled in by libc, and `strftime`
+    // writes at most `text.len()` bytes.
     let length = unsafe {
         libc::strftime(text.as_mut_ptr().cast(), text.len(), format.as_ptr().cast(), calendar)
     };

@@ -1,6 +1,6 @@
-//! Collects the words that one word of a script expands to.
+//! Field splitting: collects the words that one word of a script expands to.
 
-/// Words that are complete, and the one that is growing.
+/// The complete words, and the one that is being built.
 pub(crate) struct Fields {
     split: bool,
     done: Vec<Vec<u8>>,
@@ -8,12 +8,12 @@ pub(crate) struct Fields {
 }
 
 impl Fields {
-    /// Begins without a word. With `split`, blanks in values that are not quoted separate words.
+    /// With `split`, whitespace in unquoted values separates words.
     pub(crate) fn new(split: bool) -> Fields {
         Fields { split, done: Vec::new(), open: None }
     }
 
-    /// Adds a value. An empty one makes a word only if it is quoted.
+    /// Appends a value. An empty one creates a word only if it is quoted.
     pub(crate) fn add(&mut self, value: &[u8], quoted: bool) {
         if quoted || !self.split {
             return self.open.get_or_insert_default().extend_from_slice(value);
@@ -26,7 +26,7 @@ impl Fields {
         }
     }
 
-    /// Ends the growing word.
+    /// Ends the current word.
     pub(crate) fn end(&mut self) {
         self.done.extend(self.open.take());
     }

@@ -9,12 +9,12 @@ use go_flags::exit::{Failure, Outcome};
 
 use crate::variables::{os, shown};
 
-/// Names a file and what went wrong with it.
+/// Returns the failure for an I/O error on a file.
 pub(crate) fn failed(file: &[u8], error: &io::Error) -> Failure {
     Failure::error(format!("{}: {}", shown(file), go_text::error::system(error)))
 }
 
-/// Visits each line, with its end, for as long as the visitor answers true.
+/// Calls `visit` for each line, including its newline, until it returns false.
 pub(crate) fn each_line(
     files: &[Vec<u8>],
     mut visit: impl FnMut(&[u8]) -> io::Result<bool>,

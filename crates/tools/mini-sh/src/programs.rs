@@ -33,7 +33,7 @@ pub(crate) fn checked(
         Some(dir.join(os(name))).filter(|file| file.exists())
     } else {
         let places = path.unwrap_or(USUAL_PATH).split(|byte| *byte == b':');
-        places.map(|place| dir.join(os(place)).join(os(name))).find(|file| runs(file))
+        places.map(|place| dir.join(os(place)).join(os(name))).find(|file| is_executable(file))
     };
     let not_found = || format!("{}: not found", shown(name));
     let mut command;
@@ -52,19 +52,20 @@ pub(crate) fn checked(
     Ok(command)
 }
 
-fn runs(file: &Path) -> bool {
+fn is_executable(file: &Path) -> bool {
     file.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
 }
 
-/// Finds the file of this process, also in a root without `/proc`.
+/// Returns the path of this executable, even if `/proc` is not mounted.
 fn own_file() -> Option<PathBuf> {
     std::env::current_exe().ok().or_else(|| {
-        // SAFETY: the entry is 0, or the address of a C string that lives as long as the process.
+        // SAFETY: `getauxval(AT_EXECFN)` returns 0 or the address of a C string that lives as long
+        // as the process, and 0 is not dereferenced.
         let name = unsafe {
             let name = libc::getauxval(libc::AT_EXECFN) as *const libc::c_char;
             (!name.is_null()).then(|| CStr::from_ptr(name))
         };
-        // The process itself never leaves the folder that it was started in.
+        // A relative path is still valid, because this process never changes its working directory.
         std::path::absolute(os(name?.to_bytes())).ok()
     })
 }

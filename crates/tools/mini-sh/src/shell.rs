@@ -1,6 +1,7 @@
-//! Runs scripts: expands words, starts programs, and keeps variables, folder and options.
+//! Runs scripts: expands words, starts programs, and tracks variables, options and the working
+//! directory.
 //!
-//! Nothing of that is state of the process, so a subshell is a clone.
+//! That state is in [`Shell`] and not in the process, so a subshell is a clone.
 
 use std::{
     io::{self, Read},
@@ -24,22 +25,22 @@ use crate::{
     variables::{Variables, os, shown},
 };
 
-/// The exit code for wrong syntax and misused built-in commands.
+/// The exit code for syntax errors and misused built-in commands.
 pub(crate) const MISUSED: u8 = 2;
 const CANNOT_RUN: u8 = 126;
-/// Added to the number of the signal that ended a program.
+/// Added to the number of the signal that killed a program.
 const SIGNALLED: i32 = 128;
 
 type Words = Vec<Vec<u8>>;
 
-/// The end of a shell, with its exit code.
+/// The shell has exited with this code.
 #[derive(Debug)]
 pub struct Exit(pub u8);
 
 /// The reasons for which the rest of a script does not run.
 enum Stop {
     Exit(u8),
-    /// Ctrl-C ended a program.
+    /// Ctrl-C killed a program.
     Interrupted,
     /// An error that a POSIX shell has too. Inside a subshell it ends only the subshell.
     Failed(String),
@@ -56,7 +57,7 @@ fn abort(code: u8, why: &str) -> Stop {
 
 /// A command that has been expanded and checked, and is ready to run.
 enum Ready {
-    /// Nothing is left to do but to return this exit code.
+    /// The command has already finished with this exit code.
     Done(u8),
     /// The words of a built-in command, and the variables including its assignments.
     BuiltIn(Words, Variables),
@@ -74,7 +75,7 @@ impl From<io::Error> for Stop {
 }
 
 impl Stop {
-    /// Prints the reason, if that is still to do, and returns the exit code.
+    /// Prints the reason unless it has been printed, and returns the exit code.
     fn code(self) -> u8 {
         match self {
             Stop::Exit(code) | Stop::Aborted(code) => code,
@@ -96,13 +97,13 @@ struct Options {
     pipefail: bool,
 }
 
-/// A shell between two commands.
+/// The state of a shell.
 #[derive(Clone, Debug)]
 pub struct Shell {
     variables: Variables,
     /// `$0`, `$1` and so on.
     arguments: Words,
-    folder: PathBuf,
+    dir: PathBuf,
     options: Options,
     /// `$?`.
     status: u8,
@@ -112,12 +113,12 @@ pub struct Shell {
 }
 
 impl Shell {
-    /// Begins with the environment and the folder of this process.
+    /// Creates a shell with the environment and the working directory of this process.
     pub(crate) fn of_process() -> Shell {
         Shell {
             variables: Variables::of_process(),
             arguments: vec![b"sh".to_vec()],
-            folder: std::env::current_dir().unwrap_or_else(|_| ".".into()),
+            dir: std::env::current_dir().unwrap_or_else(|_| ".".into()),
             options: Options::default(),
             status: 0,
             substituted: 0,
@@ -130,11 +131,11 @@ impl Shell {
         self.status = match self.text(line.as_bytes(), false) {
             Err(Stop::Exit(code)) => return Err(Exit(code)),
             Err(stop @ Stop::Interrupted) => {
-                // Behind the ^C that the terminal shows.
+                // End the line after the ^C that the terminal echoes.
                 eprintln!();
                 stop.code()
             }
-            ended => ended.unwrap_or_else(Stop::code),
+            join_subshell => join_subshell.unwrap_or_else(Stop::code),
         };
         Ok(())
     }
@@ -154,17 +155,18 @@ impl Shell {
 
     fn command(&self, name: &[u8], arguments: Option<&[Vec<u8>]>) -> Result<Command, String> {
         let path = self.variables.get(b"PATH");
-        let mut command = programs::checked(name, arguments, path, &self.folder)?;
+        let mut command = programs::checked(name, arguments, path, &self.dir)?;
         command.env_clear().envs(self.variables.environment());
-        // A user may be in a folder without the right to enter it.
-        if std::env::current_dir().is_ok_and(|own| own != self.folder) {
-            command.current_dir(&self.folder);
+        // The user may lack permission to enter the inherited working directory, so set it only if
+        // it differs.
+        if std::env::current_dir().is_ok_and(|own| own != self.dir) {
+            command.current_dir(&self.dir);
         }
         Ok(command)
     }
 
-    /// Runs a script whose last program takes the place of this process: `sh -c "etcd ..."` as the
-    /// command of a container must hear the signal to stop.
+    /// Runs a script, and replaces this process with its last program. If a container's command is
+    /// `sh -c "etcd ..."`, etcd then receives the stop signal.
     pub(crate) fn finish_with(mut self, script: &[u8]) -> u8 {
         self.text(script, true).unwrap_or_else(Stop::code)
     }
@@ -174,8 +176,8 @@ impl Shell {
         self.arguments = [&[name], arguments].concat();
     }
 
-    /// Sets the options that `words` begin with. Returns the letters of `others` among them, and the
-    /// words behind them.
+    /// Applies the options at the start of `words`. Returns those of the letters in `others` that
+    /// were among them, and the remaining words.
     pub(crate) fn set_options<'w>(
         &mut self,
         mut words: &'w [Vec<u8>],
@@ -209,7 +211,7 @@ impl Shell {
 
     fn text(&mut self, text: &[u8], is_last: bool) -> Result<u8, Stop> {
         let script = syntax::parse(text).map_err(|why| Stop::Failed(why.to_string()))?;
-        if let Err(why) = precheck::check(&script, self.variables.get(b"PATH"), &self.folder) {
+        if let Err(why) = precheck::check(&script, self.variables.get(b"PATH"), &self.dir) {
             eprintln!("sh: {why}; nothing was run (see sh --help)");
             return Err(Stop::Aborted(NOT_FOUND));
         }
@@ -261,7 +263,7 @@ impl Shell {
             }
             let mut status = 0;
             for command in running {
-                let code = ended(command)?;
+                let code = join_subshell(command)?;
                 if code != 0 || !self.options.pipefail {
                     status = code;
                 }
@@ -288,7 +290,7 @@ impl Shell {
             return Ok(Ready::Done(self.substituted));
         }
         if self.options.xtrace {
-            streams.tell(&format!("+ {}", shown(&words.join(&b' '))));
+            streams.print_error(&format!("+ {}", shown(&words.join(&b' '))));
         }
         let mut assigned = self.clone();
         assigned.assign(simple, streams)?;
@@ -320,13 +322,17 @@ impl Shell {
     fn redirect(&mut self, simple: &Simple, streams: &mut Streams) -> Result<bool, Stop> {
         for (number, how, word) in &simple.redirections {
             let name = self.expand(word, streams, false)?.join(&b' ');
-            match streams.open(*how, &self.folder, &name) {
+            match streams.open(*how, &self.dir, &name) {
                 Ok(file) => streams.set(*number, file),
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                     return Err(abort(MISUSED, &format!("{}: {error}", shown(&name))));
                 }
                 Err(error) => {
-                    streams.tell(&format!("sh: cannot open {}: {}", shown(&name), system(&error)));
+                    streams.print_error(&format!(
+                        "sh: cannot open {}: {}",
+                        shown(&name),
+                        system(&error)
+                    ));
                     return Ok(false);
                 }
             }
@@ -387,19 +393,20 @@ impl Shell {
 
     fn cd(&mut self, to: Option<&Vec<u8>>, streams: &Streams) -> u8 {
         let to = to.map(Vec::as_slice).or(self.variables.get(b"HOME")).unwrap_or(b"/");
-        // With the dot a file is refused.
-        match self.folder.join(os(to)).join(".").canonicalize() {
-            Ok(folder) => self.folder = folder,
+        // The trailing `.` makes this fail for a path that is not a directory.
+        match self.dir.join(os(to)).join(".").canonicalize() {
+            Ok(dir) => self.dir = dir,
             Err(error) => {
-                streams.tell(&format!("sh: cd: {}: {}", shown(to), system(&error)));
+                streams.print_error(&format!("sh: cd: {}: {}", shown(to), system(&error)));
                 return MISUSED;
             }
         }
-        self.variables.set(b"PWD", self.folder.as_os_str().as_bytes());
+        self.variables.set(b"PWD", self.dir.as_os_str().as_bytes());
         0
     }
 
-    /// Expands a word to any number of them; without `split`, blanks in values separate nothing.
+    /// Expands a word to zero or more words. With `split`, whitespace in unquoted values separates
+    /// them.
     fn expand(&mut self, word: &Word, streams: &Streams, split: bool) -> Result<Words, Stop> {
         let mut fields = Fields::new(split);
         self.add_parts(word, streams, &mut fields)?;
@@ -445,7 +452,7 @@ impl Shell {
         }
     }
 
-    /// Runs the script of a `$(...)`; returns its output without the last line ends.
+    /// Runs the script of a `$(...)`, and returns its output without trailing newlines.
     fn output(&mut self, script: &[Pipeline], streams: &Streams) -> Result<Vec<u8>, Stop> {
         let (mut reader, writer) = io::pipe()?;
         let (mut subshell, mut streams) = (self.subshell(), streams.try_clone()?);
@@ -455,7 +462,7 @@ impl Shell {
             let run = move || subshell.script(script, streams, false);
             let running = thread::Builder::new().spawn_scoped(scope, run)?;
             reader.read_to_end(&mut output)?;
-            ended(running)
+            join_subshell(running)
         })?;
         while output.pop_if(|byte| *byte == b'\n').is_some() {}
         Ok(output)
@@ -479,20 +486,26 @@ fn start(name: &[u8], mut command: Command, streams: &Streams, replace: bool) ->
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let name = shown(name);
-            own.tell(&format!("sh: {name}: its interpreter was not found; the script was stopped"));
+            own.print_error(&format!(
+                "sh: {name}: its interpreter was not found; the script was stopped"
+            ));
             Err(Stop::Aborted(NOT_FOUND))
         }
         Err(error) => {
-            own.tell(&format!("sh: {}: {}; the script was stopped", shown(name), system(&error)));
+            own.print_error(&format!(
+                "sh: {}: {}; the script was stopped",
+                shown(name),
+                system(&error)
+            ));
             Err(Stop::Aborted(CANNOT_RUN))
         }
     }
 }
 
 /// Waits for a subshell. Only Ctrl-C and an abort also end the enclosing script.
-fn ended(subshell: thread::ScopedJoinHandle<'_, Result<u8, Stop>>) -> Result<u8, Stop> {
+fn join_subshell(subshell: thread::ScopedJoinHandle<'_, Result<u8, Stop>>) -> Result<u8, Stop> {
     match subshell.join().expect("a subshell does not panic") {
         Err(stop @ (Stop::Interrupted | Stop::Aborted(_))) => Err(stop),
-        ended => Ok(ended.unwrap_or_else(Stop::code)),
+        join_subshell => Ok(join_subshell.unwrap_or_else(Stop::code)),
     }
 }

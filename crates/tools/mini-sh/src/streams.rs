@@ -10,11 +10,11 @@ use std::{
 
 use crate::{syntax::Redirection, variables::os};
 
-/// Three open files, by their numbers.
+/// The files for descriptors 0, 1 and 2.
 pub(crate) struct Streams([File; 3]);
 
 impl Streams {
-    /// Copies the streams of this process.
+    /// Duplicates the streams of this process.
     pub(crate) fn of_process() -> io::Result<Streams> {
         Streams::copies([&io::stdin(), &io::stdout(), &io::stderr()])
     }
@@ -32,11 +32,11 @@ impl Streams {
         self.0[number] = File::from(file.into());
     }
 
-    /// Opens the file that a redirection names, seen from `folder`.
-    pub(crate) fn open(&self, how: Redirection, folder: &Path, word: &[u8]) -> io::Result<File> {
-        let path = folder.join(os(word));
+    /// Opens the target of a redirection, relative to `dir`.
+    pub(crate) fn open(&self, how: Redirection, dir: &Path, word: &[u8]) -> io::Result<File> {
+        let path = dir.join(os(word));
         match (how, word) {
-            // Opened by name these would be the streams of the shell, not those of the command.
+            // Opening these paths would give the shell's streams instead of the command's.
             (_, b"/dev/stdin") => self.0[0].try_clone(),
             (Redirection::Copy, b"1") | (_, b"/dev/stdout") => self.0[1].try_clone(),
             (Redirection::Copy, b"2") | (_, b"/dev/stderr") => self.0[2].try_clone(),
@@ -50,12 +50,12 @@ impl Streams {
     }
 
     /// Writes a line to standard error.
-    pub(crate) fn tell(&self, line: &str) {
-        // A failure to tell has no other place to be told.
+    pub(crate) fn print_error(&self, line: &str) {
+        // A failure to write to standard error cannot be reported.
         let _ = writeln!(&self.0[2], "{line}");
     }
 
-    /// Makes them the streams of a program.
+    /// Sets the standard streams of a program.
     pub(crate) fn give_to(&self, command: &mut Command) -> io::Result<()> {
         let Streams([input, output, error]) = self.try_clone()?;
         command.stdin(input).stdout(output).stderr(error);

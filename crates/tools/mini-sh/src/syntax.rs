@@ -1,20 +1,20 @@
-//! Reads a script: pipelines of simple commands, joined by `;`, `&&` and `||`.
+//! Parses a script: pipelines of simple commands, joined by `;`, `&&` and `||`.
 
 use std::fmt;
 
-/// The deepest nesting of `$(...)` and `${...}`: reading and running take stack for each level.
+/// The maximum nesting of `$(...)` and `${...}`. Parsing and running are recursive.
 const DEPTH_MAX: usize = 32;
 /// Words that begin a compound command in a POSIX shell.
 const RESERVED: [&str; 9] = ["if", "for", "while", "until", "case", "function", "{", "!", "[["];
 
-/// Commands whose outputs are the inputs of the next.
+/// Commands that are connected by `|`.
 #[derive(Debug)]
 pub(crate) struct Pipeline {
     pub(crate) when: When,
     pub(crate) commands: Vec<Simple>,
 }
 
-/// The condition of a pipeline on the exit code before it.
+/// The exit status of the previous pipeline for which a pipeline runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum When {
     Always,
@@ -22,7 +22,7 @@ pub(crate) enum When {
     Failed,
 }
 
-/// One command with its variables and redirections.
+/// A simple command with its variable assignments and redirections.
 #[derive(Debug, Default)]
 pub(crate) struct Simple {
     pub(crate) assignments: Vec<(Vec<u8>, Word)>,
@@ -30,7 +30,7 @@ pub(crate) struct Simple {
     pub(crate) redirections: Vec<(usize, Redirection, Word)>,
 }
 
-/// The use of the word behind `<`, `>`, `>>` and `>&`.
+/// The operators `<`, `>`, `>>` and `>&`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Redirection {
     Read,
@@ -42,7 +42,7 @@ pub(crate) enum Redirection {
 /// A word before its expansion.
 pub(crate) type Word = Vec<Part>;
 
-/// A part of a word. Values that are not quoted are split at blanks.
+/// A part of a word. Unquoted values are split at whitespace.
 #[derive(Debug)]
 pub(crate) enum Part {
     Text(Vec<u8>),
@@ -50,43 +50,42 @@ pub(crate) enum Part {
     Output { script: Vec<Pipeline>, quoted: bool },
 }
 
-/// The reason for which a script does not run.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Refused {
-    /// More lines could complete it.
+pub(crate) enum SyntaxError {
+    /// The script is incomplete, and more lines could complete it.
     Unfinished,
     Unexpected(u8),
-    /// A POSIX shell has this syntax.
-    Missing(String),
+    /// The script uses POSIX syntax that this shell does not support.
+    Unsupported(String),
 }
 
-impl fmt::Display for Refused {
+impl fmt::Display for SyntaxError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Unfinished => f.write_str("syntax error: unterminated quote or command"),
-            Refused::Unexpected(byte) => write!(f, "syntax error at '{}'", byte.escape_ascii()),
-            Refused::Missing(what) => {
+            SyntaxError::Unfinished => f.write_str("syntax error: unterminated quote or command"),
+            SyntaxError::Unexpected(byte) => write!(f, "syntax error at '{}'", byte.escape_ascii()),
+            SyntaxError::Unsupported(what) => {
                 write!(f, "this shell does not support {what}; nothing was run (see sh --help)")
             }
         }
     }
 }
 
-fn missing<T>(what: &str) -> Result<T, Refused> {
-    Err(Refused::Missing(what.to_owned()))
+fn unsupported<T>(what: &str) -> Result<T, SyntaxError> {
+    Err(SyntaxError::Unsupported(what.to_owned()))
 }
 
-/// Reads a whole script.
-pub(crate) fn parse(text: &[u8]) -> Result<Vec<Pipeline>, Refused> {
+pub(crate) fn parse(text: &[u8]) -> Result<Vec<Pipeline>, SyntaxError> {
     Reader { rest: text, depth: 0 }.script(None)
 }
 
-/// Tells whether a line goes on in the next one: behind a backslash or an operator, or within quotes.
+/// Returns whether a line continues on the next one: it ends with a backslash or an operator, or
+/// inside quotes.
 pub fn is_unfinished(line: &str) -> bool {
-    matches!(parse(line.as_bytes()), Err(Refused::Unfinished))
+    matches!(parse(line.as_bytes()), Err(SyntaxError::Unfinished))
 }
 
-/// Measures the name of a variable at the beginning of `text`.
+/// Returns the length of the variable name at the start of `text`.
 pub(crate) fn name_length(text: &[u8]) -> usize {
     if text.first().is_some_and(u8::is_ascii_digit) {
         return 0;
@@ -125,11 +124,11 @@ impl<'a> Reader<'a> {
         self.rest.strip_prefix(text.as_bytes()).map(|rest| self.rest = rest).is_some()
     }
 
-    fn unexpected(&self) -> Refused {
-        self.peek().map_or(Refused::Unfinished, Refused::Unexpected)
+    fn unexpected(&self) -> SyntaxError {
+        self.peek().map_or(SyntaxError::Unfinished, SyntaxError::Unexpected)
     }
 
-    /// Passes blanks and comments, and with `lines` the ends of lines.
+    /// Skips whitespace and comments, and with `lines` also newlines.
     fn skip(&mut self, lines: bool) {
         loop {
             if self.peek() == Some(b'#') {
@@ -141,8 +140,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads pipelines up to the byte `end`, which stays.
-    fn script(&mut self, end: Option<u8>) -> Result<Vec<Pipeline>, Refused> {
+    /// Parses pipelines up to the byte `end`, which is not consumed.
+    fn script(&mut self, end: Option<u8>) -> Result<Vec<Pipeline>, SyntaxError> {
         let (mut script, mut when) = (Vec::new(), When::Always);
         loop {
             self.skip(true);
@@ -160,7 +159,7 @@ impl<'a> Reader<'a> {
             } else if self.eat("||") {
                 When::Failed
             } else if self.eat("&") {
-                return missing("background jobs (&)");
+                return unsupported("background jobs (&)");
             } else if self.eat(";") || self.eat("\n") || self.peek() == end {
                 When::Always
             } else {
@@ -169,17 +168,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn simple(&mut self) -> Result<Simple, Refused> {
+    fn simple(&mut self) -> Result<Simple, SyntaxError> {
         let first = self.rest.split(|byte| ends_word(*byte)).next().unwrap_or_default();
         if let Some(word) = RESERVED.iter().find(|word| word.as_bytes() == first) {
-            return missing(&format!("`{word}`"));
+            return unsupported(&format!("`{word}`"));
         }
         let (mut command, length) = (Simple::default(), self.rest.len());
         loop {
             self.skip(false);
             let name = name_length(self.rest);
             match self.rest {
-                [b'(', ..] => return missing("subshells or functions"),
+                [b'(', ..] => return unsupported("subshells or functions"),
                 [b'<' | b'>', ..] | [b'0'..=b'9', b'<' | b'>', ..] | [b'&', b'>', ..] => {
                     self.redirection(&mut command)?;
                 }
@@ -194,11 +193,11 @@ impl<'a> Reader<'a> {
         if self.rest.len() == length { Err(self.unexpected()) } else { Ok(command) }
     }
 
-    fn redirection(&mut self, command: &mut Simple) -> Result<(), Refused> {
+    fn redirection(&mut self, command: &mut Simple) -> Result<(), SyntaxError> {
         let both = self.eat("&");
         let number = ["0", "1", "2"].iter().position(|digit| self.eat(digit));
         if self.eat("<<") {
-            return missing("here-documents (<<)");
+            return unsupported("here-documents (<<)");
         }
         let kinds = [
             ("<", 0, Redirection::Read),
@@ -207,7 +206,7 @@ impl<'a> Reader<'a> {
             (">", 1, Redirection::Write),
         ];
         let Some((_, usual, kind)) = kinds.into_iter().find(|(text, ..)| self.eat(text)) else {
-            return missing("file descriptors above 2");
+            return unsupported("file descriptors above 2");
         };
         self.skip(false);
         if self.peek().is_none_or(ends_word) {
@@ -220,13 +219,14 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Reads parts up to a byte that `ends` them, which stays. `quoted`: within double quotes.
-    fn word(&mut self, ends: fn(u8) -> bool, quoted: bool) -> Result<Word, Refused> {
+    /// Parses a word up to a byte that `ends` accepts, which is not consumed. `quoted` is true
+    /// inside double quotes.
+    fn word(&mut self, ends: fn(u8) -> bool, quoted: bool) -> Result<Word, SyntaxError> {
         let mut word = Word::new();
         while let Some(byte) = self.peek().filter(|byte| !ends(*byte)) {
             self.take(1);
             match byte {
-                b'\\' => match self.peek().ok_or(Refused::Unfinished)? {
+                b'\\' => match self.peek().ok_or(SyntaxError::Unfinished)? {
                     b'\n' => _ = self.take(1),
                     next if quoted && !b"$`\"\\".contains(&next) => push(&mut word, b"\\"),
                     _ => push(&mut word, self.take(1)),
@@ -241,9 +241,9 @@ impl<'a> Reader<'a> {
                     word.extend(self.word(|byte| byte == b'"', true)?);
                     self.close("\"")?;
                 }
-                b'`' => return missing("backquotes (use $(...) instead)"),
+                b'`' => return unsupported("backquotes (use $(...) instead)"),
                 b'$' if self.depth == DEPTH_MAX => {
-                    return missing("more than 32 levels of nesting");
+                    return unsupported("more than 32 levels of nesting");
                 }
                 b'$' => {
                     self.depth += 1;
@@ -256,17 +256,17 @@ impl<'a> Reader<'a> {
         Ok(word)
     }
 
-    fn close(&mut self, text: &str) -> Result<(), Refused> {
+    fn close(&mut self, text: &str) -> Result<(), SyntaxError> {
         if self.eat(text) { Ok(()) } else { Err(self.unexpected()) }
     }
 
-    /// Reads what follows a `$`.
-    fn dollar(&mut self, quoted: bool) -> Result<Part, Refused> {
+    /// Parses the expansion after a `$`.
+    fn dollar(&mut self, quoted: bool) -> Result<Part, SyntaxError> {
         if self.eat("((") {
-            return missing("arithmetic");
+            return unsupported("arithmetic");
         }
         if !quoted && self.eat("'") {
-            return missing("quotes of the form $'...'");
+            return unsupported("quotes of the form $'...'");
         }
         if self.eat("(") {
             let script = self.script(Some(b')'))?;
@@ -279,7 +279,7 @@ impl<'a> Reader<'a> {
         let default = (braced && self.eat(":-")).then(|| self.word(|byte| byte == b'}', quoted));
         let default = default.transpose()?;
         if braced && (name.is_empty() || !self.eat("}")) {
-            return missing("forms of ${...} other than ${NAME} and ${NAME:-default}");
+            return unsupported("forms of ${...} other than ${NAME} and ${NAME:-default}");
         }
         if name.is_empty() {
             return Ok(Part::Text(b"$".to_vec()));
@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_goes_on_behind_a_backslash_an_operator_or_an_open_quote() {
+    fn a_line_continues_after_a_backslash_an_operator_or_an_open_quote() {
         for line in ["a \\", "a &&", "a |", "a 'b", "a \"b", "a $(b"] {
             assert!(is_unfinished(line), "{line}");
         }
@@ -305,13 +305,13 @@ mod tests {
     #[test]
     fn deep_nesting_is_refused() {
         for open in ["$(", "${a:-\""] {
-            let refused = parse(open.repeat(100_000).as_bytes()).unwrap_err();
-            assert_eq!(refused, Refused::Missing("more than 32 levels of nesting".into()));
+            let error = parse(open.repeat(100_000).as_bytes()).unwrap_err();
+            assert_eq!(error, SyntaxError::Unsupported("more than 32 levels of nesting".into()));
         }
     }
 
     #[test]
-    fn every_short_text_of_marks_is_read_without_a_panic() {
+    fn short_sequences_of_special_characters_never_panic() {
         let marks = b"a2= \n;&|<>(){}$\\'\"#";
         for number in 0..marks.len().pow(4) {
             let text = [0, 1, 2, 3].map(|at| marks[number / marks.len().pow(at) % marks.len()]);

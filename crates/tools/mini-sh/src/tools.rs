@@ -67,7 +67,6 @@ static TOOLS: [&Tool; 17] = [
     ]),
 ];
 
-/// Finds a utility by name.
 pub(crate) fn named(name: &[u8]) -> Option<&'static Tool> {
     TOOLS.iter().copied().find(|tool| tool.name().as_bytes() == name)
 }
@@ -92,7 +91,6 @@ pub(crate) fn run(name: &[u8], words: &[Vec<u8>]) -> ExitCode {
     }
 }
 
-/// Parses the arguments of a utility.
 pub(crate) fn parse(tool: &'static Tool, words: &[Vec<u8>]) -> Parsed {
     let (name, usage) = (tool.name(), tool.usage());
     if words == [b"--help"] && !["echo", "test"].contains(&name) {

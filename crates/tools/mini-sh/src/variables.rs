@@ -7,17 +7,16 @@ use std::{
     os::unix::ffi::{OsStrExt, OsStringExt},
 };
 
-/// Views bytes as the system takes them.
 pub(crate) fn os(bytes: &[u8]) -> &OsStr {
     OsStr::from_bytes(bytes)
 }
 
-/// Views bytes as text for a message.
+/// Converts bytes to text for a message.
 pub(crate) fn shown(bytes: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(bytes)
 }
 
-/// Variables, of which programs see the exported ones.
+/// The shell's variables. Child processes receive only the exported ones.
 #[derive(Clone, Debug)]
 pub(crate) struct Variables {
     values: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -25,7 +24,7 @@ pub(crate) struct Variables {
 }
 
 impl Variables {
-    /// Takes the environment of this process.
+    /// Imports the environment of this process.
     pub(crate) fn of_process() -> Variables {
         let values: BTreeMap<_, _> =
             std::env::vars_os().map(|(name, value)| (name.into_vec(), value.into_vec())).collect();
@@ -49,7 +48,7 @@ impl Variables {
         self.exported.remove(name);
     }
 
-    /// Lists the environment of programs.
+    /// Returns the exported variables.
     pub(crate) fn environment(&self) -> impl Iterator<Item = (&OsStr, &OsStr)> {
         self.exported.iter().filter_map(|name| Some((os(name), os(self.get(name)?))))
     }
