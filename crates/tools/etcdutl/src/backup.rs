@@ -1,9 +1,10 @@
-//! The data dir of a member copied for a new cluster (`backup` of etcdctl's v2 mode): what the log and
-//! its newest snapshot hold, without the members, and on demand the database.
+//! The `backup` command of etcdctl's v2 mode: copies a member's data directory for a new cluster.
+//! The copy has the WAL and the newest snapshot without the membership, and optionally the v3
+//! database.
 //!
-//! The copy is started with `--force-new-cluster`. Entries about members, and without the database
-//! those of the v3 store, become empty entries, as since 3.5: indexes stay what they were, so the
-//! database's own count of what it has applied stays right.
+//! The copy is started with `--force-new-cluster`. Membership entries, and v3 entries unless the
+//! database is copied, are replaced with empty entries, as in etcd 3.5. Raft indexes therefore do
+//! not change, and the database's applied index stays valid.
 
 use std::{
     collections::BTreeMap,
@@ -38,25 +39,21 @@ use crate::{
     open::{self, Database},
 };
 
-/// The memory of the entries that are written to the new WAL with one sync.
+/// The size of the entries that are written to the new WAL with one sync.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// What to copy, and where to.
+/// The flags of the command.
 #[derive(Clone, Debug)]
 struct Backup {
-    /// The data dir.
     data_dir: PathBuf,
-    /// Its log, if not within.
+    /// The source's WAL directory, if it is outside the data directory.
     wal_dir: Option<PathBuf>,
-    /// The data dir to make.
     backup_dir: PathBuf,
-    /// The log to make, if not within.
+    /// The copy's WAL directory, if it is outside `backup_dir`.
     backup_wal_dir: Option<PathBuf>,
-    /// Copies the v3 store too.
     with_v3: bool,
 }
 
-/// Runs the command with its flags.
 pub fn run(flags: &Flags) -> Result<(), Failure> {
     let path = |name: &str| PathBuf::from(flags.text(name));
     let own = |name: &str| Some(path(name)).filter(|path| !path.as_os_str().is_empty());
@@ -70,8 +67,8 @@ pub fn run(flags: &Flags) -> Result<(), Failure> {
     backup(&config, &mut |line| eprintln!("{line}"))
 }
 
-/// Makes the copy; `tell` is given a line about each entry that is left out.
-fn backup(config: &Backup, tell: &mut dyn FnMut(&str)) -> Result<(), Failure> {
+/// Makes the copy, and calls `report` with a message for each entry that is left out.
+fn backup(config: &Backup, report: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let within = |dir: &Path, name: &str| dir.join("member").join(name);
     let source_snap = within(&config.data_dir, "snap");
     let snap = within(&config.backup_dir, "snap");
@@ -89,7 +86,7 @@ fn backup(config: &Backup, tell: &mut dyn FnMut(&str)) -> Result<(), Failure> {
     let state = HardState { commit: log.outline.last().0.0, ..log.hard_state };
     let entries = log.outline.entries(&OsFs, &source_wal, RaftIndex(at.index)).map(|entry| {
         let mut entry = entry?;
-        strip(&mut entry, config.with_v3, tell);
+        strip(&mut entry, config.with_v3, report);
         Ok(entry)
     });
 
@@ -118,7 +115,7 @@ fn make_empty_dir(dir: &Path) -> Result<(), Failure> {
     }
 }
 
-/// The newest `.snap` file that can be read. The source is not changed.
+/// Returns the newest `.snap` file that can be decoded, without changing the directory.
 fn newest_snapshot(dir: &Path) -> Result<Option<Snapshot>, Failure> {
     for name in wal::snap::list(&OsFs, dir)? {
         let path = dir.join(name);
@@ -130,14 +127,14 @@ fn newest_snapshot(dir: &Path) -> Result<Option<Snapshot>, Failure> {
     Ok(None)
 }
 
-/// The log's record of a snapshot.
+/// Returns the WAL record of a snapshot.
 fn record(snapshot: &Snapshot) -> walpb::Snapshot {
     let metadata = snapshot.metadata.clone().unwrap_or_default();
     let conf_state = Some(metadata.conf_state.unwrap_or_default());
     walpb::Snapshot { index: metadata.index, term: metadata.term, conf_state }
 }
 
-/// What an entry is about, as far as that matters here.
+/// The fields of `InternalRaftRequest` that decide whether an entry is copied.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Internal {
     #[prost(message, optional, tag = "2")]
@@ -157,8 +154,8 @@ struct V2 {
     path: Option<Vec<u8>>,
 }
 
-/// Empties an entry that the copy must not have.
-fn strip(entry: &mut Entry, with_v3: bool, tell: &mut dyn FnMut(&str)) {
+/// Empties an entry that must not be in the copy.
+fn strip(entry: &mut Entry, with_v3: bool, report: &mut dyn FnMut(&str)) {
     let why = match entry.r#type {
         kind if kind != EntryType::EntryNormal as i32 => {
             "ignoring EntryConfChange raft entry".to_owned()
@@ -168,17 +165,17 @@ fn strip(entry: &mut Entry, with_v3: bool, tell: &mut dyn FnMut(&str)) {
             None => return,
         },
     };
-    tell(&why);
+    report(&why);
     entry.r#type = EntryType::EntryNormal as i32;
     entry.data = bytes::Bytes::new();
 }
 
-/// Why the request of an entry is left out, if it is.
+/// Returns the message for a request that is left out, or `None` if it is copied.
 fn unwanted(data: &[u8], with_v3: bool) -> Option<String> {
     let internal = Internal::decode(data).ok();
     let v2 = match &internal {
         Some(internal) => internal.v2.clone(),
-        // Before 3.5, entries of the v2 store stand alone.
+        // Before 3.5, v2 requests are not wrapped in an `InternalRaftRequest`.
         None => V2::decode(data).ok(),
     };
     if let Some(V2 { method, path }) = v2 {
@@ -202,7 +199,7 @@ fn is_member_attributes(path: &str) -> bool {
     is_id && rest == "attributes"
 }
 
-/// Buckets that name the members.
+/// The buckets that hold the membership.
 const MEMBERS: [Bucket; 3] = [Bucket::Members, Bucket::MembersRemoved, Bucket::Cluster];
 
 fn copy_database(config: &Backup, snap: &Path, state: &HardState) -> Result<(), Failure> {
@@ -246,7 +243,7 @@ fn without_members<S: Source>(db: &Db<S>, target: &Path) -> Result<(), Failure> 
     Copy::plan(db, MEMBERS.map(clear).into())?.write(target)
 }
 
-/// A database that says only how much of the log is applied.
+/// Writes a database that has only the applied index and term.
 fn empty_database(target: &Path, state: &HardState) -> Result<(), Failure> {
     let mut edits: BTreeMap<Vec<u8>, Edit> = BTreeMap::new();
     for op in meta::put_consistent(RaftIndex(state.commit), Term(state.term)) {
@@ -258,7 +255,7 @@ fn empty_database(target: &Path, state: &HardState) -> Result<(), Failure> {
     Copy::of_nothing(edits)?.write(target)
 }
 
-/// A log of a member of its own, which names no other member.
+/// Writes a WAL with new random member and cluster IDs.
 fn write_log(
     dir: &Path,
     at: &walpb::Snapshot,
@@ -290,7 +287,7 @@ pub(crate) fn random_id() -> Result<u64, Failure> {
     let mut id = [0; 8];
     let filled = SystemRandom::new().fill(&mut id);
     filled.map_err(|_| Failure::error("the system's random number generator failed"))?;
-    // Zero is nobody's id.
+    // Zero is not a valid ID.
     Ok(u64::from_be_bytes(id).max(1))
 }
 

@@ -1,6 +1,7 @@
-//! `etcdutl bbolt`: a look into a bbolt file, such as a snapshot or the database of etcd.
+//! `etcdutl bbolt`: inspects a bbolt file, such as a snapshot or etcd's database.
 //!
-//! The commands that read, with the output of etcd 3.8. None changes the file that it reads.
+//! These are bbolt's read-only commands, with the output of etcd 3.8. None of them changes its
+//! input.
 
 use std::{
     collections::BTreeMap,
@@ -22,17 +23,16 @@ use go_text::{
 use serde_json::json;
 
 use crate::{
-    cli::{Command, Ended, Invocation, path, wrong},
+    cli::{Command, CommandError, Invocation, path, usage_error},
     copy::Copy,
     exit::{io, printed},
     open,
 };
 
-/// The format of the files, by the release that has it.
+/// The bbolt release whose file format and output are implemented.
 const VERSION: &str = "1.5.0";
 const FORMATS: &str = "Output format one of: auto|ascii-encoded|hex|bytes|redacted";
 
-/// `bbolt`.
 pub(crate) static COMMAND: Command = Command::parent(
     "bbolt",
     "A simple command line tool for inspecting bbolt databases",
@@ -105,21 +105,22 @@ static KEYS: Command = Command::new(
 type File = Db<DbFile>;
 type Work = fn(&File, &Invocation, &mut dyn Write) -> Result<(), Failure>;
 
-/// Opens the file that the first argument names. What goes wrong is told with the usage, as bbolt does.
-fn run(invocation: &Invocation, least: usize, work: Work) -> Result<String, Ended> {
-    let told = |failure: Failure| wrong(invocation.path(), failure.to_string());
+/// Opens the file in the first argument, and runs `work` on it. As in bbolt, every error is
+/// followed by the usage.
+fn run(invocation: &Invocation, least: usize, work: Work) -> Result<String, CommandError> {
+    let with_usage = |failure: Failure| usage_error(invocation.path(), failure.to_string());
     let count = invocation.args().len();
     if least == 1 && count != 1 {
-        return Err(wrong(invocation.path(), format!("accepts 1 arg(s), received {count}")));
+        return Err(usage_error(invocation.path(), format!("accepts 1 arg(s), received {count}")));
     }
     if count < least {
         let why = format!("requires at least {least} arg(s), only received {count}");
-        return Err(wrong(invocation.path(), why));
+        return Err(usage_error(invocation.path(), why));
     }
-    let file = open_file(&path(&invocation.args()[0])).map_err(told)?;
+    let file = open_file(&path(&invocation.args()[0])).map_err(with_usage)?;
     let mut out = BufWriter::new(std::io::stdout().lock());
-    work(&file, invocation, &mut out).map_err(told)?;
-    out.flush().map_err(printed).map_err(told)?;
+    work(&file, invocation, &mut out).map_err(with_usage)?;
+    out.flush().map_err(printed).map_err(with_usage)?;
     Ok(String::new())
 }
 
@@ -219,10 +220,10 @@ fn inspect(file: &File, _: &Invocation, out: &mut dyn Write) -> Result<(), Failu
     )
 }
 
-/// Takes a key, and whether it names a bucket.
+/// Receives a key, and whether it is a nested bucket.
 type Visit<'a> = dyn FnMut(&[u8], bool) -> Result<(), Failure> + 'a;
 
-/// Goes through the keys of a bucket.
+/// Visits the keys of a bucket in order.
 fn each(bucket: &Bucket<'_, DbFile>, visit: &mut Visit<'_>) -> Result<(), Failure> {
     let mut cursor = bucket.cursor();
     while let Some(entry) = cursor.next()? {
@@ -238,7 +239,7 @@ fn bucket_at<'f>(file: &'f File, names: &[Vec<u8>]) -> Result<Bucket<'f, DbFile>
     found?.ok_or_else(|| Failure::error("bucket not found"))
 }
 
-/// Bytes in one of the output formats.
+/// Formats bytes as `--format` selects.
 fn shown(bytes: &[u8], format: &str) -> Result<Vec<u8>, Failure> {
     Ok(match format {
         "ascii-encoded" => quote(bytes).into_bytes(),
@@ -271,7 +272,7 @@ mod tests {
         "/../../storage/backend/src/bbolt/testdata/etcd-3.7.snap"
     );
 
-    /// What a command prints, or why it fails.
+    /// Returns the output of a command, or its error message.
     fn output(work: Work, command: &'static Command, words: &[&str]) -> Result<String, String> {
         let words: Vec<_> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
         let invocation = ::go_flags::parse(vec![command], &words).unwrap();
@@ -308,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_is_refused() {
+    fn missing_files_buckets_keys_and_formats_are_errors() {
         for (words, expected) in [
             (&["nope", "k"][..], "bucket not found"),
             (&["meta", "no"], "Error key not found for key: \"no\" hex: \"6e6f\""),
@@ -318,8 +319,8 @@ mod tests {
             let words = [&[ETCD_3_7], words].concat();
             assert_eq!(output(get, &GET, &words).unwrap_err(), expected);
         }
-        let told = output(buckets, &BUCKETS, &["/no/f"]).unwrap_err();
-        assert_eq!(told, "source database file \"/no/f\" doesn't exist");
+        let message = output(buckets, &BUCKETS, &["/no/f"]).unwrap_err();
+        assert_eq!(message, "source database file \"/no/f\" doesn't exist");
     }
 
     #[test]
@@ -327,8 +328,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let copy = dir.path().join("copy");
         let copy = copy.to_str().unwrap();
-        let told = output(compact, &COMPACT, &[ETCD_3_7, "-o", copy]).unwrap();
-        assert!(told.contains(" bytes (gain="), "{told}");
+        let message = output(compact, &COMPACT, &[ETCD_3_7, "-o", copy]).unwrap();
+        assert!(message.contains(" bytes (gain="), "{message}");
         for name in ["key", "meta", "members"] {
             let of = |file| output(keys, &KEYS, &[file, name]).unwrap();
             assert_eq!(of(ETCD_3_7), of(copy));

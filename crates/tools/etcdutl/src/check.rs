@@ -1,8 +1,14 @@
-//! `etcdutl check`: everything that a member which does not run has on its disk, read and compared.
+//! `etcdutl check`: reads and verifies all data of a stopped member.
 //!
-//! The log from its first segment (checksums along the chain), the snapshot files, the pages of the store
-//! (whether they hold together), each row of it (its checksum, and what it says), the two rows of each revision against each other, and where store
-//! and log end. Nothing is repaired; a torn end of the log is no fault, the next start cuts it off.
+//! It checks:
+//! - the checksum chain of the WAL, from its first segment
+//! - the snapshot files
+//! - the page structure of the backend
+//! - the checksum and content of each row, and that the two rows of each revision agree
+//! - that the backend's applied index is within the WAL
+//!
+//! Nothing is repaired. A torn write at the end of the WAL is not a fault, because the next start
+//! truncates it.
 
 use std::{fmt::Write as _, ops::ControlFlow, path::Path};
 
@@ -18,10 +24,9 @@ use go_flags::exit::Failure;
 use vfs::{Fs, os::OsFs};
 use wal::{Keep, Wal};
 
-/// Faults that are told one by one.
-const TOLD_MAX: usize = 100;
+/// The maximum number of faults that are listed. Further ones are only counted.
+const LISTED_MAX: usize = 100;
 
-/// What was found.
 #[derive(Default)]
 struct Findings {
     text: String,
@@ -31,30 +36,31 @@ struct Findings {
 }
 
 impl Findings {
-    fn say(&mut self, what: &str) {
+    fn note(&mut self, what: &str) {
         let _ = writeln!(self.text, "{what}");
     }
 
     fn fault(&mut self, what: &str) {
         self.faults += 1;
-        if self.faults <= TOLD_MAX {
-            self.say(&format!("FAULT: {what}"));
+        if self.faults <= LISTED_MAX {
+            self.note(&format!("FAULT: {what}"));
         }
     }
 }
 
-/// Where the log begins and ends.
-struct LogEnds {
-    /// The newest snapshot record that counts.
+/// The range of Raft indexes that the WAL covers.
+struct WalRange {
+    /// The index of the newest valid snapshot record.
     first: u64,
     last: u64,
 }
 
-/// Checks a data dir. The text says what was read; with faults it comes with an exit code.
+/// Checks a data directory, and returns the report. If there are faults, prints the report and
+/// fails.
 pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
     let snap_dir = dir.snap();
     let mut findings = Findings::default();
-    let ends = log(dir.wal(), &mut findings);
+    let range = log(dir.wal(), &mut findings);
     snapshots(&snap_dir, &mut findings)?;
     let (store_dir, other_faults) = (snap_dir.join(STORE_NAME), findings.faults);
     if store_dir.is_dir() && !dir.has_current_backend() {
@@ -63,16 +69,16 @@ pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
         return Err(Failure::error(why));
     }
     if store_dir.is_dir() {
-        // The engine follows what stands on a damaged page, wherever that leads.
-        if are_pages_sound(&store_dir, &mut findings)? {
+        // LMDB does not validate pages and could crash on a corrupt one, so they are checked first.
+        if are_pages_intact(&store_dir, &mut findings)? {
             let _explained = engine::explain_signals(dir.root(), &dir.rebuild_advice());
             match LmdbBackend::open(&store_dir, LmdbOptions::default()) {
-                Ok(store) => store_of(&store, ends.as_ref(), &mut findings)?,
+                Ok(store) => check_backend(&store, range.as_ref(), &mut findings)?,
                 Err(error @ backend::Error::Locked(_)) => return Err(Failure::error(error)),
                 Err(error) => findings.fault(&format!("backend: {error}")),
             }
         } else {
-            findings.say("backend: rows were not checked because pages are corrupt");
+            findings.note("backend: rows were not checked because pages are corrupt");
         }
     } else {
         findings.fault(&format!("backend: {} is missing", store_dir.display()));
@@ -93,21 +99,21 @@ pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
     }))
 }
 
-/// Whether the store has no page that leads astray.
-fn are_pages_sound(store_dir: &Path, findings: &mut Findings) -> Result<bool, Failure> {
+/// Checks the backend's page structure, and returns whether it is intact.
+fn are_pages_intact(store_dir: &Path, findings: &mut Findings) -> Result<bool, Failure> {
     let _held = engine::hold(store_dir)?;
     let before = findings.faults;
     let checked = engine::check_pages(store_dir, &mut |what| {
         findings.fault(&format!("backend: {what}"));
     });
     match checked {
-        Ok(pages) => findings.say(&format!("backend: {pages} pages in use")),
+        Ok(pages) => findings.note(&format!("backend: {pages} pages in use")),
         Err(error) => findings.fault(&format!("backend: {error}")),
     }
     Ok(findings.faults == before)
 }
 
-fn log(wal_dir: &Path, findings: &mut Findings) -> Option<LogEnds> {
+fn log(wal_dir: &Path, findings: &mut Findings) -> Option<WalRange> {
     let read = || {
         let records = Wal::valid_snapshots(&OsFs, wal_dir)?;
         let at = records.into_iter().max_by_key(|record| record.index).unwrap_or_default();
@@ -118,7 +124,7 @@ fn log(wal_dir: &Path, findings: &mut Findings) -> Option<LogEnds> {
         Ok((at, log)) => {
             let (RaftIndex(last), _) = log.outline.last();
             let state = log.hard_state;
-            findings.say(&format!(
+            findings.note(&format!(
                 "WAL: snapshot at index {}, followed by {} entries up to index {last}; term \
                  {}, vote {:x}, commit {}",
                 at.index,
@@ -127,7 +133,7 @@ fn log(wal_dir: &Path, findings: &mut Findings) -> Option<LogEnds> {
                 state.vote,
                 state.commit
             ));
-            Some(LogEnds { first: at.index, last })
+            Some(WalRange { first: at.index, last })
         }
         Err(error) => {
             findings.fault(&format!("WAL: {error}"));
@@ -139,7 +145,7 @@ fn log(wal_dir: &Path, findings: &mut Findings) -> Option<LogEnds> {
 
 fn snapshots(snap_dir: &Path, findings: &mut Findings) -> Result<(), Failure> {
     let names = OsFs.list(snap_dir).map_err(|error| crate::exit::io("open", snap_dir, &error))?;
-    let mut right = 0;
+    let mut intact = 0;
     for name in names {
         let path = snap_dir.join(&name);
         let outcome = if name.ends_with(".snap") {
@@ -158,25 +164,25 @@ fn snapshots(snap_dir: &Path, findings: &mut Findings) -> Result<(), Failure> {
             continue;
         };
         match outcome {
-            Ok(()) => right += 1,
+            Ok(()) => intact += 1,
             Err(error) => findings.fault(&format!("{name}: {error}")),
         }
     }
-    findings.say(&format!("snapshot files: {right} read"));
+    findings.note(&format!("snapshot files: {intact} read"));
     Ok(())
 }
 
-fn store_of(
+fn check_backend(
     store: &LmdbBackend,
-    ends: Option<&LogEnds>,
+    range: Option<&WalRange>,
     findings: &mut Findings,
 ) -> Result<(), Failure> {
     let view = store.read()?;
     let mut rows = 0_u64;
     for bucket in Bucket::ALL {
-        rows += rows_of(&*view, bucket, findings)?;
+        rows += check_bucket(&*view, bucket, findings)?;
     }
-    findings.say(&format!("backend: {rows} rows read"));
+    findings.note(&format!("backend: {rows} rows read"));
     let index = match schema::read_consistent(&*view) {
         Ok(consistent) => consistent.map_or(0, |(RaftIndex(index), _)| index),
         Err(error) => {
@@ -184,8 +190,8 @@ fn store_of(
             return Ok(());
         }
     };
-    findings.say(&format!("backend: applied index {index}"));
-    let Some(LogEnds { first, last }) = ends else { return Ok(()) };
+    findings.note(&format!("backend: applied index {index}"));
+    let Some(WalRange { first, last }) = range else { return Ok(()) };
     if index > *last {
         findings.fault(&format!("the backend is at index {index}, but the WAL ends at {last}"));
         findings.is_wal_lost = true;
@@ -197,13 +203,18 @@ fn store_of(
     Ok(())
 }
 
-/// Reads a bucket; goes on behind what is damaged. Returns how many rows are right.
-fn rows_of(view: &dyn ReadTx, bucket: Bucket, findings: &mut Findings) -> Result<u64, Failure> {
+/// Checks the rows of a bucket, and continues after corrupt ones. Returns the number of rows that
+/// were read.
+fn check_bucket(
+    view: &dyn ReadTx,
+    bucket: Bucket,
+    findings: &mut Findings,
+) -> Result<u64, Failure> {
     let (mut rows, mut from) = (0, Vec::new());
     loop {
         let scanned = view.scan(bucket, &from, &mut |key, value| {
             rows += 1;
-            if let Err(what) = judge(view, bucket, key, value) {
+            if let Err(what) = check_row(view, bucket, key, value) {
                 let key = backend::Damage { bucket, key: key.to_vec() };
                 findings.fault(&format!("backend: {key}: {what}"));
             }
@@ -225,14 +236,14 @@ fn rows_of(view: &dyn ReadTx, bucket: Bucket, findings: &mut Findings) -> Result
     }
 }
 
-/// What is wrong with a row: the two of each revision must say the same.
-fn judge(view: &dyn ReadTx, bucket: Bucket, key: &[u8], value: &[u8]) -> Result<(), String> {
+/// Checks that the two rows of a revision, in the key and revision buckets, agree.
+fn check_row(view: &dyn ReadTx, bucket: Bucket, key: &[u8], value: &[u8]) -> Result<(), String> {
     match bucket {
         Bucket::Key => {
             let kv = key_value(key, &bytes::Bytes::copy_from_slice(value));
             let (_, deleted, kv) = kv.map_err(|error| error.to_string())?;
             let row = match view.get(Bucket::Revision, key) {
-                // Told where that bucket is read.
+                // The scan of that bucket reports it.
                 Err(error) if error.is_damage() => return Ok(()),
                 row => row.map_err(|error| error.to_string())?,
             };

@@ -1,6 +1,6 @@
-//! The command line: which commands there are, and what each does with its flags.
+//! Declares etcdutl's commands and flags, and dispatches them.
 //!
-//! Commands, flags, exit codes and messages are those of etcdutl; names of commands may be shortened.
+//! Commands, flags, exit codes and messages match etcd's etcdutl. Command names may be abbreviated.
 
 mod repair;
 #[cfg(test)]
@@ -23,8 +23,8 @@ use crate::{
     rollback, snapshot,
 };
 
-pub(crate) type Command = ::go_flags::Command<Result<String, Ended>>;
-pub(crate) type Invocation = ::go_flags::Invocation<Result<String, Ended>>;
+pub(crate) type Command = ::go_flags::Command<Result<String, CommandError>>;
+pub(crate) type Invocation = ::go_flags::Invocation<Result<String, CommandError>>;
 
 /// Runs a command line. The first argument is the program's name.
 pub fn main(args: Vec<OsString>) -> ExitCode {
@@ -34,37 +34,37 @@ pub fn main(args: Vec<OsString>) -> ExitCode {
             print!("{output}");
             ExitCode::SUCCESS
         }
-        Err(Ended::Failed(failure)) => failure.exit(),
-        // Twice, as etcdutl has it.
-        Err(Ended::Wrong(Misused { message, usage })) => {
+        Err(CommandError::Failed(failure)) => failure.exit(),
+        // etcd's etcdutl prints the error twice.
+        Err(CommandError::Usage(Misused { message, usage })) => {
             eprintln!("Error: {message}\n{usage}\nError: {message}");
             ExitCode::FAILURE
         }
     }
 }
 
-/// Why a command line has no output.
+/// The error of a command.
 #[derive(Debug)]
-pub(crate) enum Ended {
+pub(crate) enum CommandError {
     Failed(Failure),
-    /// The command line is to blame.
-    Wrong(Misused),
+    /// An invalid command line, which is reported with the usage.
+    Usage(Misused),
 }
 
-impl From<Failure> for Ended {
-    fn from(failure: Failure) -> Ended {
-        Ended::Failed(failure)
+impl From<Failure> for CommandError {
+    fn from(failure: Failure) -> CommandError {
+        CommandError::Failed(failure)
     }
 }
 
-/// Runs the command that `words` name; returns what goes to standard output.
-fn output(words: &[Vec<u8>]) -> Result<String, Ended> {
-    match ::go_flags::read(&ROOT, words).map_err(Ended::Wrong)? {
+/// Runs the command that `words` name, and returns its standard output.
+fn output(words: &[Vec<u8>]) -> Result<String, CommandError> {
+    match ::go_flags::read(&ROOT, words).map_err(CommandError::Usage)? {
         Asked::Run(run, invocation) => {
             // The arguments of most commands are paths.
             for argument in invocation.args() {
                 let checked = go_flags::secret::check_word(&String::from_utf8_lossy(argument));
-                checked.map_err(|why| wrong(invocation.path(), why))?;
+                checked.map_err(|why| usage_error(invocation.path(), why))?;
             }
             run(&invocation)
         }
@@ -73,12 +73,11 @@ fn output(words: &[Vec<u8>]) -> Result<String, Ended> {
     }
 }
 
-/// What is said of a command line that makes no sense, or of a command that always shows its usage.
-pub(crate) fn wrong(path: &[&'static Command], message: String) -> Ended {
-    Ended::Wrong(Misused::new(path, message))
+/// Returns an error that is printed with the command's usage.
+pub(crate) fn usage_error(path: &[&'static Command], message: String) -> CommandError {
+    CommandError::Usage(Misused::new(path, message))
 }
 
-/// The tool itself.
 static ROOT: Command = Command::parent(
     "etcdutl",
     "An administrative command line tool for etcd3.",
@@ -138,7 +137,7 @@ const NAME: Flag =
 const MEMBER_DIR: Flag =
     Flag::new("data-dir", Kind::Text, "Required. Path to the data directory of the member.");
 
-/// Not a command of etcd.
+/// etcd does not have this command.
 static CHECK: Command = Command::new(
     "check --data-dir {data dir}",
     "Checks a stopped member's WAL, snapshot files and backend for corruption",
@@ -173,7 +172,7 @@ static DEFRAG: Command =
         "Required. Defragments a data directory not in use by etcd.",
     )]);
 
-/// Not a command of etcd.
+/// etcd does not have this command.
 static EXPORT: Command = Command::new(
     "export --data-dir {data dir}",
     "Converts a stopped member's data directory to etcd's format, for rolling back to etcd",
@@ -235,7 +234,7 @@ static MIGRATE: Command = Command::new(
     ),
 ]);
 
-/// Not a command of etcd.
+/// etcd does not have this command.
 static FROM_BACKUP: Command = Command::new(
     "restore --from {url} --data-dir {output dir} [options]",
     "Restores a member from a continuous backup to a point in time or a revision",
@@ -328,7 +327,7 @@ static VERSION: Command = Command::new("version", "Prints the version of etcdutl
     Ok(format!("etcdutl version: {version}\nAPI version: {api}\n"))
 });
 
-fn restore_snapshot(invocation: &Invocation) -> Result<String, Ended> {
+fn restore_snapshot(invocation: &Invocation) -> Result<String, CommandError> {
     let [snapshot] = invocation.args() else {
         let message = "snapshot restore requires exactly one argument";
         return Err(Failure::bad_args(message).into());
@@ -346,7 +345,7 @@ fn restore_snapshot(invocation: &Invocation) -> Result<String, Ended> {
     Ok(String::new())
 }
 
-/// The member that a restore makes.
+/// Returns the settings of the member that a restore creates.
 fn new_member(invocation: &Invocation) -> snapshot::Restore {
     let flags = invocation.flags();
     let name = flags.text("name").to_owned();
@@ -362,7 +361,7 @@ fn new_member(invocation: &Invocation) -> snapshot::Restore {
     }
 }
 
-fn from_backup(invocation: &Invocation) -> Result<String, Ended> {
+fn from_backup(invocation: &Invocation) -> Result<String, CommandError> {
     require(invocation, &["from"])?;
     let _owner = snapshot::act_as_owner(&new_member(invocation));
     let flags = invocation.flags();
@@ -405,7 +404,7 @@ fn some_path(invocation: &Invocation, flag: &str) -> Option<PathBuf> {
     Some(path_of(invocation, flag)).filter(|path| !path.as_os_str().is_empty())
 }
 
-/// How long to wait for a lock: zero is for ever.
+/// Returns how long to wait for a file lock. `--timeout=0` waits indefinitely.
 fn timeout(invocation: &Invocation) -> Timeout {
     Some(invocation.flags().duration("timeout")).filter(|timeout| !timeout.is_zero())
 }
@@ -414,26 +413,26 @@ fn format(invocation: &Invocation) -> Result<Format, Failure> {
     Format::named(invocation.flags().text("write-out"))
 }
 
-fn show(invocation: &Invocation, columns: &[Column]) -> Result<String, Ended> {
+fn show(invocation: &Invocation, columns: &[Column]) -> Result<String, CommandError> {
     Ok(render(format(invocation)?, columns)?)
 }
 
-/// The only argument of a command that cobra lets have one.
-fn only_file(invocation: &Invocation) -> Result<PathBuf, Ended> {
+/// Returns the only argument, or cobra's error for a wrong number of arguments.
+fn only_file(invocation: &Invocation) -> Result<PathBuf, CommandError> {
     match invocation.args() {
         [file] => Ok(path(file)),
         args => {
             let why = format!("accepts 1 arg(s), received {}", args.len());
-            Err(wrong(invocation.path(), why))
+            Err(usage_error(invocation.path(), why))
         }
     }
 }
 
-fn require(invocation: &Invocation, names: &[&str]) -> Result<(), Ended> {
+fn require(invocation: &Invocation, names: &[&str]) -> Result<(), CommandError> {
     let missing = names.iter().filter(|name| !invocation.flags().changed(name));
     let missing: Vec<String> = missing.map(|name| format!("{name:?}")).collect();
     if missing.is_empty() {
         return Ok(());
     }
-    Err(wrong(invocation.path(), format!("required flag(s) {} not set", missing.join(", "))))
+    Err(usage_error(invocation.path(), format!("required flag(s) {} not set", missing.join(", "))))
 }

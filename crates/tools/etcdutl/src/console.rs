@@ -1,21 +1,20 @@
-//! Log lines for a person to read: time, level, place, message and fields, on standard error.
+//! Writes log lines to standard error in the console format of etcd's etcdutl: time, level, caller,
+//! message and fields.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use go_text::time::rfc3339;
 use serde_json::Value;
 
-/// Writes a line of level `info`. `place` is the file that speaks.
+/// `place` is the source file that is shown as the caller.
 pub(crate) fn info(place: &str, message: &str, fields: &[(&str, Value)]) {
     line("info", place, message, fields);
 }
 
-/// Writes a line of level `warn`.
 pub(crate) fn warn(place: &str, message: &str, fields: &[(&str, Value)]) {
     line("warn", place, message, fields);
 }
 
-/// Writes a line of level `error`.
 pub(crate) fn error(place: &str, message: &str, fields: &[(&str, Value)]) {
     line("error", place, message, fields);
 }
@@ -32,7 +31,7 @@ fn line(level: &str, place: &str, message: &str, fields: &[(&str, Value)]) {
     eprintln!("{line}");
 }
 
-/// JSON with a blank behind each comma of a list.
+/// Formats JSON with a space after each comma in a list.
 fn spaced(value: &Value) -> String {
     match value {
         Value::Array(items) => {

@@ -1,7 +1,7 @@
-//! Writes a new bbolt file from another one or from a backend, and changes some entries on the way.
+//! Writes a new bbolt file from another one or from a backend, with optional edits.
 //!
-//! Both passes of the writer read the source, so a source that is damaged anywhere is found before
-//! the first byte is written.
+//! The writer makes two passes over the source, so any corruption in it is found before the first
+//! byte is written.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,9 +18,9 @@ use go_flags::{exit::Failure, progress::Progress};
 
 use crate::exit::io;
 
-/// More buckets than that, and it is no file of etcd.
+/// A file with more buckets than this is not an etcd database.
 const BUCKETS_MAX: usize = 1000;
-/// The file is written in pieces of about this.
+/// The approximate size of each write.
 const BUFFER_BYTES: usize = 1 << 20;
 /// A scan of a backend releases its mapped pages after this many bytes.
 const FORGET_BYTES: usize = 64 << 20;
@@ -97,42 +97,40 @@ pub(crate) fn etcd_buckets() -> impl Iterator<Item = Bucket> {
     Bucket::ALL.into_iter().filter(|bucket| bucket.is_of_etcd())
 }
 
-/// What becomes of one bucket. A bucket that the source does not have is created.
+/// The changes to one bucket. It is created if the source does not have it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Edit {
     /// Whether the entries of the source are left out.
     pub(crate) clear: bool,
-    /// Entries to set or, without a value, to leave out.
+    /// The entries to set, or to leave out if the value is `None`.
     pub(crate) entries: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
 impl Edit {
-    /// Sets an entry.
     pub(crate) fn put(&mut self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
         self.entries.insert(key.into(), Some(value.into()));
     }
 
-    /// Leaves an entry out.
     pub(crate) fn delete(&mut self, key: impl Into<Vec<u8>>) {
         self.entries.insert(key.into(), None);
     }
 }
 
-/// A copy that is planned: all of the source has been read.
+/// A copy whose source has been read once, and whose layout is known.
 pub(crate) struct Copy<'d> {
-    /// The source; none for a file that is all new.
+    /// The source, if there is one.
     db: Option<&'d dyn Rows>,
     edits: BTreeMap<Vec<u8>, Edit>,
     plan: Plan,
 }
 
 impl<'d> Copy<'d> {
-    /// A file that holds the entries of `edits` alone.
+    /// Plans a file that holds only the entries of `edits`.
     pub(crate) fn of_nothing(edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
         Copy::plan_any(None, edits)
     }
 
-    /// Reads the source.
+    /// Reads the source, and plans its copy.
     pub(crate) fn plan(db: &'d dyn Rows, edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
         Copy::plan_any(Some(db), edits)
     }
@@ -144,12 +142,12 @@ impl<'d> Copy<'d> {
         Ok(Copy { db, edits, plan })
     }
 
-    /// The size of the copy.
+    /// Returns the size of the file.
     pub(crate) fn bytes(&self) -> u64 {
         self.plan.bytes()
     }
 
-    /// Writes the copy to a new file, durably but for its name.
+    /// Writes the copy to a new file, and syncs it. The caller must sync the directory.
     pub(crate) fn write(&self, path: &Path) -> Result<(), Failure> {
         let failed = |error: std::io::Error| io("write", path, &error);
         let mut options = OpenOptions::new();
@@ -176,7 +174,7 @@ fn drain(file: &mut File, buffer: &mut Vec<u8>) -> std::io::Result<()> {
     Ok(())
 }
 
-/// One pass: the buckets of the source and of the edits, in the order of names.
+/// Makes one pass: writes the buckets of the source and of the edits in name order.
 fn feed(
     db: Option<&dyn Rows>,
     edits: &BTreeMap<Vec<u8>, Edit>,

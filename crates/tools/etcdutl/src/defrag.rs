@@ -1,4 +1,4 @@
-//! `etcdutl defrag`: the database of a data dir that nobody uses, without its free pages.
+//! `etcdutl defrag`: rewrites the database of a stopped member without its free pages.
 
 use std::{collections::BTreeMap, fs, path::Path, time::Instant};
 
@@ -17,7 +17,6 @@ use crate::{
 
 const PLACE: &str = "utl/defrag.rs";
 
-/// Defragments the database of a data dir.
 pub(crate) fn defrag(data_dir: &Path, timeout: Timeout) -> Result<(), Failure> {
     let in_dir = |failure: Failure| {
         let message = format!("Failed to defragment etcd data[{}] ({failure})", data_dir.display());
@@ -35,26 +34,26 @@ pub(crate) fn defrag(data_dir: &Path, timeout: Timeout) -> Result<(), Failure> {
 fn defrag_file(path: &Path, db: Db<DbFile>) -> Result<(), Failure> {
     let began = Instant::now();
     let before = fs::metadata(path).map_err(|error| io("stat", path, &error))?.len();
-    begun(path, before);
+    log_start(path, before);
     rewrite(path, &db, BTreeMap::new())?;
     let after = fs::metadata(path).map_err(|error| io("stat", path, &error))?.len();
-    finished(path, before, after, began);
+    log_finish(path, before, after, began);
     Ok(())
 }
 
-/// A store of oxetcd. Its own lock says whether it is in use.
+/// Defragments an oxetcd backend. Fails if a member holds its lock.
 fn defrag_store(path: &Path) -> Result<(), Failure> {
     let began = Instant::now();
     let data = path.join("data.mdb");
     let size = || fs::metadata(&data).map_err(|error| io("stat", &data, &error));
     let before = size()?.len();
-    begun(path, before);
+    log_start(path, before);
     engine::compact(path)?;
-    finished(path, before, size()?.len(), began);
+    log_finish(path, before, size()?.len(), began);
     Ok(())
 }
 
-/// Puts a changed copy in the place of a database file.
+/// Atomically replaces a database file with an edited copy.
 pub(crate) fn rewrite(
     path: &Path,
     db: &Db<DbFile>,
@@ -74,21 +73,21 @@ pub(crate) fn rewrite(
         fs::rename(temporary, path).map_err(|error| io("rename", temporary, &error))
     });
     if written.is_err() {
-        // The failure that is told matters more than one of tidying up.
+        // The earlier failure matters more than one during cleanup.
         let _ = fs::remove_file(temporary);
     }
     written?;
     sync_dir(path.parent().unwrap_or(Path::new("")))
 }
 
-/// Makes the names in a directory durable.
+/// Syncs a directory, so that its entries survive a crash.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), Failure> {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     let opened = fs::File::open(dir).map_err(|error| io("open", dir, &error))?;
     opened.sync_all().map_err(|error| io("sync", dir, &error))
 }
 
-fn begun(path: &Path, bytes: u64) {
+fn log_start(path: &Path, bytes: u64) {
     let fields = [
         ("path", Value::from(path.display().to_string())),
         ("current-db-size-bytes", bytes.into()),
@@ -97,7 +96,7 @@ fn begun(path: &Path, bytes: u64) {
     console::info(PLACE, "defragmenting", &fields);
 }
 
-fn finished(path: &Path, before: u64, after: u64, began: Instant) {
+fn log_finish(path: &Path, before: u64, after: u64, began: Instant) {
     let fields = [
         ("path", Value::from(path.display().to_string())),
         ("current-db-size-bytes-diff", (after as i64 - before as i64).into()),

@@ -1,13 +1,14 @@
-//! How work on files fails.
+//! Converts errors to the failures that etcdutl exits with.
 
 use std::{io, path::Path};
 
 use ::go_flags::exit::Failure;
 
-/// What a shell reports of a process that SIGPIPE ended.
+/// The exit code that a shell reports for a process that SIGPIPE killed.
 const BROKEN_PIPE: i32 = 141;
 
-/// Standard output failed. When its reader has gone, the tool ends as SIGPIPE would have ended it.
+/// Converts an error from standard output. If the reader has closed the pipe, exits as if by
+/// SIGPIPE.
 pub(crate) fn printed(error: io::Error) -> Failure {
     if error.kind() == io::ErrorKind::BrokenPipe {
         std::process::exit(BROKEN_PIPE);
@@ -15,12 +16,12 @@ pub(crate) fn printed(error: io::Error) -> Failure {
     error.into()
 }
 
-/// A failed operation on a file, in Go's words.
+/// Describes a failed file operation as Go does.
 pub(crate) fn io(action: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::error(go_text::error::file(action, path, error))
 }
 
-/// A failure with all of its causes.
+/// Converts an error, and includes its chain of causes in the message.
 pub(crate) fn chain(error: anyhow::Error) -> Failure {
     Failure::error(format!("{error:#}"))
 }

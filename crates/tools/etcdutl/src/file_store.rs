@@ -1,14 +1,14 @@
-//! A bbolt file as a [`Backend`] that is only read: what the key index and hashes need of one.
+//! Presents a bbolt file as a read-only [`Backend`], so that the key index and hashes can be built
+//! from it.
 
 use std::{borrow::Cow, collections::BTreeMap, ops::ControlFlow};
 
 use backend::bbolt::{Db, Source};
 use backend::{Backend, Bucket, Error, Op, ReadTx, Size, Visit, image, schema::revision};
 
-/// The most bytes that the entries of the meta bucket may have.
+/// The maximum size of the meta bucket, which is held in memory.
 const META_BYTES_MAX: usize = 1 << 20;
 
-/// The file, and its meta bucket in memory.
 pub(crate) struct FileStore<S> {
     pub(crate) db: Db<S>,
     meta: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -68,7 +68,7 @@ impl<S: Source> ReadTx for View<'_, S> {
         Ok(self.0.meta.get(key).map(|value| Cow::Borrowed(&value[..])))
     }
 
-    /// The revision bucket, which the file does not have, is made from the key bucket.
+    /// A bbolt file has no revision bucket, so its rows are derived from the key bucket.
     fn scan(&self, bucket: Bucket, from: &[u8], visit: &mut Visit<'_>) -> Result<(), Error> {
         let stored = if bucket == Bucket::Revision { Bucket::Key } else { bucket };
         let Some(found) = self.0.db.bucket(stored.name().as_bytes())? else { return Ok(()) };

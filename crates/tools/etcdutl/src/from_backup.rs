@@ -23,11 +23,9 @@ use crate::snapshot::{self, Creation};
 /// What to restore, and as which member.
 #[derive(Clone, Debug)]
 pub(crate) struct FromBackup {
-    /// The URL of the backup.
     pub(crate) url: String,
     /// The file with the secret key, if the backup is encrypted.
     pub(crate) key_file: Option<String>,
-    /// The state to restore.
     pub(crate) selection: Selection,
     /// The start revision, if the restore of another member has determined it.
     pub(crate) start_revision: Option<i64>,

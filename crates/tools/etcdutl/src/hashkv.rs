@@ -1,4 +1,4 @@
-//! `etcdutl hashkv`: the hash of a file's history, as `HashKV` of a member that has it.
+//! `etcdutl hashkv`: computes the hash that `HashKV` would return on a member with this data.
 
 use std::{path::Path, sync::Arc};
 
@@ -21,7 +21,7 @@ pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashK
     open::exists(path)?;
     let newer = open::newer_backend(path);
     let path = newer.as_deref().unwrap_or(path);
-    // Opened as a backend, any other directory would become one.
+    // Opening a directory without a data file as a backend would create one there.
     if !path.join(DATA_NAME).is_file() {
         let db = open::open_db(path, Share::Nobody, timeout)?;
         return hash_of(&Store::open(Arc::new(FileStore::new(db)?))?.store, revision);
@@ -64,7 +64,6 @@ fn hash_of(store: &Store, revision: i64) -> Result<HashKv, Failure> {
     })
 }
 
-/// What is shown of a hash.
 pub(crate) fn columns(hash: &HashKv) -> [Column; 3] {
     [
         Column::new(["hash", "Hash", "hash"], hash.hash),

@@ -1,10 +1,11 @@
-//! The `etcdutl` command line: work on the files of a member that does not run.
+//! The `etcdutl` command line, which works on the files of a stopped member.
 //!
-//! It reads and writes etcd's own files (`member/snap/db`, the log, `.snap`), so what it makes can be
-//! started by etcd and by oxetcd; what works on a data dir in use by oxetcd also knows its store.
-//! Nothing is written before the input has been read and checked as a whole.
+//! It reads and writes etcd's file formats (`member/snap/db`, the WAL and `.snap`), so both etcd
+//! and oxetcd can start on its output. Commands that take a data directory also support oxetcd's
+//! backend. Nothing is written until all of the input has been read and checked.
 //!
-//! Source: etcdutl 3.7.1 (`docs/internals/spec/ctl.md`, section 4; `docs/internals/spec/storage.md`, section 9).
+//! Source: etcdutl 3.7.1 (`docs/internals/spec/ctl.md`, section 4;
+//! `docs/internals/spec/storage.md`, section 9).
 
 #![forbid(unsafe_code)]
 

@@ -80,7 +80,7 @@ pub(crate) fn list(
         let mut urls: Vec<String> = known.flat_map(|peer| peer.urls).collect();
         urls.sort_unstable();
         urls.dedup();
-        let mut others = peers.ask(&urls).into_iter().filter_map(Reply::standing);
+        let mut others = peers.ask(&urls).into_iter().filter_map(Reply::into_state);
         others.find(|other| has_replaced(other, &own)).map(|other| Superseded::of(&other))
     };
     let fence = mark.clone().filter(|mark| !mark.recoveries.is_empty()).or_else(ask).or(mark);

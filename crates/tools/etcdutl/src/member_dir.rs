@@ -18,7 +18,8 @@ use crate::open::Timeout;
 /// The pause between two attempts to take the lock.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// A data dir that no other process repairs. While it lives, this thread acts as its owner.
+/// A data dir that is locked against other repairs. While it is held, this thread acts as the
+/// directory's owner.
 pub(crate) struct MemberDir<'a> {
     pub(crate) dir: &'a DataDir,
     pub(crate) held: Held,

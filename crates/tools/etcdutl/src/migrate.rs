@@ -1,7 +1,7 @@
-//! `etcdutl migrate`: the schema of a data dir taken to another version.
+//! `etcdutl migrate`: changes the storage schema version of a data directory.
 //!
-//! 3.6 added one entry, `storageVersion` in the meta bucket; 3.7 added none. Going down is refused when
-//! the log has entries that the older version cannot apply.
+//! 3.6 added one entry, `storageVersion` in the meta bucket, and 3.7 added none. A downgrade is
+//! refused if the WAL has entries that the older version cannot apply.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -27,7 +27,7 @@ use crate::{
 };
 
 const PLACE: &str = "utl/migrate.rs";
-/// The versions of the schema, lowest first.
+/// The known schema versions, in ascending order.
 const KNOWN: [Version; 3] = [version(5), version(6), version(7)];
 /// The key of the version in the meta bucket.
 const STORAGE_VERSION: &str = "storageVersion";
@@ -36,7 +36,7 @@ const fn version(minor: u64) -> Version {
     Version { major: 3, minor, patch: 0 }
 }
 
-/// Reads a target, `X.Y`.
+/// Parses a target version of the form `X.Y`.
 pub(crate) fn parse_target(text: &str) -> Result<Version, Failure> {
     let Some((major, minor)) = text.split_once('.').filter(|(_, minor)| !minor.contains('.'))
     else {
@@ -77,7 +77,7 @@ pub(crate) fn migrate(
             }
             let edits = BTreeMap::from([(Bucket::Meta.name().as_bytes().to_vec(), edit)]);
             rewrite(&path, &store.db, edits)?;
-            change.tell();
+            change.log_result();
         }
         Database::Store(path) => {
             let store = LmdbBackend::open(&path, LmdbOptions::default())?;
@@ -87,17 +87,17 @@ pub(crate) fn migrate(
                 None => Op::Delete { bucket: Bucket::Meta, key: STORAGE_VERSION.into() },
             };
             store.commit(&[op])?;
-            change.tell();
+            change.log_result();
         }
     }
     Ok(())
 }
 
-/// What is to be done.
+/// A planned change of the storage version.
 struct Change {
-    /// The version to record; none to remove the record.
+    /// The version to record, or `None` to remove the record.
     storage_version: Option<Version>,
-    /// The versions on the way, the target last; empty when forced.
+    /// The intermediate versions, ending with the target. Empty if the change is forced.
     steps: Vec<Version>,
 }
 
@@ -106,7 +106,7 @@ impl Change {
         Change { storage_version: (target >= KNOWN[1]).then_some(target), steps }
     }
 
-    fn tell(&self) {
+    fn log_result(&self) {
         for step in &self.steps {
             let fields = [("new-storage-version", Value::from(step.to_string()))];
             console::info(PLACE, "updated storage version", &fields);
@@ -124,7 +124,7 @@ impl Change {
     }
 }
 
-/// Decides what to do; `None` when the version is right already.
+/// Plans the migration. Returns `None` if the storage is already at the target version.
 fn plan(
     store: &dyn Backend,
     data_dir: &Path,
@@ -141,7 +141,7 @@ fn plan(
         console::info(PLACE, "storage version up-to-date", &fields);
         return Ok(None);
     }
-    let needed = needed_by_log(data_dir)?;
+    let needed = needed_by_wal(data_dir)?;
     match steps(current, target, needed) {
         Ok(steps) => Ok(Some(Change::to(target, steps))),
         Err(failure) if !force => Err(failure),
@@ -153,7 +153,7 @@ fn plan(
     }
 }
 
-/// The version of the schema: as recorded, or 3.5 when the term is there.
+/// Returns the recorded schema version. Without one, a database that records a term is from 3.5.
 fn detect(store: &dyn Backend) -> Result<Version, Failure> {
     let view = store.read()?;
     let recorded = schema::meta::read_storage_version(&*view)?;
@@ -168,7 +168,8 @@ fn detect(store: &dyn Backend) -> Result<Version, Failure> {
     }
 }
 
-/// The versions from one to another, if all are known and the log allows it.
+/// Returns the steps from one version to another. Fails if a version is unknown, or if the WAL
+/// prevents a downgrade.
 fn steps(
     current: Version,
     target: Version,
@@ -185,7 +186,7 @@ fn steps(
         let between = (current.minor + 1..=target.minor).map(version);
         return between.map(|v| if KNOWN.contains(&v) { Ok(v) } else { Err(unknown(v)) }).collect();
     }
-    // What a version added is what going below it takes away.
+    // A downgrade undoes the changes of each version that it leaves, so those must be known.
     let left = (target.minor + 1..=current.minor).rev().map(version);
     let steps = left.map(|v| match KNOWN.contains(&v) {
         true => Ok(version(v.minor - 1)),
@@ -201,9 +202,9 @@ fn steps(
     }
 }
 
-/// The lowest version that can apply the entries behind the last snapshot of the log, if any needs
-/// more than 3.5.
-fn needed_by_log(data_dir: &Path) -> Result<Option<Version>, Failure> {
+/// Returns the lowest version that can apply the WAL entries after the last snapshot, or `None` if
+/// 3.5 can.
+fn needed_by_wal(data_dir: &Path) -> Result<Option<Version>, Failure> {
     let member = datadir::DataDir::locate(data_dir, None).map_err(crate::exit::chain)?;
     let failed = |what: &str, error: &dyn std::fmt::Display| {
         let fields = [("error", Value::from(error.to_string()))];
@@ -224,7 +225,7 @@ fn needed_by_log(data_dir: &Path) -> Result<Option<Version>, Failure> {
         }
         let request = InternalRaftRequest::decode(entry.data)
             .map_err(|error| failed("failed to read wal", &error))?;
-        // All other fields are of 3.5 and before.
+        // All other request types already exist in 3.5.
         if let Some(test) = request.downgrade_version_test {
             needed = needed.max(Some(version(6))).max(Version::parse(&test.ver));
         }
@@ -232,7 +233,7 @@ fn needed_by_log(data_dir: &Path) -> Result<Option<Version>, Failure> {
     Ok(needed)
 }
 
-/// `3.6` of 3.6.0.
+/// Formats 3.6.0 as `3.6`.
 pub(crate) fn short(version: Version) -> String {
     format!("{}.{}", version.major, version.minor)
 }
@@ -248,7 +249,7 @@ mod tests {
 
     use super::*;
 
-    /// The log has three entries; the second needs 3.6.
+    /// The WAL has three entries, of which the second needs 3.6.
     #[test]
     fn entries_before_the_newest_snapshot_of_the_log_do_not_count() {
         for (snapshots, expected) in
@@ -272,7 +273,7 @@ mod tests {
                 log.save_snapshot(&record).unwrap();
             }
             log.close().unwrap();
-            assert_eq!(needed_by_log(dir.path()).unwrap(), expected.map(version), "{snapshots:?}");
+            assert_eq!(needed_by_wal(dir.path()).unwrap(), expected.map(version), "{snapshots:?}");
         }
     }
 
@@ -313,7 +314,7 @@ mod tests {
             "cannot downgrade storage, WAL contains newer entries, as the target version (3.5.0) is \
              lower than the version (3.6.0) detected from WAL logs"
         );
-        // Going up, the log does not matter.
+        // The WAL does not restrict an upgrade.
         assert!(found(5, 6, Some(7)).is_ok());
         let major = steps(version(6), Version { major: 4, minor: 0, patch: 0 }, None);
         assert_eq!(

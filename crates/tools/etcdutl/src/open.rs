@@ -1,4 +1,5 @@
-//! Opening database files with bbolt's lock.
+//! Finds and opens database files, with bbolt's file lock and with helpful errors for the wrong
+//! kind of file.
 
 use std::{
     fs,
@@ -18,11 +19,11 @@ use repair::tail;
 
 use crate::exit::io;
 
-/// How often a lock that another process has is tried.
+/// The pause between two attempts to take a lock.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// What files begin with that are no database yet. A database begins with the number of its first
-/// page, which is 0.
+/// The magic bytes of compressed and encrypted files. No database matches them, because it begins
+/// with its first page number, 0.
 const WRAPPED: [(&[u8], &str); 9] = [
     (b"\x1f\x8b", "a gzip file: decompress it first"),
     (b"PK\x03\x04", "a zip file: extract it first"),
@@ -38,18 +39,18 @@ const WRAPPED: [(&[u8], &str); 9] = [
 /// The offset and value of the number that identifies an LMDB file.
 const LMDB_MAGIC: (u64, u32) = (16, 0xBEEF_C0DE);
 
-/// How long to wait for a lock; `None` for ever.
+/// How long to wait for a lock. `None` waits indefinitely.
 pub(crate) type Timeout = Option<Duration>;
 
 /// The database of a data dir.
 pub(crate) enum Database {
-    /// etcd's: a bbolt file.
+    /// etcd's bbolt file.
     File(PathBuf),
-    /// Ours: a directory.
+    /// The directory of oxetcd's backend.
     Store(PathBuf),
 }
 
-/// Finds the database of a data dir, with etcd's error when there is none.
+/// Finds the database of a data dir. Fails with etcd's error if there is none.
 pub(crate) fn find(data_dir: &Path) -> Result<Database, Failure> {
     let snap = data_dir.join("member/snap");
     if DataDir::new(data_dir, None).has_current_backend() {
@@ -60,7 +61,7 @@ pub(crate) fn find(data_dir: &Path) -> Result<Database, Failure> {
     Ok(Database::File(file))
 }
 
-/// Fails when there is no such file.
+/// Fails if the file does not exist.
 pub(crate) fn exists(path: &Path) -> Result<(), Failure> {
     fs::metadata(path).map(drop).map_err(|error| with_advice(path, io("stat", path, &error)))
 }
@@ -89,7 +90,8 @@ pub(crate) fn newer_backend(path: &Path) -> Option<PathBuf> {
         .then(|| dir.snap().join(STORE_NAME))
 }
 
-/// Returns a sentence that tells how to supply a WAL that was not found, or nothing for another error.
+/// Returns advice on how to supply a WAL that was not found, or an empty string for any other
+/// error.
 pub(crate) fn missing_wal_advice(dir: &DataDir, error: &tail::Error) -> String {
     match error {
         tail::Error::Wal(wal::Error::FileNotFound) => format!(
@@ -126,7 +128,7 @@ pub(crate) fn is_backend(path: &Path) -> bool {
         && u32::from_ne_bytes(magic) == LMDB_MAGIC.1
 }
 
-/// Opens a file that should be a database, without a look at the database.
+/// Opens a file that should be a database, without parsing it.
 pub(crate) fn file(path: &Path) -> Result<DbFile, Failure> {
     let file = match newer_backend(path) {
         Some(_) => Err(Failure::error(format!("{} lacks the writes in the WAL", path.display()))),
@@ -144,7 +146,7 @@ fn plain_file(path: &Path) -> Result<DbFile, Failure> {
         return Err(io("read", path, &std::io::ErrorKind::IsADirectory.into()));
     }
     let name = path.display();
-    // A pipe has no length, and cannot be read from where one likes.
+    // A pipe has no length, and does not support random access.
     if !fs::metadata(path).is_ok_and(|file| file.is_file()) {
         return Err(Failure::error(format!(
             "{name} is not a regular file: save the data to a file first"
@@ -154,7 +156,7 @@ fn plain_file(path: &Path) -> Result<DbFile, Failure> {
         return Err(Failure::error(format!("{name} is empty")));
     }
     let mut start = [0; 8];
-    // What is shorter is refused for its size.
+    // A shorter file is rejected later, because of its size.
     if file.read_at(0, &mut start).is_ok()
         && let Some((_, what)) = WRAPPED.iter().find(|(magic, _)| start.starts_with(magic))
     {
@@ -166,7 +168,7 @@ fn plain_file(path: &Path) -> Result<DbFile, Failure> {
     Ok(file)
 }
 
-/// Opens a bbolt file, and waits for its lock as long as that.
+/// Opens a bbolt file, and waits up to `timeout` for its lock.
 pub(crate) fn open_db(path: &Path, share: Share, timeout: Timeout) -> Result<Db<DbFile>, Failure> {
     let file = file(path)?;
     let until = timeout.map(|timeout| Instant::now() + timeout);

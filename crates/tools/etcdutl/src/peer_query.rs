@@ -1,5 +1,5 @@
-//! Queries members for their Raft state on the peer port. Without quorum the client port authenticates
-//! nobody, and after a restart it does not respond at all.
+//! Queries members for their Raft state on the peer port. The client port cannot be used: without
+//! quorum it cannot authenticate users, and after a restart it does not respond at all.
 
 use std::time::Duration;
 
@@ -12,27 +12,27 @@ use repair::standing::{ANSWER_BYTES_MAX, PATH, QUORUM_QUERY, Standing};
 
 use crate::certificates::Certificates;
 
-/// The time for a connection to open, which is what a machine that is gone costs.
+/// The timeout for connecting, which is how long an unreachable machine delays a query.
 const DIAL_LIMIT: Duration = Duration::from_secs(3);
-/// The time for a response. A member tries for three election timeouts to reach a quorum.
+/// The timeout for a response. A member tries for three election timeouts to reach a quorum.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(20);
 
 /// The outcome of a query to one URL.
 pub(crate) enum Reply {
     Reported(Box<Standing>),
-    /// Nothing listens there, or the machine cannot be reached.
+    /// The connection was refused, or the machine cannot be reached.
     Unreachable,
-    /// Something accepts connections there, and does not respond.
+    /// The peer accepts connections, but does not respond.
     Stalled,
-    /// Something responds there, but not with its Raft state.
+    /// The peer responded, but not with its Raft state.
     Failed(String),
 }
 
 impl Reply {
     /// Returns the Raft state of a member that has data.
-    pub(crate) fn standing(self) -> Option<Standing> {
+    pub(crate) fn into_state(self) -> Option<Standing> {
         match self {
-            Reply::Reported(standing) if standing.cluster != 0 => Some(*standing),
+            Reply::Reported(state) if state.cluster != 0 => Some(*state),
             _ => None,
         }
     }
@@ -74,7 +74,8 @@ impl PeerQuery {
         let connector = match &self.tls {
             _ if !is_tls => &self.plain,
             Ok(connector) => connector,
-            // Without certificates, it is still possible to find out that nothing listens.
+            // Without certificates, a connection attempt still shows whether the peer is
+            // unreachable.
             Err(_) => &self.plain,
         };
         let stream = match connector.dial(&url).await {

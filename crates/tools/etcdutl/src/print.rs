@@ -1,4 +1,4 @@
-//! Output formats: what a command found, for people and for programs.
+//! Prints the result of `hashkv` and `snapshot status` in each output format.
 
 use go_flags::{
     exit::Failure,
@@ -6,17 +6,14 @@ use go_flags::{
 };
 use serde_json::Value;
 
-/// One result: a value under each of three names.
+/// One value of a result, with its name in each format.
 pub(crate) struct Column {
-    /// The heading of the table.
     pub(crate) heading: &'static str,
-    /// The name in `fields`.
     pub(crate) field: &'static str,
-    /// The name in JSON.
     pub(crate) json: &'static str,
-    /// For people.
+    /// The value in the simple and table formats.
     pub(crate) text: String,
-    /// For programs.
+    /// The value in the fields and JSON formats.
     pub(crate) value: Value,
 }
 
@@ -30,7 +27,7 @@ impl Column {
     }
 }
 
-/// The text of a result in a format, with its line ends.
+/// Formats a result, with a final newline.
 pub(crate) fn render(format: Format, columns: &[Column]) -> Result<String, Failure> {
     Ok(match format {
         Format::Simple => {
@@ -46,7 +43,7 @@ pub(crate) fn render(format: Format, columns: &[Column]) -> Result<String, Failu
             .collect(),
         Format::Json => {
             let pairs = columns.iter().map(|c| (c.json.to_owned(), c.value.clone()));
-            // In the order of the columns, not of the names.
+            // Built by hand to keep the order of the columns.
             let pairs: Vec<String> =
                 pairs.map(|(name, value)| format!("{}:{value}", Value::String(name))).collect();
             format!("{{{}}}\n", pairs.join(","))

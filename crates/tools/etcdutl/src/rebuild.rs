@@ -45,8 +45,8 @@ use crate::{certificates::Certificates, defrag::sync_dir, member_dir::MemberDir,
 
 pub(crate) use replace::{has_pending_snapshot, replace};
 
-/// The name of the backend once it has been set aside.
-const DAMAGED_NAME: &str = "oxetcd.damaged";
+/// The name that the corrupt backend is renamed to.
+const CORRUPT_NAME: &str = "oxetcd.damaged";
 
 /// The flags that say where the other members are, and how to connect to them.
 #[derive(Clone, Debug, Default)]
@@ -159,7 +159,7 @@ fn set_backend_aside(dir: &DataDir) -> Result<Option<PathBuf>> {
         return Ok(None);
     }
     let names =
-        [DAMAGED_NAME.to_owned()].into_iter().chain((1..).map(|n| format!("{DAMAGED_NAME}.{n}")));
+        [CORRUPT_NAME.to_owned()].into_iter().chain((1..).map(|n| format!("{CORRUPT_NAME}.{n}")));
     let aside =
         names.map(|name| snap.join(name)).find(|path| !path.exists()).expect("some number is free");
     fs::rename(&backend, &aside).with_context(|| format!("rename {}", backend.display()))?;

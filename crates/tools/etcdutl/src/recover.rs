@@ -67,7 +67,7 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     let found = collect::collect(config, &peers)?;
     print!("{}", report::table(&found));
     if let Some(done) = nothing_to_do(&found, config) {
-        let current = found.standings.iter().max_by_key(|one| one.applied);
+        let current = found.states.iter().max_by_key(|one| one.applied);
         let fence = Superseded::of(current.expect("a member was found"));
         return Ok(done + &fence_all(&found.superseded, &fence, config)?);
     }
@@ -75,7 +75,7 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     let mut proposal = Proposal::new(&found, config, salt)?;
     print!("{}", report::plan(&found, &proposal));
     let (id, name) = (proposal.plan.order.survivor.id, proposal.plan.order.survivor.label());
-    let survivor = found.standing(id).expect("the survivor was found");
+    let survivor = found.state_of(id).expect("the survivor was found");
     let dir = found.dirs.get(&id);
     if let Some(dir) = dir {
         // A running member does the work itself, without root's permissions.
@@ -114,7 +114,7 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
     let (new, aside) = apply(dir, &proposal.order(), &found, &peers, config)?;
     let dropped = dir.read::<DroppedRows>().ok().flatten().unwrap_or_default();
     let others = found.dirs.iter().filter(|(other, _)| **other != id);
-    let others = others.filter_map(|(id, dir)| Some((dir.clone(), found.standing(*id)?.clone())));
+    let others = others.filter_map(|(id, dir)| Some((dir.clone(), found.state_of(*id)?.clone())));
     print!("{}", report::done(&name, dir, &new, &aside, &dropped.0));
     if proposal.backup.has_more() {
         println!(
@@ -138,18 +138,19 @@ pub(crate) fn recover(config: &Recover) -> Result<String> {
 
 /// Names the members whose state differs between two surveys.
 fn changed_members(before: &Found, after: &Found) -> String {
-    let state = |found: &Found, id: u64| found.standing(id).map(|one| (one.state, one.applied));
+    let state = |found: &Found, id: u64| found.state_of(id).map(|one| (one.state, one.applied));
     let ids: BTreeSet<u64> =
-        before.standings.iter().chain(&after.standings).map(|one| one.member).collect();
+        before.states.iter().chain(&after.states).map(|one| one.member).collect();
     let changed = ids.into_iter().filter(|id| state(before, *id) != state(after, *id));
     let names: Vec<String> = changed.map(|id| before.label(id)).collect();
     if names.is_empty() { "the members or the backup".to_owned() } else { names.join(", ") }
 }
 
-/// Says so if the cluster serves, or is one intact member that only has to be started.
+/// Returns a message if the cluster has quorum, or is one intact member that only has to be
+/// started.
 fn nothing_to_do(found: &Found, config: &Recover) -> Option<String> {
     let cluster = ClusterId(found.cluster());
-    match plan::plan(&found.standings, Wishes::default(), 0) {
+    match plan::plan(&found.states, Wishes::default(), 0) {
         Err(Refusal::HasQuorum) => {
             Some(format!("Cluster {cluster} has quorum: nothing to recover.\n"))
         }
@@ -178,7 +179,8 @@ fn check_responses(found: &Found, config: &Recover) -> Result<()> {
     Ok(())
 }
 
-/// Marks the data dirs of members that are not part of the recovered cluster, and says how they rejoin it.
+/// Marks the data dirs of members that are not part of the recovered cluster, and returns
+/// instructions for rejoining it.
 fn fence_all(old: &[(DataDir, Standing)], fence: &Superseded, config: &Recover) -> Result<String> {
     let mut text = String::new();
     for (dir, own) in old {
@@ -201,10 +203,10 @@ fn fence_all(old: &[(DataDir, Standing)], fence: &Superseded, config: &Recover) 
 fn confirm() -> Result<()> {
     print!("Type \"yes\" to continue: ");
     std::io::stdout().flush()?;
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
+    let mut reply = String::new();
+    std::io::stdin().read_line(&mut reply)?;
     ensure!(
-        answer.trim() == "yes",
+        reply.trim() == "yes",
         "the recovery was not confirmed, and nothing was changed; use --yes to skip the prompt"
     );
     Ok(())
@@ -225,7 +227,7 @@ fn apply(
         let recovered = member.held.recover(order)?;
         drop(step);
         let replies = peers.ask(&found.urls_of_others(&order.survivor));
-        let reports: Vec<Standing> = replies.into_iter().filter_map(Reply::standing).collect();
+        let reports: Vec<Standing> = replies.into_iter().filter_map(Reply::into_state).collect();
         plan::recheck(order, &reports).context("nothing was changed")?;
         return recovered.commit();
     }
@@ -234,7 +236,7 @@ fn apply(
     drop(member);
     println!("Waiting for member {} to restart and copy its backend.", MemberId(order.survivor.id));
     let new = verify(dir, order, peers, config);
-    // A request that was not picked up must not surprise a later start.
+    // Remove a request that was not picked up, so that a later start does not act on it.
     let _owner = dir.act_as_owner()?;
     dir.remove::<Order>()?;
     let mut aside = format!("{}/member.before-recovery*", dir.root().display());
@@ -271,7 +273,7 @@ fn verify(dir: &DataDir, order: &Order, peers: &PeerQuery, config: &Recover) -> 
     let _step = Step::begin("Waiting for the member to serve requests");
     let began = Instant::now();
     while began.elapsed() < VERIFY_LIMIT {
-        let mut reports = peers.ask(&order.survivor.urls).into_iter().filter_map(Reply::standing);
+        let mut reports = peers.ask(&order.survivor.urls).into_iter().filter_map(Reply::into_state);
         let serving = (order.new_cluster, State::Serving);
         if let Some(new) = reports.find(|new| (new.cluster, new.state) == serving) {
             return Ok(new);

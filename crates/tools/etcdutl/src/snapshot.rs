@@ -1,4 +1,4 @@
-//! Snapshots of a member: what is in one, and a data dir made from one.
+//! `etcdutl snapshot`: summarizes a snapshot, and restores a data directory from one.
 
 mod create;
 mod from_backend;

@@ -1,4 +1,4 @@
-//! What is left out of a copy, and what is in it.
+//! Tests of what the v2 `backup` command copies and leaves out.
 
 use std::path::Path;
 
@@ -41,7 +41,7 @@ fn entries() -> Vec<Entry> {
     data.into_iter().zip(6..).map(entry).collect()
 }
 
-/// A data dir with a snapshot at 5 and entries behind it.
+/// Creates a data directory with a snapshot at index 5, and entries after it.
 fn data_dir(dir: &Path) -> PathBuf {
     let data_dir = dir.join("data");
     let snap = data_dir.join("member/snap");
@@ -72,10 +72,10 @@ fn config(dir: &Path, with_v3: bool) -> Backup {
 fn members_and_the_v3_store_are_left_out() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path(), false);
-    let mut told = Vec::new();
-    backup(&config, &mut |line| told.push(line.to_owned())).unwrap();
+    let mut messages = Vec::new();
+    backup(&config, &mut |line| messages.push(line.to_owned())).unwrap();
     assert_eq!(
-        told,
+        messages,
         [
             "ignoring EntryConfChange raft entry",
             "ignoring member attribute update on /0/members/8e9e05c52164694d/attributes",
@@ -93,17 +93,17 @@ fn members_and_the_v3_store_are_left_out() {
     assert_eq!((log.entries.len(), kept), (6, vec![9, 10]));
     assert!(log.entries.iter().all(|entry| entry.r#type == EntryType::EntryNormal as i32));
     assert_eq!(newest_snapshot(&copy.join("snap")).unwrap().unwrap().data, "store");
-    // The database says how much is applied, and nothing else.
+    // The database has only the applied index.
     let db = open_db(&copy.join("snap/db")).unwrap();
     let meta = db.bucket(b"meta").unwrap().unwrap();
     assert_eq!(meta.get(b"consistent_index").unwrap().unwrap(), 11_u64.to_be_bytes());
-    // The damaged file of the source is left as it was.
-    let damaged = config.data_dir.join("member/snap/0000000000000002-0000000000000009.snap");
-    assert!(damaged.exists());
+    // The corrupt file in the source is not removed.
+    let corrupt = config.data_dir.join("member/snap/0000000000000002-0000000000000009.snap");
+    assert!(corrupt.exists());
 }
 
 #[test]
-fn a_place_that_is_not_empty_is_refused() {
+fn a_backup_directory_that_is_not_empty_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path(), false);
     fs::create_dir_all(config.backup_dir.join("member/snap/x")).unwrap();
@@ -118,14 +118,14 @@ fn the_v3_store_is_copied_without_members() {
     let config = config(dir.path(), true);
     let failure = backup(&config, &mut |_| {}).unwrap_err();
     assert!(failure.message().contains("no such file"), "{failure}");
-    // A snapshot is such a file, with a hash behind it.
+    // A snapshot is a bbolt file followed by a hash.
     let content = include_bytes!("../../../../storage/backend/src/bbolt/testdata/etcd-3.5.snap");
     let db = config.data_dir.join("member/snap/db");
     fs::write(&db, &content[..content.len() - 32]).unwrap();
     fs::remove_dir_all(&config.backup_dir).unwrap();
-    let mut told = Vec::new();
-    backup(&config, &mut |line| told.push(line.to_owned())).unwrap();
-    assert_eq!(told.len(), 2, "entries of the v3 store are kept: {told:?}");
+    let mut messages = Vec::new();
+    backup(&config, &mut |line| messages.push(line.to_owned())).unwrap();
+    assert_eq!(messages.len(), 2, "entries of the v3 store are kept: {messages:?}");
     let copy = open_db(&config.backup_dir.join("member/snap/db")).unwrap();
     for bucket in MEMBERS {
         let bucket = copy.bucket(bucket.name().as_bytes()).unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! The commands that repair a member or a cluster. None of them is a command of etcd.
+//! The commands that repair a member or a cluster. etcd has none of them.
 
 use std::path::Path;
 
@@ -11,7 +11,9 @@ use go_flags::{
     prompt,
 };
 
-use super::{Command, Ended, Invocation, MEMBER_DIR, format, path_of, require, some_path, timeout};
+use super::{
+    Command, CommandError, Invocation, MEMBER_DIR, format, path_of, require, some_path, timeout,
+};
 use crate::{certificates::Certificates, exit::chain, lost_writes, rebuild, recover};
 
 const WAL_DIR: Flag = Flag::new(
@@ -103,7 +105,7 @@ pub(super) static RECOVER: Command = Command::new(
     Flag::new("yes", Kind::Bool, "Skip the confirmation prompt"),
 ]);
 
-fn recover(invocation: &Invocation) -> Result<String, Ended> {
+fn recover(invocation: &Invocation) -> Result<String, CommandError> {
     let flags = invocation.flags();
     let peers = peer_urls(invocation)?;
     if peers.is_empty() {
@@ -210,7 +212,7 @@ pub(super) static REBUILD: Command = Command::new(
     WAL_DIR,
 ]);
 
-fn rebuild(invocation: &Invocation) -> Result<String, Ended> {
+fn rebuild(invocation: &Invocation) -> Result<String, CommandError> {
     require(invocation, &["data-dir"])?;
     let flags = invocation.flags();
     if flags.bool("discard-writes") && !flags.bool("replace") {

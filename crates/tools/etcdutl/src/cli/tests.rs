@@ -1,8 +1,8 @@
-//! Command lines, and what is said of bad ones; the texts are those of etcdutl 3.7.1.
+//! Tests of valid and invalid command lines. The expected texts are those of etcdutl 3.7.1.
 
 use super::*;
 
-fn run(words: &[&str]) -> Result<String, Ended> {
+fn run(words: &[&str]) -> Result<String, CommandError> {
     let words: Vec<_> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
     super::output(&words)
 }
@@ -11,17 +11,17 @@ fn run(words: &[&str]) -> Result<String, Ended> {
 fn output(words: &[&str]) -> String {
     match run(words) {
         Ok(output) => output,
-        Err(Ended::Failed(failure)) => panic!("{failure}"),
-        Err(Ended::Wrong(Misused { message, .. })) => panic!("{message}"),
+        Err(CommandError::Failed(failure)) => panic!("{failure}"),
+        Err(CommandError::Usage(Misused { message, .. })) => panic!("{message}"),
     }
 }
 
-/// The message of a bad command line, which is followed by its usage.
+/// Returns the error of an invalid command line, followed by the usage.
 #[track_caller]
-fn wrong(words: &[&str]) -> String {
+fn usage_error(words: &[&str]) -> String {
     match run(words) {
-        Err(Ended::Wrong(Misused { message, usage })) => format!("{message}\n{usage}\n"),
-        Err(Ended::Failed(failure)) => panic!("{failure}"),
+        Err(CommandError::Usage(Misused { message, usage })) => format!("{message}\n{usage}\n"),
+        Err(CommandError::Failed(failure)) => panic!("{failure}"),
         Ok(output) => panic!("{output}"),
     }
 }
@@ -29,8 +29,8 @@ fn wrong(words: &[&str]) -> String {
 #[track_caller]
 fn failure(words: &[&str]) -> (u8, String) {
     match run(words) {
-        Err(Ended::Failed(failure)) => (failure.code(), failure.to_string()),
-        Err(Ended::Wrong(Misused { message, .. })) => panic!("{message}"),
+        Err(CommandError::Failed(failure)) => (failure.code(), failure.to_string()),
+        Err(CommandError::Usage(Misused { message, .. })) => panic!("{message}"),
         Ok(output) => panic!("{output}"),
     }
 }
@@ -39,7 +39,7 @@ fn failure(words: &[&str]) -> (u8, String) {
 fn version_is_that_of_etcd() {
     let expected = "etcdutl version: 3.7.1\nAPI version: 3.7\n";
     assert_eq!(output(&["version"]), expected);
-    // Beginnings of names will do, and what is not needed is not looked at.
+    // Names may be abbreviated, and unneeded arguments and flags are ignored.
     assert_eq!(output(&["ver", "--timeout", "3s", "more", "-wjson"]), expected);
 }
 
@@ -69,7 +69,7 @@ Global Flags:
 }
 
 #[test]
-fn bad_command_lines_get_cobras_words() {
+fn invalid_command_lines_get_cobras_errors() {
     let cases: [(&[&str], &str); 14] = [
         (&["hashkv"], "accepts 1 arg(s), received 0"),
         (&["hashkv", "a", "b"], "accepts 1 arg(s), received 2"),
@@ -96,12 +96,15 @@ fn bad_command_lines_get_cobras_words() {
         (&["completion", "tcsh"], "invalid argument \"tcsh\" for \"etcdutl completion\""),
     ];
     for (words, message) in cases {
-        let told = wrong(words);
-        assert!(told.contains(message), "{words:?}: {told}");
-        assert!(told.contains("Usage:"), "{words:?}: {told}");
+        let error = usage_error(words);
+        assert!(error.contains(message), "{words:?}: {error}");
+        assert!(error.contains("Usage:"), "{words:?}: {error}");
     }
-    let told = wrong(&["h"]);
-    assert!(told.contains("unknown command \"h\" for") && told.contains("hashkv"), "{told}");
+    let message = usage_error(&["h"]);
+    assert!(
+        message.contains("unknown command \"h\" for") && message.contains("hashkv"),
+        "{message}"
+    );
 }
 
 #[test]
@@ -142,10 +145,10 @@ fn completions_are_scripts_of_their_shell() {
 }
 
 #[test]
-fn flags_stand_anywhere() {
+fn flags_are_accepted_in_any_position() {
     let dir = tempfile::tempdir().unwrap();
     let data_dir = dir.path().join("d").display().to_string();
-    // Each gets as far as the file, which is not there.
+    // Each line is parsed, and then fails because the file does not exist.
     for line in [
         "--data-dir DIR snapshot restore /no/f",
         "snapshot --data-dir DIR restore /no/f",
@@ -164,15 +167,15 @@ fn flags_stand_anywhere() {
     ] {
         let line = line.replace("DIR", &data_dir);
         let words: Vec<&str> = line.split(' ').collect();
-        let told = match run(&words) {
-            Err(Ended::Failed(failure)) => failure.to_string(),
-            Err(Ended::Wrong(Misused { message, .. })) => message,
+        let message = match run(&words) {
+            Err(CommandError::Failed(failure)) => failure.to_string(),
+            Err(CommandError::Usage(Misused { message, .. })) => message,
             Ok(output) => output,
         };
-        assert!(told.contains("/no/f"), "{line}: {told}");
+        assert!(message.contains("/no/f"), "{line}: {message}");
     }
     assert_eq!(failure(&["--data-dir", "/no", "defrag"]).0, 1);
-    assert!(wrong(&["--data-dri", "/no", "defrag"]).contains("did you mean --data-dir?"));
+    assert!(usage_error(&["--data-dri", "/no", "defrag"]).contains("did you mean --data-dir?"));
 }
 
 #[test]

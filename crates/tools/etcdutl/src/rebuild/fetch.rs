@@ -31,8 +31,8 @@ pub(super) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 /// The time for a server to reject a client certificate, which TLS 1.3 does after the handshake.
 const REJECTION_WAIT: Duration = Duration::from_millis(300);
 
-/// The means to reach the other members. It is made before acting as the data dir's owner, because it
-/// reads the TLS files.
+/// Connects to the other members. It reads the TLS files, so it is created before the thread acts
+/// as the data dir's owner.
 pub(super) struct Dialer<'a> {
     flags: &'a Peers,
     dir: &'a DataDir,
@@ -290,7 +290,7 @@ impl Source<'_> {
         let _step = Step::begin("Waiting for the peer to prepare a snapshot");
         let first =
             self.call(async { self.client.with_v2_keys().snapshot().await?.next().await })?;
-        Ok(first.map_or(0, |piece| piece.blob.len() as u64 + piece.remaining_bytes))
+        Ok(first.map_or(0, |chunk| chunk.blob.len() as u64 + chunk.remaining_bytes))
     }
 
     /// Writes a snapshot to a new file.
@@ -301,17 +301,17 @@ impl Source<'_> {
         let mut file = File::create_new(path).with_context(failed)?;
         let mut step = Some(Step::begin("Waiting for the peer to send a snapshot"));
         let client = self.client.with_v2_keys();
-        let (mut pieces, mut progress) = (self.call(client.snapshot())?, None);
+        let (mut chunks, mut progress) = (self.call(client.snapshot())?, None);
         loop {
-            // The peer reads its whole backend before it sends the first piece.
+            // The peer reads its whole backend before it sends the first chunk.
             let limit = if step.is_some() { Duration::from_secs(3600) } else { 6 * RESPONSE_LIMIT };
-            let next = async { tokio::time::timeout(limit, pieces.next()).await.ok().transpose() };
+            let next = async { tokio::time::timeout(limit, chunks.next()).await.ok().transpose() };
             let next = self.call(next)?.context("the peer stopped sending the snapshot")?;
-            let Some(piece) = next else { return file.sync_all().with_context(failed) };
+            let Some(chunk) = next else { return file.sync_all().with_context(failed) };
             step = None;
-            let bytes = piece.blob.len() as u64;
-            file.write_all(&piece.blob).with_context(failed)?;
-            let total = bytes + piece.remaining_bytes;
+            let bytes = chunk.blob.len() as u64;
+            file.write_all(&chunk.blob).with_context(failed)?;
+            let total = bytes + chunk.remaining_bytes;
             progress
                 .get_or_insert_with(|| Progress::new("receiving the snapshot", total))
                 .add(bytes);

@@ -73,7 +73,7 @@ impl Received {
         self.members.member(id).is_some()
     }
 
-    /// Gives the file the name under which a start finds it.
+    /// Renames the file to the name under which the next start finds it.
     pub(super) fn place(&self, snap_dir: &Path) -> Result<()> {
         let place = snap_dir.join(format!("{:016x}.snap.db", self.index));
         let moved = DbSum::of(&OsFs, &self.path).and_then(|sum| {

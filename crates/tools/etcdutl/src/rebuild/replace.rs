@@ -145,7 +145,7 @@ impl Replacement<'_> {
         if listed.is_some() {
             dir.write(&Roster(members.clone()))?;
             let request = MemberRemoveRequest { id: old.0 };
-            patiently(source, async |client| match client.member_remove(request).await {
+            with_retries(source, async |client| match client.member_remove(request).await {
                 // The request of an interrupted run was applied after the members were listed.
                 Err(error) if error.is(Error::MemberNotFound) => Ok(()),
                 removed => removed.map(drop),
@@ -206,7 +206,7 @@ impl Replacement<'_> {
                 Reply::Failed(_) => running.push(id),
                 _ => {}
             }
-            reports.extend(reply.standing());
+            reports.extend(reply.into_state());
         }
         (running, reports)
     }
@@ -254,7 +254,7 @@ impl Replacement<'_> {
 
     fn add(&self, source: &Source, new: Peer, members: &[Peer]) -> Result<Peer> {
         let request = MemberAddRequest { peer_urls: new.urls.clone(), is_learner: new.is_learner };
-        let added = patiently(source, async |client| client.member_add(request.clone()).await);
+        let added = with_retries(source, async |client| client.member_add(request.clone()).await);
         let is_limit = |error: &anyhow::Error| {
             error
                 .downcast_ref::<client::error::Error>()
@@ -274,7 +274,7 @@ impl Replacement<'_> {
 
 /// Retries a membership change while the members have not been connected for long enough, or while the new
 /// ID is that of a removed member: etcd and earlier releases derive it from the current second.
-fn patiently<T>(
+fn with_retries<T>(
     source: &Source,
     change: impl AsyncFn(client::client::Client) -> Result<T, client::error::Error>,
 ) -> Result<T> {

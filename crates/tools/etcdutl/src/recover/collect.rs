@@ -21,7 +21,7 @@ use crate::{
 /// The reason that is shown for a peer that does not respond.
 pub(super) const STALLED: &str = "the peer accepts connections but does not respond";
 
-/// Where members are looked for.
+/// The data dirs and URLs through which members are found.
 pub(crate) struct Sources {
     pub(crate) dirs: Vec<DataDir>,
     /// Peer URLs to query in addition to those that the data dirs know.
@@ -37,7 +37,7 @@ pub(crate) struct Sources {
 #[derive(Default)]
 pub(super) struct Found {
     /// One for each member. Never empty.
-    pub(super) standings: Vec<Standing>,
+    pub(super) states: Vec<Standing>,
     /// The data dirs by member.
     pub(super) dirs: BTreeMap<u64, DataDir>,
     /// Data dirs of a cluster that this one has replaced.
@@ -56,11 +56,11 @@ pub(super) struct Found {
 
 impl Found {
     pub(super) fn cluster(&self) -> u64 {
-        self.standings[0].cluster
+        self.states[0].cluster
     }
 
-    pub(super) fn standing(&self, id: u64) -> Option<&Standing> {
-        self.standings.iter().find(|one| one.member == id)
+    pub(super) fn state_of(&self, id: u64) -> Option<&Standing> {
+        self.states.iter().find(|one| one.member == id)
     }
 
     pub(super) fn label(&self, id: u64) -> String {
@@ -70,7 +70,7 @@ impl Found {
 
     /// Returns the member with this name or ID; none for an empty text.
     pub(super) fn named(&self, text: &str) -> Result<Option<u64>> {
-        let mut ids = self.standings.iter().map(|one| one.member);
+        let mut ids = self.states.iter().map(|one| one.member);
         let id = ids.find(|id| self.label(*id) == text || MemberId(*id).to_string() == text);
         ensure!(id.is_some() || text.is_empty(), "--from: member {text:?} was not found");
         Ok(id)
@@ -96,7 +96,7 @@ impl Found {
                 match reply {
                     Reply::Failed(why) => self.unclear.push((url, why)),
                     Reply::Stalled => self.unclear.push((url, STALLED.to_owned())),
-                    reply => reply.standing().into_iter().for_each(|one| self.add(one)),
+                    reply => reply.into_state().into_iter().for_each(|one| self.add(one)),
                 }
             }
         }
@@ -106,15 +106,16 @@ impl Found {
     fn add(&mut self, new: Standing) {
         self.known.extend_from_slice(&new.members);
         let is_same = |old: &Standing| (old.cluster, old.member) == (new.cluster, new.member);
-        // A member that waits to be repaired knows no more than its files, which have just been verified.
-        if let Some(old) = self.standings.iter_mut().find(|old| is_same(old))
+        // A member that is waiting for a repair reports only the state of its files, which have
+        // just been verified here.
+        if let Some(old) = self.states.iter_mut().find(|old| is_same(old))
             && new.state == State::Stopped
         {
             (old.activity, old.self_heal) = (new.activity, new.self_heal);
             return;
         }
-        self.standings.retain(|old| !is_same(old));
-        self.standings.push(new);
+        self.states.retain(|old| !is_same(old));
+        self.states.push(new);
     }
 
     /// Reads a stopped member. Returns `None` if it is running.
@@ -166,18 +167,18 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
     if let Some(overruled) = sources.overrule {
         let is_marked =
             local.iter().any(|(.., mark)| mark.as_ref().is_some_and(|m| m.by == overruled));
-        let is_seen = found.standings.iter().any(|one| one.cluster == overruled);
+        let is_seen = found.states.iter().any(|one| one.cluster == overruled);
         let is_own = local.iter().any(|(_, ids, ..)| ids.cluster_id == overruled);
         ensure!(
             (is_marked || is_seen) && !is_own,
             "--overrule: cluster {} is not known to have replaced this member's cluster",
             ClusterId(overruled)
         );
-        (found.overruled, found.standings) =
-            found.standings.into_iter().partition(|one| one.cluster == overruled);
+        (found.overruled, found.states) =
+            found.states.into_iter().partition(|one| one.cluster == overruled);
     }
 
-    let all = std::mem::take(&mut found.standings);
+    let all = std::mem::take(&mut found.states);
     let report = |ids: &api::walpb::Metadata| {
         let (cluster, member) = (ids.cluster_id, ids.node_id);
         let own = all.iter().find(|one| (one.cluster, one.member) == (cluster, member));
@@ -189,11 +190,11 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
     })?;
     let winners = all.iter().filter(|other| yields_to(&first, other));
     let cluster = winners.max_by_key(|one| one.removed.len()).unwrap_or(&first).cluster;
-    found.standings = all.iter().filter(|one| one.cluster == cluster).cloned().collect();
+    found.states = all.iter().filter(|one| one.cluster == cluster).cloned().collect();
 
     for (dir, ids, is_in_use, mark) in local {
         let (path, id, own) = (dir.root().display(), MemberId(ids.node_id), report(&ids));
-        if found.standings.iter().any(|other| yields_to(&own, other)) {
+        if found.states.iter().any(|other| yields_to(&own, other)) {
             found.superseded.push((dir.clone(), own));
             continue;
         }
@@ -211,14 +212,14 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
             );
             found.marks.push(mark);
         }
-        let Some(standing) = found.standing(id.0) else {
+        let Some(reported) = found.state_of(id.0) else {
             bail!(
                 "a member is running on {path} but did not report its Raft state: specify the \
                  peer certificates (--cacert, --cert, --key) or its peer URL (--peer-urls), or \
                  stop it{unclear}"
             );
         };
-        let is_copy = !is_in_use && standing.state != State::Stopped;
+        let is_copy = !is_in_use && reported.state != State::Stopped;
         ensure!(!is_copy, "member {id} is running with a data directory other than {path}");
         ensure!(
             found.dirs.insert(id.0, dir.clone()).is_none(),

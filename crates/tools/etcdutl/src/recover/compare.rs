@@ -168,7 +168,8 @@ fn list(dir: &DataDir, url: &str) -> Result<(Catalog, Option<Earlier>), String> 
     let _step = Step::begin("Listing the backup");
     let _owner = dir.act_strictly_as_owner().map_err(|error| format!("{error:#}"))?;
     let listed = Fetch::open(url, None, REPORTER).and_then(|fetch| {
-        // Without the record, the clock still leads above the restore.
+        // Without the record, the revision that derives from the clock still exceeds that of the
+        // restore.
         Ok((fetch.catalog()?, fetch.last_restore().ok().flatten()))
     });
     listed.map_err(|failure| failure.to_string())

@@ -32,13 +32,13 @@ impl Proposal {
             overrule: sources.overrule.or(found.marks.last().map(|mark| mark.by)),
             ..Wishes::default()
         };
-        let plan = plan::plan(&found.standings, wishes, salt)
-            .map_err(|why| explain(found, config, why))?;
-        let survivor = found.standing(plan.order.survivor.id).expect("the survivor was found");
+        let plan =
+            plan::plan(&found.states, wishes, salt).map_err(|why| explain(found, config, why))?;
+        let survivor = found.state_of(plan.order.survivor.id).expect("the survivor was found");
         let backup = Comparison::of(found, &plan, survivor.revision);
         let ahead = plan.ahead.iter().map(|(id, _)| id).chain(&plan.order.impostors);
-        let lost = ahead.filter_map(|id| found.standing(*id)).map(|one| one.revision);
-        let all = found.standings.iter().chain(&found.overruled).map(|one| one.revision);
+        let lost = ahead.filter_map(|id| found.state_of(*id)).map(|one| one.revision);
+        let all = found.states.iter().chain(&found.overruled).map(|one| one.revision);
         let marked = found.marks.iter().flat_map(|mark| &mark.recoveries);
         let seen = Seen {
             survivor,
@@ -80,7 +80,7 @@ impl Proposal {
 
 /// Adds the next step to a refusal.
 fn explain(found: &Found, config: &Recover, why: Refusal) -> anyhow::Error {
-    let unconverted = found.standings.iter().find(|one| one.fault == Some(Fault::Unopened));
+    let unconverted = found.states.iter().find(|one| one.fault == Some(Fault::Unopened));
     let id = match &why {
         Refusal::CorruptRows(id) => Some(id.0),
         Refusal::NoSurvivor | Refusal::Unfit(_) => unconverted.map(|one| one.member),
@@ -99,7 +99,7 @@ fn explain(found: &Found, config: &Recover, why: Refusal) -> anyhow::Error {
             config.command(dir, "recover")
         ),
         (None, why @ (Refusal::NoSurvivor | Refusal::Unfit(_))) => {
-            let without_wal = found.standings.iter().filter(|one| one.last.is_none());
+            let without_wal = found.states.iter().filter(|one| one.last.is_none());
             let dirs =
                 without_wal.filter_map(|one| Some((one.applied, found.dirs.get(&one.member)?)));
             match dirs.max_by_key(|(applied, _)| *applied) {

@@ -22,25 +22,25 @@ const HEADINGS: [&str; 9] =
 
 /// Shows every member, found or not, and below them what is wrong with each.
 pub(super) fn table(found: &Found) -> String {
-    let members = plan::members(&found.standings);
+    let members = plan::members(&found.states);
     let row = |id: u64, rest: [String; 6]| {
         let role = match members.iter().find(|peer| peer.id == id) {
             Some(peer) if peer.is_learner => "learner",
             Some(_) => "voter",
-            None if found.standings.iter().any(|one| one.removed.contains(&id)) => "removed",
+            None if found.states.iter().any(|one| one.removed.contains(&id)) => "removed",
             None => "",
         };
         [&[found.label(id), MemberId(id).to_string(), role.to_owned()][..], &rest].concat()
     };
-    let mut rows: Vec<_> = found.standings.iter().map(|one| row(one.member, cells(one))).collect();
+    let mut rows: Vec<_> = found.states.iter().map(|one| row(one.member, cells(one))).collect();
     let missing =
-        members.iter().filter(|peer| found.standings.iter().all(|one| one.member != peer.id));
+        members.iter().filter(|peer| found.states.iter().all(|one| one.member != peer.id));
     rows.extend(
         missing.map(|peer| row(peer.id, ["unreachable", "", "", "", "", ""].map(String::from))),
     );
     rows.sort();
     let mut text = go_flags::format::table(&HEADINGS, &rows);
-    for one in &found.standings {
+    for one in &found.states {
         text.extend(
             one.fault.iter().map(|fault| format!("{}: {fault}\n", found.label(one.member))),
         );

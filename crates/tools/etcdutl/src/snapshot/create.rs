@@ -62,25 +62,24 @@ use crate::{
 pub(crate) struct Restore {
     /// The snapshot file, or a stopped member's backend.
     pub(crate) snapshot: PathBuf,
-    /// The member's name.
     pub(crate) name: String,
-    /// Where the data dir is to be made.
+    /// The data dir to create.
     pub(crate) data_dir: PathBuf,
-    /// Where the log is to be made, if not in the data dir.
+    /// The WAL directory to create, if it is outside the data dir.
     pub(crate) wal_dir: Option<PathBuf>,
     /// The member's peer URLs, separated by commas.
     pub(crate) peer_urls: String,
     /// `name=url,...` of all members.
     pub(crate) initial_cluster: String,
-    /// What tells clusters with the same URLs apart.
+    /// The cluster token, which distinguishes clusters that have the same URLs.
     pub(crate) token: String,
-    /// Takes a file without a hash, or with a wrong one.
+    /// Accepts a file whose hash is missing or wrong.
     pub(crate) skip_hash_check: bool,
-    /// Told in the log; memory is mapped when a member starts.
+    /// Accepted for compatibility, and only logged.
     pub(crate) initial_mmap_bytes: u64,
-    /// How far the newest revision is moved up, together with `mark_compacted`.
+    /// The amount to add to the newest revision. Requires `mark_compacted`.
     pub(crate) bump_revision: u64,
-    /// Marks all up to the newest revision as compacted.
+    /// Marks all revisions up to the newest as compacted.
     pub(crate) mark_compacted: bool,
 }
 
@@ -111,7 +110,6 @@ pub(crate) struct Creation {
 pub(crate) struct Written {
     /// The revision of the source.
     pub(crate) revision: i64,
-    /// The new cluster.
     pub(crate) cluster: Membership,
 }
 
@@ -241,11 +239,11 @@ fn latest_revision(source: &dyn Rows) -> Result<i64, Failure> {
     Ok(latest)
 }
 
-/// An empty revision above all others, and the mark that all up to there is compacted: clients that
-/// remember newer revisions than the snapshot has learn that theirs are gone.
+/// Adds an empty revision above all others, and marks everything up to it as compacted. Clients
+/// that remember newer revisions than the snapshot has then get a compaction error.
 fn bump(latest: i64, amount: u64) -> Result<[Op; 2], Failure> {
     let new = i64::try_from(amount).ok().and_then(|amount| latest.checked_add(amount));
-    // Leave room for the writes that follow.
+    // Leave enough revisions for later writes.
     let Some(main) = new.filter(|main| *main <= backend::schema::key::REVISION_MAX - (1 << 40))
     else {
         return Err(Failure::error("--bump-revision is too large: the revision would overflow"));
@@ -255,7 +253,7 @@ fn bump(latest: i64, amount: u64) -> Result<[Op; 2], Failure> {
     Ok([put, meta::put_scheduled_compact(main)])
 }
 
-/// One entry per member, by ascending id.
+/// Returns an entry that adds each member, in ascending order of ID.
 fn entries_of(cluster: &Membership) -> Vec<Entry> {
     let of_member = |(member, index): (&membership::Member, u64)| {
         let change = ConfChange {
@@ -283,8 +281,8 @@ fn make(
 ) -> Result<(), Failure> {
     make_dir(&places.snap_dir)?;
     copy.write(&places.snap_dir.join("db"))?;
-    write_log(config, cluster, places, v2)?;
-    // Every name on the way, from the inside out.
+    write_wal(config, cluster, places, v2)?;
+    // Sync every directory on the path, innermost first.
     let member_dir = places.data_dir.join("member");
     let parent = places.data_dir.parent().unwrap_or(Path::new(""));
     for dir in [&places.snap_dir, &member_dir, &places.data_dir, parent] {
@@ -298,7 +296,7 @@ fn make_dir(dir: &Path) -> Result<(), Failure> {
     made.map_err(|error| io("mkdir", dir, &error))
 }
 
-fn write_log(
+fn write_wal(
     config: &Restore,
     cluster: &Membership,
     places: &Places,
@@ -317,7 +315,7 @@ fn write_log(
     if let Some(parent) = places.wal_dir.parent() {
         make_dir(parent)?;
     }
-    // One short segment; nothing is to be won by filling it ahead.
+    // Only one short segment is written, so zero-filling it would gain nothing.
     let options = wal::Options { zero_fill: false, ..wal::Options::default() };
     let mut log = Wal::create(Arc::new(OsFs), &places.wal_dir, &metadata, options)?;
     log.save(None, &entries)?;

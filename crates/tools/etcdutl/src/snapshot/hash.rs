@@ -1,4 +1,4 @@
-//! The SHA-256 behind a snapshot that came from a member.
+//! Verifies the SHA-256 hash that a member appends to a snapshot.
 
 use std::path::Path;
 
@@ -9,13 +9,12 @@ use go_flags::{exit::Failure, progress::Progress};
 
 use crate::{exit::io, open};
 
-/// Files are read in pieces of this.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Pages are multiples of a sector; what is left over is the hash.
+/// A database is a whole number of sectors, so a remainder of 32 bytes is the hash.
 const SECTOR_BYTES: u64 = 512;
 
-/// The database within a snapshot file, its hash checked unless that is not wanted.
+/// Opens the database in a snapshot file, and verifies its hash unless `skip` is set.
 pub(crate) fn verified(path: &Path, skip: bool) -> Result<DbFile, Failure> {
     let file = open::file(path)?;
     let len = file.len();
@@ -29,7 +28,7 @@ pub(crate) fn verified(path: &Path, skip: bool) -> Result<DbFile, Failure> {
     if !has_hash {
         return match skip {
             true => Ok(file),
-            // Nothing is won by skipping the check of what is cut off, or no database at all.
+            // Suggest --skip-hash-check only if the file is a complete database.
             false => Err(match Db::open(file) {
                 Ok(_) => Failure::error("snapshot missing hash but --skip-hash-check=false"),
                 Err(error) => Failure::error(format!(
@@ -59,16 +58,16 @@ fn hash(file: &DbFile, len: u64) -> std::io::Result<digest::Digest> {
     let mut buffer = vec![0; BUFFER_BYTES];
     let mut at = 0;
     while at < len {
-        let some = (len - at).min(BUFFER_BYTES as u64) as usize;
-        file.read_at(at, &mut buffer[..some])?;
-        context.update(&buffer[..some]);
-        at += some as u64;
-        progress.add(some as u64);
+        let count = (len - at).min(BUFFER_BYTES as u64) as usize;
+        file.read_at(at, &mut buffer[..count])?;
+        context.update(&buffer[..count]);
+        at += count as u64;
+        progress.add(count as u64);
     }
     Ok(context.finish())
 }
 
-/// `[1 2 3]`.
+/// Formats bytes as Go does: `[1 2 3]`.
 fn go_bytes(bytes: &[u8]) -> String {
     let numbers: Vec<String> = bytes.iter().map(u8::to_string).collect();
     format!("[{}]", numbers.join(" "))

@@ -1,4 +1,4 @@
-//! The directories that a restore writes: whether it may use them, and who will own them.
+//! Checks the directories that a restore writes to, and determines their owner.
 
 use std::{
     fs,
@@ -81,19 +81,22 @@ impl Places {
             Err(error) => error.kind() == std::io::ErrorKind::NotFound,
             Ok(_) => false,
         };
-        let told = |why: String| {
+        let invalid = |why: String| {
             let dir = data_dir.display().to_string();
             Failure::error(format!("data-dir {dir:?} {why}"))
         };
         match entries {
             _ if data_dir_is_new => {}
             Err(error) => {
-                return Err(told(format!("could not be read: {}", go_text::error::system(&error))));
+                return Err(invalid(format!(
+                    "could not be read: {}",
+                    go_text::error::system(&error)
+                )));
             }
             Ok(entries) => {
                 let is_own = |name: &str| is_resumed && (name == "member" || leads_to_wal(name));
                 if let Some(name) = first_of(entries, is_own) {
-                    return Err(told(format!("not empty: it contains {name:?}{remedy}")));
+                    return Err(invalid(format!("not empty: it contains {name:?}{remedy}")));
                 }
             }
         }

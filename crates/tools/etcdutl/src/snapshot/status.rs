@@ -1,4 +1,4 @@
-//! `etcdutl snapshot status`: a check of a whole file, and a summary of it.
+//! `etcdutl snapshot status`: checks a snapshot file, and prints a summary.
 
 use std::{collections::HashSet, path::Path};
 
@@ -18,26 +18,24 @@ use crate::{
     print::Column,
 };
 
-/// Faults that are told one by one; of more, only the number.
+/// The maximum number of faults that are listed. Further ones are only counted.
 const FAULTS_MAX: usize = 100;
 
-/// What a snapshot holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Status {
-    /// CRC-32C over names, keys and values of all buckets.
+    /// The CRC-32C of the names, keys and values of all buckets.
     pub(crate) hash: u32,
     /// The newest main revision.
     pub(crate) revision: i64,
-    /// How many user keys live.
+    /// The number of user keys that currently exist.
     pub(crate) total_keys: usize,
-    /// Bytes of all pages.
+    /// The size of all pages.
     pub(crate) total_bytes: u64,
-    /// The version of the schema; empty before 3.6.
+    /// The schema version, which is empty before 3.6.
     pub(crate) version: String,
 }
 
 impl Status {
-    /// What is shown.
     pub(crate) fn columns(&self) -> [Column; 5] {
         [
             Column {
@@ -55,7 +53,7 @@ impl Status {
     }
 }
 
-/// Checks every page of a file and sums it up. Waits for a process that writes the file.
+/// Checks every page of a file, and summarizes it. Waits if another process is writing the file.
 pub(crate) fn status(path: &Path, timeout: Timeout) -> Result<Status, Failure> {
     open::exists(path)?;
     let db = open::open_db(path, Share::Readers, timeout)?;
@@ -125,7 +123,7 @@ impl Sums {
     fn add(&mut self, is_key: bool, entry: &Entry<'_>) -> Result<(), String> {
         self.hash(entry.key);
         if entry.is_bucket {
-            // Its value is not content.
+            // The value of a nested bucket is its header, which is not hashed.
             return Ok(());
         }
         self.hash(entry.value);

@@ -1,4 +1,4 @@
-//! Snapshots of real etcd restored and summed up, and files that are refused.
+//! Tests that restore and summarize snapshots of real etcd, and that invalid files are rejected.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -18,7 +18,7 @@ const ETCD_3_7: &[u8] =
     include_bytes!("../../../../storage/backend/src/bbolt/testdata/etcd-3.7.snap");
 const NOW: Option<Duration> = Some(Duration::ZERO);
 
-/// A directory with a file `snap`.
+/// Creates a directory with a file `snap` that has this content.
 fn given(content: &[u8]) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("snap"), content).unwrap();
@@ -111,7 +111,7 @@ fn a_bump_starts_from_the_current_revision_even_if_no_row_has_it() {
 }
 
 #[test]
-fn the_log_of_a_restored_member_begins_with_its_cluster() {
+fn the_wal_of_a_restored_member_begins_with_its_membership() {
     let dir = given(ETCD_3_5);
     restore(&config(dir.path())).unwrap();
     let log_dir = dir.path().join("data/member/wal");
@@ -119,7 +119,7 @@ fn the_log_of_a_restored_member_begins_with_its_cluster() {
     let indexes: Vec<_> = snapshots.iter().map(|snapshot| snapshot.index).collect();
     assert_eq!(indexes, [0, 1]);
     let log = wal::Wal::read_only(&vfs::os::OsFs, &log_dir, &snapshots[0]).unwrap();
-    // etcd's id of that URL and token.
+    // The IDs that etcd derives from this URL and token.
     assert_eq!(log.metadata.node_id, 0x8e9e05c52164694d);
     assert_eq!(log.metadata.cluster_id, 0xcdf818194e3a8c32);
     assert_eq!((log.hard_state.term, log.hard_state.commit, log.entries.len()), (1, 1, 1));
@@ -139,14 +139,14 @@ fn a_restored_data_dir_is_adopted() {
     assert!(view.get(Bucket::Members, b"8e9e05c52164694d").unwrap().is_some());
     drop(view);
     drop(backend);
-    // The tools know the store.
+    // The other commands work on the imported backend too.
     assert_eq!(hashkv::hash(&store, 0, NOW).unwrap().hash, 3_822_889_270);
     defrag::defrag(&dir.path().join("data"), NOW).unwrap();
     assert_eq!(hashkv::hash(&store, 0, NOW).unwrap().hash, 3_822_889_270);
     assert!(!store.join("data.mdb.tmp").exists());
 }
 
-/// The message of a restore that is refused, and that left nothing.
+/// Returns the message of a failed restore, and checks that it left no files.
 #[track_caller]
 fn refused(dir: &Path, config: &Restore) -> String {
     let failure = restore(config).unwrap_err();
@@ -164,7 +164,7 @@ fn bad_snapshots_are_refused_and_nothing_is_written() {
         other_version[page + 20] ^= 1;
     }
     let mut broken_page = ETCD_3_7.to_vec();
-    // The root page's count of elements.
+    // Corrupt the element count of the root page.
     let root = backend::bbolt::Db::open(ETCD_3_7).unwrap().meta().root as usize * 4096;
     broken_page[root + 10..root + 12].copy_from_slice(&u16::MAX.to_le_bytes());
     let cases: [(&[u8], bool, &str); 13] = [
@@ -189,10 +189,10 @@ fn bad_snapshots_are_refused_and_nothing_is_written() {
     for (content, skip_hash_check, message) in cases {
         let dir = given(content);
         let config = Restore { skip_hash_check, ..config(dir.path()) };
-        let told = refused(dir.path(), &config);
-        assert!(told.contains(message), "{told}");
+        let error = refused(dir.path(), &config);
+        assert!(error.contains(message), "{error}");
     }
-    // With the check skipped, a flipped bit of a value is taken, as etcd does.
+    // With the check skipped, a flipped bit in a value is accepted, as in etcd.
     let dir = given(&flipped);
     restore(&Restore { skip_hash_check: true, ..config(dir.path()) }).unwrap();
 }
@@ -217,21 +217,21 @@ fn bad_configurations_are_refused_and_nothing_is_written() {
         "URL scheme must be http, https, unix, or unixs: foo"
     );
     let wal_dir = Some(dir.path().to_owned());
-    let told = refused(Restore { wal_dir, ..good.clone() });
-    assert!(told.ends_with("exists and is not empty: it contains \"snap\""), "{told}");
+    let error = refused(Restore { wal_dir, ..good.clone() });
+    assert!(error.ends_with("exists and is not empty: it contains \"snap\""), "{error}");
     let bump_revision = u64::MAX;
-    let told = refused(Restore { bump_revision, mark_compacted: true, ..good.clone() });
-    assert!(told.contains("would overflow"), "{told}");
+    let error = refused(Restore { bump_revision, mark_compacted: true, ..good.clone() });
+    assert!(error.contains("would overflow"), "{error}");
 
     fs::create_dir(dir.path().join("data")).unwrap();
     fs::write(dir.path().join("data/x"), "").unwrap();
-    let told = restore(&good).unwrap_err().to_string();
-    assert!(told.ends_with("not empty: it contains \"x\""), "{told}");
+    let error = restore(&good).unwrap_err().to_string();
+    assert!(error.ends_with("not empty: it contains \"x\""), "{error}");
     assert_eq!(fs::read_dir(dir.path().join("data")).unwrap().count(), 1);
 }
 
 #[test]
-fn a_new_volume_takes_a_restore_and_a_folder_is_no_snapshot() {
+fn a_restore_accepts_a_new_volume_and_status_rejects_a_directory() {
     let dir = given(ETCD_3_7);
     fs::create_dir_all(dir.path().join("data/lost+found")).unwrap();
     fs::create_dir_all(dir.path().join("log/lost+found")).unwrap();
@@ -239,38 +239,38 @@ fn a_new_volume_takes_a_restore_and_a_folder_is_no_snapshot() {
     restore(&Restore { wal_dir, ..config(dir.path()) }).unwrap();
     assert!(dir.path().join("data/member/snap/db").exists());
     assert!(wal::Wal::exists(&vfs::os::OsFs, &dir.path().join("log")).unwrap());
-    let told = status(dir.path(), NOW).unwrap_err().to_string();
-    assert!(told.ends_with(": is a directory"), "{told}");
+    let error = status(dir.path(), NOW).unwrap_err().to_string();
+    assert!(error.ends_with(": is a directory"), "{error}");
 }
 
-/// Opened as a store, any folder would become an empty one.
+/// Opening the directory as a backend would create an empty one in it.
 #[test]
-fn a_folder_without_a_store_has_no_hash_and_stays_as_it_is() {
+fn hashkv_rejects_a_directory_without_a_backend_and_leaves_it_unchanged() {
     let dir = given(ETCD_3_7);
-    let told = hashkv::hash(dir.path(), 0, NOW).unwrap_err().to_string();
-    assert!(told.ends_with(": is a directory"), "{told}");
+    let error = hashkv::hash(dir.path(), 0, NOW).unwrap_err().to_string();
+    assert!(error.ends_with(": is a directory"), "{error}");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
-    let told = status(Path::new("/dev/null"), NOW).unwrap_err().to_string();
-    assert!(told.contains("is not a regular file"), "{told}");
+    let error = status(Path::new("/dev/null"), NOW).unwrap_err().to_string();
+    assert!(error.contains("is not a regular file"), "{error}");
 }
 
 #[test]
-fn damage_is_found_by_the_check_of_status() {
+fn status_detects_corruption() {
     let mut file = ETCD_3_7.to_vec();
     let db = backend::bbolt::Db::open(ETCD_3_7).unwrap();
-    // The second key of the first branch page: still a file to walk, but out of order.
+    // Put the second key of the first branch page out of order. The tree can still be traversed.
     let pages = db.size() as usize / 4096;
     let branch = (2..pages).find(|page| file[page * 4096 + 8] == 1).unwrap() * 4096;
     let pos = u32::from_le_bytes(file[branch + 32..branch + 36].try_into().unwrap()) as usize;
     file[branch + 32 + pos] = 0xff;
     let dir = given(&file);
-    let told = status(&dir.path().join("snap"), NOW).unwrap_err();
-    assert!(told.message().starts_with("snapshot file integrity check failed. "), "{told}");
+    let error = status(&dir.path().join("snap"), NOW).unwrap_err();
+    assert!(error.message().starts_with("snapshot file integrity check failed. "), "{error}");
 
     for (content, message) in [(&b""[..], "is empty"), (&ETCD_3_7[..40_000], "file is truncated")] {
         let dir = given(content);
-        let told = status(&dir.path().join("snap"), NOW).unwrap_err();
-        assert!(told.message().contains(message), "{told}");
+        let error = status(&dir.path().join("snap"), NOW).unwrap_err();
+        assert!(error.message().contains(message), "{error}");
     }
 }
 
@@ -284,7 +284,7 @@ fn hashes_at_revisions_are_those_of_etcdutl() {
     let text = |revision| hash(revision).unwrap_err().to_string();
     assert_eq!(text(20), "mvcc: required revision has been compacted");
     assert_eq!(text(99), "mvcc: required revision is a future revision");
-    // The file is not changed by it.
+    // Hashing does not change the file.
     assert_eq!(fs::read(&path).unwrap(), ETCD_3_7);
 }
 
@@ -313,8 +313,8 @@ fn defragmentation_keeps_every_entry() {
     assert!(fs::metadata(&db).unwrap().len() < 81_920);
 
     let other = tempfile::tempdir().unwrap();
-    let told = defrag::defrag(other.path(), NOW).unwrap_err().to_string();
-    assert!(told.starts_with("Failed to defragment etcd data[") && told.contains("no such file"));
+    let error = defrag::defrag(other.path(), NOW).unwrap_err().to_string();
+    assert!(error.starts_with("Failed to defragment etcd data[") && error.contains("no such file"));
 }
 
 #[test]
@@ -357,7 +357,7 @@ fn migration_sets_and_clears_the_version() {
 }
 
 #[test]
-fn a_log_with_newer_entries_forbids_going_down() {
+fn a_wal_with_newer_entries_prevents_a_downgrade() {
     use api::{etcdserverpb::DowngradeVersionTestRequest, raftpb::Entry, raftpb::HardState};
     use prost::Message;
 
@@ -378,9 +378,9 @@ fn a_log_with_newer_entries_forbids_going_down() {
     log.save(Some(&HardState { term: 1, vote: 0, commit: 2 }), &[entry]).unwrap();
     log.close().unwrap();
     let target = migrate::parse_target("3.6").unwrap();
-    let told = migrate::migrate(&data, target, false, NOW).unwrap_err().to_string();
+    let error = migrate::migrate(&data, target, false, NOW).unwrap_err().to_string();
     assert_eq!(
-        told,
+        error,
         "cannot downgrade storage, WAL contains newer entries, as the target version (3.6.0) is \
          lower than the version (3.7.0) detected from WAL logs"
     );
@@ -423,8 +423,8 @@ fn an_interrupted_restore_blocks_a_start_and_can_be_repeated() {
 
         // This restore ends just before its last step.
         restore_without_finishing(&good);
-        let told = member.check_restore_finished().unwrap_err().to_string();
-        assert!(told.contains("run the same etcdutl command again"), "{told}");
+        let error = member.check_restore_finished().unwrap_err().to_string();
+        assert!(error.contains("run the same etcdutl command again"), "{error}");
         let foreign = good.data_dir.join("x");
         fs::write(&foreign, "").unwrap();
         restore(&good).unwrap_err();
@@ -452,8 +452,8 @@ fn an_interrupted_restore_is_not_repeated_over_a_member_that_has_run() {
     let db = config.data_dir.join("member/snap/db");
     fs::write(&db, "newer writes").unwrap();
 
-    let told = restore(&config).unwrap_err().to_string();
-    assert!(told.contains("not empty"), "{told}");
+    let error = restore(&config).unwrap_err().to_string();
+    assert!(error.contains("not empty"), "{error}");
     assert_eq!(fs::read(db).unwrap(), b"newer writes");
 }
 

@@ -1,4 +1,5 @@
-//! Revisions never go back, after any sequence of restores, recoveries, overrules, undos and self-healing.
+//! Tests that revisions never decrease, after any sequence of restores, recoveries, overrules,
+//! undos and self-healing.
 
 use api::ids::{ClusterId, RaftIndex, Term};
 use backup::{
