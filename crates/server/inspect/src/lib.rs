@@ -1,4 +1,4 @@
-//! What `etcdctl` and the web console both show of a cluster: its health, its load and its keys.
+//! Inspects a cluster's health, load and keys, for both `etcdctl` and the web console.
 
 #![forbid(unsafe_code)]
 

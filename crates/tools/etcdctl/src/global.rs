@@ -1,4 +1,4 @@
-//! Flags of every command, their environment variables, and the client settings they make.
+//! The global flags, their environment variables, and the client settings that they produce.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use go_flags::{
 
 use crate::log;
 
-/// What the environment variables of flags begin with.
+/// The prefix of the flags' environment variables.
 const PREFIX: &str = "ETCDCTL_";
 /// Variables that `watch` reads itself.
 const WATCH_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"];
 
-/// The flags of every command, with the names that they have in `ETCDCTL_API=2` and in etcd itself.
+/// The global flags. `others` are their names in `ETCDCTL_API=2` and in the etcd server.
 pub(crate) const FLAGS: &[Flag] = &[
     Flag::new("endpoints", Kind::List, "comma-separated gRPC endpoints of the cluster")
         .default("127.0.0.1:2379")
@@ -99,46 +99,36 @@ pub(crate) const FLAGS: &[Flag] = &[
     ),
 ];
 
-/// What the flags say of a cluster; endpoints may be replaced.
+/// The connection settings from the flags.
 #[derive(Clone, Debug)]
 pub(crate) struct Spec {
-    /// As they were given.
     pub(crate) endpoints: Vec<String>,
-    /// `--dial-timeout`.
     pub(crate) dial_timeout: Duration,
-    /// `--keepalive-time`.
     pub(crate) keepalive_time: Duration,
-    /// `--keepalive-timeout`.
     pub(crate) keepalive_timeout: Duration,
-    /// `--max-request-bytes`; 0 for the default.
+    /// 0 selects the default.
     pub(crate) max_request_bytes: i64,
-    /// `--max-recv-bytes`; 0 for the default.
+    /// 0 selects the default.
     pub(crate) max_recv_bytes: i64,
-    /// TLS.
     pub(crate) secure: Secure,
-    /// Who the client is.
     pub(crate) credentials: Option<Credentials>,
 }
 
-/// Flags about TLS.
+/// The TLS flags. An empty string means that a flag is not set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Secure {
-    /// Certificate file.
     pub(crate) cert: String,
-    /// Key file.
     pub(crate) key: String,
-    /// Authorities.
     pub(crate) cacert: String,
-    /// Name that certificates must have, when it is not the endpoint's host.
+    /// The name to verify in the server's certificate, if it is not the endpoint's host.
     pub(crate) server_name: String,
-    /// Connections without TLS are fine.
+    /// Whether connections without TLS are allowed.
     pub(crate) insecure_transport: bool,
-    /// Certificates are not checked.
     pub(crate) skip_verify: bool,
 }
 
 impl Spec {
-    /// Reads the flags; asks for a password when one is missing.
+    /// Reads the flags, and prompts for a missing password.
     pub(crate) fn from_flags(flags: &Flags) -> Result<Spec, Failure> {
         let endpoints = endpoints(flags)?;
         let secure = Secure::from_flags(flags)?;
@@ -154,7 +144,6 @@ impl Spec {
         })
     }
 
-    /// The client's settings.
     pub(crate) fn config(&self) -> Result<Config, Failure> {
         let size = |value: i64, default: usize| match usize::try_from(value) {
             Ok(value) if value > 0 => value,
@@ -236,7 +225,8 @@ impl Secure {
     }
 }
 
-/// The endpoints: of SRV records when there is a domain to ask, else of `--endpoints`.
+/// Returns the endpoints from SRV records if `--discovery-srv` yields any, and otherwise
+/// `--endpoints`.
 fn endpoints(flags: &Flags) -> Result<Vec<String>, Failure> {
     let domain = flags.text("discovery-srv");
     if !domain.is_empty() {
@@ -250,7 +240,8 @@ fn endpoints(flags: &Flags) -> Result<Vec<String>, Failure> {
     Ok(given_endpoints(flags))
 }
 
-/// What `--endpoints` says. Blanks and a last comma are left behind by whoever joins a list.
+/// Returns `--endpoints`. Spaces and a trailing comma are ignored, because scripts that join a list
+/// leave them.
 pub(crate) fn given_endpoints(flags: &Flags) -> Vec<String> {
     let items = flags.list("endpoints").iter().map(|item| item.trim().to_owned());
     items.filter(|item| !item.is_empty()).collect()
@@ -264,7 +255,8 @@ fn credentials(flags: &Flags) -> Result<Option<Credentials>, Failure> {
     password(flags.text("user"), flags.text("password"), "Password: ")
 }
 
-/// Credentials from a user flag and a password flag; asks when neither has the password.
+/// Builds credentials from a user flag and a password flag, and prompts if neither has the
+/// password.
 pub(crate) fn password(
     user: &str,
     password: &str,
@@ -280,8 +272,8 @@ pub(crate) fn password(
     Ok(Some(Credentials::Password { name, password }))
 }
 
-/// Sets flags from the environment; a variable beside its flag ends the process, one that no flag
-/// has, or whose value its flag refuses, is warned of.
+/// Sets flags from the environment. It is an error to set both a flag and its variable. An unknown
+/// variable or an invalid value only logs a warning.
 pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Failure> {
     let mut used = Vec::new();
     let mut shadowed = Vec::new();
@@ -293,7 +285,7 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
         } else if !value.is_empty() {
             let value = value.to_string_lossy();
             go_flags::secret::check(&variable, &value).map_err(Failure::bad_args)?;
-            // Files of variables leave quotes and line ends around values.
+            // Environment files often leave quotes or a carriage return around a value.
             let taken = flags.set(flag, &value).or_else(|why| match config::meant::bare(&value) {
                 bare if bare == value => Err(why),
                 bare => flags.set(flag, bare),
@@ -317,7 +309,7 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
             log::line("fatal", text, &[("environment-variable", &name)]);
             return Err(Failure::silent(1));
         }
-        // Runbooks set it everywhere; 2 would not have come here.
+        // Runbooks often set `ETCDCTL_API=3`. With the value 2 this code does not run.
         let value = value.to_string_lossy();
         let names_this_api = name == "ETCDCTL_API" && config::meant::bare(&value) == "3";
         if name.starts_with(PREFIX) && !names_this_api {
@@ -331,15 +323,15 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
     Ok(())
 }
 
-/// The flag that a variable without one was meant for: those of `ETCDCTL_API=2` are still in many
-/// profiles. Not taken, because they may be about another cluster.
+/// Returns the flag that an unknown variable was probably meant for. Many shell profiles still set
+/// those of `ETCDCTL_API=2`. Their values are not used, because they may refer to another cluster.
 fn meant(name: &str) -> Option<&'static str> {
     let name = name.to_lowercase().replace('_', "-");
     let other = FLAGS.iter().find(|flag| flag.other_names().contains(&name.as_str()));
     other.map(|flag| flag.name())
 }
 
-/// The environment variable of a flag.
+/// Returns the name of a flag's environment variable.
 pub(crate) fn variable(flag: &str) -> String {
     format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"))
 }

@@ -1,10 +1,11 @@
-//! etcdctl: the command-line client, with the verbs, flags, output and exit codes of etcd's own.
+//! etcdctl: the command-line client, with the commands, flags, output and exit codes of etcd's
+//! etcdctl.
 //!
-//! A new command is a table in `commands` and its row in `commands::ROOT`. Commands print through
-//! `printer`, speak to the cluster through the `client` crate, and never open a data directory.
+//! A new command is a module in `commands` and an entry in `commands::ROOT`. Commands print through
+//! `printer`, reach the cluster through the `client` crate, and never open a data directory.
 //!
-//! **Architecture invariant:** what scripts read (standard output, exit codes, `Error:` lines) is
-//! etcdctl's to the byte; help texts are our own.
+//! **Architecture invariant:** everything that scripts read (standard output, exit codes and
+//! `Error:` lines) matches etcd's etcdctl byte for byte. The help texts are our own.
 
 #![forbid(unsafe_code)]
 
@@ -36,10 +37,10 @@ pub type Main = fn(Vec<OsString>) -> ExitCode;
 /// The implementation of the v2 `backup` command, which takes its flags.
 pub type Backup = fn(&Flags) -> Outcome;
 
-/// Runs the command line; the first of `args` is the program's name. The few commands that work on files are
-/// passed to `etcdutl` and `v2_backup`.
+/// Runs a command line whose first argument is the program's name. The few commands that work on
+/// files are passed to `etcdutl` and `v2_backup`.
 ///
-/// `ETCDCTL_API=2` in the environment asks for the command line of the v2 store.
+/// `ETCDCTL_API=2` in the environment selects the command line of the v2 API.
 pub fn main(args: Vec<OsString>, etcdutl: Main, v2_backup: Backup) -> ExitCode {
     commands::snapshot::ETCDUTL.get_or_init(|| etcdutl);
     let words: Vec<_> = args.into_iter().skip(1).map(OsString::into_vec).collect();

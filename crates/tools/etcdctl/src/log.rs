@@ -1,4 +1,4 @@
-//! Lines about what goes wrong on the way, on standard error, in the JSON form of etcdctl's log.
+//! Writes log messages to standard error, in the JSON format of etcd's etcdctl.
 
 use std::{
     fmt::Debug,
@@ -15,7 +15,7 @@ use tracing::{
     span,
 };
 
-/// The name that the client's lines bear.
+/// The logger name in the client library's messages.
 const CLIENT: &str = "etcd-client";
 
 /// Writes a line that starts with the level and the time, followed by what `rest` adds.
@@ -37,8 +37,8 @@ pub(crate) fn line(level: &str, message: &str, fields: &[(&str, &str)]) {
     });
 }
 
-/// Sends what the client library logs to standard error: `ETCD_CLIENT_DEBUG` names the level, else
-/// notices and worse are shown.
+/// Sends the client library's log messages to standard error. `ETCD_CLIENT_DEBUG` sets the level,
+/// which defaults to info.
 pub(crate) fn install(debug: bool) {
     let level = match std::env::var("ETCD_CLIENT_DEBUG").as_deref() {
         Ok("debug") => Level::DEBUG,
@@ -47,11 +47,11 @@ pub(crate) fn install(debug: bool) {
         _ if debug => Level::DEBUG,
         _ => Level::INFO,
     };
-    // A second command line in one process keeps the first one's level.
+    // If a process runs several command lines, the first one determines the level.
     let _ = tracing::subscriber::set_global_default(Lines { level });
 }
 
-/// Writes each event as a line.
+/// Writes each event as a line of JSON.
 struct Lines {
     level: Level,
 }
@@ -100,7 +100,7 @@ impl Visit for Fields<'_, '_> {
     }
 }
 
-/// `2026-11-21T08:25:35.364551Z`.
+/// Formats a time as in `2026-11-21T08:25:35.364551Z`.
 pub(crate) fn timestamp(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     let seconds = i64::try_from(since.as_secs()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Programs that commands run, and signals that end commands.
+//! Runs child processes for `lock` and `watch`, and catches the signals that stop a command.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -20,17 +20,17 @@ use tokio::{
 pub(crate) enum Failed {
     /// It could not be started.
     Start(String),
-    /// It ended with another status than 0.
+    /// It exited with a nonzero code, or was killed by a signal.
     Status(ExitStatus),
 }
 
 impl Failed {
-    /// The exit code to pass on.
+    /// Returns the exit code for etcdctl.
     pub(crate) fn code(&self) -> u8 {
         match self {
             Failed::Start(_) => 1,
             Failed::Status(status) => {
-                // A signal has no code: like Go, -1, of which a shell sees the low bits.
+                // Go reports -1 for a process that a signal killed, which a shell sees as 255.
                 status.code().map_or(255, |code| code.to_le_bytes()[0])
             }
         }
@@ -50,7 +50,7 @@ impl std::fmt::Display for Failed {
     }
 }
 
-/// The name of a signal as the system's library has it.
+/// Returns the description of a signal, as Go prints it.
 fn signal_name(number: i32) -> String {
     let name = match number {
         1 => "hangup",
@@ -66,7 +66,7 @@ fn signal_name(number: i32) -> String {
     name.to_owned()
 }
 
-/// Runs a program to its end, without input, with more environment.
+/// Runs a program with additional environment variables and no standard input, and waits for it.
 pub(crate) async fn run(words: &[Vec<u8>], environment: &[(&str, OsString)]) -> Result<(), Failed> {
     let (program, arguments) = words.split_first().expect("callers pass a program");
     let program = OsStr::from_bytes(program);
@@ -80,19 +80,17 @@ pub(crate) async fn run(words: &[Vec<u8>], environment: &[(&str, OsString)]) -> 
     }
 }
 
-/// A value for an environment: bytes as they are.
 pub(crate) fn os(bytes: &[u8]) -> OsString {
     OsString::from_vec(bytes.to_vec())
 }
 
-/// Completes when the process is asked to end (SIGINT, SIGTERM). Must be made before the wait
-/// begins, so that no signal is lost.
+/// Waits for SIGINT or SIGTERM. Create it before the work begins, so that no signal is missed.
 pub(crate) struct Interrupt {
     receiver: tokio::sync::watch::Receiver<bool>,
 }
 
 impl Interrupt {
-    /// Begins to catch the signals.
+    /// Installs the signal handlers.
     pub(crate) fn catch() -> io::Result<Interrupt> {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
@@ -103,16 +101,16 @@ impl Interrupt {
                 _ = terminate.recv() => {}
             }
             sender.send_replace(true);
-            // The sender stays, or waiting would end in an error instead.
+            // Keep the sender alive as long as there are receivers.
             sender.closed().await;
         });
         Ok(Interrupt { receiver })
     }
 
-    /// Waits for a signal; returns at once when one came.
+    /// Waits for a signal. Returns at once if one has already arrived.
     pub(crate) async fn wait(&self) {
         let mut receiver = self.receiver.clone();
-        // An error means that the runtime is going down.
-        let _ = receiver.wait_for(|came| *came).await;
+        // An error means that the runtime is shutting down.
+        let _ = receiver.wait_for(|is_signalled| *is_signalled).await;
     }
 }

@@ -1,5 +1,5 @@
-//! How far long work is: a line that a terminal overwrites. Without a terminal on standard error,
-//! nothing is written at all.
+//! A progress line on standard error that is redrawn in place. Nothing is written unless standard
+//! error is a terminal.
 
 use std::{
     io::{IsTerminal, Write, stderr},
@@ -8,23 +8,20 @@ use std::{
 
 use go_text::size;
 
-/// Between two updates of the line.
+/// The minimum time between two redraws.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Characters of the bar.
+/// The width of the bar in characters.
 const BAR: u64 = 30;
 
-/// What is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unit {
-    /// Bytes.
     Bytes,
-    /// Things of this name.
-    Things(&'static str),
-    /// The time itself.
+    /// Items with this plural name.
+    Items(&'static str),
+    /// Elapsed time.
     Seconds,
 }
 
-/// Work that goes on.
 pub(crate) struct Progress {
     what: String,
     unit: Unit,
@@ -34,24 +31,23 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Work that begins now.
     pub(crate) fn new(what: impl Into<String>, unit: Unit) -> Progress {
         let terminal = stderr().is_terminal();
         Progress { what: what.into(), unit, terminal, start: Instant::now(), shown: None }
     }
 
-    /// So much is done, of so much if that is known.
+    /// Updates the line. With a `total`, it includes a bar.
     pub(crate) fn show(&mut self, done: u64, total: Option<u64>) {
         if !self.terminal || self.shown.is_some_and(|shown| shown.elapsed() < PAUSE) {
             return;
         }
         self.shown = Some(Instant::now());
         let line = line(&self.what, self.unit, done, total, self.start.elapsed());
-        // A terminal that is gone misses nothing.
+        // Progress is optional, so write errors are ignored.
         let _ = write!(stderr(), "\r{line}\x1b[K");
     }
 
-    /// Shows the time that `work` takes, until it is done.
+    /// Runs `work`, and shows the elapsed time until it completes.
     pub(crate) async fn during<T>(mut self, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
         loop {
@@ -64,7 +60,7 @@ impl Progress {
 }
 
 impl Drop for Progress {
-    /// Leaves an empty line.
+    /// Clears the line.
     fn drop(&mut self) {
         if self.shown.is_some() {
             let _ = write!(stderr(), "\r\x1b[K");
@@ -75,7 +71,7 @@ impl Drop for Progress {
 fn line(what: &str, unit: Unit, done: u64, total: Option<u64>, elapsed: Duration) -> String {
     let amount = |amount: u64| match unit {
         Unit::Bytes => size::bytes(amount),
-        Unit::Things(name) => format!("{amount} {name}"),
+        Unit::Items(name) => format!("{amount} {name}"),
         Unit::Seconds => format!("{amount} s"),
     };
     let mut line = what.to_owned();
@@ -114,13 +110,13 @@ mod tests {
             line("saving", Unit::Bytes, 9, Some(9), at(0)),
             "saving [==============================] 100% of 9 B"
         );
-        // A store that grows is more than it was said to be.
+        // A snapshot can exceed its announced size if the backend grows.
         assert_eq!(
             line("saving", Unit::Bytes, 20, Some(10), at(1)),
             "saving [==============================] 100% of 10 B, 20 B/s"
         );
         assert_eq!(
-            line("copying", Unit::Things("keys"), 3000, None, at(2)),
+            line("copying", Unit::Items("keys"), 3000, None, at(2)),
             "copying 3000 keys, 1500 keys/s"
         );
         assert_eq!(line("defragmenting", Unit::Seconds, 7, None, at(7)), "defragmenting 7 s");

@@ -1,5 +1,5 @@
-//! What a command works with once its arguments are fine: flags with the environment applied, the
-//! output format, a runtime, and clients.
+//! The context of a command whose arguments are valid: its flags with the environment applied, the
+//! output format, a runtime and clients.
 
 pub(crate) mod kubeadm;
 
@@ -19,10 +19,9 @@ use tracing::subscriber::{DefaultGuard, NoSubscriber, set_default};
 use crate::{
     global::{self, Spec},
     log,
-    printer::{Answer, Display},
+    printer::{Display, Output},
 };
 
-/// One command at work.
 pub(crate) struct Session {
     /// Includes the values that come from the environment.
     pub(crate) flags: Flags,
@@ -32,13 +31,13 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Reads environment and flags. Fails as etcdctl does, in its order: environment, endpoints,
-    /// TLS, credentials, output format.
+    /// Reads the environment and the flags. Errors are detected in the same order as in etcd's
+    /// etcdctl: environment, endpoints, TLS, credentials, output format.
     pub(crate) fn open(invocation: &Invocation) -> Result<Session, Failure> {
         Session::open_on(invocation, &mut Builder::new_current_thread())
     }
 
-    /// Opens a session for a command that makes many calls at once.
+    /// Opens a session with a multi-threaded runtime, for load tests.
     pub(crate) fn open_parallel(invocation: &Invocation) -> Result<Session, Failure> {
         Session::open_on(invocation, &mut Builder::new_multi_thread())
     }
@@ -61,25 +60,25 @@ impl Session {
         Ok(Session { flags, spec, format, runtime })
     }
 
-    /// A client of the configured endpoints.
+    /// Creates a client for the configured endpoints.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         self.client_of(&self.spec)
     }
 
-    /// A client of one endpoint.
+    /// Creates a client for one endpoint.
     pub(crate) fn client_at(&self, endpoint: &str) -> Result<Client, Failure> {
         self.client_of(&Spec { endpoints: vec![endpoint.to_owned()], ..self.spec.clone() })
     }
 
-    /// A client for `spec`. Unusable settings and refused credentials have exit codes of their
-    /// own.
+    /// Creates a client for `spec`. Invalid settings and rejected credentials have their own exit
+    /// codes.
     pub(crate) fn client_of(&self, spec: &Spec) -> Result<Client, Failure> {
         let config = spec.config()?;
         let client = self.runtime.block_on(Client::new(config));
         client.map_err(|error| Failure::new(Code::BadConnection, error))
     }
 
-    /// A client whose calls end after `--command-timeout`.
+    /// Creates a client whose calls time out after `--command-timeout`.
     pub(crate) fn timed_client(&self) -> Result<Client, Failure> {
         Ok(self.client()?.with_timeout(self.timeout()))
     }
@@ -89,34 +88,30 @@ impl Session {
         (!self.flags.bool("debug")).then(|| set_default(NoSubscriber::new()))
     }
 
-    /// `--command-timeout`.
     pub(crate) fn timeout(&self) -> Duration {
         self.flags.duration("command-timeout")
     }
 
-    /// Runs `work` to its end.
     pub(crate) fn run<T>(&self, work: impl Future<Output = T>) -> T {
         self.runtime.block_on(work)
     }
 
-    /// How answers are printed.
     pub(crate) fn display(&self) -> Display {
         Display { format: self.format, hex: self.flags.bool("hex"), value_only: false }
     }
 
-    /// Prints an answer in the chosen format.
-    pub(crate) fn print(&self, answer: &Answer<'_>) -> Outcome {
-        self.display().print(answer)
+    pub(crate) fn print(&self, response: &Output<'_>) -> Outcome {
+        self.display().print(response)
     }
 
-    /// Prints that something was done: `text` for people, the header of the answer for programs.
+    /// Prints `text` in the simple format, and the response header in the others.
     pub(crate) fn done(&self, header: Option<ResponseHeader>, text: impl Into<Vec<u8>>) -> Outcome {
-        self.print(&Answer::Done { text: text.into(), header })
+        self.print(&Output::Done { text: text.into(), header })
     }
 }
 
 /// Prints a line to standard output.
-pub(crate) fn say(line: impl std::fmt::Display) -> Outcome {
+pub(crate) fn print_line(line: impl std::fmt::Display) -> Outcome {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}")?;
     out.flush()?;

@@ -1,4 +1,4 @@
-//! Command lines that are understood or refused before anything is asked of a cluster.
+//! Tests of command lines that are accepted or rejected without contacting a cluster.
 
 use go_flags::{Command, Invocation};
 
@@ -24,7 +24,7 @@ fn check(line: &str, path: &str, args: &[&str]) -> Invocation {
 }
 
 #[test]
-fn flags_stand_anywhere() {
+fn flags_are_accepted_in_any_position() {
     let parsed =
         check("--endpoints a:1,b:2 get k --prefix=true -wjson e", "etcdctl get", &["k", "e"]);
     assert_eq!(parsed.flags().list("endpoints"), ["a:1", "b:2"]);
@@ -42,16 +42,16 @@ fn flags_stand_anywhere() {
 }
 
 #[test]
-fn names_may_be_cut_short_while_they_are_clear() {
+fn unambiguous_prefixes_of_command_names_are_accepted() {
     check("ge k", "etcdctl get", &["k"]);
     check("le time 12", "etcdctl lease timetolive", &["12"]);
     check("-d x snap sa f", "etcdctl snapshot save", &["f"]);
-    // What is no name of a child is an argument of the parent.
+    // A word that names no subcommand is an argument of the parent.
     check("lease nope", "etcdctl lease", &["nope"]);
 }
 
 #[test]
-fn what_is_refused_is_refused_in_cobras_words() {
+fn parse_errors_match_cobra() {
     for (line, message) in [
         ("zzzzz", "unknown command \"zzzzz\" for \"etcdctl\""),
         ("gte", "unknown command \"gte\" for \"etcdctl\"\n\nDid you mean this?\n\tget\n"),
@@ -133,7 +133,7 @@ fn help_has_cobras_shape() {
 }
 
 #[test]
-fn every_command_is_whole() {
+fn every_command_has_a_description_and_a_handler_or_subcommands() {
     fn walk(command: &'static Command, above: &[&'static Command]) {
         let path = [above, &[command]].concat();
         let text = go_flags::path_text(&path);
@@ -141,7 +141,7 @@ fn every_command_is_whole() {
         let does_something = command.run().is_some() || command.forward().is_some();
         assert_eq!(does_something, command.children().is_empty(), "{text}");
         assert_eq!(command.heading().is_some(), path.len() == 2, "{text} and its heading");
-        // Defaults are read when a command is.
+        // Parsing also validates the default values of the flags.
         let parsed = go_flags::parse(path.clone(), &[]).unwrap();
         assert!(!parsed.flags().bool("help"));
         usage::help(&path);

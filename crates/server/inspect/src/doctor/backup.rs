@@ -1,4 +1,5 @@
-//! Findings about the continuous backup. The members judge it, and the doctor repeats their verdict.
+//! Findings about the continuous backup. The members evaluate its health, and the doctor reports
+//! their results.
 
 use api::oxetcdpb::InspectResponse;
 
@@ -13,32 +14,37 @@ use super::{
 const UNRESTORABLE: &str = "unrestorable";
 /// The problems that a follower reports until its next listing shows that they were resolved.
 const LISTED: [&str; 4] = ["conflict", "vanished", "unencrypted", "verify"];
-/// Members of an earlier release report only a count. Single requests fail at every provider.
+/// Members of an earlier release report only a count of consecutive failures. This many are a
+/// problem, because single requests fail at every provider.
 const FAILURES: u64 = 3;
 
 /// Returns one finding for each kind of problem, from the leader if it has that problem too.
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
-    let mut answered: Vec<_> = visits.of_members().collect();
-    answered.sort_by_key(|visit| visit.id != visit.status.leader);
+    let mut members: Vec<_> = visits.of_members().collect();
+    members.sort_by_key(|visit| visit.id != visit.status.leader);
     let (mut findings, mut kinds) = (Vec::new(), Vec::new());
     let uploader = visits.leader().filter(|leader| {
-        let lacks_point = leader.told.backup_problems.iter().any(|it| it.kind == UNRESTORABLE);
-        leader.serves && has_backup(&leader.told) && !lacks_point
+        let lacks_point =
+            leader.inspection.backup_problems.iter().any(|it| it.kind == UNRESTORABLE);
+        leader.serves && has_backup(&leader.inspection) && !lacks_point
     });
-    for visit in answered {
-        let (name, told) = (visits.name(visit.id), &visit.told);
-        for problem in &told.backup_problems {
-            // The excuse ends when the follower has settled. The storage is blamed only if the leader has too.
+    for visit in members {
+        let (name, inspection) = (visits.name(visit.id), &visit.inspection);
+        for problem in &inspection.backup_problems {
+            // A follower may not have seen the leader's restore point yet. That is normal until the
+            // follower has settled, and points to different storage only if the leader has settled
+            // too.
             let leader = uploader.filter(|leader| {
                 problem.kind == UNRESTORABLE
-                    && has_backup(told)
-                    && (!told.backup_is_settled || leader.told.backup_is_settled)
+                    && has_backup(inspection)
+                    && (!inspection.backup_is_settled || leader.inspection.backup_is_settled)
             });
-            // This excuse ends when the leader has settled after it resolved the problem.
+            // A follower may still report a problem that the leader has resolved. That is normal
+            // until the leader has settled.
             let resolver = uploader.filter(|leader| {
                 LISTED.contains(&&*problem.kind)
-                    && !leader.told.backup_is_settled
-                    && leader.told.backup_problems.iter().all(|it| it.kind != problem.kind)
+                    && !leader.inspection.backup_is_settled
+                    && leader.inspection.backup_problems.iter().all(|it| it.kind != problem.kind)
             });
             if let Some(leader) = resolver {
                 let text = format!(
@@ -51,7 +57,8 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
                 findings.push(Note.of("backup-view-differs", text, remedy).about(visit.id));
             } else if let Some(leader) = leader {
                 findings.push(
-                    unseen(&name, &visits.name(leader.id), told.backup_is_settled).about(visit.id),
+                    unseen(&name, &visits.name(leader.id), inspection.backup_is_settled)
+                        .about(visit.id),
                 );
             } else if !kinds.contains(&&problem.kind) {
                 kinds.push(&problem.kind);
@@ -61,9 +68,11 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
                 findings.push(finding.about(visit.id));
             }
         }
-        if told.backup_problems.is_empty() && told.backup_failures >= FAILURES {
-            let text =
-                format!("the backup of {name} has failed {} times in a row", told.backup_failures);
+        if inspection.backup_problems.is_empty() && inspection.backup_failures >= FAILURES {
+            let text = format!(
+                "the backup of {name} has failed {} times in a row",
+                inspection.backup_failures
+            );
             let remedy =
                 format!("run {} to see the error", visits.etcdctl("backup status --cluster"));
             findings.push(Warning.of("backup-fails", text, &remedy).about(visit.id));
@@ -74,9 +83,10 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
 
 /// Returns whether a member is known to have a backup. Earlier releases send neither of these fields, and
 /// only administrators receive the settings.
-fn has_backup(told: &InspectResponse) -> bool {
-    let mut settings = told.shared_settings.iter();
-    told.backup_is_settled || settings.any(|it| it.flag == "backup-url" && !it.value.is_empty())
+fn has_backup(inspection: &InspectResponse) -> bool {
+    let mut settings = inspection.shared_settings.iter();
+    inspection.backup_is_settled
+        || settings.any(|it| it.flag == "backup-url" && !it.value.is_empty())
 }
 
 /// Describes a follower that has no restore point although the leader has one.

@@ -18,7 +18,7 @@ use super::{
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let (mut findings, mut clients) = (Vec::new(), Vec::new());
     for visit in visits.of_members() {
-        let (name, all) = (visits.name(visit.id), &visit.told.certificates);
+        let (name, all) = (visits.name(visit.id), &visit.inspection.certificates);
         for one in all {
             if !clients.contains(&one) {
                 findings.extend(certificate(one, all, &name).map(|it| it.about(visit.id)));
@@ -41,7 +41,8 @@ fn certificate(one: &Certificate, all: &[Certificate], name: &str) -> Option<Fin
     let (what, remedy, is_vital) = match one.kind() {
         Kind::Own => (format!("certificate {file} of {name}"), replace, true),
         Kind::Authority => {
-            // If its file also has a later one, it may be left over from a CA rotation.
+            // If the same file has a CA that expires later, this one may be left over from a CA
+            // rotation.
             let later =
                 |other: &Certificate| other.file == *file && other.not_after > one.not_after;
             (

@@ -15,7 +15,7 @@ use super::{
     visits::{Visit, Visits, cause},
 };
 
-/// Clocks may differ by this much. Beyond it, etcd warns too.
+/// The largest acceptable difference between clocks. etcd warns at the same threshold.
 const CLOCKS_MS: i64 = 1_000;
 
 /// Returns a finding if no endpoint returned a member list.
@@ -24,18 +24,19 @@ pub(super) fn unknown(visits: &Visits) -> Option<Finding> {
         return None;
     }
     let refusals = [Etcd::UserEmpty, Etcd::AuthFailed, Etcd::PermissionDenied];
-    let denied = visits.failed.iter().find(|miss| refusals.iter().any(|it| miss.error.is(*it)));
-    if let Some(miss) = denied {
-        let problem = format!("{} denied the request ({})", miss.endpoint, miss.error);
+    let denied =
+        visits.failed.iter().find(|failure| refusals.iter().any(|it| failure.error.is(*it)));
+    if let Some(failure) = denied {
+        let problem = format!("{} denied the request ({})", failure.endpoint, failure.error);
         let remedy = "authenticate with --user, or with --cert and --key";
         return Some(Unknown.of("denied", problem, remedy));
     }
-    let failed = visits.failed.iter().map(|miss| match miss.is_unresponsive {
-        true => format!("{}: accepts connections but does not respond", miss.endpoint),
-        false => format!("{}: {}", miss.endpoint, cause(&miss.error)),
+    let failed = visits.failed.iter().map(|failure| match failure.is_unresponsive {
+        true => format!("{}: accepts connections but does not respond", failure.endpoint),
+        false => format!("{}: {}", failure.endpoint, cause(&failure.error)),
     });
     let new =
-        visits.answered.iter().map(|visit| format!("{}: returned no member list", visit.endpoint));
+        visits.responded.iter().map(|visit| format!("{}: returned no member list", visit.endpoint));
     let problem = format!("no voting member responded ({})", list(failed.chain(new)));
     let remedy = "check that the members are running, that their disks respond, and that \
                   --endpoints, --cacert, --cert and --key are correct (password authentication \
@@ -45,7 +46,7 @@ pub(super) fn unknown(visits: &Visits) -> Option<Finding> {
 
 /// Returns a finding if the endpoints belong to several clusters. Nothing else can be judged then.
 pub(super) fn several(visits: &Visits) -> Option<Finding> {
-    let all = &visits.answered;
+    let all = &visits.responded;
     let mut pairs =
         all.iter().enumerate().flat_map(|(at, a)| all[..at].iter().map(move |b| (b, a)));
     // Clusters that were restored with the same flags have the same IDs.
@@ -76,7 +77,6 @@ pub(super) fn several(visits: &Visits) -> Option<Finding> {
     Some(Critical.of("two-clusters", problem, &remedy))
 }
 
-/// Returns all other findings.
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let checks = [quorum, twins, absent, expected, clocks, strays, versions, even];
     checks.iter().filter_map(|check| check(visits)).chain(removed(visits)).collect()
@@ -99,7 +99,7 @@ fn quorum(visits: &Visits) -> Option<Finding> {
         return Some(Critical.of("no-leader", problem, &remedy));
     }
     let problem = format!("quorum is lost: {count}, and {} are needed", visits.quorum());
-    // If another survivor is more up to date, `recover` finds that out and names it.
+    // If another survivor is more up to date, `recover` detects that and names it.
     let recover = visits.of_members().find_map(|survivor| {
         let command = survivor.etcdutl("recover", "")?;
         Some(format!("run {command} on the host of {}", visits.name(survivor.id)))
@@ -113,9 +113,10 @@ fn quorum(visits: &Visits) -> Option<Finding> {
     Some(Critical.of("no-quorum", problem, &remedy))
 }
 
-/// Passes on that a member has met a second cluster that was recovered from the same one.
+/// Reports that a member has detected a second cluster that was recovered from the same one.
 fn twins(visits: &Visits) -> Option<Finding> {
-    let (visit, twin) = visits.of_members().find_map(|it| Some((it, it.told.twins.first()?)))?;
+    let (visit, twin) =
+        visits.of_members().find_map(|it| Some((it, it.inspection.twins.first()?)))?;
     let problem = format!("{} reports: {twin}", visits.name(visit.id));
     let remedy = "read the server log of the other cluster's members, which has the commands that \
                   list their writes and make them rejoin, and restart this member to clear the report";
@@ -126,7 +127,7 @@ fn twins(visits: &Visits) -> Option<Finding> {
 fn absent(visits: &Visits) -> Option<Finding> {
     let mut serving = visits.of_members().filter(|visit| visit.serves);
     let (visit, absent) = serving.find_map(|visit| {
-        let absent = &visit.told.setup.as_ref()?.absent;
+        let absent = &visit.inspection.setup.as_ref()?.absent;
         (!absent.is_empty()).then_some((visit, absent))
     })?;
     let problem = format!(
@@ -147,7 +148,7 @@ fn absent(visits: &Visits) -> Option<Finding> {
 
 /// Returns the names of the members that have not rejoined since a recovery.
 fn not_rejoined(visits: &Visits) -> &[String] {
-    visits.answered.first().map_or(&[], |visit| &visit.told.expected)
+    visits.responded.first().map_or(&[], |visit| &visit.inspection.expected)
 }
 
 fn expected(visits: &Visits) -> Option<Finding> {
@@ -161,9 +162,9 @@ fn expected(visits: &Visits) -> Option<Finding> {
     Some(Warning.of("members-expected", problem, remedy))
 }
 
-/// Finds endpoints whose member has been removed and has not learned of it.
+/// Finds endpoints whose member has been removed but is still running.
 fn removed(visits: &Visits) -> impl Iterator<Item = Finding> {
-    let removed = visits.answered.iter().filter(|visit| visits.member(visit.id).is_none());
+    let removed = visits.responded.iter().filter(|visit| visits.member(visit.id).is_none());
     removed.map(|visit| {
         let problem = format!(
             "{} is {}, which is no longer a member of the cluster, so it accepts no writes and \
@@ -201,8 +202,8 @@ fn strays(visits: &Visits) -> Option<Finding> {
     let is_complete = visits.members().iter().all(|member| visits.of(member.id).is_some())
         && not_rejoined(visits).is_empty();
     let given = visits.failed.iter().find(|it| visits.commands.endpoints.contains(&it.endpoint));
-    let miss = given.filter(|_| is_complete)?;
-    let (endpoint, why) = (&miss.endpoint, cause(&miss.error));
+    let failure = given.filter(|_| is_complete)?;
+    let (endpoint, why) = (&failure.endpoint, cause(&failure.error));
     let problem = format!("every member responds, but the endpoint {endpoint} does not ({why})");
     Some(Note.of("stray-endpoint", problem, "remove it from the endpoint lists of your clients"))
 }

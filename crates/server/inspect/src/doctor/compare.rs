@@ -27,7 +27,7 @@ const CONFIRM_PAUSE: Duration = Duration::from_millis(500);
 /// The pause between status requests to a member that is still applying entries.
 const POLL: Duration = Duration::from_millis(20);
 
-/// A point that some member has reached: whoever has applied `index` has at least `revision`.
+/// A point in the history: any member that has applied `index` is at `revision` or later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Mark {
     index: u64,
@@ -62,7 +62,7 @@ enum NoHash {
 #[derive(Clone, Debug)]
 struct Sample {
     id: u64,
-    /// Its status after it had applied the mark's index. Empty if it did not get there.
+    /// Its status after it had applied the mark's index. Empty if it did not apply that in time.
     status: StatusResponse,
     /// Its revision, if that is below the mark's.
     short: Option<i64>,

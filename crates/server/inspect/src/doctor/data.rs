@@ -25,14 +25,14 @@ fn sources(visits: &Visits) -> Vec<String> {
     let agrees = |id| {
         visits.comparison.groups.is_empty() || majority(visits).is_some_and(|it| it.contains(&id))
     };
-    visits.serving(|visit| visit.told.damage.is_empty() && agrees(visit.id))
+    visits.serving(|visit| visit.inspection.damage.is_empty() && agrees(visit.id))
 }
 
 /// Returns the steps that repair a member from a learner, if one is not known to be corrupt.
 fn through_learner(visits: &Visits, corrupt: &Visit) -> Option<String> {
     let mut learners = visits.members().iter().filter(|member| member.is_learner);
     let (id, endpoints) = learners.find_map(|member| match visits.of(member.id) {
-        Some(visit) if visit.told.damage.is_empty() => {
+        Some(visit) if visit.inspection.damage.is_empty() => {
             Some((member.id, vec![visit.endpoint.clone()]))
         }
         None if visits.rejects_logins(member) => Some((member.id, member.client_urls.clone())),
@@ -81,7 +81,7 @@ fn differences(visits: &Visits) -> Vec<Finding> {
 }
 
 fn corrupt_rows(visits: &Visits, visit: &Visit) -> Option<Finding> {
-    let damage = Some(&visit.told.damage).filter(|damage| !damage.is_empty())?;
+    let damage = Some(&visit.inspection.damage).filter(|damage| !damage.is_empty())?;
     let problem = format!("{} detected corruption in its backend: {damage}", visits.name(visit.id));
     let sources = sources(visits);
     if let Some(remedy) = through_learner(visits, visit).filter(|_| sources.is_empty()) {
@@ -98,7 +98,7 @@ fn corrupt_rows(visits: &Visits, visit: &Visit) -> Option<Finding> {
             "no other member can supply the data, so restore a backup, or stop the member and \
              run {salvage} on its host to give up only the corrupt rows"
         ),
-        (None, _) if visit.told.setup.is_some() => AS_ROOT.to_owned(),
+        (None, _) if visit.inspection.setup.is_some() => AS_ROOT.to_owned(),
         (None, _) => "no other member can supply the data, so restore a backup".to_owned(),
     };
     Some(Critical.of("damaged", problem, &remedy).about(visit.id))

@@ -14,11 +14,10 @@ pub enum Level {
     Unknown,
     /// Requests fail or data is corrupt, now or within days.
     Critical,
-    /// The cluster serves, and somebody has to act.
+    /// The cluster is serving, but an operator has to act.
     Warning,
-    /// Nothing is wrong.
     Healthy,
-    /// Worth knowing.
+    /// Information that needs no action.
     Note,
 }
 
@@ -33,7 +32,6 @@ impl Level {
         }
     }
 
-    /// Makes a finding of this level.
     pub(super) fn of(self, code: &'static str, problem: String, remedy: &str) -> Finding {
         Finding { level: self, code, member: None, problem, remedy: remedy.to_owned() }
     }
@@ -47,20 +45,17 @@ impl Level {
 /// A problem and its remedy.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// How severe it is.
     pub level: Level,
-    /// The name that scripts rely on.
+    /// A stable identifier for scripts.
     pub code: &'static str,
-    /// The member that it is about.
+    /// The ID of the affected member.
     pub member: Option<u64>,
-    /// What is wrong.
     pub problem: String,
     /// What to do. Commands are in backticks.
     pub remedy: String,
 }
 
 impl Finding {
-    /// Sets the member that the finding is about.
     pub(super) fn about(self, member: u64) -> Finding {
         Finding { member: Some(member), ..self }
     }

@@ -20,7 +20,6 @@ use super::{
 /// A member is behind if it has lacked a committed entry for longer than this.
 const BEHIND_MS: u64 = 1_000;
 
-/// Returns the findings about all members.
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let of_member = |member: &Member| {
         let checks = [peer_urls, self_healing, participation];
@@ -33,11 +32,11 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
 
 /// Returns the leader's autopilot settings, if the autopilot is enabled.
 fn autopilot(visits: &Visits) -> Option<&AutopilotSettings> {
-    visits.leader()?.told.autopilot.as_ref().filter(|settings| settings.enabled())
+    visits.leader()?.inspection.autopilot.as_ref().filter(|settings| settings.enabled())
 }
 
 fn peer_urls(visits: &Visits, member: &Member) -> Option<Finding> {
-    let advertised = &visits.of(member.id)?.told.setup.as_ref()?.peer_urls;
+    let advertised = &visits.of(member.id)?.inspection.setup.as_ref()?.peer_urls;
     let stored = &member.peer_urls;
     if advertised.is_empty() || BTreeSet::from_iter(advertised) == BTreeSet::from_iter(stored) {
         return None;
@@ -57,17 +56,17 @@ fn peer_urls(visits: &Visits, member: &Member) -> Option<Finding> {
     Some(Warning.of("peer-urls", problem, &remedy))
 }
 
-/// Passes on what a member reports about repairing or replacing itself.
+/// Reports a member's own messages about repairing or replacing itself.
 fn self_healing(visits: &Visits, member: &Member) -> Option<Finding> {
-    let reports = Some(&visits.of(member.id)?.told.repair).filter(|it| !it.is_empty())?;
+    let reports = Some(&visits.of(member.id)?.inspection.repair).filter(|it| !it.is_empty())?;
     let problem = format!("{} reports: {}", visits.name(member.id), reports.join("; "));
     Some(Warning.of("self-healing", problem, "if this persists, read its server log for details"))
 }
 
 fn participation(visits: &Visits, member: &Member) -> Option<Finding> {
     let (name, peers) = (visits.name(member.id), member.peer_urls.join(", "));
-    let (visit, miss) = (visits.of(member.id), visits.miss(member));
-    if visit.is_none() && miss.is_some_and(|miss| miss.is_unresponsive) {
+    let (visit, failure) = (visits.of(member.id), visits.failure(member));
+    if visit.is_none() && failure.is_some_and(|failure| failure.is_unresponsive) {
         let problem = format!(
             "{name} accepts connections but does not respond, so its process exists: its disk may \
              be stalled, or it may be suspended, starting or healing itself"
@@ -86,7 +85,8 @@ fn participation(visits: &Visits, member: &Member) -> Option<Finding> {
     let seen = visits.replication(member.id).filter(is_informed);
     let is_unreported = visits.unreported.contains(&member.id);
     let responds = visit.is_some() || visits.rejects_logins(member) || is_unreported;
-    let why = miss.map_or("its client URL does not point to it".to_owned(), |it| cause(&it.error));
+    let why =
+        failure.map_or("its client URL does not point to it".to_owned(), |it| cause(&it.error));
     let (code, problem, remedy) = match seen.map(|seen| (seen.state(), seen)) {
         Some((State::Snapshot, seen)) => (
             "behind",
@@ -140,7 +140,11 @@ fn lag(name: &str, seen: &Replication) -> String {
 
 fn unstarted(visits: &Visits, member: &Member) -> Finding {
     let (name, peers) = (visits.name(member.id), member.peer_urls.join(", "));
-    if visits.answered.first().is_some_and(|visit| visit.told.replacements.contains(&member.id)) {
+    if visits
+        .responded
+        .first()
+        .is_some_and(|visit| visit.inspection.replacements.contains(&member.id))
+    {
         let problem = format!(
             "member {name} ({peers}) is the replacement for a member that is healing itself or \
              rejoining, and has not started yet"

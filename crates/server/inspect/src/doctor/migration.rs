@@ -12,7 +12,8 @@ use super::{
 
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let states = visits.of_members().filter_map(|it| Some((it, it.told.reversibility.as_ref()?)));
+    let states =
+        visits.of_members().filter_map(|it| Some((it, it.inspection.reversibility.as_ref()?)));
     let (ready, blocked): (Vec<_>, Vec<_>) = states.partition(|(_, it)| it.obstacle.is_empty());
     let finalize = visits.etcdctl("finalize-migration");
     for (visit, state) in &blocked {
@@ -50,8 +51,9 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
             visits.names(ready.iter().map(|(visit, _)| visit.id)),
             size::bytes(wal_bytes)
         );
-        let is_final =
-            |visit: &&Visit| visit.told.setup.is_some() && visit.told.reversibility.is_none();
+        let is_final = |visit: &&Visit| {
+            visit.inspection.setup.is_some() && visit.inspection.reversibility.is_none()
+        };
         let others: Vec<u64> = visits.of_members().filter(is_final).map(|it| it.id).collect();
         if !others.is_empty() {
             problem += &format!(", but needs an export on {}", visits.names(others));

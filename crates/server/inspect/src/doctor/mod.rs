@@ -1,8 +1,8 @@
-//! Finds out what is wrong with a cluster and what to do, for `etcdctl doctor` and the web console
+//! Diagnoses problems in a cluster and suggests remedies, for `etcdctl doctor` and the web console
 //! (docs/operate/doctor.md).
 //!
-//! `query` and `compare` talk to the members and fill in [`Visits`]. The other modules are pure: they
-//! turn the responses into findings.
+//! `query` and `compare` send requests to the members and fill in [`Visits`]. The other modules do
+//! no I/O: they turn the responses into findings.
 
 mod backup;
 mod certificates;
@@ -25,10 +25,9 @@ use go_flags::exit::Failure;
 use query::Querier;
 
 pub use finding::{Finding, Level};
-pub use go_text::quote::shell_word;
 pub use query::{Access, unix_ms};
 pub use remedy::Commands;
-pub use visits::{Comparison, Miss, Skipped, Visit, Visits, cause};
+pub use visits::{Comparison, FailedVisit, Skipped, Visit, Visits, cause};
 
 /// Visits every member, and compares their revisions and, if `hashes` is set, their data. It blocks,
 /// and reports on standard error what it is waiting for.
@@ -38,10 +37,11 @@ pub fn examine(access: Access, commands: Commands, hashes: bool) -> Result<Visit
     if cluster::several(&visits).is_none() {
         visits.comparison = compare::run(&querier, &visits, hashes)?;
     }
-    // The members described themselves before the hash made them read every row.
-    for visit in visits.answered.iter_mut().filter(|visit| visit.told.damage.is_empty()) {
+    // Hashing reads every row, so it can find corruption that the earlier `Inspect` did not report.
+    for visit in visits.responded.iter_mut().filter(|visit| visit.inspection.damage.is_empty()) {
         if visits.comparison.skipped.contains(&(visit.id, Skipped::Corrupt)) {
-            visit.told.damage = "a corrupt row was found while the data was hashed".to_owned();
+            visit.inspection.damage =
+                "a corrupt row was found while the data was hashed".to_owned();
         }
     }
     Ok(visits)

@@ -29,7 +29,7 @@ use tokio::{
 use super::{
     finding::list,
     remedy::Commands,
-    visits::{Miss, Visit, Visits, cause},
+    visits::{FailedVisit, Visit, Visits, cause},
 };
 
 /// How long the doctor waits before it reports what it is waiting for, and between further reports.
@@ -40,7 +40,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How the doctor reaches the members.
 pub struct Access<'a> {
-    /// Runs the calls.
     pub runtime: &'a Runtime,
     /// The time limit for one call.
     pub timeout: Duration,
@@ -64,7 +63,6 @@ impl Querier<'_> {
         self.clients[&visit.endpoint].with_timeout(self.access.timeout)
     }
 
-    /// Visits all members.
     pub(super) fn visit_all(&mut self, commands: Commands) -> Result<Visits, Failure> {
         let mut next = commands.endpoints.clone();
         let mut visits = Visits { commands, ..Visits::default() };
@@ -92,15 +90,15 @@ impl Querier<'_> {
             match outcome {
                 Ok((visit, client)) => {
                     visits.reached.push((visit.endpoint.clone(), visit.id));
-                    if !visits.answered.iter().any(|known| known.is_same_process(&visit)) {
+                    if !visits.responded.iter().any(|known| known.is_same_process(&visit)) {
                         self.clients.insert(visit.endpoint.clone(), client);
-                        visits.answered.push(visit);
+                        visits.responded.push(visit);
                     }
                 }
-                Err(miss) => visits.failed.push(miss),
+                Err(failure) => visits.failed.push(failure),
             }
         }
-        visits.answered.sort_by_key(|visit| std::cmp::Reverse(visit.status.raft_applied_index));
+        visits.responded.sort_by_key(|visit| std::cmp::Reverse(visit.status.raft_applied_index));
         Ok(())
     }
 
@@ -108,19 +106,19 @@ impl Querier<'_> {
     /// since, and that of a member which had not yet applied its own promotion.
     fn refresh(&self, visits: &mut Visits) -> Result<(), Failure> {
         let votes = |id| visits.voters().any(|voter| voter.id == id);
-        let has_waited = !visits.failed.is_empty() || visits.answered.iter().any(|it| !it.serves);
+        let has_waited = !visits.failed.is_empty() || visits.responded.iter().any(|it| !it.serves);
         let is_outdated = |visit: &&Visit| {
             has_waited && visit.serves && visit.status.leader == visit.id
                 || visit.status.is_learner && votes(visit.id)
         };
-        let calls = visits.answered.iter().filter(is_outdated).map(|old| {
+        let calls = visits.responded.iter().filter(is_outdated).map(|old| {
             let (endpoint, client) = (old.endpoint.clone(), self.client(old));
             let limit = self.access.timeout;
             (endpoint.clone(), async move { visit(endpoint, &client, limit).await })
         });
         for fresh in self.wait_for("a response", calls.collect())?.into_iter().flatten() {
             let is_same = |old: &&mut Visit| old.endpoint == fresh.endpoint && old.id == fresh.id;
-            if let Some(old) = visits.answered.iter_mut().find(is_same) {
+            if let Some(old) = visits.responded.iter_mut().find(is_same) {
                 *old = fresh;
             }
         }
@@ -157,7 +155,7 @@ async fn connect_and_visit(
     endpoint: String,
     config: Config,
     limit: Duration,
-) -> Result<(Visit, Client), Miss> {
+) -> Result<(Visit, Client), FailedVisit> {
     let attempt = async {
         let client = Client::new(config).await?;
         Ok((visit(endpoint.clone(), &client, limit).await?, client))
@@ -170,7 +168,7 @@ async fn connect_and_visit(
     let timed_out =
         ["timed out", "timeout", "deadline", "keepalive"].iter().any(|it| why.contains(it));
     let is_unresponsive = timed_out && accepts_connections(&endpoint).await;
-    Err(Miss { endpoint, error, is_unresponsive })
+    Err(FailedVisit { endpoint, error, is_unresponsive })
 }
 
 /// The kernel accepts connections for a process that is blocked, but not for one that has exited.
@@ -200,7 +198,7 @@ async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Vis
         return Ok(visit);
     }
     // By now the member may know why the read failed.
-    describe(&endpoint, client, limit).await.or_else(|error| match visit.told.stalled_ms {
+    describe(&endpoint, client, limit).await.or_else(|error| match visit.inspection.stalled_ms {
         0 => Err(error),
         _ => Ok(visit),
     })
@@ -209,8 +207,8 @@ async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Vis
 async fn describe(endpoint: &str, client: &Client, limit: Duration) -> Result<Visit, Error> {
     let call = || client.with_timeout(limit);
     let asked_ms = unix_ms();
-    let (told, round_trip) = match call().inspect().await {
-        Ok(told) => (told, Some((asked_ms, unix_ms()))),
+    let (inspection, round_trip) = match call().inspect().await {
+        Ok(inspection) => (inspection, Some((asked_ms, unix_ms()))),
         Err(error) if error.is_unimplemented() || error.is(Etcd::NotSupportedForLearner) => {
             let status = call().status(StatusRequest {}).await?;
             let members = match status.is_learner {
@@ -221,7 +219,7 @@ async fn describe(endpoint: &str, client: &Client, limit: Duration) -> Result<Vi
         }
         Err(error) => return Err(error),
     };
-    Ok(Visit::new(endpoint.to_owned(), told, round_trip))
+    Ok(Visit::new(endpoint.to_owned(), inspection, round_trip))
 }
 
 /// Returns the time in Unix milliseconds.

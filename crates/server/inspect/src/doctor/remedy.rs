@@ -10,7 +10,7 @@ const REBUILD_FLAGS: [&str; 4] = ["cacert", "cert", "key", "insecure-skip-tls-ve
 /// The timeout for commands whose duration depends on the size of the backend.
 pub(super) const LONG_TIMEOUT: (&str, &str) = ("command-timeout", "10m");
 
-/// How the doctor was told to reach the cluster.
+/// The connection settings that the doctor was given.
 #[derive(Debug, Default)]
 pub struct Commands {
     /// The endpoints, from the flag, the environment, SRV records or the default.

@@ -12,7 +12,7 @@ use super::{
 
 /// Returns one finding for each setting that differs.
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
-    let settings = visits.of_members().flat_map(|visit| &visit.told.shared_settings);
+    let settings = visits.of_members().flat_map(|visit| &visit.inspection.shared_settings);
     let mut flags: BTreeSet<&str> = settings.map(|setting| &setting.flag[..]).collect();
     // Run-time settings override these flags, so the values in effect are compared instead.
     flags.retain(|flag| !flag.starts_with("autopilot"));
@@ -33,7 +33,7 @@ fn groups<T: Ord>(
 
 fn flag(visits: &Visits, name: &str) -> Option<Finding> {
     let groups = groups(visits.of_members().map(|visit| {
-        let setting = visit.told.shared_settings.iter().find(|it| it.flag == name);
+        let setting = visit.inspection.shared_settings.iter().find(|it| it.flag == name);
         (setting.map(|it| &it.value), visit.id)
     }))?;
     let values = groups.into_iter().map(|(value, ids)| {
@@ -50,7 +50,7 @@ fn flag(visits: &Visits, name: &str) -> Option<Finding> {
 
 fn autopilot(visits: &Visits) -> Option<Finding> {
     let groups = groups(visits.of_members().filter(|visit| visit.serves).map(|visit| {
-        let in_effect = visit.told.autopilot.as_ref().map(|settings| {
+        let in_effect = visit.inspection.autopilot.as_ref().map(|settings| {
             let times = (settings.dead_after_ms(), settings.start_within_ms());
             settings.enabled().then(|| (times, settings.permanent_learners()))
         });
@@ -77,7 +77,7 @@ fn autopilot(visits: &Visits) -> Option<Finding> {
 
 /// Run-time settings differ if they change while a member runs etcd.
 fn run_time(visits: &Visits) -> Option<Finding> {
-    let hashes = visits.of_members().map(|visit| (visit.told.run_time_settings, visit.id));
+    let hashes = visits.of_members().map(|visit| (visit.inspection.run_time_settings, visit.id));
     let mut groups = groups(hashes)?.into_values();
     let first = visits.names(groups.next()?);
     let problem = format!(

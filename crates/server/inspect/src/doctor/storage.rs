@@ -12,14 +12,13 @@ use super::{
     visits::{Visit, Visits},
 };
 
-/// At this use of the quota there is still time to compact.
+/// The quota usage at which the doctor warns, while there is still time to compact.
 const QUOTA_PERCENT: i64 = 80;
 /// Less free space than this is low: the WAL normally keeps five segments of 64 MB and prepares another.
 const FREE_BYTES_LOW: u64 = 6 * 64_000_000;
 /// A disk is slow if a sync takes a whole default heartbeat interval on average.
 const SYNC_SLOW_MS: u64 = 100;
 
-/// Returns the findings of all members.
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let mut findings: Vec<_> = no_space_alarm(visits).into_iter().collect();
     for visit in visits.of_members() {
@@ -32,9 +31,9 @@ pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
 
 /// Returns the command that discards all old revisions, unless there are none.
 pub(super) fn compaction(visits: &Visits) -> Option<String> {
-    let newest = visits.answered.first()?;
+    let newest = visits.responded.first()?;
     let revision = newest.revision();
-    let compacted = visits.of_members().map(|visit| visit.told.compact_revision).max()?;
+    let compacted = visits.of_members().map(|visit| visit.inspection.compact_revision).max()?;
     (compacted < revision)
         .then(|| visits.slow_etcdctl(&format!("compaction --physical {revision}")))
 }
@@ -58,7 +57,7 @@ fn reduce_data(visits: &Visits) -> String {
 
 /// Returns a clause that names the largest prefix, if a member knows it.
 fn largest_prefix(visits: &Visits) -> String {
-    let known = visits.of_members().find_map(|visit| visit.told.largest_prefix.as_ref());
+    let known = visits.of_members().find_map(|visit| visit.inspection.largest_prefix.as_ref());
     known.filter(|size| !size.prefix.is_empty()).map_or(String::new(), |size| {
         format!(", and the largest prefix is {} with {}", escape(&size.prefix), bytes(size.bytes))
     })
@@ -87,17 +86,18 @@ fn no_space_alarm(visits: &Visits) -> Option<Finding> {
 
 fn free_space(visits: &Visits, visit: &Visit) -> Option<Finding> {
     let name = visits.name(visit.id);
-    let defragment = (visit.told.defrag_frees_bytes > 0 && !visit.status.is_learner).then(|| {
-        let command = defragmentation(visits, std::slice::from_ref(&visit.endpoint));
-        format!("run {command} to release {}", bytes(visit.told.defrag_frees_bytes))
-    });
+    let defragment =
+        (visit.inspection.defrag_frees_bytes > 0 && !visit.status.is_learner).then(|| {
+            let command = defragmentation(visits, std::slice::from_ref(&visit.endpoint));
+            format!("run {command} to release {}", bytes(visit.inspection.defrag_frees_bytes))
+        });
     let step = defragment.unwrap_or_else(|| reduce_data(visits));
     let remedy = format!("enlarge the volume or delete other files from it, or {step}");
     if visit.error_with("no space left on device").is_some() {
         let problem = format!("{name} rejects puts because its disk is full");
         return Some(Critical.of("disk-full", problem, &remedy));
     }
-    let free = bytes(visit.told.room_bytes.filter(|free| *free < FREE_BYTES_LOW)?);
+    let free = bytes(visit.inspection.room_bytes.filter(|free| *free < FREE_BYTES_LOW)?);
     let problem = format!("the disk of {name} has only {free} of free space");
     Some(Warning.of("disk-low", problem, &remedy))
 }
@@ -107,7 +107,7 @@ fn stall(visits: &Visits, visit: &Visit) -> Option<Finding> {
         return None;
     }
     let stall = visit.error_with("has not answered for").cloned().unwrap_or_else(|| {
-        format!("a write has been pending for {}", seconds(visit.told.stalled_ms))
+        format!("a write has been pending for {}", seconds(visit.inspection.stalled_ms))
     });
     let problem = format!("{} is running, but its disk is stalled: {stall}", visits.name(visit.id));
     let remedy = "check the storage device and the kernel log on its host, and direct clients to \
@@ -134,7 +134,7 @@ fn quota(visits: &Visits, visit: &Visit) -> Option<Finding> {
 }
 
 fn syncs(visits: &Visits, visit: &Visit) -> Option<Finding> {
-    let ms = Some(visit.told.sync_ms).filter(|ms| *ms >= SYNC_SLOW_MS)?;
+    let ms = Some(visit.inspection.sync_ms).filter(|ms| *ms >= SYNC_SLOW_MS)?;
     let name = visits.name(visit.id);
     let problem = format!("WAL fsync on {name} took {ms}ms on average in the last minute");
     let remedy = "reduce other I/O on that disk, or move the WAL to a faster disk";

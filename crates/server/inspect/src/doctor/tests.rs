@@ -1,5 +1,5 @@
-//! Faults that are hard to produce with processes on one machine. `tests/cluster/tests/operations` has
-//! the others, and runs the printed commands.
+//! Tests of faults that are hard to produce with processes on one machine.
+//! `tests/cluster/tests/operations` covers the others, and runs the printed commands.
 
 use api::{
     etcdserverpb::{DowngradeInfo, Member},
@@ -19,15 +19,16 @@ fn healthy() -> Visits {
         let (endpoint, clock_ahead_ms) = (format!("m{id}:2379"), Some((0, 9)));
         let mut visit = Visit { id, endpoint, serves: true, clock_ahead_ms, ..Visit::default() };
         visit.status.leader = 1;
-        visit.told.members = (1..=3).map(member).collect();
-        visit.told.autopilot = Some(AutopilotSettings::default());
-        visit.told.setup = Some(MemberSetup { data_dir: "/my data".into(), ..Default::default() });
-        visit.told.shared_settings = vec![setting("backup-url", "file:///b")];
-        visit.told.replication =
+        visit.inspection.members = (1..=3).map(member).collect();
+        visit.inspection.autopilot = Some(AutopilotSettings::default());
+        visit.inspection.setup =
+            Some(MemberSetup { data_dir: "/my data".into(), ..Default::default() });
+        visit.inspection.shared_settings = vec![setting("backup-url", "file:///b")];
+        visit.inspection.replication =
             (1..=3).map(|id| Replication { id, match_index: 9, ..Default::default() }).collect();
         visit
     };
-    Visits { answered: (1..=3).map(visit).collect(), ..Visits::default() }
+    Visits { responded: (1..=3).map(visit).collect(), ..Visits::default() }
 }
 
 fn setting(flag: &str, value: &str) -> SharedSetting {
@@ -47,7 +48,7 @@ fn check_all(codes: &[&str], exit: u8, change: impl FnOnce(&mut Visits)) -> Stri
 
 #[track_caller]
 fn check(code: &str, exit: u8, change: impl FnOnce(&mut Vec<Visit>)) -> String {
-    check_all(&[code], exit, |visits| change(&mut visits.answered))
+    check_all(&[code], exit, |visits| change(&mut visits.responded))
 }
 
 #[test]
@@ -56,57 +57,59 @@ fn each_fault_gives_one_finding() {
     check("no-leader", 20, |all| all.iter_mut().for_each(|visit| visit.serves = false));
     check("not-serving", 10, |all| all[2].serves = false);
     check("client-url", 10, |all| all.truncate(2));
-    check("damaged", 20, |all| all[1].told.damage = "2 backend rows are corrupt".to_owned());
+    check("damaged", 20, |all| all[1].inspection.damage = "2 backend rows are corrupt".to_owned());
     check("disk-full", 20, |all| all[1].status.errors.push("no space left on device".into()));
     let stall = "the disk of the log has not answered for 12s";
     check("disk-hangs", 20, |all| all[1].status.errors.push(stall.into()));
-    check("disk-hangs", 20, |all| (all[1].serves, all[1].told.stalled_ms) = (false, 2_000));
-    check("disk-low", 10, |all| all[1].told.room_bytes = Some(100_000_000));
-    check("disk-slow", 10, |all| all[1].told.sync_ms = 150);
-    check("backup-fails", 10, |all| all[0].told.backup_failures = 3);
+    check("disk-hangs", 20, |all| (all[1].serves, all[1].inspection.stalled_ms) = (false, 2_000));
+    check("disk-low", 10, |all| all[1].inspection.room_bytes = Some(100_000_000));
+    check("disk-slow", 10, |all| all[1].inspection.sync_ms = 150);
+    check("backup-fails", 10, |all| all[0].inspection.backup_failures = 3);
     for (code, kind) in [("backup-conflict", "conflict"), ("backup-fails", "delete")] {
         let problem = api::oxetcdpb::BackupProblem { kind: kind.into(), ..Default::default() };
         check(code, 10, |all| {
-            all.iter_mut().for_each(|visit| visit.told.backup_problems.push(problem.clone()));
+            all.iter_mut().for_each(|visit| visit.inspection.backup_problems.push(problem.clone()));
         });
     }
     check("quota-near", 10, |all| (all[1].status.db_size, all[1].status.db_size_quota) = (8, 10));
-    check("members-expected", 10, |all| all[0].told.expected.push("m4".into()));
-    check("twin-cluster", 10, |all| all[0].told.twins.push("cluster 7 was recovered too".into()));
-    check("self-healing", 10, |all| all[1].told.repair.push("cannot heal because".into()));
+    check("members-expected", 10, |all| all[0].inspection.expected.push("m4".into()));
+    check("twin-cluster", 10, |all| {
+        all[0].inspection.twins.push("cluster 7 was recovered too".into())
+    });
+    check("self-healing", 10, |all| all[1].inspection.repair.push("cannot heal because".into()));
     check("autopilot-differs", 10, |all| {
-        all[1].told.autopilot.as_mut().unwrap().enabled = Some(true)
+        all[1].inspection.autopilot.as_mut().unwrap().enabled = Some(true)
     });
 }
 
 #[test]
 fn a_leader_that_does_not_report_is_named_and_counted() {
     let under_etcd = |visits: &mut Visits| {
-        visits.answered.remove(0);
+        visits.responded.remove(0);
         (visits.unreported, visits.is_from_peers) = (vec![1], true);
     };
     let text = check_all(&["partly-checked", "unchecked"], 0, under_etcd);
     assert!(text.contains("3 of 3 voting members are serving, m1 (1) is the leader"), "{text}");
     let text = check_all(&["down", "unchecked"], 10, |visits| {
         under_etcd(visits);
-        visits.answered.pop();
+        visits.responded.pop();
     });
     assert!(text.contains("one more failure will cause a loss of quorum"), "{text}");
     let text = check_all(&["down", "unchecked"], 10, |visits| {
         under_etcd(visits);
         let member = |id| Member { id, name: format!("m{id}"), ..Member::default() };
-        visits.answered[0].told.members.extend([4, 5].map(member));
+        visits.responded[0].inspection.members.extend([4, 5].map(member));
         visits.unreported.push(4);
     });
     assert!(text.contains("failure tolerance is at most 1"), "{text}");
 }
 
 #[test]
-fn a_member_that_does_not_serve_is_no_witness_of_the_leader() {
+fn only_serving_members_determine_the_leader() {
     let mut visits = healthy();
-    visits.answered.remove(0);
+    visits.responded.remove(0);
     assert_eq!(visits.leader_id(), Some(1));
-    visits.answered.iter_mut().for_each(|visit| visit.serves = false);
+    visits.responded.iter_mut().for_each(|visit| visit.serves = false);
     assert_eq!(visits.leader_id(), None);
 }
 
@@ -122,10 +125,10 @@ fn a_member_is_not_behind_just_because_the_leader_is_new() {
         let state = State::Behind.into();
         Replication { id: 3, state, entries_behind: 890, behind_ms, ..Default::default() }
     };
-    check("healthy", 0, |all| all[0].told.replication[2] = behind(250));
-    check("behind", 10, |all| all[0].told.replication[2] = behind(1_250));
+    check("healthy", 0, |all| all[0].inspection.replication[2] = behind(250));
+    check("behind", 10, |all| all[0].inspection.replication[2] = behind(1_250));
     check("down", 10, |all| {
-        all[0].told.replication[2] = behind(250);
+        all[0].inspection.replication[2] = behind(250);
         all.truncate(2);
     });
 }
@@ -133,8 +136,8 @@ fn a_member_is_not_behind_just_because_the_leader_is_new() {
 #[test]
 fn a_replacement_that_has_not_started_is_not_to_be_removed() {
     let text = check("healing", 10, |all| {
-        all[0].told.members.push(Member { id: 4, is_learner: true, ..Member::default() });
-        all[0].told.replacements.push(4);
+        all[0].inspection.members.push(Member { id: 4, is_learner: true, ..Member::default() });
+        all[0].inspection.replacements.push(4);
     });
     assert!(!text.contains("member remove"), "{text}");
 }
@@ -142,7 +145,7 @@ fn a_replacement_that_has_not_started_is_not_to_be_removed() {
 #[test]
 fn a_downgrade_is_not_called_an_upgrade() {
     let text = check_all(&["healthy", "mixed-versions"], 0, |visits| {
-        let status = &mut visits.answered[0].status;
+        let status = &mut visits.responded[0].status;
         status.version = "3.7.1".into();
         status.downgrade_info = Some(DowngradeInfo { enabled: true, target_version: "3.6".into() });
     });
@@ -154,8 +157,8 @@ fn the_verdict_is_qualified_or_withheld_if_something_was_not_checked() {
     let skip = |why| move |visits: &mut Visits| visits.comparison.skipped.push((2, why));
     let partly = ["partly-checked", "unchecked"];
     assert!(check_all(&partly, 0, skip(Skipped::Denied)).starts_with("healthy as far as checked"));
-    check_all(&partly, 0, |visits| visits.answered[1].clock_ahead_ms = None);
-    check_all(&partly, 0, |visits| visits.answered[1].told.shared_settings.clear());
+    check_all(&partly, 0, |visits| visits.responded[1].clock_ahead_ms = None);
+    check_all(&partly, 0, |visits| visits.responded[1].inspection.shared_settings.clear());
     check_all(&["unchecked"], 10, skip(Skipped::Failed("the request timed out".into())));
 }
 
@@ -176,8 +179,8 @@ fn a_member_is_rebuilt_only_from_a_quorum_that_agrees() {
 
 /// Makes m3 a learner.
 fn demote(visits: &mut Visits) {
-    visits.answered.iter_mut().for_each(|visit| visit.told.members[2].is_learner = true);
-    visits.answered[2].serves = false;
+    visits.responded.iter_mut().for_each(|visit| visit.inspection.members[2].is_learner = true);
+    visits.responded[2].serves = false;
 }
 
 #[test]
@@ -193,8 +196,8 @@ fn commands_in_remedies_keep_the_flags_of_the_connection() {
         visits.commands.flags = vec![("insecure-skip-tls-verify", "true".to_owned())];
         let remedy = "fix `it`, then run `etcdctl backup now`".to_owned();
         let problem = api::oxetcdpb::BackupProblem { remedy, ..Default::default() };
-        visits.answered[0].told.backup_problems.push(problem);
-        visits.answered[2].told.damage = "1 backend row is corrupt".to_owned();
+        visits.responded[0].inspection.backup_problems.push(problem);
+        visits.responded[2].inspection.damage = "1 backend row is corrupt".to_owned();
     });
     assert!(text.contains("fix `it`, then run `etcdctl backup now --endpoints=m1:2379,"), "{text}");
     assert_eq!(text.matches(" --insecure-skip-tls-verify=true`").count(), 2, "{text}");
@@ -205,8 +208,8 @@ fn corrupt_voters_are_rebuilt_from_an_intact_learner() {
     let corrupt = |count: usize| {
         move |visits: &mut Visits| {
             demote(visits);
-            for visit in &mut visits.answered[..count] {
-                visit.told.damage = "1 backend row is corrupt".to_owned();
+            for visit in &mut visits.responded[..count] {
+                visit.inspection.damage = "1 backend row is corrupt".to_owned();
             }
         }
     };
@@ -225,7 +228,7 @@ fn the_leader_decides_whether_the_backup_is_restorable() {
         move |visits: &mut Visits| {
             let problem =
                 api::oxetcdpb::BackupProblem { kind: "unrestorable".into(), ..Default::default() };
-            visits.answered[at].told.backup_problems.push(problem);
+            visits.responded[at].inspection.backup_problems.push(problem);
         }
     };
     check_all(&["backup-unrestorable"], 10, report(0));
@@ -237,7 +240,7 @@ fn the_leader_decides_whether_the_backup_is_restorable() {
     ] {
         let text = check_all(codes, exit, |visits| {
             report(1)(visits);
-            (0..2).for_each(|at| visits.answered[at].told.backup_is_settled = settled[at]);
+            (0..2).for_each(|at| visits.responded[at].inspection.backup_is_settled = settled[at]);
         });
         assert_eq!(text.contains("docs/operate/emergency.md"), exit != 0, "{text}");
     }
@@ -246,16 +249,17 @@ fn the_leader_decides_whether_the_backup_is_restorable() {
     {
         let text = check_all(codes, exit, |visits| {
             report(1)(visits);
-            visits.answered[1].told.backup_problems[0].kind = "conflict".into();
-            visits.answered[0].told.backup_is_settled = is_settled;
+            visits.responded[1].inspection.backup_problems[0].kind = "conflict".into();
+            visits.responded[0].inspection.backup_is_settled = is_settled;
         });
         assert_eq!(text.contains("up to 30 seconds old"), !is_settled, "{text}");
     }
-    // A leader that may have no backup excuses nobody, and a follower of an earlier release never settles.
+    // A follower's problem is reported if the leader may have no backup, or if the follower runs an
+    // earlier release, which never settles.
     for silent in 0..2 {
         check_all(&["backup-unrestorable", "unchecked"], 10, |visits| {
             report(1)(visits);
-            visits.answered[silent].told.shared_settings.clear();
+            visits.responded[silent].inspection.shared_settings.clear();
         });
     }
 }
@@ -263,20 +267,24 @@ fn the_leader_decides_whether_the_backup_is_restorable() {
 #[test]
 fn every_flag_that_differs_is_reported_with_its_values() {
     let text = check_all(&["flags-differ"; 2], 10, |visits| {
-        visits.answered[2].told.shared_settings = vec![setting("backup-url", "")];
-        for (visit, limit) in visits.answered.iter_mut().zip(["128", "64", "128"]) {
+        visits.responded[2].inspection.shared_settings = vec![setting("backup-url", "")];
+        for (visit, limit) in visits.responded.iter_mut().zip(["128", "64", "128"]) {
             let overridden = setting("autopilot-dead-after", limit);
-            visit.told.shared_settings.extend([setting("max-txn-ops", limit), overridden]);
+            visit.inspection.shared_settings.extend([setting("max-txn-ops", limit), overridden]);
         }
     });
     assert!(text.contains(r#"not set on m3 (3), "file:///b" on m1 (1), m2 (2);"#), "{text}");
     assert!(text.contains("--max-txn-ops differs"), "{text}");
-    check("healthy", 0, |all| all[0].told.shared_settings.push(setting("of-a-later-release", "1")));
+    check("healthy", 0, |all| {
+        all[0].inspection.shared_settings.push(setting("of-a-later-release", "1"))
+    });
     check("settings-differ", 10, |all| {
         all.iter_mut()
-            .for_each(|visit| visit.told.run_time_settings = Some(u32::from(visit.id == 2)));
+            .for_each(|visit| visit.inspection.run_time_settings = Some(u32::from(visit.id == 2)));
     });
-    check("audit-location", 10, |all| all[1].told.audit_log_risk = "/a is on an emptyDir".into());
+    check("audit-location", 10, |all| {
+        all[1].inspection.audit_log_risk = "/a is on an emptyDir".into()
+    });
 }
 
 #[test]
@@ -296,30 +304,30 @@ fn the_client_or_prefix_that_causes_trouble_is_named() {
         rejecting,
         ..QuotaUse::default()
     };
-    check("prefix-near", 10, |all| all[0].told.full_quotas.push(used(false)));
+    check("prefix-near", 10, |all| all[0].inspection.full_quotas.push(used(false)));
     let text = check("prefix-full", 10, |all| {
-        all.iter_mut().for_each(|visit| visit.told.full_quotas.push(used(visit.id == 2)));
+        all.iter_mut().for_each(|visit| visit.inspection.full_quotas.push(used(visit.id == 2)));
     });
     assert!(
         text.contains(r"puts under /t/\x1b/ are rejected by its 1.0 kB quota, which is 90%"),
         "{text}"
     );
     let text = check("prefix-full", 10, |all| {
-        all[0].told.full_quotas.push(QuotaUse { bytes: 3500, ..used(true) });
+        all[0].inspection.full_quotas.push(QuotaUse { bytes: 3500, ..used(true) });
     });
     assert!(text.contains(" 7000"), "the new quota must exceed the use: {text}");
     let busy = |cost, slow_requests| {
         let load = Some(Load { name: "user:ci".into(), cost, ..Load::default() });
         Some(BusyClient { load, total_cost: cost / 9 * 10, slow_requests, window_ms: 10_000 })
     };
-    let text = check("busy-client", 10, |all| all[1].told.busy_client = busy(9_000_000, 20));
+    let text = check("busy-client", 10, |all| all[1].inspection.busy_client = busy(9_000_000, 20));
     assert!(text.contains("the client user:ci caused 90% of its load"), "{text}");
-    check("healthy", 0, |all| all[1].told.busy_client = busy(9_000_000, 1));
-    check("healthy", 0, |all| all[1].told.busy_client = busy(90_000, 20));
+    check("healthy", 0, |all| all[1].inspection.busy_client = busy(9_000_000, 1));
+    check("healthy", 0, |all| all[1].inspection.busy_client = busy(90_000, 20));
     let text = check("quota-near", 10, |all| {
         (all[1].status.db_size, all[1].status.db_size_quota) = (8, 10);
         let largest = PrefixSize { prefix: "/e/".into(), bytes: 7, ..PrefixSize::default() };
-        all[1].told.largest_prefix = Some(largest);
+        all[1].inspection.largest_prefix = Some(largest);
     });
     assert!(text.contains("the largest prefix is /e/ with 7 B"), "{text}");
     let refused = |limit: &str, age_ms| api::oxetcdpb::Refusals {
@@ -329,12 +337,15 @@ fn the_client_or_prefix_that_causes_trouble_is_named() {
         age_ms,
         ..Default::default()
     };
-    let text = check("requests-refused", 10, |all| all[1].told.refusals.push(refused("memory", 0)));
+    let text =
+        check("requests-refused", 10, |all| all[1].inspection.refusals.push(refused("memory", 0)));
     assert!(text.contains("refused 3 requests of the client cert:apiserver"), "{text}");
     for noted in [refused("memory", 60_000), refused("txn-ops", 0)] {
         check_all(&["healthy", "requests-refused"], 0, |visits| {
-            visits.answered[1].told.refusals.push(noted);
+            visits.responded[1].inspection.refusals.push(noted);
         });
     }
-    check("audit-fails", 10, |all| all[2].told.audit_error = "No space left on device".into());
+    check("audit-fails", 10, |all| {
+        all[2].inspection.audit_error = "No space left on device".into()
+    });
 }

@@ -18,10 +18,10 @@ use super::{
     visits::{Visit, Visits},
 };
 
-/// The most prefixes that get a finding each.
+/// The maximum number of prefixes that are reported.
 const PREFIXES_MAX: usize = 5;
-/// A client is blamed if it causes half of the cost and at least this many microseconds of work per
-/// millisecond, while at least so many requests are slow.
+/// A client is reported if it causes at least half of the cost and `BUSY_COST_PER_MS` microseconds
+/// of work per millisecond, while at least `SLOW_REQUESTS_MIN` requests are slow.
 const BUSY_COST_PER_MS: u64 = 250;
 const SLOW_REQUESTS_MIN: u64 = 5;
 /// Refusals are a warning for this long after the last one, and then a note.
@@ -30,7 +30,6 @@ const REFUSING_MS: u64 = 60_000;
 /// do not depend on the member's state.
 const NOTED_LIMITS: [&str; 4] = ["quota", "audit", "request-size", "txn-ops"];
 
-/// Returns the findings of all members.
 pub(super) fn findings(visits: &Visits) -> Vec<Finding> {
     let mut findings = quotas(visits);
     for visit in visits.of_members() {
@@ -46,7 +45,8 @@ fn quotas(visits: &Visits) -> Vec<Finding> {
     let limit = |used: &QuotaUse| used.quota.as_ref().map_or(0, |quota| quota.limit);
     let percent = |used: &QuotaUse| used.bytes.saturating_mul(100) / limit(used).max(1);
     let severity = |used: &QuotaUse| (used.rejecting, percent(used));
-    let mut all: Vec<_> = visits.of_members().flat_map(|visit| &visit.told.full_quotas).collect();
+    let mut all: Vec<_> =
+        visits.of_members().flat_map(|visit| &visit.inspection.full_quotas).collect();
     all.sort_by_key(|used| severity(used));
     let worst: BTreeMap<_, _> = all.into_iter().map(|used| (&used.prefix, used)).collect();
     let mut worst: Vec<_> = worst.into_values().collect();
@@ -80,7 +80,7 @@ fn quotas(visits: &Visits) -> Vec<Finding> {
 }
 
 fn busy_client(visits: &Visits, visit: &Visit) -> Option<Finding> {
-    let busy = visit.told.busy_client.as_ref()?;
+    let busy = visit.inspection.busy_client.as_ref()?;
     let load = busy.load.as_ref()?;
     let percent = load.cost.saturating_mul(100) / busy.total_cost.max(1);
     let is_heavy = load.cost / busy.window_ms.max(1) >= BUSY_COST_PER_MS;
@@ -100,7 +100,7 @@ fn busy_client(visits: &Visits, visit: &Visit) -> Option<Finding> {
 /// Returns a finding for each limit that has refused requests. It names the client that was refused last.
 fn refusals(visits: &Visits, visit: &Visit) -> Vec<Finding> {
     let mut by_limit = BTreeMap::<&str, Vec<&Refusals>>::new();
-    for row in &visit.told.refusals {
+    for row in &visit.inspection.refusals {
         by_limit.entry(&row.limit).or_default().push(row);
     }
     let finding = |(limit, rows): (&str, Vec<&Refusals>)| {
@@ -126,7 +126,7 @@ fn refusals(visits: &Visits, visit: &Visit) -> Vec<Finding> {
 }
 
 fn audit(visits: &Visits, visit: &Visit) -> Option<Finding> {
-    let error = Some(&visit.told.audit_error).filter(|error| !error.is_empty())?;
+    let error = Some(&visit.inspection.audit_error).filter(|error| !error.is_empty())?;
     let problem = format!("{} cannot write its audit log: {error}", visits.name(visit.id));
     let remedy = "free or repair the disk of --audit-log-path; until then the member drops records \
                   or rejects requests, as --audit-log-on-failure specifies";
@@ -134,7 +134,7 @@ fn audit(visits: &Visits, visit: &Visit) -> Option<Finding> {
 }
 
 fn audit_location(visits: &Visits, visit: &Visit) -> Option<Finding> {
-    let risk = Some(&visit.told.audit_log_risk).filter(|risk| !risk.is_empty())?;
+    let risk = Some(&visit.inspection.audit_log_risk).filter(|risk| !risk.is_empty())?;
     let name = visits.name(visit.id);
     let problem = format!("the audit log of {name} is not on durable storage: {risk}");
     let remedy = "mount a volume at the directory of --audit-log-path, and restart the member";

@@ -11,7 +11,7 @@ use super::{
 
 const UNCHECKED: &str = "unchecked";
 
-/// Completes the findings.
+/// Adds the findings about skipped checks and, if there is no problem, the verdict.
 pub(super) fn conclude(visits: &Visits, findings: &mut Vec<Finding>) {
     let gaps = [uncompared(visits), uninspected(visits)].concat();
     let is_complete = gaps.is_empty();
@@ -89,14 +89,15 @@ fn uninspected(visits: &Visits) -> Vec<Finding> {
         (
             "flags",
             those(|visit| {
-                let is_root = visit.told.setup.as_ref().is_none_or(|it| !it.data_dir.is_empty());
-                visit.is_inspected() && is_root && visit.told.shared_settings.is_empty()
+                let is_root =
+                    visit.inspection.setup.as_ref().is_none_or(|it| !it.data_dir.is_empty());
+                visit.is_inspected() && is_root && visit.inspection.shared_settings.is_empty()
             }),
             "earlier releases of oxetcd do not report them",
         ),
         (
             "flags and certificates",
-            those(|visit| visit.told.setup.as_ref().is_some_and(|it| it.data_dir.is_empty())),
+            those(|visit| visit.inspection.setup.as_ref().is_some_and(|it| it.data_dir.is_empty())),
             "run the doctor as a user with the root role",
         ),
         (

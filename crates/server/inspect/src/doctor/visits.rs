@@ -18,14 +18,12 @@ use super::{
 pub struct Visit {
     /// The client URL at which it was visited.
     pub endpoint: String,
-    /// Its member ID.
     pub id: u64,
-    /// Its cluster ID.
     pub cluster: u64,
     /// Its response to `Status`.
     pub status: StatusResponse,
-    /// For a member that runs etcd, only `members` is set.
-    pub told: InspectResponse,
+    /// Its response to `Inspect`. For a member that runs etcd, only `members` is set.
+    pub inspection: InspectResponse,
     /// Whether a linearizable read passed through consensus. Always false for a learner.
     pub serves: bool,
     /// The lower and upper bound of how far its clock is ahead of ours, in milliseconds.
@@ -37,15 +35,15 @@ impl Visit {
     /// requested and received, unless the member runs etcd.
     pub fn new(
         endpoint: String,
-        mut told: InspectResponse,
+        mut inspection: InspectResponse,
         round_trip: Option<(i64, i64)>,
     ) -> Visit {
-        let ahead = |own_ms| told.unix_ms.cast_signed().saturating_sub(own_ms);
+        let ahead = |own_ms| inspection.unix_ms.cast_signed().saturating_sub(own_ms);
         let clock_ahead_ms = round_trip.map(|(asked, received)| (ahead(received), ahead(asked)));
-        let status = told.status.take().unwrap_or_default();
+        let status = inspection.status.take().unwrap_or_default();
         let header = status.header.unwrap_or_default();
         let (id, cluster) = (header.member_id, header.cluster_id);
-        Visit { endpoint, id, cluster, status, told, serves: false, clock_ahead_ms }
+        Visit { endpoint, id, cluster, status, inspection, serves: false, clock_ahead_ms }
     }
 
     /// Returns whether the member responded to `Inspect`, which etcd does not have.
@@ -66,14 +64,15 @@ impl Visit {
     /// Returns whether a disk write is stalled: for 5 s, or for less if reads already fail.
     pub fn is_stalled(&self) -> bool {
         let fails = !self.serves && !self.status.is_learner;
-        self.error_with("has not answered for").is_some() || fails && self.told.stalled_ms >= 2_000
+        self.error_with("has not answered for").is_some()
+            || fails && self.inspection.stalled_ms >= 2_000
     }
 
     /// Returns whether both visits reached the same server process.
     pub fn is_same_process(&self, other: &Visit) -> bool {
-        let instance = |visit: &Visit| visit.told.setup.as_ref().map(|setup| setup.instance);
+        let instance = |visit: &Visit| visit.inspection.setup.as_ref().map(|setup| setup.instance);
         let published = |visit: &Visit| {
-            let own = visit.told.members.iter().find(|member| member.id == visit.id);
+            let own = visit.inspection.members.iter().find(|member| member.id == visit.id);
             own.map(|own| (own.name.clone(), own.client_urls.clone()))
         };
         (self.cluster, self.id) == (other.cluster, other.id)
@@ -87,7 +86,7 @@ impl Visit {
     /// member has not disclosed that directory.
     pub fn etcdutl(&self, arguments: &str, flags: &str) -> Option<String> {
         let MemberSetup { data_dir, wal_dir, .. } =
-            self.told.setup.as_ref().filter(|setup| !setup.data_dir.is_empty())?;
+            self.inspection.setup.as_ref().filter(|setup| !setup.data_dir.is_empty())?;
         let mut dirs = format!("--data-dir={}", shell_word(data_dir));
         if !wal_dir.is_empty() {
             dirs += &format!(" --wal-dir={}", shell_word(wal_dir));
@@ -98,12 +97,10 @@ impl Visit {
 
 /// An endpoint that did not respond.
 #[derive(Debug)]
-pub struct Miss {
-    /// The client URL.
+pub struct FailedVisit {
     pub endpoint: String,
-    /// Why the visit failed.
     pub error: Error,
-    /// Whether it accepts connections and then stays silent, which means that a process exists.
+    /// Whether it accepts connections but does not respond, which means that the process exists.
     pub is_unresponsive: bool,
 }
 
@@ -116,7 +113,7 @@ pub enum Skipped {
     Denied,
     /// It is a learner that does not compute hashes for clients.
     Learner,
-    /// The member met a corrupt row, which is reported as such.
+    /// The member found a corrupt row, which another finding reports.
     Corrupt,
     /// The attempt failed for this reason.
     Failed(String),
@@ -137,16 +134,15 @@ pub struct Comparison {
 #[derive(Debug, Default)]
 pub struct Visits {
     /// One for each process that responded, in descending order of applied index.
-    pub answered: Vec<Visit>,
+    pub responded: Vec<Visit>,
     /// The endpoints that did not respond.
-    pub failed: Vec<Miss>,
+    pub failed: Vec<FailedVisit>,
     /// Each endpoint that responded, with the ID of its member.
     pub reached: Vec<(String, u64)>,
     /// Whether a member gathered the responses through the peer URLs, as it does for the web console.
     pub is_from_peers: bool,
     /// The members that responded on a peer URL, but run a version that reports nothing there.
     pub unreported: Vec<u64>,
-    /// How the members' data compares.
     pub comparison: Comparison,
     /// Builds the commands in remedies.
     pub commands: Commands,
@@ -155,26 +151,24 @@ pub struct Visits {
 impl Visits {
     /// Returns the responses of a member.
     pub fn of(&self, id: u64) -> Option<&Visit> {
-        self.answered.iter().find(|visit| visit.id == id)
+        self.responded.iter().find(|visit| visit.id == id)
     }
 
     /// Returns the responses of the current members, which excludes removed ones.
     pub fn of_members(&self) -> impl Iterator<Item = &Visit> + Clone {
-        self.answered.iter().filter(|visit| self.member(visit.id).is_some())
+        self.responded.iter().filter(|visit| self.member(visit.id).is_some())
     }
 
     /// Returns the members, as the most up-to-date one lists them.
     pub fn members(&self) -> &[Member] {
-        let mut lists = self.answered.iter().map(|visit| &visit.told.members[..]);
+        let mut lists = self.responded.iter().map(|visit| &visit.inspection.members[..]);
         lists.find(|list| !list.is_empty()).unwrap_or_default()
     }
 
-    /// Returns a current member.
     pub fn member(&self, id: u64) -> Option<&Member> {
         self.members().iter().find(|member| member.id == id)
     }
 
-    /// Returns the voting members.
     pub fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members().iter().filter(|member| !member.is_learner)
     }
@@ -213,22 +207,22 @@ impl Visits {
 
     /// Returns the leader's replication status for a member.
     pub fn replication(&self, id: u64) -> Option<&Replication> {
-        self.leader()?.told.replication.iter().find(|replication| replication.id == id)
+        self.leader()?.inspection.replication.iter().find(|replication| replication.id == id)
     }
 
     /// Returns why a member's client URL failed.
-    pub fn miss(&self, member: &Member) -> Option<&Miss> {
-        self.failed.iter().find(|miss| member.client_urls.contains(&miss.endpoint))
+    pub fn failure(&self, member: &Member) -> Option<&FailedVisit> {
+        self.failed.iter().find(|failure| member.client_urls.contains(&failure.endpoint))
     }
 
     /// Returns whether a member rejected the login because it is a learner, which proves that it runs.
     pub fn rejects_logins(&self, member: &Member) -> bool {
-        self.miss(member).is_some_and(|miss| miss.error.is(Etcd::NotSupportedForLearner))
+        self.failure(member).is_some_and(|failure| failure.error.is(Etcd::NotSupportedForLearner))
     }
 
     /// Returns a member's name and ID, for use in a sentence.
     pub fn name(&self, id: u64) -> String {
-        let mut known = self.answered.iter().flat_map(|visit| &visit.told.members);
+        let mut known = self.responded.iter().flat_map(|visit| &visit.inspection.members);
         match known.find(|member| member.id == id && !member.name.is_empty()) {
             Some(member) => format!("{} ({id:x})", member.name),
             None => format!("{id:x}"),
@@ -247,7 +241,7 @@ impl Visits {
             let id = words.find_map(|word| word.strip_prefix("memberID:")?.parse().ok());
             id.map_or("the cluster".to_owned(), |id| self.name(id))
         };
-        let raised = self.answered.first()?.status.errors.iter().filter(|it| it.contains(alarm));
+        let raised = self.responded.first()?.status.errors.iter().filter(|it| it.contains(alarm));
         Some(list(raised.map(name))).filter(|names| !names.is_empty())
     }
 
@@ -308,7 +302,7 @@ impl Visits {
         let name = self.name(visit.id);
         match visit.etcdutl("rebuild", &self.commands.rebuild_flags(sources)) {
             Some(command) => format!("stop {name}, run {command} on its host, and start it again"),
-            None if visit.told.setup.is_some() => AS_ROOT.to_owned(),
+            None if visit.inspection.setup.is_some() => AS_ROOT.to_owned(),
             None => format!(
                 "run {}, and add {name} again with an empty data directory",
                 self.removal(visit.id)

@@ -1,70 +1,67 @@
-//! The children of a prefix: keys are paths, `/` separates their parts.
+//! Lists the direct children of a prefix, treating keys as paths that are separated by `/`.
 //!
-//! What lies below a child is passed over by reading on behind it, so a level costs a read for
-//! each child that has keys below it and for each page of those that have none, however many keys
-//! there are further down. Values are never read.
+//! The keys below a child are skipped by continuing the read after its range. A level therefore
+//! costs one read for each child that has keys below it, and one for each page of other children,
+//! however many keys there are further down. Values are never read.
 
 use std::collections::VecDeque;
 
 use api::kv::KeyValue;
 use client::error::Error;
 
-use super::keyspace::{Pages, Read, What};
+use super::keyspace::{Content, Pages, Read};
 
-/// Between parts of a key.
 pub const SEPARATOR: u8 = b'/';
-/// Keys that are read behind a child which was passed over.
+/// The size of the first page, and of the page after a skipped range.
 const FIRST_PAGE: i64 = 32;
-/// Keys that are read at once when all will be shown.
+/// The size of the first page if the caller will visit all keys.
 const ALL_PAGE: i64 = 1000;
-/// The most keys that are read at once.
-const LAST_PAGE: i64 = 10_000;
+/// The maximum size of a page.
+const PAGE_MAX: i64 = 10_000;
 
-/// One child.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Child {
-    /// There are keys below this name, which ends with the separator.
+    /// A name that has keys below it. It ends with the separator.
     Prefix(Vec<u8>),
     /// A key, without its value and lease.
     Key {
-        /// What follows the prefix.
+        /// The part of the key after the prefix.
         name: Vec<u8>,
-        /// The key.
         kv: KeyValue,
     },
 }
 
-/// The children of one prefix, in the order of their names.
+/// A cursor over the children of a prefix, in name order.
 pub struct Children<'a, R> {
     pages: Pages<'a, R>,
     prefix: Vec<u8>,
     read: VecDeque<KeyValue>,
-    /// The keys of the next page.
+    /// The size of the next page.
     limit: i64,
-    /// The keys of a page where little is known of what comes.
+    /// The size that `limit` is reset to.
     first_page: i64,
-    /// How many keys the last page had.
+    /// The number of keys in the last page.
     page: usize,
     below: Below,
 }
 
-/// Keys below a child that were read on the way.
+/// The keys below a child that were in the same page, so that they need not be read again.
 #[derive(Default)]
 pub struct Below {
     keys: VecDeque<KeyValue>,
-    /// Whether these are all.
-    whole: bool,
+    /// Whether these are all of the child's keys.
+    is_complete: bool,
 }
 
 impl Below {
-    /// How many keys are below the child, if that is known.
+    /// Returns the number of keys below the child, if all were read.
     pub fn count(&self) -> Option<i64> {
-        self.whole.then(|| i64::try_from(self.keys.len()).unwrap_or(i64::MAX))
+        self.is_complete.then(|| i64::try_from(self.keys.len()).unwrap_or(i64::MAX))
     }
 }
 
 impl<'a, R: Read> Children<'a, R> {
-    /// The children of `prefix`, which is empty or ends with the separator.
+    /// `prefix` must be empty or end with the separator.
     pub fn new(reader: &'a R, prefix: &[u8], revision: i64) -> Children<'a, R> {
         Children {
             pages: Pages::new(reader, prefix, revision),
@@ -77,22 +74,22 @@ impl<'a, R: Read> Children<'a, R> {
         }
     }
 
-    /// For who will look below each child: pages are large from the first on.
+    /// Uses large pages from the start, for a caller that will descend into every child.
     pub fn all(mut self) -> Children<'a, R> {
         self.first_page = ALL_PAGE;
         self.limit = ALL_PAGE;
         self
     }
 
-    /// The children of `prefix`, the first of whose keys were read before.
+    /// Lists the children of `prefix`, starting with the keys that were already read.
     pub fn after(reader: &'a R, prefix: &[u8], revision: i64, below: Below) -> Children<'a, R> {
         let mut children = Children::new(reader, prefix, revision);
-        children.pages.resume(below.keys.back().map(|kv| &kv.key[..]), below.whole);
+        children.pages.resume(below.keys.back().map(|kv| &kv.key[..]), below.is_complete);
         children.read = below.keys;
         children
     }
 
-    /// The children of `prefix` whose names begin with `start`.
+    /// Lists the children of `prefix` whose names begin with `start`.
     pub fn matching(reader: &'a R, prefix: &[u8], start: &[u8]) -> Children<'a, R> {
         Children {
             pages: Pages::new(reader, &[prefix, start].concat(), 0),
@@ -111,22 +108,20 @@ impl<'a, R: Read> Children<'a, R> {
         self
     }
 
-    /// The prefix.
     pub fn prefix(&self) -> &[u8] {
         &self.prefix
     }
 
-    /// The revision that is read; 0 before the first child.
+    /// Returns the revision that is read, or 0 before the first read.
     pub fn revision(&self) -> i64 {
         self.pages.revision()
     }
 
-    /// The next child.
     pub async fn next(&mut self) -> Result<Option<Child>, Error> {
         if self.read.is_empty() {
-            self.read = self.pages.next(self.limit, What::Keys).await?.into();
+            self.read = self.pages.next(self.limit, Content::Keys).await?.into();
             self.page = self.read.len();
-            self.limit = (self.limit * 2).min(LAST_PAGE);
+            self.limit = (self.limit * 2).min(PAGE_MAX);
         }
         let Some(kv) = self.read.pop_front() else { return Ok(None) };
         let name = &kv.key[self.prefix.len()..];
@@ -141,10 +136,10 @@ impl<'a, R: Read> Children<'a, R> {
         while self.read.front().is_some_and(|kv| kv.key.starts_with(&below)) {
             self.below.keys.extend(self.read.pop_front());
         }
-        self.below.whole = !self.read.is_empty() || self.pages.is_done();
+        self.below.is_complete = !self.read.is_empty() || self.pages.is_done();
         if self.read.is_empty() {
             self.pages.skip(&below);
-            // A child that took most of the page says that the next one may, too.
+            // If this child filled most of the page, the next one probably would too, so read less.
             if self.below.keys.len() * 2 > self.page {
                 self.limit = self.first_page;
             }
@@ -152,13 +147,13 @@ impl<'a, R: Read> Children<'a, R> {
         Ok(Some(Child::Prefix(name)))
     }
 
-    /// What was read below the prefix that came last.
+    /// Takes the keys that were read below the most recent child.
     pub fn take_below(&mut self) -> Below {
         std::mem::take(&mut self.below)
     }
 }
 
-/// Where an empty path begins: at `/` when every key does, else at the empty prefix.
+/// Returns the root prefix: `/` if every key begins with it, and otherwise the empty prefix.
 pub async fn top(reader: &impl Read, revision: i64) -> Result<Vec<u8>, Error> {
     let mut children = Children::new(reader, b"", revision);
     let first = children.next().await?;
@@ -169,7 +164,7 @@ pub async fn top(reader: &impl Read, revision: i64) -> Result<Vec<u8>, Error> {
     })
 }
 
-/// The prefix that a path names: with a separator at its end.
+/// Appends a separator to a path, unless it is empty or already ends with one.
 pub fn prefix_of(path: &[u8]) -> Vec<u8> {
     let mut prefix = path.to_vec();
     if !prefix.is_empty() && prefix.last() != Some(&SEPARATOR) {

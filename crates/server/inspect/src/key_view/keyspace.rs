@@ -1,4 +1,4 @@
-//! Reading the keyspace in pages of one revision.
+//! Reads the key space in pages that all have the same revision.
 
 use std::time::Duration;
 
@@ -10,28 +10,26 @@ use api::{
 use bytes::Bytes;
 use client::{client::Client, error::Error};
 
-/// What answers reads: a cluster, or a test.
+/// A source of range reads: a cluster, the console's own member, or a test double.
 pub trait Read {
-    /// Reads keys.
     fn range(
         &self,
         request: RangeRequest,
     ) -> impl Future<Output = Result<RangeResponse, Error>> + Send;
 }
 
-/// The keyspace of a cluster, as it is now or was at a revision.
+/// The key space of a cluster, at the current or a past revision.
 #[derive(Clone)]
 pub struct Keyspace {
-    /// Where it is.
     pub client: Client,
-    /// The bound on one call.
+    /// The timeout for one call.
     pub timeout: Duration,
-    /// When it was; 0 for now.
+    /// The revision to read, or 0 for the current one.
     pub revision: i64,
 }
 
 impl Keyspace {
-    /// A client for one call.
+    /// Returns a client for one call, with the timeout applied.
     pub fn call(&self) -> Client {
         self.client.with_timeout(self.timeout)
     }
@@ -44,16 +42,16 @@ impl Read for Keyspace {
     }
 }
 
-/// How much of each key is read.
+/// The fields to read for each key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum Content {
     /// Keys, revisions and versions. Since etcd 3.7, such a read omits the lease as well as the value.
     Keys,
-    /// Everything.
+    /// All fields.
     Values,
 }
 
-/// The range of every key with a prefix; every key at all for the empty one.
+/// Returns the key and the range end for a prefix. The empty prefix selects all keys.
 pub fn range_of(prefix: &[u8]) -> (Bytes, Bytes) {
     match prefix {
         [] => (Bytes::from_static(&[0]), Bytes::from_static(&[0])),
@@ -61,7 +59,7 @@ pub fn range_of(prefix: &[u8]) -> (Bytes, Bytes) {
     }
 }
 
-/// Keys with a prefix in order, page by page, all as of one revision.
+/// A cursor over the keys with a prefix, in order and at one revision.
 pub struct Pages<'a, R> {
     reader: &'a R,
     from: Bytes,
@@ -71,14 +69,14 @@ pub struct Pages<'a, R> {
 }
 
 impl<'a, R: Read> Pages<'a, R> {
-    /// From the first key with this prefix. Revision 0 means that of the first page.
+    /// With revision 0, the first page determines the revision.
     pub fn new(reader: &'a R, prefix: &[u8], revision: i64) -> Pages<'a, R> {
         let (from, end) = range_of(prefix);
         Pages { reader, from, end, revision, done: false }
     }
 
-    /// The next keys, at most `limit`; none after the last.
-    pub async fn next(&mut self, limit: i64, what: What) -> Result<Vec<KeyValue>, Error> {
+    /// Returns up to `limit` further keys, or none at the end.
+    pub async fn next(&mut self, limit: i64, content: Content) -> Result<Vec<KeyValue>, Error> {
         if self.done {
             return Ok(Vec::new());
         }
@@ -87,7 +85,7 @@ impl<'a, R: Read> Pages<'a, R> {
             range_end: self.end.clone(),
             limit,
             revision: self.revision,
-            keys_only: what == What::Keys,
+            keys_only: content == Content::Keys,
             ..RangeRequest::default()
         };
         let page = self.reader.range(request).await?;
@@ -102,7 +100,7 @@ impl<'a, R: Read> Pages<'a, R> {
         Ok(kvs)
     }
 
-    /// Goes on behind a key that was read before; there is nothing more if `done`.
+    /// Continues after a key that was read elsewhere. `done` marks the end of the range.
     pub fn resume(&mut self, last: Option<&[u8]>, done: bool) {
         if let Some(last) = last {
             self.from = [last, &[0]].concat().into();
@@ -115,32 +113,31 @@ impl<'a, R: Read> Pages<'a, R> {
         self.from = self.from.clone().max([last, &[0]].concat().into());
     }
 
-    /// Whether there is nothing more.
     pub fn is_done(&self) -> bool {
         self.done
     }
 
-    /// Passes over everything with this prefix; keys have been read up to it.
+    /// Skips the remaining keys with this prefix. All keys before it must have been read.
     pub fn skip(&mut self, prefix: &[u8]) {
         let after = prefix_end(prefix);
-        // One zero byte: no key can follow.
+        // A range end of one zero byte means that no key follows the prefix.
         self.done |= after[..] == [0] || (self.end[..] != [0] && after >= self.end);
         self.from = self.from.clone().max(after);
     }
 
-    /// The revision of the pages; 0 before the first.
+    /// Returns the revision of the pages, or 0 before the first read.
     pub fn revision(&self) -> i64 {
         self.revision
     }
 }
 
-/// The keys of an answer.
-pub fn decoded(answer: &RangeResponse) -> Result<Vec<KeyValue>, Error> {
-    let kvs = answer.kvs.iter().map(|kv| kv.decode());
+/// Decodes the key-value pairs of a response.
+pub fn decoded(response: &RangeResponse) -> Result<Vec<KeyValue>, Error> {
+    let kvs = response.kvs.iter().map(|kv| kv.decode());
     kvs.collect::<Result<_, _>>().map_err(|_| Error::Recipe("the server sent a malformed key"))
 }
 
-/// How many keys have this prefix.
+/// Returns the number of keys with this prefix.
 pub async fn count(reader: &impl Read, prefix: &[u8], revision: i64) -> Result<i64, Error> {
     let (key, range_end) = range_of(prefix);
     let request =
@@ -148,8 +145,7 @@ pub async fn count(reader: &impl Read, prefix: &[u8], revision: i64) -> Result<i
     Ok(reader.range(request).await?.count)
 }
 
-/// One key, if it is there.
 pub async fn get(reader: &impl Read, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Error> {
-    let answer = reader.range(RangeRequest { revision, ..client::kv::get(key.to_vec()) }).await?;
-    Ok(decoded(&answer)?.pop())
+    let response = reader.range(RangeRequest { revision, ..client::kv::get(key.to_vec()) }).await?;
+    Ok(decoded(&response)?.pop())
 }

@@ -7,7 +7,7 @@ use client::{Client, Config, Endpoint};
 
 use crate::top::{Absence, Sample};
 
-/// Takes samples of a cluster. It keeps its connections from one to the next.
+/// Takes samples of a cluster, and reuses its connections between them.
 pub struct Gatherer {
     config: Config,
     endpoints: Vec<String>,
@@ -29,7 +29,7 @@ impl Gatherer {
         while !next.is_empty() {
             next.sort();
             next.dedup();
-            samples.extend(self.ask(next).await);
+            samples.extend(self.query(next).await);
             let has_responded = |id| samples.iter().any(|it| it.id == id);
             let missing = self.members.iter().filter(|member| !has_responded(member.id));
             next = missing.flat_map(|member| member.client_urls.clone()).collect();
@@ -51,11 +51,11 @@ impl Gatherer {
         samples
     }
 
-    async fn ask(&mut self, endpoints: Vec<String>) -> Vec<Sample> {
+    async fn query(&mut self, endpoints: Vec<String>) -> Vec<Sample> {
         let spawn = |endpoint: String| {
             let (known, mut config) = (self.clients.remove(&endpoint), self.config.clone());
             config.endpoints = vec![Endpoint::parse(&endpoint)];
-            tokio::spawn(ask(endpoint, known, config, self.timeout))
+            tokio::spawn(query(endpoint, known, config, self.timeout))
         };
         let calls: Vec<_> = endpoints.into_iter().map(spawn).collect();
         let mut samples = Vec::new();
@@ -74,7 +74,7 @@ impl Gatherer {
     }
 }
 
-async fn ask(
+async fn query(
     endpoint: String,
     known: Option<Client>,
     config: Config,

@@ -10,7 +10,7 @@ use client::{Error, EtcdError};
 pub use gather::Gatherer;
 pub use report::{MemberRow, Order, QuotaRow, Rate, RefusalRow, Report, SizeRow, SlowRow, merge};
 
-/// Why a member has no part in a report.
+/// The reason why a member is missing from a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Absence {
     /// It runs etcd or an earlier release of oxetcd.
@@ -45,9 +45,8 @@ pub struct Sample {
     pub name: String,
     /// The member's ID; 0 if it is unknown.
     pub id: u64,
-    /// Where it was asked.
+    /// The endpoint that was queried.
     pub endpoint: String,
-    /// What it reported.
     pub outcome: Result<TopResponse, Absence>,
 }
 

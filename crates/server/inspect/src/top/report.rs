@@ -17,13 +17,10 @@ use crate::top::{Absence, Sample, text};
 pub enum Order {
     /// The estimated work.
     Cost,
-    /// The number of requests.
     Requests,
     /// The bytes of requests and responses.
     Bytes,
-    /// The number of watchers.
     Watchers,
-    /// The number of leases.
     Leases,
 }
 
@@ -50,18 +47,18 @@ pub struct Report {
     pub quota_differences: Vec<String>,
     /// The slow requests, newest first.
     pub slow: Vec<SlowRow>,
-    /// What limits have refused, newest first.
+    /// The requests that limits have rejected, newest first.
     pub refusals: Vec<RefusalRow>,
 }
 
-/// A member's part in a report.
+/// The state and load of one member.
 #[derive(Clone, Debug, Serialize)]
 pub struct MemberRow {
     /// Its name; empty if it is unknown.
     pub name: String,
     /// Its ID in hexadecimal; empty if it is unknown.
     pub id: String,
-    /// Where it was asked.
+    /// The endpoint that was queried.
     pub endpoint: String,
     /// `ok`, `not-supported`, `denied` or `unreachable`.
     pub state: &'static str,
@@ -69,7 +66,6 @@ pub struct MemberRow {
     pub error: String,
     /// The period that its rates cover.
     pub window_seconds: f64,
-    /// The requests that it served.
     pub requests_per_second: f64,
 }
 
@@ -78,7 +74,6 @@ pub struct MemberRow {
 pub struct Rate {
     /// The client, prefix or method.
     pub name: String,
-    /// Its requests.
     pub requests_per_second: f64,
     /// The bytes of its requests and responses.
     pub bytes_per_second: f64,
@@ -86,16 +81,13 @@ pub struct Rate {
     pub cost_ms_per_second: f64,
     /// Its requests that failed.
     pub errors_per_second: f64,
-    /// Its watchers.
     pub watchers: u64,
-    /// Its leases.
     pub leases: u64,
 }
 
 /// The size of a prefix, including history.
 #[derive(Clone, Debug, Serialize)]
 pub struct SizeRow {
-    /// The prefix.
     pub prefix: String,
     /// The bytes of its versions.
     pub bytes: u64,
@@ -107,7 +99,7 @@ pub struct SizeRow {
     pub others: bool,
 }
 
-/// How full a quota is.
+/// The usage of a prefix quota.
 #[derive(Clone, Debug, Serialize)]
 pub struct QuotaRow {
     /// The quota's prefix or pattern.
@@ -126,20 +118,15 @@ pub struct QuotaRow {
     pub rejecting: bool,
 }
 
-/// A slow request.
 #[derive(Clone, Debug, Serialize)]
 pub struct SlowRow {
     /// The member that served it.
     pub member: String,
-    /// When it finished.
     pub unix_ms: u64,
-    /// How long it took.
     pub took_ms: f64,
-    /// Who sent it.
     pub client: String,
-    /// Its method.
     pub method: String,
-    /// Its first key.
+    /// The first key of the request.
     pub key: String,
     /// The bytes of the request and its response.
     pub bytes: u64,
@@ -150,13 +137,10 @@ pub struct SlowRow {
 /// The recent refusals of one limit for one client on one member.
 #[derive(Clone, Debug, Serialize)]
 pub struct RefusalRow {
-    /// The member.
     pub member: String,
-    /// The client.
     pub client: String,
     /// The name of the limit.
     pub limit: String,
-    /// The number of refusals.
     pub count: u64,
     /// The time since the last one.
     pub age_ms: u64,

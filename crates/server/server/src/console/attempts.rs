@@ -10,7 +10,7 @@ use std::{
 /// The period within which failures are counted.
 const WINDOW: Duration = Duration::from_secs(60);
 const OF_ADDRESS_MAX: u32 = 5;
-/// This is higher, so that one address cannot lock a user out.
+/// Higher than the limit per address, so that one address cannot lock a user out.
 const OF_USER_MAX: u32 = 20;
 /// While this many addresses and names have failures, further ones are refused.
 const TRACKED_MAX: usize = 4096;
@@ -55,8 +55,8 @@ impl Attempts {
         Ok(())
     }
 
-    /// Takes back an attempt that did not fail because of its password.
-    pub(crate) fn forgive(&mut self, address: Option<IpAddr>, user: &str) {
+    /// Removes an attempt from the counts, because it did not fail with a wrong password.
+    pub(crate) fn cancel(&mut self, address: Option<IpAddr>, user: &str) {
         for source in self.sources(address, user) {
             self.recent.entry(source).and_modify(|(_, count)| *count = count.saturating_sub(1));
         }
@@ -94,7 +94,7 @@ mod tests {
         let (mut attempts, now) = (Attempts::default(), Instant::now());
         for _ in 0..OF_ADDRESS_MAX {
             attempts.begin(None, "own", now).unwrap();
-            attempts.forgive(None, "own");
+            attempts.cancel(None, "own");
             attempts.begin(None, "root", now).unwrap();
         }
         assert_eq!(attempts.begin(None, "root", now), Err(WINDOW));

@@ -1,7 +1,8 @@
-//! Gathers the members' reports.
+//! Collects and caches the members' reports.
 //!
-//! Members are asked only while somebody looks, and at most once per [`REFRESH`] however many do. Each is
-//! asked in a task of its own, so one that does not respond delays no other.
+//! Members are queried only while the overview is being requested, and at most once per [`REFRESH`]
+//! for any number of viewers. Each query runs in its own task, so an unresponsive member does not
+//! delay the others.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,24 +24,24 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::{sync::watch, time::timeout};
 
-use crate::console::report::{PEER_PATH, Question, Report, Reporter};
+use crate::console::report::{PEER_PATH, Report, ReportRequest, Reporter};
 
 /// The shortest interval at which a member is asked for its state.
 const REFRESH: Duration = Duration::from_millis(1900);
 /// A member that takes longer than this is unreachable.
 const ASK_TIMEOUT: Duration = Duration::from_millis(2500);
-/// An outcome that is older than this says nothing about the present.
-const CURRENT: Duration = Duration::from_secs(8);
+/// The age after which the result of a query is outdated.
+const MAX_AGE: Duration = Duration::from_secs(8);
 /// How long a request waits for newer reports from members that usually respond.
-const MOMENT: Duration = Duration::from_millis(200);
+const SHORT_WAIT: Duration = Duration::from_millis(200);
 const REPORT_BYTES_MAX: usize = 4 << 20;
 
-/// Asks the members, this one included.
+/// Requests reports from all members, including this one.
 pub(crate) struct Peers {
     status: Arc<MemberStatus>,
     client: Arc<PeerClient>,
     own: Reporter,
-    /// The members that report their details only for a token.
+    /// The members that withhold their details unless the request has an administrator's token.
     withholding: Mutex<BTreeSet<u64>>,
 }
 
@@ -57,12 +58,11 @@ impl Peers {
     /// Asks all members at once, on behalf of an administrator.
     pub(crate) async fn ask_all(
         &self,
-        question: Question,
+        wanted: ReportRequest,
         token: Option<&str>,
     ) -> Vec<(Member, Result<Report, Absence>)> {
-        let (members, question) = (self.members(), Question { is_for_admin: true, ..question });
-        let reports =
-            join_all(members.iter().map(|it| self.ask(it, question.clone(), token))).await;
+        let (members, wanted) = (self.members(), ReportRequest { is_for_admin: true, ..wanted });
+        let reports = join_all(members.iter().map(|it| self.ask(it, wanted.clone(), token))).await;
         let complete = |report: Report| {
             report.withheld.clone().map_or(Ok(report), |why| Err(Absence::Denied(why)))
         };
@@ -76,16 +76,16 @@ impl Peers {
     async fn ask(
         &self,
         member: &Member,
-        question: Question,
+        wanted: ReportRequest,
         token: Option<&str>,
     ) -> Result<Report, Absence> {
         let had_withheld = self.withholding.lock().contains(&member.id);
         let mut result =
-            self.ask_once(member, question.clone(), token.filter(|_| had_withheld)).await;
+            self.ask_once(member, wanted.clone(), token.filter(|_| had_withheld)).await;
         if token.is_some() && !had_withheld && result.as_ref().is_ok_and(|it| it.withheld.is_some())
         {
             self.withholding.lock().insert(member.id);
-            result = self.ask_once(member, question, token).await;
+            result = self.ask_once(member, wanted, token).await;
         }
         if result.is_err() {
             self.withholding.lock().remove(&member.id);
@@ -93,25 +93,25 @@ impl Peers {
         result
     }
 
-    /// Sends a question to all peer URLs of a member, and takes the first response.
+    /// Sends a request to all peer URLs of a member, and returns the first response.
     async fn ask_once(
         &self,
         member: &Member,
-        question: Question,
+        wanted: ReportRequest,
         token: Option<&str>,
     ) -> Result<Report, Absence> {
         let (cluster, auth_revision) = (self.status.cluster().0, self.own.auth_revision());
-        let question = Question { cluster, member: member.id, auth_revision, ..question };
+        let wanted = ReportRequest { cluster, member: member.id, auth_revision, ..wanted };
         let asking = async {
             if member.id == self.status.member().0 {
-                let report = self.own.report(&question).await;
+                let report = self.own.report(&wanted).await;
                 return report.map_err(|status| Absence::Unreachable(status.message().to_owned()));
             }
             if member.peer_urls.is_empty() {
                 return Err(Absence::Unreachable("it has no peer URL".to_owned()));
             }
             let calls =
-                member.peer_urls.iter().map(|url| Box::pin(self.ask_at(url, &question, token)));
+                member.peer_urls.iter().map(|url| Box::pin(self.ask_at(url, &wanted, token)));
             select_ok(calls).await.map(|(report, _)| report)
         };
         let late = |_| Err(Absence::Unreachable("the request timed out".to_owned()));
@@ -121,15 +121,14 @@ impl Peers {
     async fn ask_at(
         &self,
         url: &str,
-        question: &Question,
+        wanted: &ReportRequest,
         token: Option<&str>,
     ) -> Result<Report, Absence> {
         let mut headers = HeaderMap::new();
-        if let Some(token) = token.filter(|_| question.is_for_admin).and_then(|it| it.parse().ok())
-        {
+        if let Some(token) = token.filter(|_| wanted.is_for_admin).and_then(|it| it.parse().ok()) {
             headers.insert("token", token);
         }
-        let (method, body) = (Method::POST, question.encode_to_vec().into());
+        let (method, body) = (Method::POST, wanted.encode_to_vec().into());
         let (limit, answer_max) = (2 * ASK_TIMEOUT, REPORT_BYTES_MAX);
         let ask = Ask { method, url, path: PEER_PATH, headers, body, limit, answer_max };
         let response =
@@ -149,21 +148,21 @@ pub(crate) struct Received {
     pub(crate) round_trip: (i64, i64),
 }
 
-/// What is known about one member.
+/// The cached state of one member.
 #[derive(Clone, Default)]
 pub(crate) struct Known {
     /// Its latest report, however old.
     pub(crate) latest: Option<Arc<Received>>,
-    /// When the latest question ended, and why it failed.
+    /// When the latest query finished, and its error if it failed.
     outcome: Option<(Instant, Option<Absence>)>,
     asked: Option<Instant>,
     is_asking: bool,
 }
 
 impl Known {
-    /// Returns the outcome of the latest question, unless it is outdated.
+    /// Returns the result of the latest query, unless it is outdated.
     pub(crate) fn current(&self, now: Instant) -> Option<Result<&Received, &Absence>> {
-        match self.outcome.as_ref().filter(|(at, _)| now.duration_since(*at) < CURRENT)? {
+        match self.outcome.as_ref().filter(|(at, _)| now.duration_since(*at) < MAX_AGE)? {
             (_, Some(absence)) => Some(Err(absence)),
             (_, None) => self.latest.as_deref().map(Ok),
         }
@@ -174,12 +173,12 @@ impl Known {
 pub(crate) struct Snapshot {
     pub(crate) members: Vec<(Member, Known)>,
     pub(crate) now: Instant,
-    /// Increases with each outcome.
+    /// Increases whenever a query finishes.
     pub(crate) generation: u64,
 }
 
 impl Snapshot {
-    /// Returns the number of members about which nothing current is known.
+    /// Returns the number of members without a current result.
     pub(crate) fn pending(&self) -> usize {
         self.members.iter().filter(|(_, known)| known.current(self.now).is_none()).count()
     }
@@ -191,7 +190,7 @@ pub(crate) struct Cluster {
     is_for_admin: bool,
     known: Mutex<BTreeMap<u64, Known>>,
     generation: watch::Sender<u64>,
-    /// The last overview that was made from them, with a key that changes whenever it would.
+    /// A cache key, and the overview that was last rendered from these reports.
     pub(crate) rendered: Mutex<(String, String)>,
 }
 
@@ -208,13 +207,13 @@ impl Cluster {
     }
 
     /// Asks the members whose reports are due. If `waits` is set, the result is current for every member.
-    pub(crate) async fn look(self: &Arc<Self>, token: Option<&str>, waits: bool) -> Snapshot {
+    pub(crate) async fn poll(self: &Arc<Self>, token: Option<&str>, waits: bool) -> Snapshot {
         let members = self.peers.members();
         self.refresh(&members, token);
         let is_expected =
             |known: &Known| known.is_asking && !matches!(known.outcome, Some((_, Some(_))));
         let is_settled = |it: &Snapshot| !it.members.iter().any(|(_, known)| is_expected(known));
-        self.wait(&members, MOMENT, is_settled).await;
+        self.wait(&members, SHORT_WAIT, is_settled).await;
         if waits {
             self.wait(&members, 2 * ASK_TIMEOUT, |it| it.pending() == 0).await;
         }
@@ -248,10 +247,13 @@ impl Cluster {
     }
 
     async fn ask(self: Arc<Self>, member: Member, token: Option<String>) {
-        let question =
-            Question { is_for_admin: self.is_for_admin, wants_state: true, ..Question::default() };
+        let wanted = ReportRequest {
+            is_for_admin: self.is_for_admin,
+            wants_state: true,
+            ..ReportRequest::default()
+        };
         let asked_ms = unix_ms();
-        let result = self.peers.ask(&member, question, token.as_deref()).await;
+        let result = self.peers.ask(&member, wanted, token.as_deref()).await;
         if let Some(known) = self.known.lock().get_mut(&member.id) {
             let round_trip = (asked_ms, unix_ms());
             let stored =
@@ -289,6 +291,6 @@ mod tests {
             ..Known::default()
         };
         assert!(matches!(known.current(now), Some(Ok(_))));
-        assert!(known.current(now + CURRENT).is_none());
+        assert!(known.current(now + MAX_AGE).is_none());
     }
 }

@@ -81,7 +81,7 @@ impl Console {
         };
         if served.is_err() {
             connection.as_mut().graceful_shutdown();
-            let _closed_either_way = timeout(GRACE, connection).await;
+            let _ = timeout(GRACE, connection).await;
         }
     }
 }

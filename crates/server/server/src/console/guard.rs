@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header, uri::Authority};
 use member_runtime::admission::calls::Ends;
 
-use crate::console::reply::Refusal;
+use crate::console::reply::ApiError;
 
 /// Only the console's own scripts, styles and requests are allowed, and no string may become markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -24,7 +24,7 @@ pub(crate) struct Link {
 impl Link {
     /// Rejects a client on another machine unless something authenticates it. Authentication can be
     /// disabled at any time, so this is decided for each request.
-    pub(crate) fn check(&self, has_auth: bool) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, has_auth: bool) -> Result<(), ApiError> {
         let is_local = self.ends.remote.is_some_and(|it| it.ip().to_canonical().is_loopback());
         if is_local || self.is_tls && (has_auth || self.common_name.is_some()) {
             return Ok(());
@@ -56,7 +56,7 @@ impl Hosts {
     }
 
     /// Checks the `Host` and `Origin` headers.
-    pub(crate) fn check(&self, link: &Link, headers: &HeaderMap) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, link: &Link, headers: &HeaderMap) -> Result<(), ApiError> {
         let mut given = headers.get_all(header::HOST).iter();
         let authority = given.next().filter(|_| given.next().is_none());
         let authority = authority.and_then(|it| it.to_str().ok()).unwrap_or_default();
@@ -93,19 +93,19 @@ fn host_of(authority: &str) -> Option<String> {
 }
 
 /// Rejects an API request that another site has caused. Browsers send no `Origin` for some of those.
-pub(crate) fn check_site(headers: &HeaderMap) -> Result<(), Refusal> {
+pub(crate) fn check_site(headers: &HeaderMap) -> Result<(), ApiError> {
     match headers.get("sec-fetch-site") {
         Some(site) if site != "same-origin" && site != "none" => Err(foreign()),
         _ => Ok(()),
     }
 }
 
-fn foreign() -> Refusal {
+fn foreign() -> ApiError {
     forbidden("origin", "The console does not accept requests from pages of other sites.")
 }
 
-fn forbidden(code: &'static str, message: &str) -> Refusal {
-    Refusal::new(StatusCode::FORBIDDEN, code, message)
+fn forbidden(code: &'static str, message: &str) -> ApiError {
+    ApiError::new(StatusCode::FORBIDDEN, code, message)
 }
 
 /// Adds the headers that restrict what a browser does with a response.

@@ -1,9 +1,10 @@
 //! The web console: embedded pages, and the JSON API behind them (docs/operate/console.md).
 //!
 //! A request passes `guard` (host, origin and transport), is attributed to a `viewer`, and is then
-//! served by a handler in `api`. Handlers read and write through an in-process gRPC client that carries
-//! the viewer's credentials, so the member checks, queues and audits them like any other call. Only the
-//! state of the members takes another way: `cluster` gathers it from each member's [`Reporter`].
+//! served by a handler in `api`. Handlers read and write through an in-process gRPC client that
+//! carries the viewer's credentials, so the member checks, queues and audits them like any other
+//! call. The exception is the state of the members, which `cluster` collects from each member's
+//! [`Reporter`].
 
 mod api;
 mod assets;

@@ -2,7 +2,7 @@
 
 use percent_encoding::percent_decode_str;
 
-use crate::console::reply::Refusal;
+use crate::console::reply::ApiError;
 
 /// The query of a URL.
 #[derive(Clone, Copy)]
@@ -16,16 +16,16 @@ impl Query<'_> {
     }
 
     /// Returns the parameter `key`, which is required.
-    pub(crate) fn key(self) -> Result<Vec<u8>, Refusal> {
+    pub(crate) fn key(self) -> Result<Vec<u8>, ApiError> {
         let key = self.bytes("key").filter(|key| !key.is_empty());
-        key.ok_or_else(|| Refusal::invalid("The parameter `key` is required."))
+        key.ok_or_else(|| ApiError::invalid("The parameter `key` is required."))
     }
 
-    pub(crate) fn number(self, name: &str) -> Result<Option<i64>, Refusal> {
+    pub(crate) fn number(self, name: &str) -> Result<Option<i64>, ApiError> {
         let Some(value) = self.bytes(name) else { return Ok(None) };
         match String::from_utf8_lossy(&value).parse() {
             Ok(number) if number >= 0 => Ok(Some(number)),
-            _ => Err(Refusal::invalid(format!(
+            _ => Err(ApiError::invalid(format!(
                 "The parameter `{name}` must be a non-negative integer."
             ))),
         }

@@ -14,36 +14,36 @@ use tonic::body::Body;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 
 /// The result of an API request.
-pub(crate) type Reply = Result<Response<Body>, Refusal>;
+pub(crate) type Reply = Result<Response<Body>, ApiError>;
 
-/// Why a request failed.
+/// The error of an API request.
 #[derive(Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
-    /// The name that scripts rely on.
+    /// A stable identifier for scripts.
     pub(crate) code: &'static str,
     pub(crate) message: String,
 }
 
-impl Refusal {
+impl ApiError {
     pub(crate) fn new(
         status: StatusCode,
         code: &'static str,
         message: impl Into<String>,
-    ) -> Refusal {
-        Refusal { status, code, message: message.into() }
+    ) -> ApiError {
+        ApiError { status, code, message: message.into() }
     }
 
-    pub(crate) fn invalid(message: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::BAD_REQUEST, "invalid", message)
+    pub(crate) fn invalid(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::BAD_REQUEST, "invalid", message)
     }
 
-    pub(crate) fn not_found(message: impl Into<String>) -> Refusal {
-        Refusal::new(StatusCode::NOT_FOUND, "not-found", message)
+    pub(crate) fn not_found(message: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::NOT_FOUND, "not-found", message)
     }
 
-    pub(crate) fn signed_out() -> Refusal {
-        Refusal::new(StatusCode::UNAUTHORIZED, "signed-out", "Sign in to continue.")
+    pub(crate) fn signed_out() -> ApiError {
+        ApiError::new(StatusCode::UNAUTHORIZED, "signed-out", "Sign in to continue.")
     }
 
     pub(crate) fn into_response(self) -> Response<Body> {
@@ -52,8 +52,8 @@ impl Refusal {
     }
 }
 
-impl From<client::Error> for Refusal {
-    fn from(error: client::Error) -> Refusal {
+impl From<client::Error> for ApiError {
+    fn from(error: client::Error) -> ApiError {
         // The server reports a refused watch as the text of a gRPC status.
         let is = |etcd: Etcd| error.message().ends_with(etcd.message());
         let (status, code, message) = match error.code() {
@@ -61,7 +61,7 @@ impl From<client::Error> for Refusal {
                 .into_iter()
                 .any(is) =>
             {
-                return Refusal::signed_out();
+                return ApiError::signed_out();
             }
             _ if is(Etcd::PermissionDenied) => {
                 (StatusCode::FORBIDDEN, "denied", "Your roles do not allow this.".to_owned())
@@ -94,12 +94,12 @@ impl From<client::Error> for Refusal {
             Code::InvalidArgument => (StatusCode::BAD_REQUEST, "invalid", error.message()),
             _ => (StatusCode::SERVICE_UNAVAILABLE, "failed", error.message()),
         };
-        Refusal { status, code, message }
+        ApiError { status, code, message }
     }
 }
 
-impl From<Failure> for Refusal {
-    fn from(failure: Failure) -> Refusal {
+impl From<Failure> for ApiError {
+    fn from(failure: Failure) -> ApiError {
         client::Error::from(tonic::Status::from(failure)).into()
     }
 }
@@ -130,8 +130,8 @@ mod tests {
 
     #[test]
     fn a_put_beyond_a_quota_names_the_quota() {
-        let refusal = Refusal::from(Failure::from(Etcd::NoSpace));
-        assert_eq!((refusal.status, refusal.code), (StatusCode::INSUFFICIENT_STORAGE, "no-space"));
-        assert!(refusal.message.contains("quota"));
+        let error = ApiError::from(Failure::from(Etcd::NoSpace));
+        assert_eq!((error.status, error.code), (StatusCode::INSUFFICIENT_STORAGE, "no-space"));
+        assert!(error.message.contains("quota"));
     }
 }

@@ -1,8 +1,9 @@
-//! What a member reports to a console, which may be its own or another member's.
+//! The report that a member sends to its own console, or to that of another member.
 //!
-//! Consoles ask on the peer URLs, because a browser's certificate cannot be presented to a second
-//! member. Every member responds, whether or not it has a console. A report has what any authenticated
-//! user may see, and the details for administrators only if the sender is entitled to them.
+//! Consoles request reports on the peer URLs, because a browser's certificate cannot be presented
+//! to a second member. Every member responds, whether or not it has a console. A report has the
+//! data that any authenticated user may see, and the details for administrators only if the sender
+//! is authorized.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -27,11 +28,11 @@ use prost::Message;
 use tokio::time::timeout;
 use tonic::{Status, body::Body, metadata::MetadataMap};
 
-/// The path on the peer URLs that takes a console's questions.
+/// The path of report requests on the peer URLs.
 pub const PEER_PATH: &str = "/oxetcd/console";
 /// How long a member waits for a quorum to confirm a read.
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(1500);
-const QUESTION_BYTES_MAX: usize = 8 << 10;
+const REQUEST_BYTES_MAX: usize = 8 << 10;
 /// The most watchers that a member lists.
 pub(crate) const WATCHERS_MAX: u32 = 500;
 
@@ -48,18 +49,18 @@ pub trait Services: Send + Sync {
     fn backup(&self) -> Option<(BackupStatusResponse, Vec<(u64, u64)>)>;
 }
 
-/// The parts of a report that a console wants.
+/// Selects the parts of a report.
 #[derive(Clone, Message)]
-pub(crate) struct Question {
-    /// The member that is meant. Addresses are reused, also by other clusters.
+pub(crate) struct ReportRequest {
+    /// The intended recipient. Its address may have been reused, even by another cluster.
     #[prost(uint64, tag = "1")]
     pub(crate) cluster: u64,
     #[prost(uint64, tag = "2")]
     pub(crate) member: u64,
-    /// Whether the console has found its user to be an administrator.
+    /// Whether the console has verified that its user is an administrator.
     #[prost(bool, tag = "3")]
     pub(crate) is_for_admin: bool,
-    /// The auth revision at which it did; absent if authentication was disabled.
+    /// The auth revision of that check. Absent if authentication was disabled.
     #[prost(uint64, optional, tag = "4")]
     pub(crate) auth_revision: Option<u64>,
     #[prost(bool, tag = "5")]
@@ -74,7 +75,6 @@ pub(crate) struct Question {
     pub(crate) leases: Vec<u64>,
 }
 
-/// A member's response to a [`Question`].
 #[derive(Clone, Message)]
 pub(crate) struct Report {
     /// Why the details for administrators are missing, although they were asked for.
@@ -98,7 +98,7 @@ pub(crate) struct Report {
     pub(crate) watchers: Option<WatchersResponse>,
     #[prost(message, repeated, tag = "9")]
     pub(crate) writers: Vec<Writer>,
-    /// The clients to which this member granted the leases in question.
+    /// The clients to which this member granted the requested leases.
     #[prost(btree_map = "uint64, string", tag = "10")]
     pub(crate) holders: BTreeMap<u64, String>,
 }
@@ -112,7 +112,7 @@ pub(crate) struct Period {
     to_ms: u64,
 }
 
-/// Makes this member's reports.
+/// Builds this member's reports.
 #[derive(Clone)]
 pub struct Reporter {
     status: Arc<MemberStatus>,
@@ -122,12 +122,12 @@ pub struct Reporter {
     observers: Arc<Observers>,
     usage: Reports,
     services: Arc<dyn Services>,
-    /// Whether clients need a certificate, so that disabled authentication does not admit everybody.
+    /// Whether clients need a certificate, which restricts access even if authentication is
+    /// disabled.
     requires_certificates: bool,
 }
 
 impl Reporter {
-    /// Creates the reporter of a member.
     pub fn new(handle: &Handle, config: &config::Config, services: Arc<dyn Services>) -> Reporter {
         let tls = config.client_tls();
         Reporter {
@@ -152,33 +152,32 @@ impl Reporter {
         auth.is_enabled().then(|| auth.revision())
     }
 
-    /// Responds to a request for [`PEER_PATH`]. `is_verified` says whether its sender has presented a
+    /// Responds to a request for [`PEER_PATH`]. `is_verified` is true if the sender presented a
     /// member's certificate.
     pub async fn respond(&self, is_verified: bool, request: Request<Incoming>) -> Response<Body> {
         let (head, body) = request.into_parts();
         let limit = self.status.limits().request_timeout;
-        let body = timeout(limit, Limited::new(body, QUESTION_BYTES_MAX).collect())
+        let body = timeout(limit, Limited::new(body, REQUEST_BYTES_MAX).collect())
             .await
             .ok()
             .and_then(Result::ok);
-        let Some(question) = body.and_then(|body| Question::decode(body.to_bytes()).ok()) else {
+        let Some(wanted) = body.and_then(|body| ReportRequest::decode(body.to_bytes()).ok()) else {
             return go_error(StatusCode::BAD_REQUEST, "the request is malformed");
         };
-        if (question.cluster, question.member) != (self.status.cluster().0, self.status.member().0)
-        {
+        if (wanted.cluster, wanted.member) != (self.status.cluster().0, self.status.member().0) {
             return go_error(
                 StatusCode::PRECONDITION_FAILED,
                 "another member listens at its peer URL",
             );
         }
         let caller = Caller::new(&MetadataMap::from_headers(head.headers), &head.extensions);
-        let withheld = match question.is_for_admin {
-            true => self.objection(is_verified, &caller, question.auth_revision).await,
+        let withheld = match wanted.is_for_admin {
+            true => self.denial_reason(is_verified, &caller, wanted.auth_revision).await,
             false => None,
         };
-        let question =
-            Question { is_for_admin: question.is_for_admin && withheld.is_none(), ..question };
-        match self.report(&question).await {
+        let wanted =
+            ReportRequest { is_for_admin: wanted.is_for_admin && withheld.is_none(), ..wanted };
+        match self.report(&wanted).await {
             Ok(report) => {
                 let report = Report { withheld: withheld.map(str::to_owned), ..report };
                 reply(StatusCode::OK, "application/protobuf", report.encode_to_vec())
@@ -187,8 +186,9 @@ impl Reporter {
         }
     }
 
-    /// Returns why the sender of a question may not have the details for administrators.
-    async fn objection(
+    /// Returns the reason for withholding the details for administrators from the sender, if there
+    /// is one.
+    async fn denial_reason(
         &self,
         is_verified: bool,
         caller: &Caller,
@@ -213,23 +213,23 @@ impl Reporter {
         )
     }
 
-    /// Makes a report without checking any permission.
-    pub(crate) async fn report(&self, question: &Question) -> Result<Report, Status> {
+    /// Builds a report without checking permissions.
+    pub(crate) async fn report(&self, wanted: &ReportRequest) -> Result<Report, Status> {
         if self.status.progress().stopping() {
             return Err(Failure::from(Error::Stopped).into());
         }
         let mut report = Report::default();
-        if question.wants_state {
+        if wanted.wants_state {
             report.serves = self.status.progress().is_ready()
                 && !self.status.is_learner()
                 && timeout(QUORUM_TIMEOUT, self.reader.linearizable()).await == Ok(Ok(()));
-            report.inspected = Some(self.services.inspect(question.is_for_admin).await?);
+            report.inspected = Some(self.services.inspect(wanted.is_for_admin).await?);
             report.sync_us = self.oversight.findings().sync_us;
         }
-        if !question.is_for_admin {
+        if !wanted.is_for_admin {
             return Ok(report);
         }
-        if question.wants_state {
+        if wanted.wants_state {
             report.top = Some(self.usage.top().await);
             if let Some((status, periods)) = self.services.backup() {
                 report.backup = Some(status);
@@ -237,11 +237,11 @@ impl Reporter {
                     periods.into_iter().map(|(from_ms, to_ms)| Period { from_ms, to_ms }).collect();
             }
         }
-        if question.wants_watchers {
+        if wanted.wants_watchers {
             report.watchers = Some(self.usage.watchers(WATCHERS_MAX).await);
         }
-        report.writers = self.usage.writers(&question.revisions).writers;
-        for &lease in &question.leases {
+        report.writers = self.usage.writers(&wanted.revisions).writers;
+        for &lease in &wanted.leases {
             let holder = self.observers.usage().holder(LeaseId(lease.cast_signed()));
             report.holders.extend(holder.map(|client| (lease, client.to_string())));
         }

@@ -18,7 +18,7 @@ use crate::console::{
     assets,
     guard::{self, Link},
     query::Query,
-    reply::{Refusal, Reply, ok},
+    reply::{ApiError, Reply, ok},
     state::State,
     viewer::{Credentials, Viewer},
 };
@@ -28,7 +28,6 @@ const LOGIN_BYTES_MAX: usize = 8 << 10;
 const EDIT_BYTES_MAX: usize = 4 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Responds to any request.
 pub(crate) async fn respond(
     state: &State,
     link: &Link,
@@ -40,17 +39,17 @@ pub(crate) async fn respond(
     let checked = link.check(has_auth).and_then(|()| state.hosts.check(link, &head.headers));
     let mut response = match (head.uri.path().strip_prefix("/api/"), checked) {
         (None, Ok(())) => assets::respond(&head),
-        (None, Err(refusal)) => go_error(refusal.status, &refusal.message),
-        (Some(_), Err(refusal)) => refusal.into_response(),
+        (None, Err(error)) => go_error(error.status, &error.message),
+        (Some(_), Err(error)) => error.into_response(),
         (Some(path), Ok(())) => {
             let credentials = Credentials::of(state, link, &head.headers);
             let reply =
                 Box::pin(api(state, link, connection, &credentials, path, &head, body)).await;
-            reply.unwrap_or_else(|refusal| {
-                if let (Some(id), "signed-out") = (&credentials.session, refusal.code) {
+            reply.unwrap_or_else(|error| {
+                if let (Some(id), "signed-out") = (&credentials.session, error.code) {
                     state.sessions.close(id);
                 }
-                refusal.into_response()
+                error.into_response()
             })
         }
     };
@@ -72,7 +71,7 @@ async fn api(
         Method::GET => false,
         Method::POST => true,
         _ => {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 StatusCode::METHOD_NOT_ALLOWED,
                 "invalid",
                 "Use GET or POST.",
@@ -82,7 +81,7 @@ async fn api(
     let given = head.headers.get("x-csrf-token").map_or(&b""[..], |token| token.as_bytes());
     if is_post && !state.sessions.is_csrf_token(&credentials.subject(), given) {
         let message = "The CSRF token is missing or outdated. Reload the page.";
-        return Err(Refusal::new(StatusCode::FORBIDDEN, "csrf", message));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "csrf", message));
     }
     match (is_post, path) {
         (false, "session") => return login::session(state, connection, credentials).await,
@@ -99,14 +98,14 @@ async fn api(
         let message = "This member requires client certificates, which a URL without TLS cannot \
             check, so this console shows only the overview. Use an https URL, or start the member \
             with --console-allow-keys-without-tls.";
-        return Err(Refusal::new(StatusCode::FORBIDDEN, "tls-required", message));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "tls-required", message));
     }
     let viewer = Viewer::identify(state, connection, credentials).await?;
-    let call = &Call::new(state, viewer, Query(head.uri.query().unwrap_or_default()));
+    let call = &Call { state, viewer, query: Query(head.uri.query().unwrap_or_default()) };
     match (is_post, path) {
         (false, "overview") => overview::overview(call).await,
         (false, "series") => {
-            let after_ms = call.query().number("after")?.unwrap_or(0).unsigned_abs();
+            let after_ms = call.query.number("after")?.unwrap_or(0).unsigned_abs();
             ok(&state.series.lock().after(after_ms))
         }
         (false, "tree") => tree::tree(call).await,
@@ -123,7 +122,7 @@ async fn api(
         (false, "access") => access::access(call).await,
         (true, "edit" | "edit/preview") if !state.allows_edits => {
             let message = "The console is read-only. Start the member with --console-allow-edits to change keys.";
-            Err(Refusal::new(StatusCode::FORBIDDEN, "read-only", message))
+            Err(ApiError::new(StatusCode::FORBIDDEN, "read-only", message))
         }
         (true, "edit") => {
             let (edit, _memory) = read(connection, body, EDIT_BYTES_MAX).await?;
@@ -133,7 +132,7 @@ async fn api(
             let (edit, _memory) = read(connection, body, EDIT_BYTES_MAX).await?;
             edits::preview(call, edit).await
         }
-        _ => Err(Refusal::not_found(format!(
+        _ => Err(ApiError::not_found(format!(
             "The API has no {} request with this path.",
             head.method
         ))),
@@ -145,17 +144,17 @@ async fn read<T: DeserializeOwned>(
     connection: &Arc<Connection>,
     body: Incoming,
     bytes_max: usize,
-) -> Result<(T, Reservation), Refusal> {
+) -> Result<(T, Reservation), ApiError> {
     let (bytes, memory) = match timeout(BODY_TIMEOUT, connection.read_body(body, bytes_max)).await {
         Ok(Ok(read)) => read,
         Ok(Err(BodyError::Refused(failure))) => return Err(failure.into()),
         _ => {
-            return Err(Refusal::invalid(format!(
+            return Err(ApiError::invalid(format!(
                 "The request body is incomplete or exceeds {bytes_max} bytes."
             )));
         }
     };
     serde_json::from_slice(&bytes)
         .map(|parsed| (parsed, memory))
-        .map_err(|error| Refusal::invalid(format!("The request body is invalid: {error}.")))
+        .map_err(|error| ApiError::invalid(format!("The request body is invalid: {error}.")))
 }

@@ -1,4 +1,4 @@
-//! The sessions of users who signed in with a password, and the tokens against cross-site requests.
+//! The sessions of users who signed in with a password, and the CSRF tokens.
 //!
 //! A session holds the user's etcd token, never the password. The browser gets only a random ID.
 
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 /// A session expires after this long without a request.
 const IDLE: Duration = Duration::from_secs(30 * 60);
-/// It expires after this long in any case.
+/// The maximum lifetime of a session, even if it is in use.
 const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 /// Beyond these numbers, the least recently used session is closed.
 const SESSIONS_MAX: usize = 256;

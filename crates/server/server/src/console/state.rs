@@ -1,4 +1,4 @@
-//! What the requests of all console listeners share.
+//! The state that all console listeners share.
 
 use std::sync::Arc;
 
@@ -22,7 +22,6 @@ use crate::console::{
 /// The number of values that are decoded or compared at a time.
 const DECODERS: usize = 2;
 
-/// The ports of the member, and the console's own memory.
 pub(crate) struct State {
     /// The value of `--name`.
     pub(crate) name: String,

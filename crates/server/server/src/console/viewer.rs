@@ -1,4 +1,4 @@
-//! Who is using the console, and the gRPC client that acts on their behalf.
+//! Identifies the console's user, and creates the gRPC client that acts on their behalf.
 
 use std::{
     sync::Arc,
@@ -13,7 +13,7 @@ use member_runtime::{
 };
 use tonic::{body::Body, metadata::MetadataMap};
 
-use crate::console::{guard::Link, reply::Refusal, state::State};
+use crate::console::{guard::Link, reply::ApiError, state::State};
 
 /// The time limit for all gRPC calls of one request.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -72,7 +72,7 @@ impl Credentials {
         &self,
         state: &State,
         connection: &Arc<Connection>,
-    ) -> Result<Client, Refusal> {
+    ) -> Result<Client, ApiError> {
         let (credentials, services, connection) =
             (self.clone(), state.services.clone(), connection.clone());
         let client = Client::in_process(Arc::new(move |request: http::Request<Body>| {
@@ -93,7 +93,7 @@ pub(crate) fn cookie_name(state: &State, link: &Link) -> String {
     format!("{prefix}oxetcd-{}", state.status.member())
 }
 
-/// A user whose credentials are valid, or anybody while authentication is disabled.
+/// A user with valid credentials, or an anonymous one while authentication is disabled.
 pub(crate) struct Viewer {
     pub(crate) credentials: Credentials,
     /// The etcd user; `None` while authentication is disabled.
@@ -108,17 +108,17 @@ impl Viewer {
         state: &State,
         connection: &Arc<Connection>,
         credentials: &Credentials,
-    ) -> Result<Viewer, Refusal> {
+    ) -> Result<Viewer, ApiError> {
         let who = state.auth.identify(&credentials.caller()).await?;
         let is_admin = {
             let auth = state.status.shared().auth();
             if auth.is_enabled() && who.is_none() {
-                return Err(Refusal::signed_out());
+                return Err(ApiError::signed_out());
             }
             // A JWT is outdated by any change to users or roles, such as a new password.
             let is_outdated = who.as_ref().is_some_and(|who| auth.check_current(who).is_err());
             if is_outdated && credentials.token.is_some() {
-                return Err(Refusal::signed_out());
+                return Err(ApiError::signed_out());
             }
             // The details for administrators include the names of keys.
             !credentials.hides_keys && auth.check_admin(&who.clone().unwrap_or_default()).is_ok()

@@ -17,7 +17,7 @@ use inspect::key_view::{children::top, decode::paint::Screen, keyspace::Keyspace
 
 use crate::session::Session;
 use history::{diff, log};
-use tree::{Look, View, du, ls, walk};
+use tree::{OutputStyle, View, du, ls, walk};
 
 /// Runs any of the browser's commands from the command line.
 fn run(invocation: &Invocation) -> Outcome {
@@ -30,7 +30,7 @@ fn run(invocation: &Invocation) -> Outcome {
         _ => return Err(Format::unsupported(session.flags.text("write-out"))),
     };
     let keys = Keyspace { client: session.client()?, timeout: session.timeout(), revision: 0 };
-    let view = View { keys, look: Look { screen: Screen::stdout(), json } };
+    let view = View { keys, style: OutputStyle { screen: Screen::stdout(), json } };
     if name == "shell" {
         return shell::run(invocation, &session, view, path);
     }
@@ -51,7 +51,7 @@ fn arguments(invocation: &Invocation) -> Result<Option<&[u8]>, Failure> {
         _ => return Err(Failure::bad_args(format!("{name} expects at most one prefix"))),
     };
     if name == "diff" {
-        diff::span(invocation.flags(), 0)?;
+        diff::revisions_to_compare(invocation.flags(), 0)?;
     }
     Ok(path)
 }
@@ -64,12 +64,12 @@ async fn read(
     path: Option<&[u8]>,
     out: &mut dyn Write,
 ) -> Outcome {
-    let View { mut keys, look } = view.clone();
+    let View { mut keys, style } = view.clone();
     if name == "diff" {
-        let span = diff::span(flags, keys.revision)?;
+        let span = diff::revisions_to_compare(flags, keys.revision)?;
         let now = Keyspace { revision: 0, ..keys };
         let options = diff::Options::from_flags(flags);
-        return diff::diff(&now, look, path.unwrap_or_default(), span, options, out).await;
+        return diff::diff(&now, style, path.unwrap_or_default(), span, options, out).await;
     }
     if flags.changed("rev") {
         keys.revision = flags.int("rev").max(0);
@@ -79,15 +79,15 @@ async fn read(
         None => top(&keys, 0).await?,
     };
     match name {
-        "ls" => ls::ls(&keys, look, &path, flags.bool("long"), out).await,
+        "ls" => ls::ls(&keys, style, &path, flags.bool("long"), out).await,
         "tree" => {
             let depth = walk::depth(flags.uint("depth"));
-            walk::tree(&keys, &path, depth, look.screen, out).await
+            walk::tree(&keys, &path, depth, style.screen, out).await
         }
-        "du" => du::du(&keys, look, &path, du::Options::from_flags(flags), out).await,
+        "du" => du::du(&keys, style, &path, du::Options::from_flags(flags), out).await,
         "history" => {
             let options = log::Options::from_flags(flags);
-            log::history(&View { keys, look }, &path, options, out).await
+            log::history(&View { keys, style }, &path, options, out).await
         }
         name => unreachable!("{name} is not a read-only command"),
     }

@@ -1,4 +1,4 @@
-//! `alarm`: what members complain of.
+//! `alarm`: lists and disarms the members' alarms.
 
 use api::etcdserverpb::{AlarmRequest, AlarmResponse, AlarmType, alarm_request::AlarmAction};
 use go_flags::{
@@ -7,9 +7,8 @@ use go_flags::{
 };
 
 use super::arguments::none;
-use crate::{printer::Answer, session::Session};
+use crate::{printer::Output, session::Session};
 
-/// `alarm`.
 pub(crate) static COMMAND: Command = Command::parent(
     "alarm <subcommand>",
     "Lists or disarms alarms: `etcdctl alarm --help` lists subcommands",
@@ -24,11 +23,11 @@ pub(crate) static COMMAND: Command = Command::parent(
 fn list(invocation: &Invocation) -> Outcome {
     none(invocation, "alarm list command accepts no arguments")?;
     let session = Session::open(invocation)?;
-    let answer = session.run(session.timed_client()?.alarm(all()))?;
-    session.print(&Answer::Alarm(&answer))
+    let response = session.run(session.timed_client()?.alarm(all()))?;
+    session.print(&Output::Alarm(&response))
 }
 
-/// Clears one alarm after the other; the answer has no header of its own.
+/// Disarms the alarms one by one. The combined response has no header.
 fn disarm(invocation: &Invocation) -> Outcome {
     none(invocation, "alarm disarm command accepts no arguments")?;
     let session = Session::open(invocation)?;
@@ -45,10 +44,10 @@ fn disarm(invocation: &Invocation) -> Outcome {
         }
         Ok::<(), Failure>(())
     })?;
-    session.print(&Answer::Alarm(&cleared))
+    session.print(&Output::Alarm(&cleared))
 }
 
-/// Asks for all alarms of all members.
+/// Returns the request for all alarms of all members.
 pub(crate) fn all() -> AlarmRequest {
     AlarmRequest { action: AlarmAction::Get.into(), member_id: 0, alarm: AlarmType::None.into() }
 }

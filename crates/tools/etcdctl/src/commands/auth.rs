@@ -1,4 +1,4 @@
-//! `auth`: authentication of the whole cluster.
+//! `auth`: enables and disables authentication for the cluster.
 
 use api::{
     error::Error as Etcd,
@@ -12,11 +12,10 @@ use go_flags::{Command, Group, Invocation, exit::Outcome};
 
 use super::arguments::none;
 use crate::{
-    printer::Answer,
-    session::{Session, say},
+    printer::Output,
+    session::{Session, print_line},
 };
 
-/// `auth`.
 pub(crate) static COMMAND: Command = Command::parent(
     "auth <enable or disable>",
     "Enables or disables authentication: `etcdctl auth --help` lists subcommands",
@@ -34,14 +33,14 @@ fn enable(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let client = session.timed_client()?;
     session.run(enable_with_root(&client))?;
-    say("Authentication Enabled")
+    print_line("Authentication Enabled")
 }
 
-/// Turns authentication on; gives the user root its role when that is what is missing. Any other
-/// refusal is tried again once the role was granted, as it may have been the cause.
+/// Enables authentication. If the root user lacks the root role, creates and grants it, and tries
+/// again.
 async fn enable_with_root(client: &Client) -> Result<(), Error> {
-    let answer = client.auth_enable(AuthEnableRequest {}).await;
-    match answer {
+    let response = client.auth_enable(AuthEnableRequest {}).await;
+    match response {
         Err(error) if error.is(Etcd::RootRoleNotExist) => {
             let root = || "root".to_owned();
             client.role_add(AuthRoleAddRequest { name: root() }).await?;
@@ -50,7 +49,7 @@ async fn enable_with_root(client: &Client) -> Result<(), Error> {
             client.auth_enable(AuthEnableRequest {}).await?;
             Ok(())
         }
-        answer => answer.map(drop),
+        response => response.map(drop),
     }
 }
 
@@ -58,12 +57,12 @@ fn disable(invocation: &Invocation) -> Outcome {
     none(invocation, "auth disable command does not accept any arguments")?;
     let session = Session::open(invocation)?;
     session.run(session.timed_client()?.auth_disable(AuthDisableRequest {}))?;
-    say("Authentication Disabled")
+    print_line("Authentication Disabled")
 }
 
 fn status(invocation: &Invocation) -> Outcome {
     none(invocation, "auth status command does not accept any arguments")?;
     let session = Session::open(invocation)?;
-    let answer = session.run(session.timed_client()?.auth_status(AuthStatusRequest {}))?;
-    session.print(&Answer::AuthStatus(&answer))
+    let response = session.run(session.timed_client()?.auth_status(AuthStatusRequest {}))?;
+    session.print(&Output::AuthStatus(&response))
 }

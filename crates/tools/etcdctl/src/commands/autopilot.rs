@@ -15,7 +15,6 @@ use crate::{
     session::Session,
 };
 
-/// `autopilot`.
 pub(crate) static COMMAND: Command = Command::parent(
     "autopilot <subcommand>",
     "Manages automatic member promotion and replacement: `etcdctl autopilot --help` lists \
@@ -107,9 +106,9 @@ fn reset(invocation: &Invocation) -> Outcome {
 
 fn set(invocation: &Invocation, request: SetAutopilotRequest) -> Outcome {
     let session = open(invocation)?;
-    let answer = session.run(session.timed_client()?.set_autopilot(request));
-    let answer = answer.map_err(|error| failure("the endpoint", &error))?;
-    print(&session, &answer.settings.unwrap_or_default())
+    let response = session.run(session.timed_client()?.set_autopilot(request));
+    let response = response.map_err(|error| failure("the endpoint", &error))?;
+    print(&session, &response.settings.unwrap_or_default())
 }
 
 fn print(session: &Session, settings: &AutopilotSettings) -> Outcome {

@@ -23,7 +23,6 @@ use restore::flags::{FROM, KEY_FILE, TIMELINE};
 
 use super::endpoint::CLUSTER;
 
-/// `backup`.
 pub(crate) static COMMAND: Command = Command::parent(
     "backup <subcommand>",
     "Manages continuous backup: `etcdctl backup --help` lists subcommands",

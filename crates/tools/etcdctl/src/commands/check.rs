@@ -1,4 +1,4 @@
-//! `check`: whether a cluster is fit for a load.
+//! `check`: load tests for a cluster, and the steps that they share.
 
 mod datascale;
 mod load;
@@ -17,12 +17,11 @@ use go_flags::{
 };
 use go_text::quote::quote;
 
-use crate::session::{Session, say};
+use crate::session::{Session, print_line};
 
-/// How long cleaning up may take.
-const CLEANUP: std::time::Duration = std::time::Duration::from_secs(30);
+/// The timeout for each cleanup request.
+const CLEANUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
 
-/// `check`.
 pub(crate) static COMMAND: Command = Command::parent(
     "check <subcommand>",
     "Runs load tests against a cluster: `etcdctl check --help` lists subcommands",
@@ -39,23 +38,22 @@ const COMPACT: Flag = Flag::new(
 const DEFRAG: Flag =
     Flag::new("auto-defrag", Kind::Bool, "defragment the endpoints after the test");
 
-/// The sizes of a load, as `--load` names them.
+/// The short and long values of `--load`.
 const LOADS: [(&str, &str); 4] =
     [("s", "small"), ("m", "medium"), ("l", "large"), ("xl", "xLarge")];
 
-/// The position in [`LOADS`] of what `--load` says.
+/// Returns the index in [`LOADS`] of a `--load` value.
 fn load_index(name: &str) -> Result<usize, Failure> {
     let known = LOADS.iter().position(|(short, long)| [*short, *long].contains(&name));
     known.ok_or_else(|| Failure::bad_feature(format!("unknown load option {name}")))
 }
 
-/// As many clients as a load has.
 fn clients(session: &Session, count: usize) -> Result<Vec<Client>, Failure> {
     (0..count).map(|_| session.client()).collect()
 }
 
-/// Refuses a prefix that has keys: the test deletes them all.
-async fn refuse_keys(client: &Client, prefix: &str, hint: &str) -> Outcome {
+/// Fails if the prefix has keys, because the test would delete them.
+async fn require_empty_prefix(client: &Client, prefix: &str, hint: &str) -> Outcome {
     let request = RangeRequest {
         range_end: prefix_end(prefix.as_bytes()),
         limit: 1,
@@ -68,7 +66,7 @@ async fn refuse_keys(client: &Client, prefix: &str, hint: &str) -> Outcome {
     Err(Failure::new(Code::InvalidInput, text))
 }
 
-/// Deletes the test's keys; the revision of the deletion.
+/// Deletes the test's keys, and returns the revision of the deletion.
 async fn delete_keys(client: &Client, prefix: &str) -> Result<i64, Error> {
     let request = DeleteRangeRequest {
         key: prefix.to_owned().into(),
@@ -78,33 +76,31 @@ async fn delete_keys(client: &Client, prefix: &str) -> Result<i64, Error> {
     Ok(client.delete_range(request).await?.header.unwrap_or_default().revision)
 }
 
-/// `--auto-compact`.
 async fn compact(client: &Client, revision: i64) -> Outcome {
-    say(format_args!("Compacting with revision {revision}"))?;
+    print_line(format_args!("Compacting with revision {revision}"))?;
     let request = CompactionRequest { revision, physical: true };
-    client.with_timeout(CLEANUP).compact(request).await?;
-    say(format_args!("Compacted with revision {revision}"))
+    client.with_timeout(CLEANUP_TIMEOUT).compact(request).await?;
+    print_line(format_args!("Compacted with revision {revision}"))
 }
 
-/// `--auto-defrag`: every endpoint, one after the other.
+/// Defragments the endpoints one at a time.
 fn defragment(session: &Session) -> Outcome {
     for endpoint in &session.spec.endpoints {
-        say(format_args!("Defragmenting {}", quote(endpoint)))?;
-        let client = session.client_at(endpoint)?.with_timeout(CLEANUP);
+        print_line(format_args!("Defragmenting {}", quote(endpoint)))?;
+        let client = session.client_at(endpoint)?.with_timeout(CLEANUP_TIMEOUT);
         session.run(client.defragment(DefragmentRequest {}))?;
-        say(format_args!("Defragmented {}", quote(endpoint)))?;
+        print_line(format_args!("Defragmented {}", quote(endpoint)))?;
     }
     Ok(())
 }
 
-/// Tells of errors, if there were any.
 fn report_errors(report: &load::Report) -> Outcome {
     if report.errors.is_empty() {
         return Ok(());
     }
-    say("FAIL: too many errors")?;
+    print_line("FAIL: too many errors")?;
     report
         .errors
         .iter()
-        .try_for_each(|(error, count)| say(format_args!("FAIL: ERROR({error}) -> {count}")))
+        .try_for_each(|(error, count)| print_line(format_args!("FAIL: ERROR({error}) -> {count}")))
 }

@@ -1,4 +1,4 @@
-//! `compaction`: forgets history.
+//! `compaction`: discards the history before a revision.
 
 use api::etcdserverpb::CompactionRequest;
 use go_flags::{
@@ -9,9 +9,8 @@ use go_flags::{
 use go_text::number;
 
 use super::arguments::only;
-use crate::session::{Session, say};
+use crate::session::{Session, print_line};
 
-/// `compaction`.
 pub(crate) static COMMAND: Command = Command::new(
     "compaction [options] <revision>",
     "Compacts the key space, discarding the history before a revision",
@@ -31,5 +30,5 @@ fn run(invocation: &Invocation) -> Outcome {
     let physical = session.flags.bool("physical");
     let request = CompactionRequest { revision, physical };
     session.run(session.timed_client()?.compact(request))?;
-    say(format_args!("compacted revision {revision}"))
+    print_line(format_args!("compacted revision {revision}"))
 }

@@ -1,10 +1,9 @@
-//! `completion`: scripts that let a shell complete commands and flags.
+//! `completion`: prints a shell completion script.
 
 use std::io::Write;
 
 use go_flags::{Command, Group, Invocation, completion, exit::Outcome};
 
-/// `completion`.
 pub(crate) static COMMAND: Command = Command::new(
     "completion [bash|zsh|fish|powershell]",
     "Prints a completion script for a shell",

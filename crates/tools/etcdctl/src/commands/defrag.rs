@@ -1,4 +1,4 @@
-//! `defrag`: gives unused space back.
+//! `defrag`: returns the free space in each member's backend to the file system.
 
 use std::time::Instant;
 
@@ -12,10 +12,9 @@ use go_text::duration::GoDuration;
 use super::endpoint::{CLUSTER, endpoints};
 use crate::{
     progress::{Progress, Unit},
-    session::{Session, say},
+    session::{Session, print_line},
 };
 
-/// `defrag`.
 pub(crate) static COMMAND: Command = Command::new(
     "defrag",
     "Defragments the backend of each endpoint, returning free space to the file system",
@@ -31,11 +30,13 @@ fn run(invocation: &Invocation) -> Outcome {
         let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
         let start = Instant::now();
         let progress = Progress::new(format!("defragmenting {endpoint}"), Unit::Seconds);
-        let answer = session.run(progress.during(client.defragment(DefragmentRequest {})));
+        let response = session.run(progress.during(client.defragment(DefragmentRequest {})));
         let took = GoDuration::from(start.elapsed());
-        match answer {
+        match response {
             Ok(_) => {
-                say(format_args!("Finished defragmenting etcd member[{endpoint}]. took {took}"))?;
+                print_line(format_args!(
+                    "Finished defragmenting etcd member[{endpoint}]. took {took}"
+                ))?;
             }
             Err(error) => {
                 eprintln!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})");

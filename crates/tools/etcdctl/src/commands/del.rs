@@ -11,12 +11,11 @@ use go_flags::{
 use go_text::quote::quote;
 
 use super::get::{range, refuse_both};
-use crate::{printer::Answer, session::Session};
+use crate::{printer::Output, session::Session};
 
-/// Time to change one's mind before a range is deleted.
+/// The time that the user has to cancel the deletion of a range.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// `del`.
 pub(crate) static COMMAND: Command = Command::new(
     "del [options] <key> [range_end]",
     "Deletes a key, or the keys in the range [key, range_end)",
@@ -38,11 +37,11 @@ fn run(invocation: &Invocation) -> Outcome {
     let request = request(invocation.flags(), invocation.args())?;
     warn(invocation.flags(), invocation.args());
     let session = Session::open(invocation)?;
-    let answer = session.run(session.timed_client()?.delete_range(request))?;
-    session.print(&Answer::Del(&answer))
+    let response = session.run(session.timed_client()?.delete_range(request))?;
+    session.print(&Output::Del(&response))
 }
 
-/// The request that flags and arguments make; also a line of a transaction.
+/// Builds the request from flags and arguments. `txn` uses this too.
 pub(crate) fn request(flags: &Flags, args: &[Vec<u8>]) -> Result<DeleteRangeRequest, Failure> {
     let ([key] | [key, _]) = args else {
         return Err(Failure::bad_args(
@@ -54,7 +53,7 @@ pub(crate) fn request(flags: &Flags, args: &[Vec<u8>]) -> Result<DeleteRangeRequ
     Ok(DeleteRangeRequest { key: start, range_end, prev_kv: flags.bool("prev-kv") })
 }
 
-/// Announces that a range will be deleted, and leaves time to prevent it.
+/// Warns that a range will be deleted, and waits so that the user can cancel.
 pub(crate) fn warn(flags: &Flags, args: &[Vec<u8>]) {
     if args.len() == 2 && !flags.bool("range") {
         eprintln!(

@@ -1,4 +1,5 @@
-//! `doctor`: prints what the `doctor` crate finds wrong with a cluster (docs/operate/doctor.md).
+//! `doctor`: prints the problems that [`inspect::doctor`] finds in a cluster
+//! (docs/operate/doctor.md).
 
 use client::config::Credentials;
 use go_flags::{
@@ -19,7 +20,6 @@ use crate::{
 const CONNECTION_FLAGS: [&str; 6] =
     ["cacert", "cert", "key", "insecure-skip-tls-verify", "insecure-transport", "dial-timeout"];
 
-/// `doctor`.
 pub(crate) static COMMAND: Command =
     Command::new("doctor", "Diagnoses problems in the cluster and suggests remedies", run)
         .long(
@@ -52,7 +52,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let findings = inspect::doctor::diagnose(&visits);
     let records: Vec<_> = findings.iter().map(record).collect();
     let text: String = findings.iter().map(Finding::line).collect();
-    Records::Told(&records, &text).print(session.format)?;
+    Records::WithText(&records, &text).print(session.format)?;
     match findings.first().map_or(0, |worst| worst.level.exit_code()) {
         0 => Ok(()),
         code => Err(Failure::silent(code)),

@@ -6,9 +6,8 @@ use go_flags::{
     exit::{Failure, Outcome},
 };
 
-use crate::{printer::Answer, session::Session};
+use crate::{printer::Output, session::Session};
 
-/// `downgrade`.
 pub(crate) static COMMAND: Command = Command::parent(
     "downgrade <TARGET_VERSION>",
     "Downgrades the cluster: `etcdctl downgrade --help` lists subcommands",
@@ -46,10 +45,9 @@ fn act(invocation: &Invocation, action: DowngradeAction, version: String) -> Out
     let request = DowngradeRequest { action: action.into(), version };
     let response = session.run(session.timed_client()?.downgrade(request))?;
     let action = action.as_str_name().to_lowercase();
-    session.print(&Answer::Downgrade { action: &action, response: &response })
+    session.print(&Output::Downgrade { action: &action, response: &response })
 }
 
-/// The only argument.
 fn version(invocation: &Invocation) -> Result<String, Failure> {
     match invocation.args() {
         [] => Err(Failure::bad_args("TARGET_VERSION not provided")),

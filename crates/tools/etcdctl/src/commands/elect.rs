@@ -1,4 +1,4 @@
-//! `elect`: stands for election, or watches one.
+//! `elect`: campaigns in a leader election, or observes one.
 
 use client::{
     client::Client,
@@ -14,9 +14,8 @@ use go_flags::{
 };
 use tokio::sync::mpsc;
 
-use crate::{printer::Answer, process::Interrupt, session::Session};
+use crate::{printer::Output, process::Interrupt, session::Session};
 
-/// `elect`.
 pub(crate) static COMMAND: Command = Command::new(
     "elect <election-name> [proposal]",
     "Campaigns in a leader election, or observes one",
@@ -52,7 +51,7 @@ fn run(invocation: &Invocation) -> Outcome {
     }
 }
 
-/// Prints leaders until a signal.
+/// Prints each new leader until the process is interrupted.
 async fn observe(session: &Session, client: &Client, name: &str) -> Outcome {
     let interrupt = Interrupt::catch()?;
     let (leaders, mut received) = mpsc::channel(1);
@@ -63,7 +62,7 @@ async fn observe(session: &Session, client: &Client, name: &str) -> Outcome {
         tokio::select! {
             () = interrupt.wait() => return Ok(()),
             leader = received.recv() => match leader {
-                Some(leader) => session.print(&Answer::Get(&leader))?,
+                Some(leader) => session.print(&Output::Get(&leader))?,
                 None => return Err(Failure::error("elect: observer lost")),
             },
             () = &mut watching, if !watched => watched = true,
@@ -71,7 +70,7 @@ async fn observe(session: &Session, client: &Client, name: &str) -> Outcome {
     }
 }
 
-/// Stands for election, then leads until a signal.
+/// Campaigns, and then remains the leader until the process is interrupted.
 async fn campaign(session: &Session, client: &Client, name: &str, value: &str) -> Outcome {
     let lease = LeaseSession::new(client, DEFAULT_TTL).await?;
     let interrupt = Interrupt::catch()?;
@@ -82,13 +81,13 @@ async fn campaign(session: &Session, client: &Client, name: &str, value: &str) -
     };
     if let Err(error) = elected {
         if error == Error::Canceled {
-            // The candidate goes with the lease if not now.
+            // If this fails, the candidate's key is deleted when the lease expires.
             let _ = election.resign().await;
         }
         return Err(error.into());
     }
     let found = client.range(kv::get(election.key().to_owned())).await?;
-    session.print(&Answer::Get(&found))?;
+    session.print(&Output::Get(&found))?;
     tokio::select! {
         () = interrupt.wait() => Ok(election.resign().await?),
         () = lease.done() => Err(Failure::error("elect: session expired")),

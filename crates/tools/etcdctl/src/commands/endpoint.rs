@@ -1,4 +1,4 @@
-//! `endpoint`: what the members behind the endpoints say of themselves.
+//! `endpoint`: shows the health, status or hash of each endpoint.
 
 use std::time::Instant;
 
@@ -14,11 +14,10 @@ use go_text::duration::GoDuration;
 use super::{alarm, replication};
 use crate::{
     global,
-    printer::{Answer, Hash, Health, Status},
+    printer::{Hash, Health, Output, Status},
     session::Session,
 };
 
-/// `endpoint`.
 pub(crate) static COMMAND: Command = Command::parent(
     "endpoint <subcommand>",
     "Inspects endpoints: `etcdctl endpoint --help` lists subcommands",
@@ -48,7 +47,7 @@ pub(crate) static COMMAND: Command = Command::parent(
 .group(Group::Maintenance)
 .persistent(CLUSTER);
 
-/// The flag of commands that go to each member.
+/// The flag of commands that send a request to each member.
 pub(super) const CLUSTER: &[Flag] = &[Flag::new(
     "cluster",
     Kind::Bool,
@@ -90,15 +89,15 @@ fn health(invocation: &Invocation) -> Outcome {
         }
         list
     });
-    session.print(&Answer::EndpointHealth(&list))?;
+    session.print(&Output::EndpointHealth(&list))?;
     if list.iter().any(|health| !health.error.is_empty()) {
         return Err(Failure::error("unhealthy cluster"));
     }
     Ok(())
 }
 
-/// Reads any key through consensus, then asks for alarms. A member that refuses the read for want
-/// of permission is healthy: it came through consensus to say so.
+/// Makes a linearizable read, and then lists the alarms. A member that denies permission for the
+/// read is healthy, because that error is returned only after consensus has confirmed the read.
 async fn check(client: &Client, endpoint: String) -> Health {
     let start = Instant::now();
     let read = client.range(kv::get("health")).await;
@@ -110,9 +109,9 @@ async fn check(client: &Client, endpoint: String) -> Health {
         }
         _ => match client.alarm(alarm::all()).await {
             Err(_) => health.error = "Unable to fetch the alarm list".to_owned(),
-            Ok(answer) if !answer.alarms.is_empty() => {
+            Ok(response) if !response.alarms.is_empty() => {
                 health.error = "Active Alarm(s): ".to_owned();
-                for alarm in answer.alarms {
+                for alarm in response.alarms {
                     health.error.push_str(match AlarmType::try_from(alarm.alarm) {
                         Ok(AlarmType::Nospace) => "NOSPACE ",
                         Ok(AlarmType::Corrupt) => "CORRUPT ",
@@ -143,7 +142,7 @@ fn status(invocation: &Invocation) -> Outcome {
     }
     match session.flags.bool("replication") {
         true => replication::of_endpoints(&session, &list)?,
-        false => session.print(&Answer::EndpointStatus(&list))?,
+        false => session.print(&Output::EndpointStatus(&list))?,
     }
     if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
 }
@@ -163,12 +162,11 @@ fn hash_kv(invocation: &Invocation) -> Outcome {
             }
         }
     }
-    session.print(&Answer::EndpointHashKv(&list))?;
+    session.print(&Output::EndpointHashKv(&list))?;
     failure.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// The endpoints to go to one by one: the configured ones, or those that the cluster's members
-/// advertise.
+/// Returns the configured endpoints or, with `--cluster`, the client URLs of all members.
 pub(super) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
     if !session.flags.bool("cluster") {
         return Ok(global::given_endpoints(&session.flags));
@@ -179,8 +177,8 @@ pub(super) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
     let client = session.client_of(&spec).map_err(|failure| failure.with_code(1))?;
     let client = client.with_timeout(session.timeout());
     let request = MemberListRequest { linearizable: true };
-    let answer = session.run(client.member_list(request)).map_err(|error| {
+    let response = session.run(client.member_list(request)).map_err(|error| {
         failed(format!("failed to fetch endpoints from etcd cluster member list: {error}"))
     })?;
-    Ok(answer.members.into_iter().flat_map(|member| member.client_urls).collect())
+    Ok(response.members.into_iter().flat_map(|member| member.client_urls).collect())
 }

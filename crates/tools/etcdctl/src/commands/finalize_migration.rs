@@ -8,7 +8,7 @@ use go_flags::{
 use super::replication::{ask_leader, failure};
 use crate::{
     global::Spec,
-    session::{Session, say},
+    session::{Session, print_line},
 };
 
 pub(crate) static COMMAND: Command = Command::new(
@@ -47,7 +47,7 @@ fn run(invocation: &Invocation) -> Outcome {
         reversible.extend(state.reversibility.map(|_| (member.name, who, client)));
     }
     if reversible.is_empty() {
-        return say("Nothing to do: no member has a reversible migration.");
+        return print_line("Nothing to do: no member has a reversible migration.");
     }
     for (name, who, client) in reversible {
         session.run(client.finalize_migration()).map_err(|error| {
@@ -56,7 +56,7 @@ fn run(invocation: &Invocation) -> Outcome {
                 "{name} may not be finalized: {why}; once that is solved, run this command again"
             ))
         })?;
-        say(format_args!("Finalized the migration of {name}."))?;
+        print_line(format_args!("Finalized the migration of {name}."))?;
     }
     Ok(())
 }

@@ -20,11 +20,10 @@ use go_text::quote::quote;
 use inspect::key_view::decode::print::{DECODE, MANAGED_FIELDS, REVEAL};
 
 use crate::{
-    printer::{Answer, Display},
+    printer::{Display, Output},
     session::Session,
 };
 
-/// `get`.
 pub(crate) static COMMAND: Command =
     Command::new("get [options] <key> [range_end]", "Reads a key or a range of keys", run)
         .group(Group::KeyValue)
@@ -88,7 +87,6 @@ pub(crate) static COMMAND: Command =
             revisions::AT_REV,
         ]);
 
-/// Whether an answer may be stale.
 pub(crate) const CONSISTENCY: Flag = Flag::new(
     "consistency",
     Kind::Text,
@@ -100,11 +98,11 @@ pub(crate) const CONSISTENCY: Flag = Flag::new(
 fn run(invocation: &Invocation) -> Outcome {
     let request = request(invocation.flags(), invocation.args())?;
     let session = Session::open(invocation)?;
-    if revisions::is_asked(&session.flags) {
+    if revisions::is_requested(&session.flags) {
         return revisions::run(&session, request);
     }
     let client = session.timed_client()?;
-    let answer = match session.flags.bool("stream") {
+    let response = match session.flags.bool("stream") {
         true => session.run(client.range_collected(request))?,
         false => session.run(client.range(request))?,
     };
@@ -116,10 +114,10 @@ fn run(invocation: &Invocation) -> Outcome {
         return Err(Failure::bad_args("print-value-only is only for `--write-out=simple`"));
     }
     let display = Display { value_only, ..session.display() };
-    display.print(&Answer::Get(&answer))
+    display.print(&Output::Get(&response))
 }
 
-/// The request that flags and arguments make; also a line of a transaction.
+/// Builds the request from flags and arguments. `txn` and the shell use this too.
 pub(crate) fn request(flags: &Flags, args: &[Vec<u8>]) -> Result<RangeRequest, Failure> {
     let [key, rest @ ..] = args else {
         return Err(Failure::bad_args(
@@ -156,14 +154,16 @@ pub(crate) fn request(flags: &Flags, args: &[Vec<u8>]) -> Result<RangeRequest, F
         min_create_revision: min_create.max(0),
         max_create_revision: max_create.max(0),
     };
-    // Ascending keys are the order of the store: asking for it would make the member sort.
+    // Results are in ascending key order by default, and requesting that order would make the
+    // member sort them.
     if sort_order == SortOrder::Ascend && sort_target == SortTarget::Key {
         request.sort_order = SortOrder::None.into();
     }
     Ok(request)
 }
 
-/// Key and end of the range: with a prefix or from the key on, the empty key means all keys.
+/// Returns the key and the range end. With `--prefix` or `--from-key`, the empty key selects all
+/// keys.
 pub(crate) fn range(
     flags: &Flags,
     key: &[u8],
@@ -188,7 +188,7 @@ pub(crate) fn range(
     })
 }
 
-/// Refuses two flags that exclude each other.
+/// Fails if both of two mutually exclusive flags are set.
 pub(crate) fn refuse_both(flags: &Flags, one: &str, other: &str) -> Outcome {
     if flags.bool(one) && flags.bool(other) {
         return Err(Failure::bad_args(format!(
@@ -198,7 +198,7 @@ pub(crate) fn refuse_both(flags: &Flags, one: &str, other: &str) -> Outcome {
     Ok(())
 }
 
-/// The meaning of `--consistency`.
+/// Returns whether `--consistency` selects serializable reads.
 pub(crate) fn serializable(flags: &Flags) -> Result<bool, Failure> {
     match flags.text("consistency") {
         "s" => Ok(true),

@@ -1,10 +1,9 @@
-//! `help`: what a command does.
+//! `help`: prints the help of a command.
 
 use std::io::Write;
 
 use go_flags::{Command, Group, Invocation, exit::Outcome, usage};
 
-/// `help`.
 pub(crate) static COMMAND: Command =
     Command::new("help [command]", "Shows help for a command", run)
         .long("Shows help for a command: help [path to command]")

@@ -1,4 +1,4 @@
-//! `lease`: keys that live for a time.
+//! `lease`: grants, renews, inspects and revokes leases.
 
 use api::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
@@ -14,11 +14,10 @@ use go_text::number;
 
 use super::arguments::{self, only};
 use crate::{
-    printer::Answer,
-    session::{Session, say},
+    printer::Output,
+    session::{Session, print_line},
 };
 
-/// `lease`.
 pub(crate) static COMMAND: Command = Command::parent(
     "lease <subcommand>",
     "Manages leases: `etcdctl lease --help` lists subcommands",
@@ -53,19 +52,19 @@ fn grant(invocation: &Invocation) -> Outcome {
         number::parse_int(&ttl, 10).map_err(|why| Failure::bad_args(format!("bad TTL ({why})")))?;
     let session = Session::open(invocation)?;
     let request = LeaseGrantRequest { ttl, id: 0 };
-    let answer = session.run(session.timed_client()?.lease_grant(request));
-    let answer =
-        answer.map_err(|error| Failure::error(format!("failed to grant lease ({error})")))?;
-    session.print(&Answer::Grant(&answer))
+    let response = session.run(session.timed_client()?.lease_grant(request));
+    let response =
+        response.map_err(|error| Failure::error(format!("failed to grant lease ({error})")))?;
+    session.print(&Output::Grant(&response))
 }
 
 fn revoke(invocation: &Invocation) -> Outcome {
     let id = id(invocation, "lease revoke command needs 1 argument")?;
     let session = Session::open(invocation)?;
-    let answer = session.run(session.timed_client()?.lease_revoke(LeaseRevokeRequest { id }));
+    let response = session.run(session.timed_client()?.lease_revoke(LeaseRevokeRequest { id }));
     let response =
-        answer.map_err(|error| Failure::error(format!("failed to revoke lease ({error})")))?;
-    session.print(&Answer::Revoke { id, response: &response })
+        response.map_err(|error| Failure::error(format!("failed to revoke lease ({error})")))?;
+    session.print(&Output::Revoke { id, response: &response })
 }
 
 fn time_to_live(invocation: &Invocation) -> Outcome {
@@ -76,14 +75,14 @@ fn time_to_live(invocation: &Invocation) -> Outcome {
     let keys = session.flags.bool("keys");
     let response = session
         .run(client.lease_time_to_live(LeaseTimeToLiveRequest { id, keys }))
-        .map_err(unreachable_lease)?;
-    session.print(&Answer::TimeToLive { response: &response, keys })
+        .map_err(connection_failure)?;
+    session.print(&Output::TimeToLive { response: &response, keys })
 }
 
 fn list(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let answer = session.run(session.client()?.lease_leases(LeaseLeasesRequest {}));
-    session.print(&Answer::Leases(&answer.map_err(unreachable_lease)?))
+    let response = session.run(session.client()?.lease_leases(LeaseLeasesRequest {}));
+    session.print(&Output::Leases(&response.map_err(connection_failure)?))
 }
 
 fn keep_alive(invocation: &Invocation) -> Outcome {
@@ -91,28 +90,28 @@ fn keep_alive(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let client = session.client()?;
     if session.flags.bool("once") {
-        let answer = session.run(client.keep_alive_once(id)).map_err(unreachable_lease)?;
-        return session.print(&Answer::KeepAlive(&answer));
+        let response = session.run(client.keep_alive_once(id)).map_err(connection_failure)?;
+        return session.print(&Output::KeepAlive(&response));
     }
     session.run(async {
         let mut renewals = client.keep_alive(id);
-        while let Some(answer) = renewals.next().await {
-            session.print(&Answer::KeepAlive(&answer))?;
+        while let Some(response) = renewals.next().await {
+            session.print(&Output::KeepAlive(&response))?;
         }
         Ok::<(), Failure>(())
     })?;
     if session.format == Format::Simple {
-        say(format_args!("lease {id:016x} expired or revoked."))?;
+        print_line(format_args!("lease {id:016x} expired or revoked."))?;
     }
     Ok(())
 }
 
-/// Commands without a timeout call any failure one of the connection.
-fn unreachable_lease(error: Error) -> Failure {
+/// As in etcd, lease commands without a timeout report every error as a connection failure.
+fn connection_failure(error: Error) -> Failure {
     Failure::new(Code::BadConnection, error)
 }
 
-/// The only argument as a lease in hex.
+/// Parses the only argument as a lease ID in hexadecimal.
 fn id(invocation: &Invocation, usage: &str) -> Result<i64, Failure> {
     arguments::lease(&only(invocation, usage)?)
         .map_err(|why| Failure::bad_args(format!("bad lease ID arg ({why}), expecting ID in Hex")))

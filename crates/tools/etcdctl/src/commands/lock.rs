@@ -1,4 +1,4 @@
-//! `lock`: takes a lock, until a signal or while a command runs.
+//! `lock`: holds a lock until the process is interrupted, or while a command runs.
 
 use client::{client::Client, error::Error, kv, mutex::Mutex, session::Session as LeaseSession};
 use go_flags::{
@@ -9,12 +9,11 @@ use go_flags::{
 
 use crate::{
     log,
-    printer::Answer,
+    printer::Output,
     process::{self, Interrupt, os},
     session::Session,
 };
 
-/// `lock`.
 pub(crate) static COMMAND: Command = Command::new(
     "lock <lockname> [exec-command arg1 arg2 ...]",
     "Acquires a named lock, and holds it until interrupted or until the given command exits",
@@ -65,7 +64,7 @@ async fn hold(
     };
     if let Err(error) = locked {
         if error == Error::Canceled {
-            // The place in the queue goes with the lease if not now.
+            // If this fails, the waiter's key is deleted when the lease expires.
             let _ = mutex.unlock().await;
         }
         return Err(error.into());
@@ -75,9 +74,9 @@ async fn hold(
             ("ETCD_LOCK_KEY", os(mutex.key().as_bytes())),
             ("ETCD_LOCK_REV", mutex.header().revision.to_string().into()),
         ];
-        let ended = process::run(command, &environment).await;
+        let result = process::run(command, &environment).await;
         let unlocked = mutex.unlock().await;
-        if let Err(failed) = ended {
+        if let Err(failed) = result {
             return Err(Failure::error(&failed).with_code(failed.code()));
         }
         return Ok(unlocked?);
@@ -86,7 +85,7 @@ async fn hold(
     if found.kvs.is_empty() {
         return Err(Failure::error("lock lost on init"));
     }
-    session.print(&Answer::Get(&found))?;
+    session.print(&Output::Get(&found))?;
     tokio::select! {
         () = interrupt.wait() => Ok(mutex.unlock().await?),
         () = lease.done() => Err(Failure::error("session expired")),

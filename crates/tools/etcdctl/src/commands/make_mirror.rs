@@ -1,4 +1,4 @@
-//! `make-mirror`: copies keys to another cluster, and goes on copying their changes.
+//! `make-mirror`: copies keys to another cluster, and then keeps copying their changes.
 
 use std::{
     sync::{
@@ -29,14 +29,13 @@ use crate::{
     session::Session,
 };
 
-/// Keys that are read at once.
+/// The number of keys in one read request.
 const PAGE: i64 = 1000;
-/// Keys that are on their way to the destination at once.
+/// The maximum number of concurrent puts to the destination.
 const IN_FLIGHT: usize = 16;
 /// How often the number of copied changes is printed.
-const REPORT: Duration = Duration::from_secs(30);
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// `make-mirror`.
 pub(crate) static COMMAND: Command = Command::new(
     "make-mirror [options] <destination>",
     "Continuously mirrors keys to another cluster",
@@ -150,18 +149,19 @@ impl Mirror {
         })
     }
 
-    /// Copies until something fails, or the source ends the watch.
+    /// Mirrors keys until a request fails, or the source closes the watch.
     async fn run(mut self, rev: i64) -> Result<(), Error> {
         let copied = self.copied.clone();
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(REPORT).await;
+                tokio::time::sleep(REPORT_INTERVAL).await;
                 println!("{}", copied.load(Ordering::Relaxed));
             }
         });
         let start = match rev - 1 {
             ..=0 => {
-                // As in etcdctl: only a mirror that begins with a copy keeps the prefix by itself.
+                // As in etcd, the destination prefix defaults to `--prefix` only if there is an
+                // initial copy.
                 if !self.no_dest_prefix && self.dest_prefix.is_empty() {
                     self.dest_prefix.clone_from(&self.prefix);
                 }
@@ -172,13 +172,13 @@ impl Mirror {
         self.follow(start + 1).await
     }
 
-    /// Copies everything as it is at one revision; that revision.
+    /// Copies all keys as of the current revision, and returns that revision.
     async fn copy(&self) -> Result<i64, Error> {
         let probe = if self.prefix.is_empty() { b"foo".to_vec() } else { self.prefix.clone() };
-        let answer = self.from.range(kv::get(probe)).await?;
-        let revision = answer.header.unwrap_or_default().revision;
+        let response = self.from.range(kv::get(probe)).await?;
+        let revision = response.header.unwrap_or_default().revision;
         let (mut key, range_end) = range_of(&self.prefix);
-        let mut progress = Progress::new("copying", Unit::Things("keys"));
+        let mut progress = Progress::new("copying", Unit::Items("keys"));
         let mut total = None;
         loop {
             let page = self
@@ -190,7 +190,7 @@ impl Mirror {
                     ..kv::get(key)
                 })
                 .await?;
-            // The first page counts them all.
+            // Only the count of the first page covers all keys.
             let total = *total.get_or_insert(u64::try_from(page.count).unwrap_or(0));
             let mut last = Bytes::new();
             for chunk in page.kvs.chunks(IN_FLIGHT) {
@@ -215,7 +215,7 @@ impl Mirror {
         }
     }
 
-    /// Copies changes: one transaction a revision, unless a revision has too many of them.
+    /// Copies changes in one transaction per revision, unless a revision exceeds `--max-txn-ops`.
     async fn follow(&self, from: i64) -> Result<(), Error> {
         let (key, range_end) = range_of(&self.prefix);
         let request =
@@ -251,14 +251,14 @@ impl Mirror {
         Ok(())
     }
 
-    /// The revision of an event, and what it is at the destination.
+    /// Returns the revision of an event, and the operation that repeats it at the destination.
     fn change(&self, event: &Event) -> Result<(i64, RequestOp), Error> {
         let kv = event.kv.as_ref().and_then(|kv| kv.decode().ok());
         let kv = kv.ok_or(Error::Recipe("malformed event"))?;
         let op = match event.r#type() {
             EventType::Put => kv::put_op(self.put(&kv.key, kv.value)),
             EventType::Delete => kv::delete_op(DeleteRangeRequest {
-                key: self.moved(&kv.key),
+                key: self.destination_key(&kv.key),
                 ..DeleteRangeRequest::default()
             }),
         };
@@ -266,11 +266,10 @@ impl Mirror {
     }
 
     fn put(&self, key: &[u8], value: Bytes) -> PutRequest {
-        PutRequest { key: self.moved(key), value, ..PutRequest::default() }
+        PutRequest { key: self.destination_key(key), value, ..PutRequest::default() }
     }
 
-    /// The key at the destination.
-    fn moved(&self, key: &[u8]) -> Bytes {
+    fn destination_key(&self, key: &[u8]) -> Bytes {
         let rest = key.strip_prefix(&self.prefix[..]).unwrap_or(key);
         [&self.dest_prefix[..], rest].concat().into()
     }

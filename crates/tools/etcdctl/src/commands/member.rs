@@ -1,4 +1,4 @@
-//! `member`: who belongs to the cluster.
+//! `member`: lists and changes the members of the cluster.
 
 use api::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
@@ -18,11 +18,10 @@ use super::{
     peer_urls, replication,
 };
 use crate::{
-    printer::Answer,
-    session::{Session, say},
+    printer::Output,
+    session::{Session, print_line},
 };
 
-/// `member`.
 pub(crate) static COMMAND: Command = Command::parent(
     "member <subcommand>",
     "Manages members: `etcdctl member --help` lists subcommands",
@@ -76,28 +75,29 @@ fn add(invocation: &Invocation) -> Outcome {
     let client = session.timed_client()?;
     let is_learner = session.flags.bool("learner");
     let request = MemberAddRequest { peer_urls: peer_urls::parse(urls)?, is_learner };
-    let answer = session.run(client.member_add(request))?;
-    session.print(&Answer::MemberAdd(&answer))?;
+    let response = session.run(client.member_add(request))?;
+    session.print(&Output::MemberAdd(&response))?;
     if session.format != Format::Simple {
         return Ok(());
     }
-    let added = answer.member.unwrap_or_default().id;
+    let added = response.member.unwrap_or_default().id;
     let mut cluster = Vec::new();
-    for member in &answer.members {
+    for member in &response.members {
         let name = if member.id == added { &name } else { member.name.as_str() };
         cluster.extend(member.peer_urls.iter().map(|url| format!("{name}={url}")));
     }
-    say(format_args!("\nETCD_NAME={}", quote(name.as_bytes())))?;
-    say(format_args!("ETCD_INITIAL_CLUSTER={}", quote(cluster.join(","))))?;
-    say(format_args!("ETCD_INITIAL_ADVERTISE_PEER_URLS={}", quote(urls)))?;
-    say("ETCD_INITIAL_CLUSTER_STATE=\"existing\"")
+    print_line(format_args!("\nETCD_NAME={}", quote(name.as_bytes())))?;
+    print_line(format_args!("ETCD_INITIAL_CLUSTER={}", quote(cluster.join(","))))?;
+    print_line(format_args!("ETCD_INITIAL_ADVERTISE_PEER_URLS={}", quote(urls)))?;
+    print_line("ETCD_INITIAL_CLUSTER_STATE=\"existing\"")
 }
 
 fn remove(invocation: &Invocation) -> Outcome {
     let id = id(invocation)?;
     let session = Session::open(invocation)?;
-    let answer = session.run(session.timed_client()?.member_remove(MemberRemoveRequest { id }))?;
-    changed(&session, id, "removed from", answer.header, answer.members)
+    let response =
+        session.run(session.timed_client()?.member_remove(MemberRemoveRequest { id }))?;
+    changed(&session, id, "removed from", response.header, response.members)
 }
 
 fn update(invocation: &Invocation) -> Outcome {
@@ -109,8 +109,8 @@ fn update(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let client = session.timed_client()?;
     let request = MemberUpdateRequest { id, peer_urls: peer_urls::parse(urls)? };
-    let answer = session.run(client.member_update(request))?;
-    changed(&session, id, "updated in", answer.header, answer.members)
+    let response = session.run(client.member_update(request))?;
+    changed(&session, id, "updated in", response.header, response.members)
 }
 
 fn list(invocation: &Invocation) -> Outcome {
@@ -120,19 +120,19 @@ fn list(invocation: &Invocation) -> Outcome {
         return replication::of_members(&session);
     }
     let request = MemberListRequest { linearizable };
-    let answer = session.run(session.timed_client()?.member_list(request))?;
-    session.print(&Answer::MemberList(&answer))
+    let response = session.run(session.timed_client()?.member_list(request))?;
+    session.print(&Output::MemberList(&response))
 }
 
 fn promote(invocation: &Invocation) -> Outcome {
     let id = id(invocation)?;
     let session = Session::open(invocation)?;
-    let answer =
+    let response =
         session.run(session.timed_client()?.member_promote(MemberPromoteRequest { id }))?;
-    changed(&session, id, "promoted in", answer.header, answer.members)
+    changed(&session, id, "promoted in", response.header, response.members)
 }
 
-/// Prints that a member was changed, and who belongs to the cluster now.
+/// Prints the result of a membership change.
 fn changed(
     session: &Session,
     id: u64,
@@ -141,10 +141,10 @@ fn changed(
     members: Vec<Member>,
 ) -> Outcome {
     let list = MemberListResponse { header, members };
-    session.print(&Answer::MemberChanged { id, what, list })
+    session.print(&Output::MemberChanged { id, what, list })
 }
 
-/// The only argument as a member in hex.
+/// Parses the only argument as a member ID in hexadecimal.
 fn id(invocation: &Invocation) -> Result<u64, Failure> {
     let id = only(invocation, "member ID is not provided")?;
     arguments::member(&id)

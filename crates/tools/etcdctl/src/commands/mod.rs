@@ -1,4 +1,5 @@
-//! The commands, one family a file. A command is a [`Command`] table; [`ROOT`] lists them.
+//! The commands. Each module declares one [`Command`] with its subcommands, and [`ROOT`] lists
+//! them.
 
 mod alarm;
 mod arguments;
@@ -39,7 +40,6 @@ use go_flags::Command;
 
 use crate::{browser, global};
 
-/// The tool itself.
 pub(crate) static ROOT: Command = Command::parent(
     "etcdctl",
     "A command line client for etcd and oxetcd.",

@@ -1,4 +1,4 @@
-//! `move-leader`: lets another member lead.
+//! `move-leader`: transfers leadership to another member.
 
 use api::etcdserverpb::{MoveLeaderRequest, StatusRequest};
 use go_flags::{
@@ -7,9 +7,8 @@ use go_flags::{
 };
 
 use super::arguments::{self, only};
-use crate::{printer::Answer, session::Session};
+use crate::{printer::Output, session::Session};
 
-/// `move-leader`.
 pub(crate) static COMMAND: Command = Command::new(
     "move-leader <transferee-member-id>",
     "Transfers leadership to another member",
@@ -28,8 +27,8 @@ fn run(invocation: &Invocation) -> Outcome {
         let leader = status.leader;
         if status.header.is_some_and(|header| header.member_id == leader) {
             let response = session.run(client.move_leader(MoveLeaderRequest { target_id }))?;
-            let answer = Answer::MoveLeader { leader, target: target_id, response: &response };
-            return session.print(&answer);
+            let output = Output::MoveLeader { leader, target: target_id, response: &response };
+            return session.print(&output);
         }
     }
     let endpoints = session.spec.endpoints.join(" ");

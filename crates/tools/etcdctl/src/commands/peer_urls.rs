@@ -1,8 +1,9 @@
-//! The list of `--peer-urls`, checked before it is sent.
+//! Validates `--peer-urls` before a membership change is sent.
 
 use go_flags::exit::Failure;
 
-/// Reads `a,b`: each must be `http(s)://host:port` without a path, or a Unix socket.
+/// Parses a comma-separated list. Each URL must be `http(s)://host:port` without a path, or a Unix
+/// socket.
 pub(super) fn parse(list: &str) -> Result<Vec<String>, Failure> {
     let urls: Vec<_> = list.split(',').map(str::to_owned).collect();
     urls.iter().try_for_each(|url| check(url.trim()))?;

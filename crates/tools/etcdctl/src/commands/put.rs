@@ -10,9 +10,8 @@ use go_flags::{
 };
 
 use super::arguments;
-use crate::{printer::Answer, session::Session};
+use crate::{printer::Output, session::Session};
 
-/// `put`.
 pub(crate) static COMMAND: Command = Command::new(
     "put [options] <key> <value> (<value> can also be given from stdin)",
     "Writes a value to a key",
@@ -37,12 +36,12 @@ pub(crate) static COMMAND: Command = Command::new(
 fn run(invocation: &Invocation) -> Outcome {
     let request = request(invocation.flags(), invocation.args(), standard_input)?;
     let session = Session::open(invocation)?;
-    let answer = session.run(session.timed_client()?.put(request))?;
-    session.print(&Answer::Put(&answer))
+    let response = session.run(session.timed_client()?.put(request))?;
+    session.print(&Output::Put(&response))
 }
 
-/// The request that flags and arguments make; also a line of a transaction. `input` has the value
-/// that is not among them.
+/// Builds the request from flags and arguments. `input` supplies the value if it is not an
+/// argument. `txn` and the shell use this too.
 pub(crate) fn request(
     flags: &Flags,
     args: &[Vec<u8>],
@@ -72,7 +71,7 @@ pub(crate) fn request(
     })
 }
 
-/// Everything that standard input has, when it has anything.
+/// Reads all of standard input. Returns `None` if it is empty or unreadable.
 fn standard_input() -> Option<Vec<u8>> {
     let mut value = Vec::new();
     std::io::stdin().lock().read_to_end(&mut value).ok()?;

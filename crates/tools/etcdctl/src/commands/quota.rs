@@ -14,7 +14,6 @@ use crate::{
     session::Session,
 };
 
-/// `quota`.
 pub(crate) static COMMAND: Command = Command::parent(
     "quota <subcommand>",
     "Manages the size limits of key prefixes: `etcdctl quota --help` lists subcommands",
@@ -122,5 +121,5 @@ fn print(session: &Session, uses: &[QuotaUse], if_none: &str) -> Outcome {
         ];
         records.push(Record { columns, details: Vec::new() });
     }
-    Records::Told(&records, if text.is_empty() { if_none } else { &text }).print(session.format)
+    Records::WithText(&records, if text.is_empty() { if_none } else { &text }).print(session.format)
 }

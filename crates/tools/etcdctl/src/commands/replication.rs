@@ -1,4 +1,5 @@
-//! `--replication` of `member list` and `endpoint status`: members as their leader sees them.
+//! `--replication` of `member list` and `endpoint status`: shows the leader's replication status
+//! for each member.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,6 @@ use crate::{
     session::Session,
 };
 
-/// The flag.
 pub(super) const FLAG: Flag = Flag::new(
     "replication",
     Kind::Bool,
@@ -23,61 +23,62 @@ pub(super) const FLAG: Flag = Flag::new(
      time since last contact, and readiness for promotion",
 );
 
-/// Pause before a cluster without a leader is asked again.
-const ASK: Duration = Duration::from_millis(100);
+/// The pause before the next attempt while the cluster has no leader.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Prints all members.
 pub(super) fn of_members(session: &Session) -> Outcome {
-    let told = ask_leader(session)?;
-    let list: Vec<_> = told.members.iter().filter_map(|member| record(&told, member.id)).collect();
+    let state = ask_leader(session)?;
+    let list: Vec<_> =
+        state.members.iter().filter_map(|member| record(&state, member.id)).collect();
     Records::List(&list).print(session.format)
 }
 
-/// Prints the members behind these endpoints.
+/// Prints the members at these endpoints.
 pub(super) fn of_endpoints(session: &Session, statuses: &[Status]) -> Outcome {
-    let told = ask_leader(session)?;
+    let state = ask_leader(session)?;
     let mut list = Vec::new();
     for Status { endpoint, response } in statuses {
         let unknown = || {
             Failure::error(format!("the member at {endpoint} is not in the leader's member list"))
         };
         let id = response.header.unwrap_or_default().member_id;
-        let mut record = record(&told, id).ok_or_else(unknown)?;
+        let mut record = record(&state, id).ok_or_else(unknown)?;
         record.columns.insert(0, ("endpoint", Value::Text(endpoint.clone())));
         list.push(record);
     }
     Records::List(&list).print(session.format)
 }
 
-/// Finds the leader by way of the endpoints, and returns what it tells.
+/// Finds the leader through the endpoints, and returns its response to `Inspect`.
 pub(super) fn ask_leader(session: &Session) -> Result<InspectResponse, Failure> {
     let (client, began) = (session.client()?, Instant::now());
     loop {
-        let told = session.run(client.with_timeout(session.timeout()).inspect());
-        let mut told = told.map_err(|error| failure("the endpoint", &error))?;
-        let leader = told.status.as_ref().map_or(0, |status| status.leader);
-        let leader = told.members.iter().find(|it| it.id == leader && !it.client_urls.is_empty());
-        if let Some(leader) = leader.filter(|_| told.replication.is_empty()) {
+        let state = session.run(client.with_timeout(session.timeout()).inspect());
+        let mut state = state.map_err(|error| failure("the endpoint", &error))?;
+        let leader = state.status.as_ref().map_or(0, |status| status.leader);
+        let leader = state.members.iter().find(|it| it.id == leader && !it.client_urls.is_empty());
+        if let Some(leader) = leader.filter(|_| state.replication.is_empty()) {
             let who = format!("the leader at {}", leader.client_urls.join(","));
             let spec = Spec { endpoints: leader.client_urls.clone(), ..session.spec.clone() };
             let leader = session.client_of(&spec)?.with_timeout(session.timeout());
-            told = session.run(leader.inspect()).map_err(|error| failure(&who, &error))?;
+            state = session.run(leader.inspect()).map_err(|error| failure(&who, &error))?;
         }
-        // A member that was added a moment ago is in the view after the leader's next look.
-        let is_whole = told.members.iter().all(|member| record(&told, member.id).is_some());
-        if !told.replication.is_empty() && is_whole {
-            return Ok(told);
+        // A newly added member appears in the replication status only after the leader's next
+        // update.
+        let is_complete = state.members.iter().all(|member| record(&state, member.id).is_some());
+        if !state.replication.is_empty() && is_complete {
+            return Ok(state);
         }
         if began.elapsed() >= session.timeout() {
             return Err(Failure::error(
                 "the cluster has no leader; run `etcdctl doctor` to find out why",
             ));
         }
-        std::thread::sleep(ASK);
+        std::thread::sleep(RETRY_INTERVAL);
     }
 }
 
-/// Says why a call that etcd does not have has failed at `who`.
+/// Explains why an RPC that only oxetcd has failed at `who`.
 pub(super) fn failure(who: &str, error: &Error) -> Failure {
     Failure::error(match error {
         _ if error.is_unimplemented() => {
@@ -91,10 +92,10 @@ pub(super) fn failure(who: &str, error: &Error) -> Failure {
     })
 }
 
-fn record(told: &InspectResponse, id: u64) -> Option<Record> {
-    let member = told.members.iter().find(|member| member.id == id)?;
-    let seen = told.replication.iter().find(|seen| seen.id == id)?;
-    let (role, promotable) = match seen.obstacle.as_str() {
+fn record(state: &InspectResponse, id: u64) -> Option<Record> {
+    let member = state.members.iter().find(|member| member.id == id)?;
+    let progress = state.replication.iter().find(|progress| progress.id == id)?;
+    let (role, promotable) = match progress.obstacle.as_str() {
         _ if !member.is_learner => ("voter", String::new()),
         "" => ("learner", "yes".to_owned()),
         obstacle => ("learner", format!("no, because {obstacle}")),
@@ -103,11 +104,11 @@ fn record(told: &InspectResponse, id: u64) -> Option<Record> {
         ("id", Value::Id(id)),
         ("name", Value::Text(member.name.clone())),
         ("role", Value::Text(role.to_owned())),
-        ("state", Value::Text(seen.state().as_str_name().to_lowercase())),
-        ("match_index", Value::Number(seen.match_index)),
-        ("entries_behind", Value::Number(seen.entries_behind)),
-        ("behind_ms", Value::Took(seen.behind_ms)),
-        ("silent_ms", Value::Took(seen.silent_ms)),
+        ("state", Value::Text(progress.state().as_str_name().to_lowercase())),
+        ("match_index", Value::Number(progress.match_index)),
+        ("entries_behind", Value::Number(progress.entries_behind)),
+        ("behind_ms", Value::Took(progress.behind_ms)),
+        ("silent_ms", Value::Took(progress.silent_ms)),
         ("can_be_promoted", Value::Text(promotable)),
     ];
     Some(Record { columns, details: Vec::new() })

@@ -1,4 +1,4 @@
-//! `role`: what users may do.
+//! `role`: manages roles and their permissions.
 
 use api::{
     authpb::{Permission, permission},
@@ -16,9 +16,8 @@ use go_flags::{
 };
 
 use super::arguments::{none, only};
-use crate::{printer::Answer, session::Session};
+use crate::{printer::Output, session::Session};
 
-/// `role`.
 pub(crate) static COMMAND: Command = Command::parent(
     "role <subcommand>",
     "Manages roles: `etcdctl role --help` lists subcommands",
@@ -44,7 +43,7 @@ pub(crate) static COMMAND: Command = Command::parent(
 .long("Manages roles")
 .group(Group::Authentication);
 
-/// The flags of a permission for several keys.
+/// The flags that extend a permission to a range of keys.
 const RANGE: &[Flag] = &[
     Flag::new("prefix", Kind::Bool, "apply to all keys with this prefix"),
     Flag::new(
@@ -75,14 +74,14 @@ fn get(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let request = AuthRoleGetRequest { role: role.clone() };
     let response = session.run(session.client()?.role_get(request))?;
-    session.print(&Answer::RoleGet { role: &role, response: &response })
+    session.print(&Output::RoleGet { role: &role, response: &response })
 }
 
 fn list(invocation: &Invocation) -> Outcome {
     none(invocation, "role list command requires no arguments")?;
     let session = Session::open(invocation)?;
-    let answer = session.run(session.client()?.role_list(AuthRoleListRequest {}))?;
-    session.print(&Answer::RoleList(&answer))
+    let response = session.run(session.client()?.role_list(AuthRoleListRequest {}))?;
+    session.print(&Output::RoleList(&response))
 }
 
 fn grant(invocation: &Invocation) -> Outcome {
@@ -134,7 +133,8 @@ fn revoke(invocation: &Invocation) -> Outcome {
     session.done(response.header, [b"Permission of ", &what[..], revoked.as_bytes()].concat())
 }
 
-/// Key and end of a permission. The empty key stands for the first possible one.
+/// Returns the key and the range end of a permission. The empty key stands for the lowest possible
+/// key.
 fn range(flags: &Flags, keys: &[Vec<u8>]) -> Result<(Bytes, Bytes), Failure> {
     let (prefix, from_key) = (flags.bool("prefix"), flags.bool("from-key"));
     let everything = Bytes::from_static(&[0]);

@@ -1,4 +1,4 @@
-//! `snapshot`: the store of a member as a file.
+//! `snapshot`: saves a member's backend to a file, and forwards `status` and `restore` to etcdutl.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -29,14 +29,13 @@ use crate::{
     global::FLAGS,
     log,
     progress::{Progress, Unit},
-    session::{Session, say},
+    session::{Session, print_line},
 };
 
-/// The store of a snapshot is whole disk sectors; a SHA-256 of it follows.
+/// A snapshot is a whole number of sectors, followed by their SHA-256 hash.
 const SECTOR: u64 = 512;
 const CHECKSUM: u64 = 32;
 
-/// `snapshot`.
 pub(crate) static COMMAND: Command = Command::parent(
     "snapshot <subcommand>",
     "Saves a snapshot of a member",
@@ -75,7 +74,7 @@ fn restore(words: Vec<Vec<u8>>) -> ExitCode {
     offline("restore", words)
 }
 
-/// Runs the tool that works on files, which has these commands since etcd 3.6.
+/// Runs the command in etcdutl, where it has been since etcd 3.6.
 fn offline(verb: &str, words: Vec<Vec<u8>>) -> ExitCode {
     eprintln!("Deprecated: Use `etcdutl snapshot {verb}` instead.\n");
     let mut args: Vec<OsString> = vec!["etcdutl".into(), "snapshot".into(), verb.into()];
@@ -83,7 +82,7 @@ fn offline(verb: &str, words: Vec<Vec<u8>>) -> ExitCode {
     ETCDUTL.get().expect("`main` has set it")(args)
 }
 
-/// The words without flags that say how to reach a cluster: no cluster is asked here.
+/// Removes etcdctl's connection flags, which etcdutl does not accept.
 fn without_cluster_flags(words: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let mut kept = Vec::new();
     let mut words = words.into_iter();
@@ -116,7 +115,7 @@ fn save(invocation: &Invocation) -> Outcome {
         }
     };
     let client = session.client().map_err(|failure| failure.with_code(5))?;
-    // Without the flag a snapshot takes as long as it takes.
+    // There is no timeout unless the flag is set explicitly.
     let client = match session.flags.changed("command-timeout") {
         true => client.with_timeout(session.timeout()),
         false => client,
@@ -124,23 +123,23 @@ fn save(invocation: &Invocation) -> Outcome {
     let target = Target::open(&path).map_err(failed)?;
     let to_stdout = matches!(&target, Target::Stream { is_stdout: true, .. });
     let version = session.run(fetch(&client, target, &path, &endpoint)).map_err(failed)?;
-    // Standard output has the snapshot, and nothing else.
-    let tell = |line: String| match to_stdout {
+    // If the snapshot goes to standard output, messages go to standard error.
+    let report = |line: String| match to_stdout {
         true => writeln!(io::stderr(), "{line}").map_err(Failure::from),
-        false => say(line),
+        false => print_line(line),
     };
-    tell(format!("Snapshot saved at {}", path.display()))?;
+    report(format!("Snapshot saved at {}", path.display()))?;
     if !version.is_empty() {
-        tell(format!("Server version {version}"))?;
+        report(format!("Server version {version}"))?;
     }
     Ok(())
 }
 
-/// Where a snapshot goes.
+/// The destination of a snapshot.
 enum Target {
-    /// A file that gets its name when it is whole.
+    /// A temporary file that is renamed when it is complete.
     Part(Part),
-    /// What is no plain file, and stays what it is: a pipe, a device, standard output.
+    /// A pipe, a device or standard output, which is written in place.
     Stream { file: File, is_stdout: bool },
 }
 
@@ -158,7 +157,7 @@ impl Target {
             }
             return Ok(Target::Stream { file: stdout, is_stdout: true });
         }
-        // Neither `/dev/stdout` nor what it leads to may be replaced.
+        // A rename must not replace `/dev/stdout` or the file that it links to.
         let link = fs::read_link(path).unwrap_or_default();
         let is_descriptor =
             ["/proc", "/dev/fd"].iter().any(|dir| path.starts_with(dir) || link.starts_with(dir));
@@ -186,7 +185,7 @@ impl Target {
     }
 }
 
-/// The file under its temporary name; removed unless it became the snapshot.
+/// The temporary `.part` file. Dropping it removes the file unless it has been renamed.
 struct Part {
     path: PathBuf,
     file: File,
@@ -206,24 +205,24 @@ impl Part {
         Ok(Part { path, file })
     }
 
-    /// Gives the file its name, durably.
+    /// Renames the file, and syncs its directory.
     fn finish(self, path: &Path) -> Result<(), String> {
         fs::rename(&self.path, path).map_err(|error| {
             let (from, to) = (self.path.display(), path.display());
             format!("could not rename {from} to {to} ({error})")
         })?;
-        sync_folder(path).map_err(|error| format!("could not fsync snapshot: {error}"))
+        sync_parent(path).map_err(|error| format!("could not fsync snapshot: {error}"))
     }
 }
 
 impl Drop for Part {
     fn drop(&mut self) {
-        // Renamed already, or of no use to anybody.
+        // This fails harmlessly after the rename.
         let _ = fs::remove_file(&self.path);
     }
 }
 
-/// Writes the snapshot; the version of the member that made it.
+/// Downloads the snapshot to `target`, and returns the version of the member.
 async fn fetch(
     client: &Client,
     mut target: Target,
@@ -231,19 +230,19 @@ async fn fetch(
     endpoint: &str,
 ) -> Result<String, String> {
     let start = Instant::now();
-    let mut pieces = client.snapshot().await.map_err(|error| error.to_string())?;
+    let mut chunks = client.snapshot().await.map_err(|error| error.to_string())?;
     log::line("info", "fetching snapshot", &[("endpoint", endpoint)]);
     let mut version = String::new();
     let mut size = 0;
     let mut progress = Progress::new("saving", Unit::Bytes);
     let broken = |why: String| format!("could not write snapshot: {why}");
-    while let Some(piece) = pieces.next().await.map_err(|error| broken(error.to_string()))? {
+    while let Some(chunk) = chunks.next().await.map_err(|error| broken(error.to_string()))? {
         if version.is_empty() {
-            version = piece.version;
+            version = chunk.version;
         }
-        target.file().write_all(&piece.blob).map_err(|error| broken(error.to_string()))?;
-        size += piece.blob.len() as u64;
-        progress.show(size, Some(size.saturating_add(piece.remaining_bytes)));
+        target.file().write_all(&chunk.blob).map_err(|error| broken(error.to_string()))?;
+        size += chunk.blob.len() as u64;
+        progress.show(size, Some(size.saturating_add(chunk.remaining_bytes)));
     }
     drop(progress);
     log::line("info", "completed snapshot read; closing", &[]);
@@ -251,7 +250,7 @@ async fn fetch(
         return Err(format!("sha256 checksum not found [bytes: {size}]"));
     }
     match target.file().sync_all() {
-        // A pipe has nothing to sync.
+        // Pipes cannot be synced.
         Err(error) if error.kind() != io::ErrorKind::InvalidInput => {
             return Err(format!("could not fsync snapshot: {error}"));
         }
@@ -275,10 +274,10 @@ async fn fetch(
     Ok(version)
 }
 
-/// Makes the file's new name survive a crash.
-fn sync_folder(path: &Path) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+/// Syncs the directory that contains `path`, so that a rename survives a crash.
+fn sync_parent(path: &Path) -> io::Result<()> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    File::open(dir.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 #[cfg(test)]
@@ -286,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_flags_of_the_file_tool_are_forwarded() {
+    fn connection_flags_are_not_forwarded_to_etcdutl() {
         let words = ["--endpoints", "a:1", "--debug", "-w", "json", "--cert=x", "f.db", "--name=y"];
         let words = words.map(|word| word.as_bytes().to_vec()).to_vec();
         let kept = without_cluster_flags(words);

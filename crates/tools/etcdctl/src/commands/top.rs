@@ -15,7 +15,6 @@ use inspect::top::{Gatherer, Order, Report};
 
 use crate::session::Session;
 
-/// `top`.
 pub(crate) static COMMAND: Command = Command::new(
     "top",
     "Shows the busiest clients, prefixes and methods, and the largest prefixes",

@@ -1,5 +1,5 @@
-//! `txn`: a transaction from standard input: comparisons, an empty line, requests for when they
-//! hold, an empty line, requests for when they do not, an empty line.
+//! `txn`: runs a transaction from standard input. The input has three parts, each followed by an
+//! empty line: the comparisons, the requests for success, and the requests for failure.
 
 mod comparison;
 mod request;
@@ -13,9 +13,8 @@ use go_flags::{
     flag::{Flag, Kind},
 };
 
-use crate::{printer::Answer, session::Session};
+use crate::{printer::Output, session::Session};
 
-/// `txn`.
 pub(crate) static COMMAND: Command =
     Command::new("txn [options]", "Runs several requests as one transaction", run)
         .long(
@@ -50,6 +49,6 @@ fn run(invocation: &Invocation) -> Outcome {
     let input = std::io::stdin();
     let typed = input.is_terminal();
     let transaction = script::read(Box::new(input.lock()), typed, &prompt)?;
-    let answer = session.run(client.txn(transaction))?;
-    session.print(&Answer::Txn(&answer))
+    let response = session.run(client.txn(transaction))?;
+    session.print(&Output::Txn(&response))
 }

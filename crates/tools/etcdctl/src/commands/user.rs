@@ -1,4 +1,4 @@
-//! `user`: who may authenticate.
+//! `user`: manages users, their passwords and their roles.
 
 use api::{
     authpb::UserAddOptions,
@@ -17,11 +17,10 @@ use go_flags::{
 
 use super::arguments::{none, only};
 use crate::{
-    printer::Answer,
-    session::{Session, say},
+    printer::Output,
+    session::{Session, print_line},
 };
 
-/// `user`.
 pub(crate) static COMMAND: Command = Command::parent(
     "user <subcommand>",
     "Manages users: `etcdctl user --help` lists subcommands",
@@ -53,7 +52,6 @@ pub(crate) static COMMAND: Command = Command::parent(
 .long("Manages users")
 .group(Group::Authentication);
 
-/// Whether a password is asked for without showing it.
 const INTERACTIVE: Flag = Flag::new(
     "interactive",
     Kind::Bool,
@@ -71,7 +69,7 @@ fn add(invocation: &Invocation) -> Outcome {
         _ if !given.is_empty() => (argument.as_str(), given.to_owned()),
         Some(("", _)) => return Err(Failure::bad_args("empty user name is not allowed")),
         Some((user, password)) => (user, password.to_owned()),
-        None => (argument.as_str(), ask(&argument, flags.bool("interactive"))?),
+        None => (argument.as_str(), read_new_password(&argument, flags.bool("interactive"))?),
     };
     let session = Session::open(invocation)?;
     let request = AuthUserAddRequest {
@@ -98,13 +96,13 @@ fn get(invocation: &Invocation) -> Outcome {
     let client = session.client()?;
     let response = session.run(client.user_get(AuthUserGetRequest { name: user.clone() }))?;
     if !session.flags.bool("detail") {
-        return session.print(&Answer::UserGet { user: &user, response: &response });
+        return session.print(&Output::UserGet { user: &user, response: &response });
     }
-    say(format_args!("User: {user}"))?;
+    print_line(format_args!("User: {user}"))?;
     for role in &response.roles {
-        say("")?;
+        print_line("")?;
         let response = session.run(client.role_get(AuthRoleGetRequest { role: role.clone() }))?;
-        session.print(&Answer::RoleGet { role, response: &response })?;
+        session.print(&Output::RoleGet { role, response: &response })?;
     }
     Ok(())
 }
@@ -112,13 +110,13 @@ fn get(invocation: &Invocation) -> Outcome {
 fn list(invocation: &Invocation) -> Outcome {
     none(invocation, "user list command requires no arguments")?;
     let session = Session::open(invocation)?;
-    let answer = session.run(session.client()?.user_list(AuthUserListRequest {}))?;
-    session.print(&Answer::UserList(&answer))
+    let response = session.run(session.client()?.user_list(AuthUserListRequest {}))?;
+    session.print(&Output::UserList(&response))
 }
 
 fn passwd(invocation: &Invocation) -> Outcome {
     let user = only(invocation, "user passwd command requires user name as its argument")?;
-    let password = ask(&user, invocation.flags().bool("interactive"))?;
+    let password = read_new_password(&user, invocation.flags().bool("interactive"))?;
     let session = Session::open(invocation)?;
     let request = AuthUserChangePasswordRequest { name: user, password, ..Default::default() };
     let response = session.run(session.client()?.user_change_password(request))?;
@@ -150,11 +148,11 @@ fn user_and_role(invocation: &Invocation, usage: &str) -> Result<(String, String
     }
 }
 
-/// A new password: asked for twice, or the first word of standard input.
-fn ask(user: &str, interactive: bool) -> Result<String, Failure> {
+/// Prompts twice for a new password, or reads the first word of standard input.
+fn read_new_password(user: &str, interactive: bool) -> Result<String, Failure> {
     if !interactive {
         let mut line = String::new();
-        // Without input the password is empty, which the server refuses.
+        // Without input the password is empty, which the server rejects.
         let _ = std::io::stdin().read_line(&mut line);
         return Ok(line.split_whitespace().next().unwrap_or_default().to_owned());
     }

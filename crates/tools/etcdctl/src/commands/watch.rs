@@ -1,4 +1,4 @@
-//! `watch`: prints changes as they come, and may run a command for each.
+//! `watch`: prints changes as they happen, and optionally runs a command for each.
 
 use std::{io::BufRead, sync::Arc};
 
@@ -25,12 +25,11 @@ use inspect::key_view::keyspace::range_of;
 use tokio::sync::mpsc;
 
 use crate::{
-    printer::{Answer, Display},
+    printer::{Display, Output},
     process::{self, os},
-    session::{Session, say},
+    session::{Session, print_line},
 };
 
-/// `watch`.
 pub(crate) static COMMAND: Command = Command::new(
     "watch [options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
     "Watches a key, a prefix or a range, and prints each change",
@@ -53,23 +52,23 @@ const BAD_COUNT: &str = "bad number of arguments";
 const BAD_SEPARATOR: &str = "bad number of arguments (found separator --, but no commands)";
 const BAD_ENVIRONMENT: &str = "bad number of arguments (found conflicting environment key)";
 
-/// Lines of input that wait to be taken.
+/// The number of input lines that are buffered.
 const LINES: usize = 16;
 
-/// Keys to watch that the environment names.
+/// The range from `ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END`.
 #[derive(Clone, Default)]
 struct Environment {
     key: Vec<u8>,
     range_end: Vec<u8>,
 }
 
-/// What the words before and after `--` are.
+/// The arguments before and after `--`.
 struct Arguments {
     keys: Vec<Vec<u8>>,
     command: Vec<Vec<u8>>,
 }
 
-/// One watch to make, and what to run for its events.
+/// A watch request, and the command to run for each of its events.
 struct Plan {
     request: WatchCreateRequest,
     command: Vec<Vec<u8>>,
@@ -106,7 +105,7 @@ fn run(invocation: &Invocation) -> Outcome {
     Err(Failure::new(Code::Interrupted, "watch is canceled by the server"))
 }
 
-/// Keys to watch and command to run, from the command line or the environment.
+/// Returns the keys to watch, from the arguments or the environment, and the command to run.
 fn arguments(
     invocation: &Invocation,
     environment: &Environment,
@@ -132,7 +131,6 @@ fn arguments(
     Ok(Arguments { keys, command: command.to_vec() })
 }
 
-/// The watch that flags and keys make.
 fn plan(flags: &Flags, arguments: Arguments) -> Result<Plan, &'static str> {
     let Arguments { keys, command } = arguments;
     let prefix = flags.bool("prefix");
@@ -154,16 +152,16 @@ fn plan(flags: &Flags, arguments: Arguments) -> Result<Plan, &'static str> {
     Ok(Plan { request, command })
 }
 
-/// Prints what a watch delivers until it ends.
+/// Prints the responses of a watch until it closes.
 async fn follow(display: Display, mut watcher: Watcher, command: &[Vec<u8>]) -> Outcome {
     while let Some(response) = watcher.next().await {
         if let Some(error) = response.error() {
             eprintln!("watch was canceled ({error})");
         }
         if response.is_progress() {
-            say(format_args!("progress notify: {}", response.header.revision))?;
+            print_line(format_args!("progress notify: {}", response.header.revision))?;
         }
-        display.print(&Answer::Watch(&response))?;
+        display.print(&Output::Watch(&response))?;
         if !command.is_empty() {
             execute(&response, command).await?;
         }
@@ -171,7 +169,7 @@ async fn follow(display: Display, mut watcher: Watcher, command: &[Vec<u8>]) -> 
     Ok(())
 }
 
-/// Runs the command for each event, one after the other; a failure ends the tool.
+/// Runs the command for each event in turn. If it fails, etcdctl exits.
 async fn execute(response: &WatchResponse, command: &[Vec<u8>]) -> Outcome {
     for event in &response.events {
         let environment = environment(event, response.header.revision);
@@ -197,7 +195,7 @@ fn environment(event: &Event, revision: i64) -> [(&'static str, std::ffi::OsStri
     ]
 }
 
-/// Makes the watches that standard input asks for, until it ends.
+/// Runs the `watch` and `progress` commands on standard input until it is closed.
 async fn interactive(display: Display, client: &Client, environment: &Environment) -> Outcome {
     let mut lines = lines();
     let (failed, mut failures) = mpsc::channel(1);
@@ -239,8 +237,8 @@ async fn interactive(display: Display, client: &Client, environment: &Environmen
     }
 }
 
-/// Reads a `watch` line. Malformed flags and counts end the tool; a contradiction between them is
-/// only told.
+/// Parses a `watch` line. The outer error, for invalid flags or argument counts, exits etcdctl. The
+/// inner one, for a conflict between them, is only printed.
 fn read_watch(
     words: &[Vec<u8>],
     environment: &Environment,
@@ -254,14 +252,14 @@ fn spawn(display: Display, watcher: Watcher, command: Vec<Vec<u8>>, failed: mpsc
     let command = Arc::new(command);
     tokio::spawn(async move {
         if let Err(failure) = follow(display, watcher, &command).await {
-            // Another failure may have ended the tool already.
+            // The receiver is gone if another watch has failed first.
             let _ = failed.send(failure).await;
         }
     });
 }
 
-/// Lines of standard input, without their ends, as they come. A last line without an end is
-/// dropped, as etcdctl does.
+/// Streams the lines of standard input without their newlines. As in etcd's etcdctl, a last line
+/// without a newline is dropped.
 fn lines() -> mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel(LINES);
     std::thread::spawn(move || {
@@ -307,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused() {
+    fn invalid_watch_lines_are_rejected() {
         for (line, key, message) in [
             ("--rev 1", "", BAD_COUNT),
             ("foo --", "", BAD_SEPARATOR),

@@ -10,25 +10,23 @@ use api::{
 use go_flags::{exit::Outcome, format::Format};
 use go_text::quote::quote;
 
-use super::answer::{Answer, Hash, Health, Status, decoded};
+use super::output::{Hash, Health, Output, Status, decoded};
 
-/// The fields format.
 pub(super) struct Fields {
-    /// Ids in hex.
+    /// Whether IDs are printed in hexadecimal.
     pub(super) hex: bool,
 }
 
 type Header = Option<pb::ResponseHeader>;
 
 impl Fields {
-    /// Writes an answer.
-    pub(super) fn print(&self, answer: &Answer<'_>, out: &mut dyn Write) -> Outcome {
-        match answer {
-            Answer::Get(response) => self.get(response, out)?,
-            Answer::Put(response) => self.put(response, out)?,
-            Answer::Del(response) => self.del(response, out)?,
-            Answer::Txn(response) => self.txn(response, out)?,
-            Answer::Watch(response) => {
+    pub(super) fn print(&self, output: &Output<'_>, out: &mut dyn Write) -> Outcome {
+        match output {
+            Output::Get(response) => self.get(response, out)?,
+            Output::Put(response) => self.put(response, out)?,
+            Output::Del(response) => self.del(response, out)?,
+            Output::Txn(response) => self.txn(response, out)?,
+            Output::Watch(response) => {
                 self.header(&Some(response.header), out)?;
                 for event in &response.events {
                     let kind = match event.r#type() {
@@ -40,44 +38,44 @@ impl Fields {
                     self.kv("", event.kv.as_ref().unwrap_or(&RawKeyValue::default()), out)?;
                 }
             }
-            Answer::MemberList(response) => self.members(response, out)?,
-            Answer::EndpointHealth(list) => health(list, out)?,
-            Answer::EndpointStatus(list) => {
+            Output::MemberList(response) => self.members(response, out)?,
+            Output::EndpointHealth(list) => health(list, out)?,
+            Output::EndpointStatus(list) => {
                 list.iter().try_for_each(|status| self.status(status, out))?;
             }
-            Answer::EndpointHashKv(list) => {
+            Output::EndpointHashKv(list) => {
                 list.iter().try_for_each(|hash| self.hash(hash, out))?;
             }
-            Answer::Alarm(response) => self.alarm(response, out)?,
-            Answer::RoleGet { response, .. } => self.role(response, out)?,
-            Answer::RoleList(response) => {
+            Output::Alarm(response) => self.alarm(response, out)?,
+            Output::RoleGet { response, .. } => self.role(response, out)?,
+            Output::RoleList(response) => {
                 self.header(&response.header, out)?;
                 let roles = response.roles.iter().map(|role| format!(" {}", quote(role)));
                 writeln!(out, "\"Roles\" :{}", roles.collect::<String>())?;
             }
-            Answer::Grant(r) => {
+            Output::Grant(r) => {
                 self.header(&r.header, out)?;
                 self.lease("ID", r.id, out)?;
                 writeln!(out, "\"TTL\" : {}", r.ttl)?;
             }
-            Answer::KeepAlive(r) => {
+            Output::KeepAlive(r) => {
                 self.header(&r.header, out)?;
                 self.lease("ID", r.id, out)?;
                 writeln!(out, "\"TTL\" : {}", r.ttl)?;
             }
-            Answer::TimeToLive { response: r, .. } => {
+            Output::TimeToLive { response: r, .. } => {
                 self.header(&r.header, out)?;
                 self.lease("ID", r.id, out)?;
                 writeln!(out, "\"TTL\" : {}", r.ttl)?;
                 writeln!(out, "\"GrantedTTL\" : {}", r.granted_ttl)?;
                 r.keys.iter().try_for_each(|key| writeln!(out, "\"Key\" : {}", quote(key)))?;
             }
-            Answer::Leases(r) => {
+            Output::Leases(r) => {
                 self.header(&r.header, out)?;
                 r.leases.iter().try_for_each(|lease| self.lease("ID", lease.id, out))?;
             }
-            Answer::Revoke { response, .. } => self.header(&response.header, out)?,
-            Answer::Done { header, .. } => self.header(header, out)?,
+            Output::Revoke { response, .. } => self.header(&response.header, out)?,
+            Output::Done { header, .. } => self.header(header, out)?,
             _ => return Err(Format::unsupported("fields")),
         }
         Ok(())
@@ -203,7 +201,7 @@ impl Fields {
     fn role(&self, response: &pb::AuthRoleGetResponse, out: &mut dyn Write) -> io::Result<()> {
         self.header(&response.header, out)?;
         for perm in &response.perm {
-            // Two blanks: as etcdctl has them.
+            // etcd's etcdctl prints two spaces here.
             writeln!(out, "\"PermType\" :  {}", perm.perm_type().as_str_name())?;
             writeln!(out, "\"Key\" : {}", quote(&perm.key))?;
             writeln!(out, "\"RangeEnd\" : {}", quote(&perm.range_end))?;

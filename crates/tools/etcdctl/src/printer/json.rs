@@ -1,4 +1,4 @@
-//! The JSON format: one line, in the member names of etcd's protocol files.
+//! The JSON format: one line, with the field names of etcd's protobuf definitions.
 
 use std::io::Write;
 
@@ -11,22 +11,20 @@ use client::watch::WatchResponse;
 use go_flags::exit::Outcome;
 use go_text::json::{self, Object};
 
-use super::answer::{Answer, decoded};
+use super::output::{Output, decoded};
 
-/// The JSON format.
 pub(super) struct Json {
-    /// Ids of members and clusters as hex texts, in answers about members.
+    /// Whether member and cluster IDs are hexadecimal strings in the output of `member`.
     pub(super) hex: bool,
 }
 
 type Header = Option<pb::ResponseHeader>;
 
 impl Json {
-    /// Writes an answer.
-    pub(super) fn print(&self, answer: &Answer<'_>, out: &mut dyn Write) -> Outcome {
+    pub(super) fn print(&self, output: &Output<'_>, out: &mut dyn Write) -> Outcome {
         let mut text = String::new();
-        match answer {
-            Answer::EndpointHealth(list) => json::array(&mut text, *list, |out, health| {
+        match output {
+            Output::EndpointHealth(list) => json::array(&mut text, *list, |out, health| {
                 json::object(out, |o| {
                     o.text_always("endpoint", &health.endpoint);
                     o.flag_always("health", health.healthy);
@@ -34,15 +32,15 @@ impl Json {
                     o.text("error", &health.error);
                 });
             }),
-            // Without a single answer the list is null.
-            Answer::EndpointStatus([]) | Answer::EndpointHashKv([]) => text.push_str("null"),
-            Answer::EndpointStatus(list) => json::array(&mut text, *list, |out, one| {
+            // Go encodes the empty list as null.
+            Output::EndpointStatus([]) | Output::EndpointHashKv([]) => text.push_str("null"),
+            Output::EndpointStatus(list) => json::array(&mut text, *list, |out, one| {
                 json::object(out, |o| {
                     o.text_always("Endpoint", &one.endpoint);
                     o.object("Status", |o| status(o, &one.response));
                 });
             }),
-            Answer::EndpointHashKv(list) => json::array(&mut text, *list, |out, one| {
+            Output::EndpointHashKv(list) => json::array(&mut text, *list, |out, one| {
                 json::object(out, |o| {
                     o.text_always("Endpoint", &one.endpoint);
                     o.object("HashKV", |o| {
@@ -53,33 +51,33 @@ impl Json {
                     });
                 });
             }),
-            answer => json::object(&mut text, |o| self.object(o, answer)),
+            output => json::object(&mut text, |o| self.object(o, output)),
         }
         text.push('\n');
         out.write_all(text.as_bytes())?;
         Ok(())
     }
 
-    fn object(&self, o: &mut Object<'_>, answer: &Answer<'_>) {
-        match answer {
-            Answer::Get(r) => range(o, r),
-            Answer::Put(r) => put(o, r),
-            Answer::Del(r) => del(o, r),
-            Answer::Txn(r) => txn(o, r),
-            Answer::Watch(r) => watch(o, r),
-            Answer::Grant(r) => {
+    fn object(&self, o: &mut Object<'_>, output: &Output<'_>) {
+        match output {
+            Output::Get(r) => range(o, r),
+            Output::Put(r) => put(o, r),
+            Output::Del(r) => del(o, r),
+            Output::Txn(r) => txn(o, r),
+            Output::Watch(r) => watch(o, r),
+            Output::Grant(r) => {
                 header_members(o, r.header);
                 o.number_always("ID", r.id);
                 o.number_always("TTL", r.ttl);
                 o.text_always("Error", &r.error);
             }
-            Answer::Revoke { response, .. } => header(o, response.header),
-            Answer::KeepAlive(r) => {
+            Output::Revoke { response, .. } => header(o, response.header),
+            Output::KeepAlive(r) => {
                 header_members(o, r.header);
                 o.number_always("ID", r.id);
                 o.number_always("TTL", r.ttl);
             }
-            Answer::TimeToLive { response: r, .. } => {
+            Output::TimeToLive { response: r, .. } => {
                 header_members(o, r.header);
                 o.number_always("id", r.id);
                 o.number_always("ttl", r.ttl);
@@ -89,13 +87,13 @@ impl Json {
                     false => o.list("keys", &r.keys, |out, key| json::bytes(out, key)),
                 }
             }
-            Answer::Leases(r) => {
+            Output::Leases(r) => {
                 header_members(o, r.header);
                 o.list_always("leases", &r.leases, |out, lease| {
                     json::object(out, |o| o.number_always("id", lease.id));
                 });
             }
-            Answer::Alarm(r) => {
+            Output::Alarm(r) => {
                 header(o, r.header);
                 o.list("alarms", &r.alarms, |out, alarm| {
                     json::object(out, |o| {
@@ -104,20 +102,20 @@ impl Json {
                     });
                 });
             }
-            Answer::MemberAdd(r) => self.members(o, r.header, r.member.as_ref(), &r.members),
-            Answer::MemberChanged { list, .. } => self.members(o, list.header, None, &list.members),
-            Answer::MemberList(r) => self.members(o, r.header, None, &r.members),
-            Answer::MoveLeader { response, .. } => header(o, response.header),
-            Answer::Downgrade { response, .. } => {
+            Output::MemberAdd(r) => self.members(o, r.header, r.member.as_ref(), &r.members),
+            Output::MemberChanged { list, .. } => self.members(o, list.header, None, &list.members),
+            Output::MemberList(r) => self.members(o, r.header, None, &r.members),
+            Output::MoveLeader { response, .. } => header(o, response.header),
+            Output::Downgrade { response, .. } => {
                 header(o, response.header);
                 o.text("version", &response.version);
             }
-            Answer::AuthStatus(r) => {
+            Output::AuthStatus(r) => {
                 header(o, r.header);
                 o.flag("enabled", r.enabled);
                 o.number("authRevision", r.auth_revision);
             }
-            Answer::RoleGet { response, .. } => {
+            Output::RoleGet { response, .. } => {
                 header(o, response.header);
                 o.list("perm", &response.perm, |out, perm| {
                     json::object(out, |o| {
@@ -127,20 +125,20 @@ impl Json {
                     });
                 });
             }
-            Answer::RoleList(r) => {
+            Output::RoleList(r) => {
                 header(o, r.header);
                 o.list("roles", &r.roles, |out, name| json::text(out, name));
             }
-            Answer::UserGet { response, .. } => {
+            Output::UserGet { response, .. } => {
                 header(o, response.header);
                 o.list("roles", &response.roles, |out, name| json::text(out, name));
             }
-            Answer::UserList(r) => {
+            Output::UserList(r) => {
                 header(o, r.header);
                 o.list("users", &r.users, |out, name| json::text(out, name));
             }
-            Answer::Done { header: all, .. } => header(o, *all),
-            Answer::EndpointHealth(_) | Answer::EndpointStatus(_) | Answer::EndpointHashKv(_) => {
+            Output::Done { header: all, .. } => header(o, *all),
+            Output::EndpointHealth(_) | Output::EndpointStatus(_) | Output::EndpointHashKv(_) => {
                 unreachable!("endpoints are printed as an array")
             }
         }
@@ -178,7 +176,7 @@ impl Json {
     }
 }
 
-/// The header as a member of its own.
+/// Writes the header as a nested object. Lease responses have its fields inline instead.
 fn header(o: &mut Object<'_>, header: Header) {
     if header.is_some() {
         o.object("header", |o| header_members(o, header));

@@ -1,4 +1,4 @@
-//! Answers, whatever the format that shows them.
+//! The results that commands print, independent of the output format.
 
 use api::{
     etcdserverpb as pb,
@@ -6,36 +6,28 @@ use api::{
 };
 use client::watch::WatchResponse;
 
-/// The health of one endpoint.
 pub(crate) struct Health {
-    /// The endpoint.
     pub(crate) endpoint: String,
-    /// Whether it answered and no alarm is raised.
+    /// Whether the endpoint responded and no alarm is active.
     pub(crate) healthy: bool,
-    /// How long the answer took.
+    /// The duration of the health check's read.
     pub(crate) took: String,
-    /// Why it is not healthy; empty when it is.
+    /// Why it is unhealthy. Empty if it is healthy.
     pub(crate) error: String,
 }
 
-/// The state of one endpoint's member.
 pub(crate) struct Status {
-    /// The endpoint.
     pub(crate) endpoint: String,
-    /// Its answer.
     pub(crate) response: pb::StatusResponse,
 }
 
-/// The hash of one endpoint's keys.
 pub(crate) struct Hash {
-    /// The endpoint.
     pub(crate) endpoint: String,
-    /// Its answer.
     pub(crate) response: pb::HashKvResponse,
 }
 
-/// Everything that commands print through a format.
-pub(crate) enum Answer<'a> {
+/// Everything that a command can print with `--write-out`.
+pub(crate) enum Output<'a> {
     Get(&'a pb::RangeResponse),
     Put(&'a pb::PutResponse),
     Del(&'a pb::DeleteRangeResponse),
@@ -53,10 +45,10 @@ pub(crate) enum Answer<'a> {
     },
     Leases(&'a pb::LeaseLeasesResponse),
     MemberAdd(&'a pb::MemberAddResponse),
-    /// A change of a member, and who is left.
+    /// The result of removing, updating or promoting a member.
     MemberChanged {
         id: u64,
-        /// `removed from`, say.
+        /// The verb of the message, such as `removed from`.
         what: &'a str,
         list: pb::MemberListResponse,
     },
@@ -85,15 +77,15 @@ pub(crate) enum Answer<'a> {
         response: &'a pb::AuthUserGetResponse,
     },
     UserList(&'a pb::AuthUserListResponse),
-    /// Something was done; the answer has nothing but a header.
+    /// A response that has only a header.
     Done {
-        /// What is said to people.
+        /// The message in the simple format.
         text: Vec<u8>,
         header: Option<pb::ResponseHeader>,
     },
 }
 
-/// A key-value of a response. Servers send well-formed ones; anything else prints as empty.
+/// Decodes a key-value pair of a response. A malformed one, which no server sends, prints as empty.
 pub(super) fn decoded(kv: &RawKeyValue) -> KeyValue {
     kv.decode().unwrap_or_default()
 }

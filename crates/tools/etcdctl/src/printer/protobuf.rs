@@ -1,7 +1,7 @@
 //! The protobuf format: the encoded response and nothing else.
 //!
-//! Answers about leases are the header alone: etcdctl wraps those responses in types of its own,
-//! and encodes what they embed.
+//! Lease commands print only the header, because etcd's etcdctl wraps their responses in its own
+//! types and encodes only the embedded header.
 
 use std::io::Write;
 
@@ -12,16 +12,15 @@ use go_flags::{
 };
 use prost::Message;
 
-use super::answer::Answer;
+use super::output::Output;
 
-/// Writes an answer.
-pub(super) fn print(answer: &Answer<'_>, out: &mut dyn Write) -> Outcome {
-    let bytes = match answer {
-        Answer::Get(r) => r.encode_to_vec(),
-        Answer::Put(r) => r.encode_to_vec(),
-        Answer::Del(r) => r.encode_to_vec(),
-        Answer::Txn(r) => r.encode_to_vec(),
-        Answer::Watch(r) => pb::WatchResponse {
+pub(super) fn print(output: &Output<'_>, out: &mut dyn Write) -> Outcome {
+    let bytes = match output {
+        Output::Get(r) => r.encode_to_vec(),
+        Output::Put(r) => r.encode_to_vec(),
+        Output::Del(r) => r.encode_to_vec(),
+        Output::Txn(r) => r.encode_to_vec(),
+        Output::Watch(r) => pb::WatchResponse {
             header: Some(r.header),
             events: r.events.clone(),
             compact_revision: r.compact_revision,
@@ -29,30 +28,30 @@ pub(super) fn print(answer: &Answer<'_>, out: &mut dyn Write) -> Outcome {
             ..pb::WatchResponse::default()
         }
         .encode_to_vec(),
-        Answer::Grant(r) => header(r.header),
-        Answer::KeepAlive(r) => header(r.header),
-        Answer::TimeToLive { response, .. } => header(response.header),
-        Answer::Leases(r) => header(r.header),
-        Answer::Revoke { .. } => {
+        Output::Grant(r) => header(r.header),
+        Output::KeepAlive(r) => header(r.header),
+        Output::TimeToLive { response, .. } => header(response.header),
+        Output::Leases(r) => header(r.header),
+        Output::Revoke { .. } => {
             let text = "marshal unsupported for type *clientv3.LeaseRevokeResponse";
             return Err(Failure::bad_feature(text));
         }
-        Answer::EndpointHealth(_) | Answer::EndpointStatus(_) | Answer::EndpointHashKv(_) => {
+        Output::EndpointHealth(_) | Output::EndpointStatus(_) | Output::EndpointHashKv(_) => {
             return Err(Format::unsupported("protobuf"));
         }
-        Answer::MemberAdd(r) => r.encode_to_vec(),
-        Answer::MemberChanged { list, .. } => list.encode_to_vec(),
-        Answer::MemberList(r) => r.encode_to_vec(),
-        Answer::MoveLeader { response, .. } => response.encode_to_vec(),
-        Answer::Downgrade { response, .. } => response.encode_to_vec(),
-        Answer::Alarm(r) => r.encode_to_vec(),
-        Answer::AuthStatus(r) => r.encode_to_vec(),
-        Answer::RoleGet { response, .. } => response.encode_to_vec(),
-        Answer::RoleList(r) => r.encode_to_vec(),
-        Answer::UserGet { response, .. } => response.encode_to_vec(),
-        Answer::UserList(r) => r.encode_to_vec(),
-        // All of them have their header in the same place.
-        Answer::Done { header, .. } => pb::AuthRoleAddResponse { header: *header }.encode_to_vec(),
+        Output::MemberAdd(r) => r.encode_to_vec(),
+        Output::MemberChanged { list, .. } => list.encode_to_vec(),
+        Output::MemberList(r) => r.encode_to_vec(),
+        Output::MoveLeader { response, .. } => response.encode_to_vec(),
+        Output::Downgrade { response, .. } => response.encode_to_vec(),
+        Output::Alarm(r) => r.encode_to_vec(),
+        Output::AuthStatus(r) => r.encode_to_vec(),
+        Output::RoleGet { response, .. } => response.encode_to_vec(),
+        Output::RoleList(r) => r.encode_to_vec(),
+        Output::UserGet { response, .. } => response.encode_to_vec(),
+        Output::UserList(r) => r.encode_to_vec(),
+        // All of these responses have only a header, with the same field number.
+        Output::Done { header, .. } => pb::AuthRoleAddResponse { header: *header }.encode_to_vec(),
     };
     out.write_all(&bytes)?;
     Ok(())

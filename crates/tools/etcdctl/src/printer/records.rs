@@ -1,5 +1,5 @@
-//! Answers of commands that etcd's etcdctl does not have: one table of names and values, which every format
-//! shows in its way.
+//! The output of the commands that etcd's etcdctl lacks: records of named values, which can be
+//! printed in any format.
 
 use std::{
     io::{BufWriter, Write, stdout},
@@ -18,56 +18,54 @@ use go_text::{
     size,
 };
 
-/// A value of a record. People see it with its unit; programs get plain numbers, and times as texts.
+/// A value of a record. Tables and text show its unit. JSON has plain numbers, and times as
+/// strings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Value {
     Text(String),
     Number(u64),
-    /// The id of a member or a cluster.
+    /// A member or cluster ID.
     Id(u64),
-    /// A number of bytes.
     Bytes(u64),
-    /// Milliseconds that something takes.
+    /// A duration in milliseconds.
     Took(u64),
-    /// A time in unix milliseconds; 0 for never.
+    /// A time in Unix milliseconds, or 0 for never.
     Moment(u64),
 }
 
-/// Names and values, in the order in which they are shown. Names are those of the JSON format.
+/// Named values in the order of printing. The names are those of the JSON format.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Record {
-    /// What everybody wants to know: the columns of a table.
+    /// The values that all formats show.
     pub(crate) columns: Vec<(&'static str, Value)>,
-    /// What only programs are told.
+    /// The values that only the JSON and fields formats show.
     pub(crate) details: Vec<(&'static str, Value)>,
 }
 
-/// What is printed.
 pub(crate) enum Records<'a> {
-    /// A list.
     List(&'a [Record]),
-    /// A list, and what the simple format says instead.
-    Told(&'a [Record], &'a str),
-    /// One record, and what the simple format says instead.
+    /// A list, and the text that replaces it in the simple format.
+    WithText(&'a [Record], &'a str),
+    /// One record, and the text that replaces it in the simple format.
     One(&'a Record, &'a str),
 }
 
 impl Records<'_> {
-    /// Prints to standard output.
     pub(crate) fn print(&self, format: Format) -> Outcome {
         let mut out = BufWriter::new(stdout().lock());
         out.write_all(self.text(format)?.as_bytes())?;
         Ok(out.flush()?)
     }
 
-    /// What a format shows.
     pub(super) fn text(&self, format: Format) -> Result<String, go_flags::exit::Failure> {
         let list = match self {
-            Records::List(list) | Records::Told(list, _) => *list,
+            Records::List(list) | Records::WithText(list, _) => *list,
             Records::One(record, _) => std::slice::from_ref(*record),
         };
         Ok(match (format, self) {
-            (Format::Simple, Records::Told(_, text) | Records::One(_, text)) => (*text).to_owned(),
+            (Format::Simple, Records::WithText(_, text) | Records::One(_, text)) => {
+                (*text).to_owned()
+            }
             (Format::Simple, Records::List(_)) => {
                 list.iter().map(|record| record.cells().join(", ") + "\n").collect()
             }
@@ -97,7 +95,7 @@ impl Records<'_> {
 
 impl Record {
     fn cells(&self) -> Vec<String> {
-        self.columns.iter().map(|(_, value)| value.for_people()).collect()
+        self.columns.iter().map(|(_, value)| value.human_readable()).collect()
     }
 
     fn members(&self, o: &mut Object<'_>) {
@@ -118,7 +116,7 @@ impl Record {
         let line = |(name, value): &(&'static str, Value)| {
             let value = match value {
                 Value::Text(text) => quote(text),
-                Value::Moment(_) => quote(value.for_people()),
+                Value::Moment(_) => quote(value.human_readable()),
                 Value::Id(id) => format!("{id:x}"),
                 Value::Number(number) | Value::Bytes(number) | Value::Took(number) => {
                     number.to_string()
@@ -131,7 +129,7 @@ impl Record {
 }
 
 impl Value {
-    fn for_people(&self) -> String {
+    fn human_readable(&self) -> String {
         match self {
             Value::Text(text) => text.clone(),
             Value::Number(number) => number.to_string(),
@@ -144,12 +142,12 @@ impl Value {
     }
 }
 
-/// `behind_ms` as `BEHIND`.
+/// Converts `behind_ms` to `BEHIND`.
 fn heading(name: &str) -> String {
     name.strip_suffix("_ms").unwrap_or(name).replace('_', " ").to_uppercase()
 }
 
-/// `behind_ms` as `BehindMs`.
+/// Converts `behind_ms` to `BehindMs`.
 fn camel(name: &str) -> String {
     let word = |word: &str| {
         let mut letters = word.chars();
@@ -164,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_format_shows_it_in_its_way() {
+    fn a_record_is_printed_in_every_format() {
         let record = Record {
             columns: vec![
                 ("endpoint", Value::Text("a:1".to_owned())),
@@ -179,8 +177,8 @@ mod tests {
         let json =
             r#"{"endpoint":"a:1","behind_ms":1500,"base":null,"bytes":2000000,"member_id":"ab"}"#;
         assert_eq!(shown(&Records::List(&list), Format::Json), format!("[{json}]\n"));
-        assert_eq!(shown(&Records::One(&record, "told\n"), Format::Json), format!("{json}\n"));
-        assert_eq!(shown(&Records::One(&record, "told\n"), Format::Simple), "told\n");
+        assert_eq!(shown(&Records::One(&record, "text\n"), Format::Json), format!("{json}\n"));
+        assert_eq!(shown(&Records::One(&record, "text\n"), Format::Simple), "text\n");
         let fields = "\"Endpoint\" : \"a:1\"\n\"BehindMs\" : 1500\n\"Base\" : \"\"\n\
                       \"Bytes\" : 2000000\n\"MemberId\" : ab\n\n";
         assert_eq!(shown(&Records::List(&list), Format::Fields), fields);

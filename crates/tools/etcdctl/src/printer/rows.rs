@@ -9,15 +9,13 @@ use go_flags::{
 };
 use go_text::size;
 
-use super::answer::{Answer, Hash, Health, Status};
+use super::output::{Hash, Health, Output, Status};
 
-/// Headings and rows.
 pub(super) struct Rows {
     pub(super) headings: &'static [&'static str],
     pub(super) rows: Vec<Vec<String>>,
 }
 
-/// One row a member.
 pub(super) fn members(response: &pb::MemberListResponse) -> Rows {
     let row = |member: &pb::Member| {
         vec![
@@ -35,7 +33,6 @@ pub(super) fn members(response: &pb::MemberListResponse) -> Rows {
     }
 }
 
-/// One row an endpoint.
 pub(super) fn health(list: &[Health]) -> Rows {
     let row = |health: &Health| {
         vec![
@@ -51,7 +48,6 @@ pub(super) fn health(list: &[Health]) -> Rows {
     }
 }
 
-/// One row an endpoint.
 pub(super) fn status(list: &[Status]) -> Rows {
     Rows {
         headings: &[
@@ -81,7 +77,7 @@ fn status_row(status: &Status) -> Vec<String> {
     let member = response.header.map_or(0, |header| header.member_id);
     let size = |bytes: i64| size::bytes(bytes.cast_unsigned());
     let in_use = i128::from(response.db_size_in_use) * 100;
-    // A member that has not told its size yet has nothing unused.
+    // A member that reports a size of 0 has no unused space.
     let used = in_use.checked_div(i128::from(response.db_size)).unwrap_or(100);
     let downgrade = response.downgrade_info.clone().unwrap_or_default();
     vec![
@@ -104,7 +100,6 @@ fn status_row(status: &Status) -> Vec<String> {
     ]
 }
 
-/// One row an endpoint.
 pub(super) fn hashes(list: &[Hash]) -> Rows {
     let row = |hash: &Hash| {
         vec![
@@ -116,13 +111,13 @@ pub(super) fn hashes(list: &[Hash]) -> Rows {
     Rows { headings: &["ENDPOINT", "HASH", "HASH REVISION"], rows: list.iter().map(row).collect() }
 }
 
-/// Prints the table format, which only outputs with rows support.
-pub(super) fn print_table(answer: &Answer<'_>, out: &mut dyn Write) -> Outcome {
-    let rows = match answer {
-        Answer::MemberList(response) => members(response),
-        Answer::EndpointHealth(list) => health(list),
-        Answer::EndpointStatus(list) => status(list),
-        Answer::EndpointHashKv(list) => hashes(list),
+/// Prints the table format. It supports only member lists and endpoints.
+pub(super) fn print_table(output: &Output<'_>, out: &mut dyn Write) -> Outcome {
+    let rows = match output {
+        Output::MemberList(response) => members(response),
+        Output::EndpointHealth(list) => health(list),
+        Output::EndpointStatus(list) => status(list),
+        Output::EndpointHashKv(list) => hashes(list),
         _ => return Err(Format::unsupported("table")),
     };
     Ok(out.write_all(table(rows.headings, &rows.rows).as_bytes())?)

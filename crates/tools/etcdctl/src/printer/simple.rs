@@ -1,4 +1,4 @@
-//! The simple format: what people read.
+//! The simple format, which is the default.
 
 use std::io::{self, Write};
 
@@ -13,74 +13,72 @@ use client::watch::WatchResponse;
 use inspect::key_view::decode::text;
 
 use super::{
-    answer::{Answer, Health, decoded},
+    output::{Health, Output, decoded},
     rows,
 };
 
-/// The simple format.
 pub(super) struct Simple {
-    /// Keys and values as `\xNN`.
+    /// Whether keys and values are printed as `\xNN` escapes.
     pub(super) hex: bool,
-    /// Values without their keys.
+    /// Whether keys are omitted.
     pub(super) value_only: bool,
-    /// Keys go to a terminal, which must not be sent what it would act upon.
+    /// Whether the output is a terminal, for which control characters in keys are escaped.
     pub(super) terminal: bool,
 }
 
 impl Simple {
-    /// Writes an answer.
-    pub(super) fn print(&self, answer: &Answer<'_>, out: &mut dyn Write) -> io::Result<()> {
+    pub(super) fn print(&self, output: &Output<'_>, out: &mut dyn Write) -> io::Result<()> {
         let cluster = |header: &Option<pb::ResponseHeader>| header.map_or(0, |h| h.cluster_id);
-        match answer {
-            Answer::Get(response) => self.kvs(&response.kvs, out),
-            Answer::Put(response) => self.put(response, out),
-            Answer::Del(response) => self.del(response, out),
-            Answer::Txn(response) => self.txn(response, out),
-            Answer::Watch(response) => self.watch(response, out),
-            Answer::MoveLeader { leader, target, .. } => {
+        match output {
+            Output::Get(response) => self.kvs(&response.kvs, out),
+            Output::Put(response) => self.put(response, out),
+            Output::Del(response) => self.del(response, out),
+            Output::Txn(response) => self.txn(response, out),
+            Output::Watch(response) => self.watch(response, out),
+            Output::MoveLeader { leader, target, .. } => {
                 writeln!(out, "Leadership transferred from {leader:x} to {target:x}")
             }
-            Answer::Downgrade { action, response } => {
+            Output::Downgrade { action, response } => {
                 let version = &response.version;
                 writeln!(out, "Downgrade {action} success, cluster version {version}")
             }
-            Answer::Alarm(response) => alarm(response, out),
-            Answer::AuthStatus(response) => {
+            Output::Alarm(response) => alarm(response, out),
+            Output::AuthStatus(response) => {
                 writeln!(out, "Authentication Status: {}", response.enabled)?;
                 writeln!(out, "AuthRevision: {}", response.auth_revision)
             }
-            Answer::EndpointHealth(list) => health(list, out),
-            Answer::EndpointStatus(list) => lines(&rows::status(list), out),
-            Answer::EndpointHashKv(list) => lines(&rows::hashes(list), out),
-            Answer::Grant(r) => writeln!(out, "lease {:016x} granted with TTL({}s)", r.id, r.ttl),
-            Answer::Revoke { id, .. } => writeln!(out, "lease {id:016x} revoked"),
-            Answer::KeepAlive(r) => {
+            Output::EndpointHealth(list) => health(list, out),
+            Output::EndpointStatus(list) => lines(&rows::status(list), out),
+            Output::EndpointHashKv(list) => lines(&rows::hashes(list), out),
+            Output::Grant(r) => writeln!(out, "lease {:016x} granted with TTL({}s)", r.id, r.ttl),
+            Output::Revoke { id, .. } => writeln!(out, "lease {id:016x} revoked"),
+            Output::KeepAlive(r) => {
                 writeln!(out, "lease {:016x} keepalived with TTL({})", r.id, r.ttl)
             }
-            Answer::TimeToLive { response, keys } => time_to_live(response, *keys, out),
-            Answer::Leases(response) => {
+            Output::TimeToLive { response, keys } => time_to_live(response, *keys, out),
+            Output::Leases(response) => {
                 writeln!(out, "found {} leases", response.leases.len())?;
                 response.leases.iter().try_for_each(|lease| writeln!(out, "{:016x}", lease.id))
             }
-            Answer::MemberAdd(response) => {
+            Output::MemberAdd(response) => {
                 let member = response.member.clone().unwrap_or_default();
                 let learner = if member.is_learner { " as learner " } else { " " };
                 let cluster = cluster(&response.header);
                 writeln!(out, "Member {:16x} added{learner}to cluster {cluster:16x}", member.id)
             }
-            Answer::MemberChanged { id, what, list } => {
+            Output::MemberChanged { id, what, list } => {
                 let cluster = cluster(&list.header);
                 writeln!(out, "Member {id:16x} {what} cluster {cluster:16x}")
             }
-            Answer::MemberList(response) => lines(&rows::members(response), out),
-            Answer::RoleGet { role, response } => role_get(role, response, out),
-            Answer::RoleList(r) => r.roles.iter().try_for_each(|role| writeln!(out, "{role}")),
-            Answer::UserGet { user, response } => {
+            Output::MemberList(response) => lines(&rows::members(response), out),
+            Output::RoleGet { role, response } => role_get(role, response, out),
+            Output::RoleList(r) => r.roles.iter().try_for_each(|role| writeln!(out, "{role}")),
+            Output::UserGet { user, response } => {
                 let roles: String = response.roles.iter().map(|role| format!(" {role}")).collect();
                 writeln!(out, "User: {user}\nRoles:{roles}")
             }
-            Answer::UserList(r) => r.users.iter().try_for_each(|user| writeln!(out, "{user}")),
-            Answer::Done { text, .. } => out.write_all(&[text, &b"\n"[..]].concat()),
+            Output::UserList(r) => r.users.iter().try_for_each(|user| writeln!(out, "{user}")),
+            Output::Done { text, .. } => out.write_all(&[text, &b"\n"[..]].concat()),
         }
     }
 
@@ -157,7 +155,7 @@ fn lines(rows: &rows::Rows, out: &mut dyn Write) -> io::Result<()> {
     rows.rows.iter().try_for_each(|row| writeln!(out, "{}", row.join(", ")))
 }
 
-/// Healthy endpoints to `out`, the others to standard error.
+/// Prints healthy endpoints to `out`, and the others to standard error.
 fn health(list: &[Health], out: &mut dyn Write) -> io::Result<()> {
     for Health { endpoint, took, error, .. } in list {
         if error.is_empty() {
@@ -171,7 +169,7 @@ fn health(list: &[Health], out: &mut dyn Write) -> io::Result<()> {
     Ok(())
 }
 
-/// As protobuf's text format shows a message: zero members are left out.
+/// Prints alarms in protobuf's text format, which omits zero fields.
 fn alarm(response: &pb::AlarmResponse, out: &mut dyn Write) -> io::Result<()> {
     for alarm in &response.alarms {
         let mut parts = Vec::new();

@@ -1,4 +1,4 @@
-//! From a command line to a command, and the pages of help.
+//! Parses a v2 command line, and runs its command or prints help.
 
 use go_flags::{
     Invocation,
@@ -8,36 +8,36 @@ use go_flags::{
 
 use crate::v2::{
     Command,
-    error::{Ended, Outcome},
+    error::{Exit, Outcome},
     help::{self, HELP_FLAG, VERSION, VERSION_FLAG},
     print, print_line,
     tables::ROOT,
 };
 
-/// The command that shows pages of help; each group has it, too.
+/// The `help` command, which the root and every group have.
 static HELP: Command =
     Command::named("help [command]", "Lists the commands, or shows help for one command");
 
-/// A command of the root or of a group.
-fn find(group: &'static Command, name: &[u8]) -> Result<&'static Command, Ended> {
+/// Finds a command of the root or of a group.
+fn find(group: &'static Command, name: &[u8]) -> Result<&'static Command, Exit> {
     let name = String::from_utf8_lossy(name);
     let mut commands = group.children().iter().copied().chain([&HELP]);
     let found = commands.find(|command| help::names(command).any(|own| own == name));
-    found.ok_or_else(|| Ended::new(3, format!("No help topic for '{name}'\n")))
+    found.ok_or_else(|| Exit::new(3, format!("No help topic for '{name}'\n")))
 }
 
-/// Runs the words behind the program's name.
+/// Runs the words after the program's name.
 pub(crate) fn run(words: &[Vec<u8>]) -> Outcome {
     let known = Flags::of(&[ROOT.persistent_flags(), &[HELP_FLAG, VERSION_FLAG]]);
     let Parsed { flags, args, error, twice, .. } = go::parse(known, words);
     let page = || help::root(&HELP);
     if let Some(twice) = twice {
         print(format!("{twice}\n{}", page()).as_bytes())?;
-        return Err(Ended::line(twice));
+        return Err(Exit::line(twice));
     }
     if let Some(error) = error {
         print(format!("Incorrect Usage. {error}\n\n{}", page()).as_bytes())?;
-        return Err(Ended::line(error));
+        return Err(Exit::line(error));
     }
     if flags.bool("help") {
         return print(page().as_bytes());
@@ -48,31 +48,31 @@ pub(crate) fn run(words: &[Vec<u8>]) -> Outcome {
     }
     let Some((name, rest)) = args.split_first() else { return print(page().as_bytes()) };
     match find(&ROOT, name)? {
-        group if !group.children().is_empty() => of_group(group, flags, rest),
-        command => one(&ROOT, command, flags, rest),
+        group if !group.children().is_empty() => run_group(group, flags, rest),
+        command => run_command(&ROOT, command, flags, rest),
     }
 }
 
 /// Runs a command of a group.
-fn of_group(group: &'static Command, global: Flags, words: &[Vec<u8>]) -> Outcome {
+fn run_group(group: &'static Command, global: Flags, words: &[Vec<u8>]) -> Outcome {
     let Parsed { flags, args, error, twice, .. } = go::parse(Flags::of(&[&[HELP_FLAG]]), words);
     let page = || help::subcommands(group);
     if let Some(twice) = twice {
         print(format!("{twice}\n\n{}", page()).as_bytes())?;
-        return Err(Ended::line(twice));
+        return Err(Exit::line(twice));
     }
     if let Some(error) = error {
         print(format!("Incorrect Usage. {error}\n\n{}", page()).as_bytes())?;
-        return Err(Ended::line(error));
+        return Err(Exit::line(error));
     }
     match args.split_first().filter(|_| !flags.bool("help")) {
-        Some((name, rest)) => one(group, find(group, name)?, global, rest),
+        Some((name, rest)) => run_command(group, find(group, name)?, global, rest),
         None => print(page().as_bytes()),
     }
 }
 
 /// Runs one command of the root or of a group.
-fn one(
+fn run_command(
     group: &'static Command,
     command: &'static Command,
     flags: Flags,
@@ -82,7 +82,7 @@ fn one(
     let page = |command| help::command(group, command);
     if let Some(error) = parsed.error.as_ref().or(parsed.twice.as_ref()) {
         print(format!("Incorrect Usage: {error}\n\n{}", page(command)).as_bytes())?;
-        return Err(Ended::line(error));
+        return Err(Exit::line(error));
     }
     if parsed.flags.bool("help") {
         return print(page(command).as_bytes());

@@ -1,17 +1,17 @@
-//! Requests about users, roles and authentication, and their answers.
+//! The v2 API's requests for users, roles and authentication.
 
 use go_text::json;
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::v2::{
-    cluster::{Cluster, Place, Request},
+    cluster::{Cluster, Request, Target},
     error::Error,
-    members::{expect, refusal},
-    transport::Answer,
+    members::{error_of, expect},
+    transport::HttpResponse,
 };
 
-/// A role. Lists that are not told differ from empty ones when roles are compared.
+/// A role. As in Go, a missing list differs from an empty one when roles are compared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub(crate) struct Role {
@@ -35,25 +35,21 @@ struct ReadWrite {
 }
 
 impl Role {
-    /// What it may read.
     pub(crate) fn reads(&self) -> &[String] {
         self.permissions.kv.read.as_deref().unwrap_or_default()
     }
 
-    /// What it may write.
     pub(crate) fn writes(&self) -> &[String] {
         self.permissions.kv.write.as_deref().unwrap_or_default()
     }
 }
 
-/// A user with its roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct User {
     pub(crate) name: String,
     pub(crate) roles: Vec<String>,
 }
 
-/// A kind of thing that has a name.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kind {
     Users,
@@ -72,7 +68,7 @@ impl Kind {
 fn request(method: &'static str, kind: Kind, name: &str) -> Request {
     let path = kind.path();
     let path = if name.is_empty() { path.to_owned() } else { format!("{path}/{name}") };
-    Request::new(method, Place::Path(path.into_bytes()))
+    Request::new(method, Target::Path(path.into_bytes()))
 }
 
 fn put(kind: Kind, name: &str, body: String) -> Request {
@@ -80,39 +76,43 @@ fn put(kind: Kind, name: &str, body: String) -> Request {
     Request { content_type, body: Some(body), ..request("PUT", kind, name) }
 }
 
-fn asked(cluster: &Cluster, request: &Request, wanted: &[u16]) -> Result<Answer, Error> {
-    let answer = cluster.ask(request, cluster.deadline())?;
-    match expect(&answer, wanted) {
-        Ok(()) => Ok(answer),
-        Err(_) => Err(refusal(&answer)),
+fn send_checked(
+    cluster: &Cluster,
+    request: &Request,
+    wanted: &[u16],
+) -> Result<HttpResponse, Error> {
+    let response = cluster.send(request, cluster.deadline())?;
+    match expect(&response, wanted) {
+        Ok(()) => Ok(response),
+        Err(_) => Err(error_of(&response)),
     }
 }
 
-/// Switches authentication on or off.
+/// Enables or disables authentication.
 pub(crate) fn switch(cluster: &Cluster, on: bool) -> Result<(), Error> {
     let method = if on { "PUT" } else { "DELETE" };
-    let request = Request::new(method, Place::Path(b"v2/auth/enable".to_vec()));
-    asked(cluster, &request, &[200, 201]).map(drop)
+    let request = Request::new(method, Target::Path(b"v2/auth/enable".to_vec()));
+    send_checked(cluster, &request, &[200, 201]).map(drop)
 }
 
-/// The names of all users or roles.
+/// Returns the names of all users or roles.
 pub(crate) fn list(cluster: &Cluster, kind: Kind) -> Result<Vec<String>, Error> {
     let mut request = request("GET", kind, "");
     request.content_type = "application/json";
-    let answer = match kind {
-        Kind::Users => asked(cluster, &request, &[200])?,
-        // Of these, only the status is looked at.
+    let response = match kind {
+        Kind::Users => send_checked(cluster, &request, &[200])?,
+        // For roles, etcdctl 3.4 checks only the status code and ignores the error message.
         Kind::Roles => {
-            let answer = cluster.ask(&request, cluster.deadline())?;
-            expect(&answer, &[200])?;
-            answer
+            let response = cluster.send(&request, cluster.deadline())?;
+            expect(&response, &[200])?;
+            response
         }
     };
     let (list, name) = match kind {
         Kind::Users => ("users", "user"),
         Kind::Roles => ("roles", "role"),
     };
-    let found: Value = answer.json()?;
+    let found: Value = response.json()?;
     let items = found.get(list).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     Ok(items.iter().map(|item| text(item.get(name))).collect())
 }
@@ -121,32 +121,28 @@ fn text(value: Option<&Value>) -> String {
     value.and_then(Value::as_str).unwrap_or_default().to_owned()
 }
 
-/// Adds a user.
 pub(crate) fn add_user(cluster: &Cluster, name: &str, password: &str) -> Result<(), Error> {
     let body = user_body(name, |object| {
         object.text("password", password);
         object.null("roles");
     });
-    asked(cluster, &put(Kind::Users, name, body), &[200, 201]).map(drop)
+    send_checked(cluster, &put(Kind::Users, name, body), &[200, 201]).map(drop)
 }
 
-/// Adds a role.
 pub(crate) fn add_role(cluster: &Cluster, name: &str) -> Result<(), Error> {
     let body = role_body(name, |_| {});
-    asked(cluster, &put(Kind::Roles, name, body), &[200, 201]).map(drop)
+    send_checked(cluster, &put(Kind::Roles, name, body), &[200, 201]).map(drop)
 }
 
-/// Removes a user or a role.
 pub(crate) fn remove(cluster: &Cluster, kind: Kind, name: &str) -> Result<(), Error> {
-    asked(cluster, &request("DELETE", kind, name), &[200, 201]).map(drop)
+    send_checked(cluster, &request("DELETE", kind, name), &[200, 201]).map(drop)
 }
 
-/// A user.
 pub(crate) fn user(cluster: &Cluster, name: &str) -> Result<User, Error> {
-    read_user(&asked(cluster, &request("GET", Kind::Users, name), &[200])?)
+    read_user(&send_checked(cluster, &request("GET", Kind::Users, name), &[200])?)
 }
 
-/// Gives a user roles, or takes them.
+/// Grants or revokes roles.
 pub(crate) fn change_user(
     cluster: &Cluster,
     name: &str,
@@ -158,10 +154,9 @@ pub(crate) fn change_user(
         let change = if grant { "grant" } else { "revoke" };
         object.list(change, roles, |out, role| json::text(out, role));
     });
-    read_user(&asked(cluster, &put(Kind::Users, name, body), &[200])?)
+    read_user(&send_checked(cluster, &put(Kind::Users, name, body), &[200])?)
 }
 
-/// Changes a user's password.
 pub(crate) fn change_password(
     cluster: &Cluster,
     name: &str,
@@ -171,7 +166,7 @@ pub(crate) fn change_password(
         object.text("password", password);
         object.null("roles");
     });
-    read_user(&asked(cluster, &put(Kind::Users, name, body), &[200])?)
+    read_user(&send_checked(cluster, &put(Kind::Users, name, body), &[200])?)
 }
 
 fn user_body(name: &str, fill: impl FnOnce(&mut json::Object<'_>)) -> String {
@@ -183,22 +178,22 @@ fn user_body(name: &str, fill: impl FnOnce(&mut json::Object<'_>)) -> String {
     body
 }
 
-/// A user's roles are names, or whole roles; of those the old client first read an empty name each.
-fn read_user(answer: &Answer) -> Result<User, Error> {
-    let found: Value = answer.json()?;
+/// Decodes a user, whose roles may be names or objects. For each object, etcdctl 3.4 lists an empty
+/// name before the real ones.
+fn read_user(response: &HttpResponse) -> Result<User, Error> {
+    let found: Value = response.json()?;
     let roles = found.get("roles").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-    let whole: Vec<&Value> = roles.iter().filter(|role| role.is_object()).collect();
+    let objects: Vec<&Value> = roles.iter().filter(|role| role.is_object()).collect();
     let mut names: Vec<String> = roles.iter().map(|role| text(Some(role))).collect();
-    names.extend(whole.iter().map(|role| text(role.get("role"))));
+    names.extend(objects.iter().map(|role| text(role.get("role"))));
     Ok(User { name: text(found.get("user")), roles: names })
 }
 
-/// A role.
 pub(crate) fn role(cluster: &Cluster, name: &str) -> Result<Role, Error> {
-    asked(cluster, &request("GET", Kind::Roles, name), &[200])?.json()
+    send_checked(cluster, &request("GET", Kind::Roles, name), &[200])?.json()
 }
 
-/// Allows a role something, or forbids it: a path to read, to write, or both.
+/// Grants or revokes the read and write permissions for a path.
 pub(crate) fn change_role(
     cluster: &Cluster,
     name: &str,
@@ -218,7 +213,7 @@ pub(crate) fn change_role(
             });
         });
     });
-    asked(cluster, &put(Kind::Roles, name, body), &[200])?.json()
+    send_checked(cluster, &put(Kind::Roles, name, body), &[200])?.json()
 }
 
 fn role_body(name: &str, fill: impl FnOnce(&mut json::Object<'_>)) -> String {
@@ -240,24 +235,24 @@ fn role_body(name: &str, fill: impl FnOnce(&mut json::Object<'_>)) -> String {
 mod tests {
     use super::*;
 
-    fn answer(body: &str) -> Answer {
+    fn response(body: &str) -> HttpResponse {
         let headers = hyper::HeaderMap::new();
-        Answer { status: 200, headers, body: body.to_owned().into() }
+        HttpResponse { status: 200, headers, body: body.to_owned().into() }
     }
 
     #[test]
-    fn users_with_names_of_roles_and_with_roles() {
-        let user = read_user(&answer(r#"{"user":"u","roles":["a","b"]}"#)).unwrap();
+    fn a_users_roles_may_be_names_or_objects() {
+        let user = read_user(&response(r#"{"user":"u","roles":["a","b"]}"#)).unwrap();
         assert_eq!((user.name.as_str(), user.roles.join(" ").as_str()), ("u", "a b"));
         let body = r#"{"user":"u","roles":[{"role":"a","permissions":{"kv":{}}}]}"#;
-        assert_eq!(read_user(&answer(body)).unwrap().roles.join(" "), " a");
-        assert_eq!(read_user(&answer(r#"{"user":"u","roles":null}"#)).unwrap().roles.len(), 0);
+        assert_eq!(read_user(&response(body)).unwrap().roles.join(" "), " a");
+        assert_eq!(read_user(&response(r#"{"user":"u","roles":null}"#)).unwrap().roles.len(), 0);
     }
 
     #[test]
-    fn lists_that_are_not_told_are_not_empty() {
+    fn a_missing_permission_list_differs_from_an_empty_one() {
         let role = |kv: &str| {
-            answer(&format!(r#"{{"role":"r","permissions":{{"kv":{kv}}}}}"#))
+            response(&format!(r#"{{"role":"r","permissions":{{"kv":{kv}}}}}"#))
                 .json::<Role>()
                 .unwrap()
         };

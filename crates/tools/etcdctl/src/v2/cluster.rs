@@ -1,4 +1,4 @@
-//! The members of a cluster as one: each request goes to the next member that answers.
+//! The v2 client, which sends each request to the first member that responds.
 //!
 //! A write that may have reached a member is never sent to another one. Redirects are followed.
 
@@ -19,64 +19,60 @@ use tokio::time::Instant;
 use crate::v2::{
     error::Error,
     members,
-    transport::{Answer, Ask, Bounds, Transport},
+    transport::{HttpRequest, HttpResponse, Timeouts, Transport},
     url::{self, Url},
 };
 
-/// Redirections that are followed.
 const REDIRECTS_MAX: usize = 10;
 
-/// What the flags say.
 #[derive(Debug)]
 pub(crate) struct Options {
-    /// Show requests as curl commands.
+    /// Whether requests are printed as curl commands.
     pub(crate) debug: bool,
-    /// Bound on one request.
+    /// The timeout for the response headers of one request.
     pub(crate) header_timeout: Option<Duration>,
-    /// Bound on a command.
+    /// The timeout for a whole command.
     pub(crate) total_timeout: Duration,
-    /// Name and password.
+    /// The user name and password.
     pub(crate) credentials: Option<(String, String)>,
 }
 
-/// What a request is about.
+/// The target of a request.
 #[derive(Clone, Debug)]
-pub(crate) enum Place {
-    /// A key of the store.
+pub(crate) enum Target {
     Key(Vec<u8>),
-    /// A path below the URL, with its components cleaned.
+    /// A path below the endpoint's URL. Its `.` and `..` segments are resolved.
     Path(Vec<u8>),
 }
 
-/// A request that any member may be asked.
+/// A request that can be sent to any member.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     pub(crate) method: &'static str,
-    pub(crate) place: Place,
+    pub(crate) target: Target,
     pub(crate) query: Vec<(&'static str, Vec<u8>)>,
     pub(crate) content_type: &'static str,
     pub(crate) body: Option<String>,
-    /// Whether only one member is asked.
+    /// Whether the request is sent to only one member, without retries.
     pub(crate) once: bool,
-    /// Whether the answer may take its time.
+    /// Whether it is a watch, to which the header timeout does not apply.
     pub(crate) waits: bool,
 }
 
 impl Request {
-    /// A request with nothing but its place.
-    pub(crate) fn new(method: &'static str, place: Place) -> Request {
+    pub(crate) fn new(method: &'static str, target: Target) -> Request {
         let (query, content_type, body) = (Vec::new(), "", None);
-        Request { method, place, query, content_type, body, once: false, waits: false }
+        Request { method, target, query, content_type, body, once: false, waits: false }
     }
 
     fn url(&self, endpoint: &Url) -> Url {
         let mut url = endpoint.clone();
-        url.path = match &self.place {
-            Place::Key(key) => {
+        url.path = match &self.target {
+            Target::Key(key) => {
                 let slash = if key.is_empty() { "" } else { "/" };
                 canonical(&format!("{}/v2/keys{slash}{}", url.path, escape(key, Part::Path)))
             }
-            Place::Path(path) => clean(&format!("{}/{}", url.path, escape(path, Part::Path))),
+            Target::Path(path) => clean(&format!("{}/{}", url.path, escape(path, Part::Path))),
         };
         if !self.query.is_empty() {
             url.query = Some(url::form(&self.query));
@@ -85,17 +81,16 @@ impl Request {
     }
 }
 
-/// The client.
 pub(crate) struct Cluster {
     pub(crate) transport: Transport,
     options: Options,
     endpoints: RefCell<Vec<Url>>,
-    /// The endpoint that answered last.
+    /// The index of the endpoint that is tried first, normally the last one that responded.
     pinned: Cell<usize>,
 }
 
 impl Cluster {
-    /// A client of these endpoints, in an order of its own.
+    /// Creates a client that tries the endpoints in random order.
     pub(crate) fn new(transport: Transport, options: Options, endpoints: Vec<Url>) -> Cluster {
         let endpoints = RefCell::new(shuffled(endpoints));
         Cluster { transport, options, endpoints, pinned: Cell::new(0) }
@@ -108,17 +103,16 @@ impl Cluster {
         }
     }
 
-    /// The endpoints as text.
     pub(crate) fn endpoints(&self) -> Vec<String> {
         self.endpoints.borrow().iter().map(Url::to_string).collect()
     }
 
-    /// When a command that begins now must be over.
+    /// Returns the deadline for a command that starts now.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         Some(Instant::now() + self.options.total_timeout)
     }
 
-    /// Takes the client URLs that the members tell for endpoints.
+    /// Replaces the endpoints with the client URLs in the member list.
     pub(crate) fn sync(&self) -> Result<(), Error> {
         let members = members::list(self, self.deadline())?;
         let urls = members.iter().flat_map(|member| &member.client_urls);
@@ -140,11 +134,11 @@ impl Cluster {
     }
 
     /// Tries one member after the other until one responds, or until a write has been sent.
-    pub(crate) fn ask(
+    pub(crate) fn send(
         &self,
         request: &Request,
         deadline: Option<Instant>,
-    ) -> Result<Answer, Error> {
+    ) -> Result<HttpResponse, Error> {
         let endpoints = self.endpoints.borrow();
         let (count, pinned) = (endpoints.len(), self.pinned.get());
         if count == 0 {
@@ -155,13 +149,15 @@ impl Cluster {
             let at = at % count;
             let endpoint = &endpoints[at];
             let mut sent = false;
-            let error = match self.ask_following(endpoint, request, deadline, &mut sent) {
+            let error = match self.send_to(endpoint, request, deadline, &mut sent) {
                 Err(Error::Deadline) => return Err(Error::Deadline),
                 Err(error) => error,
-                Ok(answer) if answer.status / 100 == 5 => server_error(endpoint, answer.status),
-                Ok(answer) => {
+                Ok(response) if response.status / 100 == 5 => {
+                    server_error(endpoint, response.status)
+                }
+                Ok(response) => {
                     self.pinned.set(at);
-                    return Ok(answer);
+                    return Ok(response);
                 }
             };
             errors.push(error);
@@ -178,15 +174,15 @@ impl Cluster {
         Err(Error::Cluster(errors))
     }
 
-    /// Asks one member and follows its redirections.
-    fn ask_following(
+    /// Sends a request to one member, and follows redirects.
+    fn send_to(
         &self,
         endpoint: &Url,
         request: &Request,
         deadline: Option<Instant>,
         sent: &mut bool,
-    ) -> Result<Answer, Error> {
-        let mut ask = Ask {
+    ) -> Result<HttpResponse, Error> {
+        let mut outgoing = HttpRequest {
             method: request.method,
             url: request.url(endpoint),
             host: endpoint.host.clone(),
@@ -197,22 +193,22 @@ impl Cluster {
         let header = self.options.header_timeout.filter(|_| !request.waits);
         for _ in 0..=REDIRECTS_MAX {
             if self.options.debug {
-                show(&ask);
+                show(&outgoing);
             }
-            let answer = self.transport.exchange(&ask, Bounds { header, deadline }, sent);
-            let answer = answer.map_err(|error| match error {
+            let response = self.transport.exchange(&outgoing, Timeouts { header, deadline }, sent);
+            let response = response.map_err(|error| match error {
                 Error::HeaderTimeout => {
                     Error::Other(format!("client: endpoint {endpoint} exceeded header timeout"))
                 }
                 error => error,
             })?;
-            if answer.status / 100 != 3 {
-                return Ok(answer);
+            if response.status / 100 != 3 {
+                return Ok(response);
             }
-            let Some(location) = answer.header("Location").filter(|text| !text.is_empty()) else {
+            let Some(location) = response.header("Location").filter(|text| !text.is_empty()) else {
                 return Err(Error::other("location header not set"));
             };
-            ask.url = url::parse(location)
+            outgoing.url = url::parse(location)
                 .map_err(|_| Error::Other(format!("location header not valid URL: {location}")))?;
         }
         Err(Error::other("client: too many redirects"))
@@ -239,10 +235,11 @@ fn basic((name, password): &(String, String)) -> String {
     out
 }
 
-/// A request as a curl command.
-fn show(ask: &Ask) {
-    let body = ask.body.as_ref().map_or_else(String::new, |body| format!(" -d {}", quote(body)));
-    eprintln!("cURL Command: curl -X {} {}{body}", ask.method, ask.url);
+/// Prints a request as a curl command.
+fn show(outgoing: &HttpRequest) {
+    let body =
+        outgoing.body.as_ref().map_or_else(String::new, |body| format!(" -d {}", quote(body)));
+    eprintln!("cURL Command: curl -X {} {}{body}", outgoing.method, outgoing.url);
 }
 
 #[cfg(test)]
@@ -250,18 +247,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_have_urls() {
+    fn targets_are_resolved_against_the_endpoint_url() {
         let endpoint = url::parse("http://h:1/base").unwrap();
-        for (place, expected) in [
-            (Place::Key(b"/a//b/".to_vec()), "http://h:1/base/v2/keys/a/b/"),
-            (Place::Key(b"a".to_vec()), "http://h:1/base/v2/keys/a"),
-            (Place::Key(Vec::new()), "http://h:1/base/v2/keys"),
-            (Place::Path(b"v2/members".to_vec()), "http://h:1/base/v2/members"),
-            (Place::Path(b"v2/auth/roles/a/../b".to_vec()), "http://h:1/base/v2/auth/roles/b"),
+        for (target, expected) in [
+            (Target::Key(b"/a//b/".to_vec()), "http://h:1/base/v2/keys/a/b/"),
+            (Target::Key(b"a".to_vec()), "http://h:1/base/v2/keys/a"),
+            (Target::Key(Vec::new()), "http://h:1/base/v2/keys"),
+            (Target::Path(b"v2/members".to_vec()), "http://h:1/base/v2/members"),
+            (Target::Path(b"v2/auth/roles/a/../b".to_vec()), "http://h:1/base/v2/auth/roles/b"),
         ] {
-            assert_eq!(Request::new("GET", place).url(&endpoint).to_string(), expected);
+            assert_eq!(Request::new("GET", target).url(&endpoint).to_string(), expected);
         }
-        let mut request = Request::new("GET", Place::Key(b"k".to_vec()));
+        let mut request = Request::new("GET", Target::Key(b"k".to_vec()));
         request.query = vec![("sorted", b"true".to_vec()), ("quorum", b"false".to_vec())];
         let url = request.url(&endpoint).to_string();
         assert_eq!(url, "http://h:1/base/v2/keys/k?quorum=false&sorted=true");
@@ -291,7 +288,7 @@ mod tests {
         cluster.endpoints.replace(vec![down, endpoint.clone(), endpoint]);
         for (method, times) in [("PUT", 1), ("GET", 2)] {
             cluster.pinned.set(0);
-            assert!(cluster.ask(&Request::new(method, Place::Key(b"k".to_vec())), None).is_err());
+            assert!(cluster.send(&Request::new(method, Target::Key(b"k".to_vec())), None).is_err());
             assert_eq!(methods.try_iter().count(), times, "{method}");
         }
     }

@@ -1,99 +1,94 @@
-//! What can go wrong, in the words of 3.4's client, and how commands end by it.
+//! The errors of the v2 client, with the messages and exit codes of etcdctl 3.4.
 
 use std::{io::Write, process::ExitCode};
 
-/// How a command ended.
-pub(crate) type Outcome = Result<(), Ended>;
+pub(crate) type Outcome = Result<(), Exit>;
 
-/// A command that failed.
+/// The exit code and message of a failed command.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Ended {
-    /// The exit code.
+pub(crate) struct Exit {
     code: u8,
-    /// What goes to standard error, line ends included.
+    /// The text for standard error, including newlines.
     message: String,
 }
 
-/// Exit codes with a meaning of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Code {
-    /// Unusable arguments.
     BadArgs = 1,
     /// No member can be reached.
     BadConnection = 2,
-    /// The cluster refused, or answered something unusable.
+    /// The cluster rejected the request, or sent an invalid response.
     Server = 4,
     /// `cluster-health` found a member that is not healthy.
     NotHealthy = 5,
 }
 
-impl Ended {
-    /// Says `message` as it stands.
-    pub(crate) fn new(code: u8, message: String) -> Ended {
-        Ended { code, message }
+impl Exit {
+    pub(crate) fn new(code: u8, message: String) -> Exit {
+        Exit { code, message }
     }
 
-    /// Writes the message; returns the exit code of the process.
+    /// Prints the message, and returns the exit code.
     pub(crate) fn exit(self) -> ExitCode {
-        // Without standard error there is nobody to tell.
+        // A failure to write to standard error cannot be reported.
         let _ = std::io::stderr().write_all(self.message.as_bytes());
         ExitCode::from(self.code)
     }
 
-    /// Says `Error:  why`, and what each member answered.
-    pub(crate) fn error(code: Code, why: &Error) -> Ended {
+    /// Formats `Error:  why`, followed by the error of each member.
+    pub(crate) fn error(code: Code, why: &Error) -> Exit {
         let mut message = format!("Error:  {why}\n");
         if let Error::Cluster(errors) = why {
             message += &format!("{}\n", details(errors));
         }
-        Ended { code: code as u8, message }
+        Exit { code: code as u8, message }
     }
 
-    /// Says that an argument is missing.
-    pub(crate) fn missing(what: &str) -> Ended {
-        Ended { code: Code::BadArgs as u8, message: format!("Error:  {what}\n") }
+    /// Returns the failure for a missing argument.
+    pub(crate) fn missing(what: &str) -> Exit {
+        Exit { code: Code::BadArgs as u8, message: format!("Error:  {what}\n") }
     }
 
-    /// Says a line, and ends with exit code 1.
-    pub(crate) fn line(line: impl std::fmt::Display) -> Ended {
-        Ended { code: 1, message: format!("{line}\n") }
+    /// Returns a failure with a one-line message and exit code 1.
+    pub(crate) fn line(line: impl std::fmt::Display) -> Exit {
+        Exit { code: 1, message: format!("{line}\n") }
     }
 }
 
-/// Standard output failed: as when a pipe's reader goes, the tool ends quietly.
-impl From<std::io::Error> for Ended {
-    fn from(error: std::io::Error) -> Ended {
+/// Converts an error from standard output. If the reader of a pipe has closed it, etcdctl exits
+/// silently.
+impl From<std::io::Error> for Exit {
+    fn from(error: std::io::Error) -> Exit {
         match error.kind() {
-            // What a shell reports of a process that SIGPIPE ended.
-            std::io::ErrorKind::BrokenPipe => Ended { code: 141, message: String::new() },
-            _ => Ended::line(format!("write to standard output: {error}")),
+            // The code that a shell reports for a process that SIGPIPE killed.
+            std::io::ErrorKind::BrokenPipe => Exit { code: 141, message: String::new() },
+            _ => Exit::line(format!("write to standard output: {error}")),
         }
     }
 }
 
-/// Why a request has no good answer.
+/// The error of a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
-    /// The command took too long.
+    /// `--total-timeout` has expired.
     #[error("context deadline exceeded")]
     Deadline,
     /// A connection could not be opened, or broke.
     #[error("{0}")]
     Connection(String),
-    /// A member did not begin to answer in time.
+    /// A member did not start its response within `--timeout`.
     #[error("exceeded header timeout")]
     HeaderTimeout,
-    /// Anything else.
     #[error("{0}")]
     Other(String),
-    /// No member gave a good answer.
+    /// Every member that was tried failed.
     #[error("client: etcd cluster is unavailable or misconfigured{}", marked(.0))]
     Cluster(Vec<Error>),
-    /// The members have told no client URL.
+    /// No member has published a client URL.
     #[error("client: no endpoints available")]
     NoEndpoints,
-    /// A watch's answer came to its end without an event.
+    /// A watch response ended without an event.
     #[error("client: response body is empty")]
     EmptyBody,
 }
@@ -103,7 +98,7 @@ impl Error {
         Error::Other(text.into())
     }
 
-    /// Whether nobody could be reached.
+    /// Returns whether no member could be reached.
     pub(crate) fn is_connection(&self) -> bool {
         match self {
             Error::Deadline | Error::Connection(_) => true,
@@ -121,7 +116,7 @@ fn marked(errors: &[Error]) -> String {
     errors.iter().zip(0..).map(|(error, at)| format!("; error #{at}: {error}\n")).collect()
 }
 
-/// Why `body` is not the JSON that was expected, nearly as Go says it.
+/// Describes a JSON decoding error, approximately as Go does.
 pub(crate) fn json_error(body: &[u8], error: &serde_json::Error) -> String {
     let body = String::from_utf8_lossy(body);
     let first = body.trim_start_matches([' ', '\t', '\r', '\n']).chars().next();
@@ -146,14 +141,14 @@ mod tests {
         let text = "client: etcd cluster is unavailable or misconfigured; error #0: dial tcp a: \
                     refused\n; error #1: no\n";
         assert_eq!(cluster.to_string(), text);
-        let ended = Ended::error(Code::Server, &cluster);
+        let failure = Exit::error(Code::Server, &cluster);
         let details = "error #0: dial tcp a: refused\nerror #1: no\n\n";
-        assert_eq!(ended, Ended { code: 4, message: format!("Error:  {text}\n{details}") });
+        assert_eq!(failure, Exit { code: 4, message: format!("Error:  {text}\n{details}") });
         assert!(!cluster.is_connection() && Error::Cluster(vec![refused]).is_connection());
     }
 
     #[test]
-    fn bodies_that_are_no_json() {
+    fn invalid_json_gets_gos_error_messages() {
         for (body, text) in [
             ("", "unexpected end of JSON input"),
             (" page", "invalid character 'p' looking for beginning of value"),

@@ -1,24 +1,21 @@
-//! Help pages in the shape of 3.4's; the descriptions are our own.
+//! Help pages in the layout of etcdctl 3.4. The descriptions are our own.
 
 use go_flags::flag::{Flag, Kind};
 
 use crate::v2::{Command, tables::ROOT};
 
-/// The version that is told.
 pub(crate) const VERSION: &str = api::version::SERVER;
-/// `--help`.
 pub(crate) const HELP_FLAG: Flag = Flag::new("help", Kind::Bool, "show this help").others(&["h"]);
-/// `--version`.
 pub(crate) const VERSION_FLAG: Flag =
     Flag::new("version", Kind::Bool, "print the version").others(&["v"]);
 
-/// The page of the whole tool, with its `help` command.
+/// Returns the main page, which includes the `help` command.
 pub(crate) fn root(help: &'static Command) -> String {
     let flags = ROOT.persistent_flags().iter().chain(&[HELP_FLAG, VERSION_FLAG]);
     app(ROOT.name(), ROOT.short(), &[ROOT.children(), &[help]].concat(), flags)
 }
 
-/// The page of a group of commands, as the `help` command of the group shows it.
+/// Returns the page that the `help` command of a group prints.
 pub(crate) fn group(group: &'static Command) -> String {
     app(&full_name(&ROOT, group), group.short(), group.children(), &[HELP_FLAG])
 }
@@ -38,7 +35,7 @@ fn app<'f>(
     ))
 }
 
-/// The page of a group of commands.
+/// Returns the page that a group prints without a subcommand.
 pub(crate) fn subcommands(group: &'static Command) -> String {
     let name = full_name(&ROOT, group);
     columns(&format!(
@@ -50,10 +47,10 @@ pub(crate) fn subcommands(group: &'static Command) -> String {
     ))
 }
 
-/// The page of one command of the root or of a group.
+/// Returns the page of one command of the root or of a group.
 pub(crate) fn command(group: &'static Command, command: &'static Command) -> String {
     let name = match is_help(command) && std::ptr::eq(group, &ROOT) {
-        // The name of this one was never filled in.
+        // etcdctl 3.4 leaves the name of the root's `help` command empty.
         true => String::new(),
         false => full_name(group, command),
     };
@@ -76,7 +73,7 @@ pub(crate) fn command(group: &'static Command, command: &'static Command) -> Str
     columns(&page)
 }
 
-/// `etcdctl name`, `etcdctl group name`.
+/// Returns `etcdctl NAME` or `etcdctl GROUP NAME`.
 fn full_name(group: &'static Command, command: &'static Command) -> String {
     match std::ptr::eq(group, &ROOT) {
         true => format!("{} {}", ROOT.name(), command.name()),
@@ -84,12 +81,11 @@ fn full_name(group: &'static Command, command: &'static Command) -> String {
     }
 }
 
-/// Whether a command is the one that shows pages of help.
 fn is_help(command: &Command) -> bool {
     command.run().is_none() && command.children().is_empty()
 }
 
-/// All names of a command.
+/// Returns the name of a command and its aliases.
 pub(crate) fn names(command: &Command) -> impl Iterator<Item = &'static str> {
     std::iter::once(command.name()).chain(is_help(command).then_some("h"))
 }
@@ -122,7 +118,7 @@ fn line(flag: &Flag) -> String {
     format!("{names}\t{}{default}", flag.help())
 }
 
-/// Lines of two columns that follow each other get columns of the same width.
+/// Aligns the tab-separated columns in each run of consecutive lines.
 fn columns(text: &str) -> String {
     let lines: Vec<&str> = text.split('\n').collect();
     let mut out: Vec<String> = Vec::with_capacity(lines.len());
@@ -147,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_tell_their_defaults() {
+    fn flags_show_their_defaults() {
         assert_eq!(line(&Flag::new("sort", Kind::Bool, "sorts")), "--sort\tsorts");
         let ttl = Flag::new("ttl", Kind::Int, "seconds");
         assert_eq!(line(&ttl), "--ttl value\tseconds (default: 0)");

@@ -1,4 +1,4 @@
-//! Requests about keys, and their answers.
+//! The v2 API's requests and responses for keys.
 
 use std::time::Duration;
 
@@ -6,15 +6,14 @@ use go_text::json::{self, Object};
 use serde::Deserialize;
 
 use crate::v2::{
-    cluster::{Cluster, Place, Request},
+    cluster::{Cluster, Request, Target},
     error::Error,
-    transport::Answer,
+    transport::HttpResponse,
     url,
 };
 
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// An answer about keys.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Response {
@@ -22,7 +21,7 @@ pub(crate) struct Response {
     node: Option<Node>,
     #[serde(rename = "prevNode")]
     pub(crate) prev_node: Option<Node>,
-    /// The store's index, from the header.
+    /// The `X-Etcd-Index` header.
     #[serde(skip)]
     pub(crate) index: u64,
 }
@@ -44,17 +43,15 @@ pub(crate) struct Node {
 }
 
 impl Response {
-    /// What was done.
     pub(crate) fn action(&self) -> &str {
         self.action.as_deref().unwrap_or_default()
     }
 
-    /// To what. An answer without is refused when it is read.
     pub(crate) fn node(&self) -> &Node {
         self.node.as_ref().expect("read() takes no answer without a node")
     }
 
-    /// As Go's client writes it.
+    /// Formats the response as Go's client does.
     pub(crate) fn to_json(&self) -> String {
         let mut out = String::new();
         let node = |object: &mut Object<'_>, name: &str, node: Option<&Node>| match node {
@@ -118,7 +115,7 @@ impl Node {
     }
 }
 
-/// A time of RFC 3339 without zeros at the end of its fraction.
+/// Removes trailing zeros from the fraction of an RFC 3339 time.
 fn without_trailing_zeros(time: &str) -> String {
     let Some((seconds, rest)) = time.split_once('.') else { return time.to_owned() };
     let end = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
@@ -129,44 +126,43 @@ fn without_trailing_zeros(time: &str) -> String {
     }
 }
 
-/// What must be so before a change.
+/// The preconditions of a write.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Condition {
-    /// `true`, `false`, or nothing.
+    /// `prevExist`: `true`, `false`, or empty for no condition.
     pub(crate) exists: &'static str,
-    /// The value, if there is a condition on it.
+    /// `prevValue`, or empty for no condition.
     pub(crate) value: String,
-    /// The index, or 0.
+    /// `prevIndex`, or 0 for no condition.
     pub(crate) index: u64,
 }
 
-/// How to set a key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Set {
     pub(crate) value: Vec<u8>,
-    /// Whether it is a directory, which has no value.
+    /// Whether to set a directory, which has no value.
     pub(crate) dir: bool,
-    /// Seconds; none if not positive.
+    /// The TTL in seconds. It is not sent unless it is positive.
     pub(crate) ttl: i64,
     pub(crate) condition: Condition,
 }
 
 fn key_request(method: &'static str, key: &[u8]) -> Request {
-    Request::new(method, Place::Key(key.to_vec()))
+    Request::new(method, Target::Key(key.to_vec()))
 }
 
 fn bool_text(value: bool) -> Vec<u8> {
     value.to_string().into_bytes()
 }
 
-/// Seconds as Go's client sends them: what does not fit into nanoseconds wraps around.
+/// Formats a TTL as Go's client does, including its overflow when it converts seconds to
+/// nanoseconds.
 fn ttl_text(ttl: i64) -> Option<Vec<u8>> {
     let nanos = ttl.wrapping_mul(1_000_000_000);
     let nanos = u64::try_from(nanos).ok().filter(|nanos| *nanos > 0)?;
     Some(Duration::from_nanos(nanos).as_secs().to_string().into_bytes())
 }
 
-/// Reads a key.
 pub(crate) fn get(
     cluster: &Cluster,
     key: &[u8],
@@ -178,10 +174,9 @@ pub(crate) fn get(
         ("sorted", bool_text(sorted)),
         ("quorum", bool_text(quorum)),
     ];
-    read(&cluster.ask(&request, cluster.deadline())?)
+    read(&cluster.send(&request, cluster.deadline())?)
 }
 
-/// Sets a key.
 pub(crate) fn set(cluster: &Cluster, key: &[u8], set: &Set) -> Result<Response, Error> {
     let mut request = key_request("PUT", key);
     let mut form = Vec::new();
@@ -203,12 +198,12 @@ pub(crate) fn set(cluster: &Cluster, key: &[u8], set: &Set) -> Result<Response, 
     form.extend(ttl_text(set.ttl).map(|ttl| ("ttl", ttl)));
     request.content_type = FORM;
     request.body = Some(url::form(&form));
-    // Whether a key was new cannot be told when a request is repeated.
+    // A retry would fail if the first attempt had created the key.
     request.once = condition.exists == "false";
-    read(&cluster.ask(&request, cluster.deadline())?)
+    read(&cluster.send(&request, cluster.deadline())?)
 }
 
-/// Makes a numbered key in a directory.
+/// Creates a key with the next sequence number in a directory.
 pub(crate) fn create_in_order(
     cluster: &Cluster,
     dir: &[u8],
@@ -220,10 +215,9 @@ pub(crate) fn create_in_order(
     form.extend(ttl_text(ttl).map(|ttl| ("ttl", ttl)));
     request.content_type = FORM;
     request.body = Some(url::form(&form));
-    read(&cluster.ask(&request, cluster.deadline())?)
+    read(&cluster.send(&request, cluster.deadline())?)
 }
 
-/// Removes a key.
 pub(crate) fn delete(
     cluster: &Cluster,
     key: &[u8],
@@ -243,26 +237,25 @@ pub(crate) fn delete(
     }
     request.content_type = FORM;
     request.once = true;
-    read(&cluster.ask(&request, cluster.deadline())?)
+    read(&cluster.send(&request, cluster.deadline())?)
 }
 
-/// Changes of a key, one after the other.
+/// Waits for successive changes to a key.
 pub(crate) struct Watcher<'c> {
     cluster: &'c Cluster,
     key: Vec<u8>,
     recursive: bool,
-    /// The index to wait for; 0 for the next change.
+    /// The index to wait for, or 0 for the next change.
     index: u64,
 }
 
 impl<'c> Watcher<'c> {
-    /// Changes behind the index `after`, or from now on if that is 0.
+    /// Starts after the index `after`, or at the next change if that is 0.
     pub(crate) fn new(cluster: &'c Cluster, key: &[u8], after: u64, recursive: bool) -> Self {
         let index = if after > 0 { after.wrapping_add(1) } else { 0 };
         Watcher { cluster, key: key.to_vec(), recursive, index }
     }
 
-    /// Waits for the next change.
     pub(crate) fn next(&mut self) -> Result<Response, Error> {
         loop {
             let mut request = key_request("GET", &self.key);
@@ -272,7 +265,7 @@ impl<'c> Watcher<'c> {
                 ("recursive", bool_text(self.recursive)),
             ];
             request.waits = true;
-            match read(&self.cluster.ask(&request, None)?) {
+            match read(&self.cluster.send(&request, None)?) {
                 Err(Error::EmptyBody) => {}
                 Err(error) => return Err(error),
                 Ok(response) => {
@@ -284,36 +277,36 @@ impl<'c> Watcher<'c> {
     }
 }
 
-/// An answer, or the store's error.
-fn read(answer: &Answer) -> Result<Response, Error> {
+/// Decodes a response, or the error that it contains.
+fn read(raw: &HttpResponse) -> Result<Response, Error> {
     let invalid = || {
         Error::other(
             "client: response is invalid json. The endpoint is probably not valid etcd cluster \
              endpoint",
         )
     };
-    if answer.status != 200 && answer.status != 201 {
-        let Refusal { code, message, cause, index } =
-            serde_json::from_slice(&answer.body).map_err(|_| invalid())?;
+    if raw.status != 200 && raw.status != 201 {
+        let ErrorBody { code, message, cause, index } =
+            serde_json::from_slice(&raw.body).map_err(|_| invalid())?;
         return Err(Error::Other(format!("{code}: {message} ({cause}) [{index}]")));
     }
-    if answer.body.is_empty() {
+    if raw.body.is_empty() {
         return Err(Error::EmptyBody);
     }
-    let mut response: Response = serde_json::from_slice(&answer.body).map_err(|_| invalid())?;
+    let mut response: Response = serde_json::from_slice(&raw.body).map_err(|_| invalid())?;
     if response.node.is_none() {
         return Err(invalid());
     }
-    if let Some(index) = answer.header("X-Etcd-Index").filter(|text| !text.is_empty()) {
+    if let Some(index) = raw.header("X-Etcd-Index").filter(|text| !text.is_empty()) {
         response.index = go_text::number::parse_uint(index, 10, u64::MAX).map_err(Error::Other)?;
     }
     Ok(response)
 }
 
-/// The store's error.
+/// The body of an error response.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Refusal {
+struct ErrorBody {
     #[serde(rename = "errorCode")]
     code: i64,
     message: String,
@@ -325,34 +318,34 @@ struct Refusal {
 mod tests {
     use super::*;
 
-    fn answer(status: u16, body: &str) -> Answer {
+    fn http_response(status: u16, body: &str) -> HttpResponse {
         let mut headers = hyper::HeaderMap::new();
         headers.insert("X-Etcd-Index", "7".parse().unwrap());
-        Answer { status, headers, body: body.to_owned().into() }
+        HttpResponse { status, headers, body: body.to_owned().into() }
     }
 
     #[test]
-    fn answers_are_read_and_written() {
+    fn responses_are_decoded_and_formatted_as_in_go() {
         let body = r#"{"action":"set","node":{"key":"/a","value":"<1>","expiration":"2026-11-21T11:00:00.120Z","ttl":5,"modifiedIndex":7,"createdIndex":7}}"#;
-        let response = read(&answer(201, body)).unwrap();
+        let response = read(&http_response(201, body)).unwrap();
         assert_eq!((response.index, response.node().value()), (7, "<1>"));
         let expected = r#"{"action":"set","node":{"key":"/a","value":"\u003c1\u003e","nodes":null,"createdIndex":7,"modifiedIndex":7,"expiration":"2026-11-21T11:00:00.12Z","ttl":5},"prevNode":null}"#;
         assert_eq!(response.to_json(), expected);
         let body = r#"{"action":"get","node":{"key":"/","dir":true,"nodes":[{"key":"/a"}]}}"#;
         let expected = r#"{"action":"get","node":{"key":"/","dir":true,"value":"","nodes":[{"key":"/a","value":"","nodes":null,"createdIndex":0,"modifiedIndex":0}],"createdIndex":0,"modifiedIndex":0},"prevNode":null}"#;
-        assert_eq!(read(&answer(200, body)).unwrap().to_json(), expected);
+        assert_eq!(read(&http_response(200, body)).unwrap().to_json(), expected);
     }
 
     #[test]
-    fn refusals_and_pages_that_are_no_answers() {
+    fn error_responses_and_invalid_bodies_are_reported() {
         let body = r#"{"errorCode":100,"message":"Key not found","cause":"/a","index":5}"#;
-        let error = read(&answer(404, body)).unwrap_err();
+        let error = read(&http_response(404, body)).unwrap_err();
         assert_eq!(error.to_string(), "100: Key not found (/a) [5]");
         for (status, body) in [(404, "404 page not found\n"), (200, "<html>"), (200, "{}")] {
-            let text = read(&answer(status, body)).unwrap_err().to_string();
+            let text = read(&http_response(status, body)).unwrap_err().to_string();
             assert!(text.starts_with("client: response is invalid json"), "{text}");
         }
-        assert_eq!(read(&answer(200, "")).unwrap_err(), Error::EmptyBody);
+        assert_eq!(read(&http_response(200, "")).unwrap_err(), Error::EmptyBody);
     }
 
     #[test]

@@ -1,16 +1,15 @@
-//! Requests about members, and their answers.
+//! The v2 API's requests and responses for members.
 
 use go_text::json;
 use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::v2::{
-    cluster::{Cluster, Place, Request},
+    cluster::{Cluster, Request, Target},
     error::Error,
-    transport::Answer,
+    transport::HttpResponse,
 };
 
-/// A member as it is told.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Member {
@@ -31,42 +30,40 @@ struct Collection {
 fn request(method: &'static str, below: &str) -> Request {
     let path =
         if below.is_empty() { "v2/members".to_owned() } else { format!("v2/members/{below}") };
-    Request::new(method, Place::Path(path.into_bytes()))
+    Request::new(method, Target::Path(path.into_bytes()))
 }
 
-/// Fails unless the status is one of those.
-pub(crate) fn expect(answer: &Answer, wanted: &[u16]) -> Result<(), Error> {
-    if wanted.contains(&answer.status) {
+/// Fails unless the status code is one of `wanted`.
+pub(crate) fn expect(response: &HttpResponse, wanted: &[u16]) -> Result<(), Error> {
+    if wanted.contains(&response.status) {
         return Ok(());
     }
-    Err(Error::Other(format!("unexpected status code {}", answer.status)))
+    Err(Error::Other(format!("unexpected status code {}", response.status)))
 }
 
-/// The error that `answer` tells.
-pub(crate) fn refusal(answer: &Answer) -> Error {
+/// Returns the error in a response body.
+pub(crate) fn error_of(response: &HttpResponse) -> Error {
     #[derive(Default, Deserialize)]
     #[serde(default)]
-    struct Refusal {
+    struct ErrorBody {
         message: String,
     }
-    match answer.json::<Refusal>() {
-        Ok(refusal) => Error::Other(refusal.message),
+    match response.json::<ErrorBody>() {
+        Ok(error_of) => Error::Other(error_of.message),
         Err(error) => error,
     }
 }
 
-/// All members.
 pub(crate) fn list(cluster: &Cluster, deadline: Option<Instant>) -> Result<Vec<Member>, Error> {
-    let answer = cluster.ask(&request("GET", ""), deadline)?;
-    expect(&answer, &[200])?;
-    Ok(answer.json::<Collection>()?.members.unwrap_or_default())
+    let response = cluster.send(&request("GET", ""), deadline)?;
+    expect(&response, &[200])?;
+    Ok(response.json::<Collection>()?.members.unwrap_or_default())
 }
 
-/// The leader.
 pub(crate) fn leader(cluster: &Cluster, deadline: Option<Instant>) -> Result<Member, Error> {
-    let answer = cluster.ask(&request("GET", "leader"), deadline)?;
-    expect(&answer, &[200])?;
-    answer.json()
+    let response = cluster.send(&request("GET", "leader"), deadline)?;
+    expect(&response, &[200])?;
+    response.json()
 }
 
 fn with_peer_urls(mut request: Request, urls: &[&str]) -> Result<Request, Error> {
@@ -80,19 +77,17 @@ fn with_peer_urls(mut request: Request, urls: &[&str]) -> Result<Request, Error>
     Ok(request)
 }
 
-/// Adds a member.
 pub(crate) fn add(
     cluster: &Cluster,
     peer_url: &str,
     deadline: Option<Instant>,
 ) -> Result<Member, Error> {
     let request = with_peer_urls(request("POST", ""), &[peer_url])?;
-    let answer = cluster.ask(&request, deadline)?;
-    expect(&answer, &[201, 409])?;
-    if answer.status == 409 { Err(refusal(&answer)) } else { answer.json() }
+    let response = cluster.send(&request, deadline)?;
+    expect(&response, &[201, 409])?;
+    if response.status == 409 { Err(error_of(&response)) } else { response.json() }
 }
 
-/// Changes the peer URLs of a member.
 pub(crate) fn update(
     cluster: &Cluster,
     id: &str,
@@ -100,12 +95,11 @@ pub(crate) fn update(
     deadline: Option<Instant>,
 ) -> Result<(), Error> {
     let request = with_peer_urls(request("PUT", id), peer_urls)?;
-    let answer = cluster.ask(&request, deadline)?;
-    expect(&answer, &[204, 404, 409])?;
-    if answer.status == 204 { Ok(()) } else { Err(refusal(&answer)) }
+    let response = cluster.send(&request, deadline)?;
+    expect(&response, &[204, 404, 409])?;
+    if response.status == 204 { Ok(()) } else { Err(error_of(&response)) }
 }
 
-/// Removes a member.
 pub(crate) fn remove(cluster: &Cluster, id: &str, deadline: Option<Instant>) -> Result<(), Error> {
-    expect(&cluster.ask(&request("DELETE", id), deadline)?, &[204, 410])
+    expect(&cluster.send(&request("DELETE", id), deadline)?, &[204, 410])
 }

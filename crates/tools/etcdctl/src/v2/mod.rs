@@ -1,10 +1,11 @@
-//! `ETCDCTL_API=2`: the command line of etcdctl 3.4 for the v2 store, which people's scripts still
-//! call. It has flags, commands, output, errors and exit codes of its own, and speaks HTTP.
+//! `ETCDCTL_API=2`: the command line of etcdctl 3.4 for the v2 API, which existing scripts still
+//! use. It has its own flags, commands, output, errors and exit codes, and uses HTTP instead of
+//! gRPC.
 //!
-//! What a script reads (standard output, standard error, exit codes) is that of etcdctl 3.4 to the
-//! byte; descriptions in help pages are our own. `cargo xtask interop ctl-v2` compares them.
+//! Standard output, standard error and exit codes match etcdctl 3.4 byte for byte, except for the
+//! descriptions in help pages. `cargo xtask interop ctl-v2` compares them.
 //!
-//! Source: behaviour of etcdctl 3.4 (`docs/internals/spec/ctl.md`, section 5).
+//! Source: the behaviour of etcdctl 3.4 (`docs/internals/spec/ctl.md`, section 5).
 
 mod app;
 mod auth;
@@ -22,7 +23,7 @@ mod url;
 use std::{io::Write, process::ExitCode, sync::OnceLock};
 
 use crate::Backup;
-use error::{Ended, Outcome};
+use error::{Exit, Outcome};
 
 type Command = go_flags::Command<Outcome>;
 /// A command with its arguments and flags, including the global flags before its name.
@@ -39,11 +40,11 @@ pub(crate) fn main(words: &[Vec<u8>], backup: Backup) -> ExitCode {
             return go_flags::exit::Failure::error(why).exit();
         }
     }
-    app::run(words).map_or_else(Ended::exit, |()| ExitCode::SUCCESS)
+    app::run(words).map_or_else(Exit::exit, |()| ExitCode::SUCCESS)
 }
 
 fn backup(context: &Context) -> Outcome {
-    BACKUP.get().expect("`main` has set it")(context.flags()).map_err(Ended::line)
+    BACKUP.get().expect("`main` has set it")(context.flags()).map_err(Exit::line)
 }
 
 fn print_line(line: impl AsRef<[u8]>) -> Outcome {

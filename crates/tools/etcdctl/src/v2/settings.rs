@@ -1,4 +1,4 @@
-//! What global flags and the environment say of a cluster.
+//! Creates the v2 client from the global flags and the environment.
 
 use std::time::Duration;
 
@@ -10,23 +10,22 @@ use crate::{
     v2::{
         Context,
         cluster::{Cluster, Options},
-        error::{Code, Ended, Error},
+        error::{Code, Error, Exit},
         transport::Transport,
         url::{self, Url},
     },
 };
 
-/// Endpoints when there are none.
 const DEFAULT_ENDPOINTS: &str = "http://127.0.0.1:2379,http://127.0.0.1:4001";
-/// Bound on opening a connection, if the command may take longer.
+/// The timeout for connecting, unless `--total-timeout` is shorter.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A variable of the environment; one that is not set is empty.
+/// Returns an environment variable, or an empty string if it is not set.
 pub(super) fn variable(name: &str) -> String {
     std::env::var(name).unwrap_or_default()
 }
 
-/// A flag, or else a variable.
+/// Returns the value of a flag, or else that of an environment variable.
 fn flag_or(context: &Context, flag: &str, name: &str) -> String {
     match context.flags().text(flag) {
         "" => variable(name),
@@ -34,9 +33,9 @@ fn flag_or(context: &Context, flag: &str, name: &str) -> String {
     }
 }
 
-/// The client, with the endpoints that the members tell unless `--no-sync` is given.
-pub(crate) fn cluster(context: &Context) -> Result<Cluster, Ended> {
-    let cluster = cluster_as_given(context, transport(context).map_err(Ended::line)?)?;
+/// Creates the client, and takes its endpoints from the member list unless `--no-sync` is given.
+pub(crate) fn cluster(context: &Context) -> Result<Cluster, Exit> {
+    let cluster = cluster_as_given(context, transport(context).map_err(Exit::line)?)?;
     let debug = context.flags().bool("debug");
     if !context.flags().bool("no-sync") {
         let before = cluster.endpoints();
@@ -50,12 +49,12 @@ pub(crate) fn cluster(context: &Context) -> Result<Cluster, Ended> {
                     "Try '--no-sync' if you want to access non-published client endpoints({}).",
                     before.join(",")
                 );
-                return Err(Ended::error(Code::Server, &error));
+                return Err(Exit::error(Code::Server, &error));
             }
             Err(error) if error.is_connection() => {
-                return Err(Ended::error(Code::BadConnection, &error));
+                return Err(Exit::error(Code::BadConnection, &error));
             }
-            // The command itself will fail, or not.
+            // After any other error, the command is still tried with the given endpoints.
             Ok(()) | Err(_) => {}
         }
         if debug {
@@ -66,9 +65,9 @@ pub(crate) fn cluster(context: &Context) -> Result<Cluster, Ended> {
     Ok(cluster)
 }
 
-/// The client, with the endpoints as they are given.
-pub(crate) fn cluster_as_given(context: &Context, transport: Transport) -> Result<Cluster, Ended> {
-    let endpoints = endpoints(context).map_err(Ended::line)?;
+/// Creates the client without syncing its endpoints.
+pub(crate) fn cluster_as_given(context: &Context, transport: Transport) -> Result<Cluster, Exit> {
+    let endpoints = endpoints(context).map_err(Exit::line)?;
     let options = Options {
         debug: context.flags().bool("debug"),
         header_timeout: Some(context.flags().duration("timeout")).filter(|time| !time.is_zero()),
@@ -78,16 +77,16 @@ pub(crate) fn cluster_as_given(context: &Context, transport: Transport) -> Resul
     Ok(Cluster::new(transport, options, endpoints))
 }
 
-fn credentials(context: &Context) -> Result<Option<(String, String)>, Ended> {
+fn credentials(context: &Context) -> Result<Option<(String, String)>, Exit> {
     let user = flag_or(context, "username", "ETCDCTL_USERNAME");
     if user.is_empty() {
         return Ok(None);
     }
-    let (name, password) = name_and_password("Password: ", &user).map_err(Ended::line)?;
+    let (name, password) = name_and_password("Password: ", &user).map_err(Exit::line)?;
     Ok(Some((name, password)).filter(|(name, _)| !name.is_empty()))
 }
 
-/// The domain of `--discovery-srv`, and whether members without TLS are fine.
+/// Returns the domain of `--discovery-srv`, and whether endpoints without TLS are accepted.
 fn discovery_domain(context: &Context) -> (String, bool) {
     let insecure = context.flags().bool("insecure-discovery")
         || !variable("ETCDCTL_INSECURE_DISCOVERY").is_empty();
@@ -128,7 +127,6 @@ fn discovered(context: &Context) -> Result<Vec<String>, String> {
     discovery::endpoints_for_tools(&domain, &name, insecure)
 }
 
-/// What connections are opened with.
 pub(crate) fn transport(context: &Context) -> Result<Transport, String> {
     let cacert = flag_or(context, "ca-file", "ETCDCTL_CA_FILE");
     let cert = flag_or(context, "cert-file", "ETCDCTL_CERT_FILE");

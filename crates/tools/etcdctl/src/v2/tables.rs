@@ -1,4 +1,4 @@
-//! The commands and flags of 3.4's command line for the v2 store.
+//! Declares the commands and flags of etcdctl 3.4 for the v2 API.
 
 use go_flags::flag::{Flag, Kind};
 
@@ -8,7 +8,7 @@ use crate::v2::{
     error::Outcome,
 };
 
-/// Flags that stand before the command.
+/// The flags that precede the command.
 const GLOBAL_FLAGS: &[Flag] = &[
     switch("debug", "print each request as a curl command"),
     switch(
@@ -75,7 +75,7 @@ const fn command(
     Command::new(usage, short, run).flags(flags)
 }
 
-/// The tool itself; `help` is added where commands are looked for.
+/// The `help` command is not listed here: `app` adds it to every group.
 pub(crate) static ROOT: Command =
     Command::parent("etcdctl", "A command line client for the etcd v2 API.", COMMANDS)
         .persistent(GLOBAL_FLAGS);

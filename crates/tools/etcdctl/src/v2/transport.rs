@@ -1,4 +1,4 @@
-//! One HTTP request over a connection of its own, failures in Go's words.
+//! Sends each HTTP request over a new connection, and reports failures with Go's error texts.
 
 use std::{cell::OnceCell, path::Path, time::Duration};
 
@@ -19,34 +19,30 @@ use crate::v2::{
     url::{Url, request_target},
 };
 
-/// More than any answer of a member has.
+/// A size limit that no member's response reaches.
 const BODY_BYTES_MAX: usize = 1 << 30;
 
-/// What is asked.
 #[derive(Clone, Debug)]
-pub(crate) struct Ask {
+pub(crate) struct HttpRequest {
     pub(crate) method: &'static str,
-    /// Where.
     pub(crate) url: Url,
-    /// The `Host` header, when it is not the URL's.
+    /// The `Host` header, which stays that of the original endpoint after a redirect.
     pub(crate) host: String,
-    /// `Content-Type`, or empty.
+    /// The `Content-Type` header, or empty for none.
     pub(crate) content_type: &'static str,
-    /// The value of `Authorization`, or empty.
+    /// The `Authorization` header, or empty for none.
     pub(crate) authorization: String,
     pub(crate) body: Option<String>,
 }
 
-/// What was answered.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) headers: hyper::HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Answer {
-    /// A header's value.
+impl HttpResponse {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
@@ -58,16 +54,14 @@ impl Answer {
     }
 }
 
-/// Bounds on one request.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Bounds {
-    /// From the beginning until the head of the answer.
+pub(crate) struct Timeouts {
+    /// The timeout for the response headers.
     pub(crate) header: Option<Duration>,
-    /// When all must be over.
+    /// The deadline for the whole response.
     pub(crate) deadline: Option<Instant>,
 }
 
-/// Sends requests.
 pub(crate) struct Transport {
     runtime: tokio::runtime::Runtime,
     options: tls::ClientOptions,
@@ -76,7 +70,7 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    /// Reads the files of `options`, if there are any.
+    /// Fails if the TLS files in `options` cannot be read.
     pub(crate) fn new(options: tls::ClientOptions) -> Result<Transport, String> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build();
@@ -110,29 +104,29 @@ impl Transport {
     /// Sends a request and reads the whole response. Sets `sent` once the request may have left.
     pub(crate) fn exchange(
         &self,
-        ask: &Ask,
-        bounds: Bounds,
+        outgoing: &HttpRequest,
+        timeouts: Timeouts,
         sent: &mut bool,
-    ) -> Result<Answer, Error> {
-        let connector = match ask.url.scheme.as_str() {
+    ) -> Result<HttpResponse, Error> {
+        let connector = match outgoing.url.scheme.as_str() {
             "https" | "unixs" => self.secure()?,
             _ => &self.plain,
         };
-        self.runtime.block_on(exchange(connector, ask, bounds, sent))
+        self.runtime.block_on(exchange(connector, outgoing, timeouts, sent))
     }
 }
 
 async fn exchange(
     connector: &tls::Connector,
-    ask: &Ask,
-    bounds: Bounds,
+    outgoing: &HttpRequest,
+    timeouts: Timeouts,
     sent: &mut bool,
-) -> Result<Answer, Error> {
+) -> Result<HttpResponse, Error> {
     let far = Instant::now() + Duration::from_secs(365 * 24 * 3600);
-    let deadline = bounds.deadline.unwrap_or(far);
-    let until_head = bounds.header.map_or(far, |time| Instant::now() + time).min(deadline);
-    let response = match timeout_at(until_head, send(connector, ask, sent)).await {
-        // The timer is coarser than some bounds.
+    let deadline = timeouts.deadline.unwrap_or(far);
+    let until_head = timeouts.header.map_or(far, |time| Instant::now() + time).min(deadline);
+    let response = match timeout_at(until_head, send(connector, outgoing, sent)).await {
+        // Check the time again, because a timeout can be shorter than the timer's resolution.
         Ok(response) if Instant::now() < until_head => response?,
         _ if until_head == deadline => return Err(Error::Deadline),
         _ => return Err(Error::HeaderTimeout),
@@ -144,27 +138,27 @@ async fn exchange(
         BodyError::Http(_) => Error::other("unexpected EOF"),
         BodyError::TooLong(_) => Error::other(error.to_string()),
     })?;
-    Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+    Ok(HttpResponse { status: head.status.as_u16(), headers: head.headers, body })
 }
 
-/// Opens a connection and sends the request on it; the answer's head.
+/// Connects and sends the request. Returns when the response headers have arrived.
 async fn send(
     connector: &tls::Connector,
-    ask: &Ask,
+    outgoing: &HttpRequest,
     sent: &mut bool,
 ) -> Result<hyper::Response<Incoming>, Error> {
-    let stream = connect(connector, &ask.url).await?;
+    let stream = connect(connector, &outgoing.url).await?;
     let failed = |error: hyper::Error| Error::other(hyper_text(&error));
     let mut sender = Connection::over(Box::new(stream)).await.map_err(failed)?.spawn();
-    let mut request = Request::builder().method(ask.method).uri(request_target(&ask.url));
-    request = request.header(HOST, &ask.host).header(USER_AGENT, "etcdctl");
-    if !ask.content_type.is_empty() {
-        request = request.header("Content-Type", ask.content_type);
+    let mut request = Request::builder().method(outgoing.method).uri(request_target(&outgoing.url));
+    request = request.header(HOST, &outgoing.host).header(USER_AGENT, "etcdctl");
+    if !outgoing.content_type.is_empty() {
+        request = request.header("Content-Type", outgoing.content_type);
     }
-    if !ask.authorization.is_empty() {
-        request = request.header("Authorization", &ask.authorization);
+    if !outgoing.authorization.is_empty() {
+        request = request.header("Authorization", &outgoing.authorization);
     }
-    let body = ask.body.clone().unwrap_or_default();
+    let body = outgoing.body.clone().unwrap_or_default();
     let request = request.body(http_stack::base::full(Bytes::from(body)));
     let request = request.map_err(|error| Error::other(error.to_string()))?;
     *sent = true;
@@ -211,7 +205,7 @@ fn dial_error(error: &tls::Error, host: &str) -> Error {
     }
 }
 
-/// What Go says when no answer comes.
+/// Returns the text that Go has for a request that got no response.
 fn hyper_text(error: &hyper::Error) -> String {
     if error.is_incomplete_message() || error.is_closed() || error.is_canceled() {
         return "EOF".to_owned();

@@ -1,4 +1,5 @@
-//! URLs as etcdctl 3.4 reads them, with fewer checks than `go_text::url::Url`; targets and forms of requests.
+//! Parses URLs as etcdctl 3.4 does, with fewer checks than `go_text::url::Url`, and encodes request
+//! targets and forms.
 
 pub(crate) use go_text::url::Parts as Url;
 use go_text::{
@@ -7,7 +8,8 @@ use go_text::{
     url::check_port,
 };
 
-/// Reads a URL; the error is Go's. The path is escaped anew, so that slashes and dots stand plainly.
+/// Parses a URL, with Go's error texts. The path is escaped again, so that slashes and dots are
+/// literal.
 pub(crate) fn parse(text: &str) -> Result<Url, String> {
     let parsed = Url::split(text).and_then(|mut url| {
         check_host(&url.host)?;
@@ -19,7 +21,7 @@ pub(crate) fn parse(text: &str) -> Result<Url, String> {
     parsed.map_err(|why| format!("parse {}: {why}", quote(text)))
 }
 
-/// The path and query of a request's first line.
+/// Returns the path and query for the request line.
 pub(crate) fn request_target(url: &Url) -> String {
     let path = url.path.strip_prefix('/').unwrap_or(&url.path);
     match &url.query {
@@ -40,7 +42,7 @@ fn check_host(host: &str) -> Result<(), String> {
     }
 }
 
-/// Names and values as a query or a form, in the order of names.
+/// Encodes a query or a form, sorted by name.
 pub(crate) fn form(pairs: &[(&str, Vec<u8>)]) -> String {
     let mut pairs: Vec<_> = pairs.iter().collect();
     pairs.sort_by_key(|(name, _)| *name);

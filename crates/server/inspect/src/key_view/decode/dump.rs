@@ -1,8 +1,9 @@
-//! Messages whose type is not known: fields by number, and a guess at what each is.
+//! Decodes protobuf messages of unknown type. Fields are shown by number, and their types are
+//! guessed.
 //!
-//! Bytes on the wire do not tell text from messages. Printable text is text, unless it begins as
-//! a message does and is one to its end; other bytes are a message if they are fields to their
-//! end.
+//! The wire format does not distinguish strings from nested messages. Printable bytes are treated
+//! as a string, unless they begin like a message and parse as one. Other bytes are treated as a
+//! message if they parse completely.
 
 use super::{
     node::Node,
@@ -10,15 +11,14 @@ use super::{
     wire::{Malformed, Wire, fields, is_message},
 };
 
-/// How deep messages are looked into.
+/// The maximum nesting depth that is decoded.
 pub(super) const MAX_DEPTH: usize = 48;
 
-/// The name under which a field without a known one is shown.
+/// Returns the name for an unknown field.
 pub(super) fn name(number: u32) -> String {
     format!("field{number}")
 }
 
-/// The fields of a message of an unknown type.
 pub(super) fn message(bytes: &[u8], depth: usize) -> Node {
     let mut members = Vec::new();
     for field in fields(bytes) {
@@ -33,7 +33,8 @@ pub(super) fn message(bytes: &[u8], depth: usize) -> Node {
     Node::Map(members)
 }
 
-/// Ends a message that has too many different fields, because each is searched for among the others.
+/// Returns whether a message has reached the limit of distinct fields, and then appends a note. The
+/// limit bounds the cost of the linear search in [`add`].
 pub(super) fn is_full(members: &mut Vec<(String, Node)>) -> bool {
     const FIELDS_MAX: usize = 256;
     let is_full = members.len() >= FIELDS_MAX;
@@ -43,12 +44,12 @@ pub(super) fn is_full(members: &mut Vec<(String, Node)>) -> bool {
     is_full
 }
 
-/// What is shown of bytes that are no fields.
+/// Returns the placeholder for trailing bytes that do not parse.
 pub(super) fn rest(malformed: Malformed) -> (String, Node) {
     ("malformed".to_owned(), Node::text(format!("the last {} bytes", malformed.left)))
 }
 
-/// Adds a value; a name that comes again gets a list.
+/// Adds a field. A repeated name turns its values into a list.
 pub(super) fn add(members: &mut Vec<(String, Node)>, name: String, value: Node) {
     match members.iter_mut().find(|(member, _)| *member == name) {
         None => members.push((name, value)),
@@ -60,7 +61,6 @@ pub(super) fn add(members: &mut Vec<(String, Node)>, name: String, value: Node) 
     }
 }
 
-/// The value of one field.
 pub(super) fn value(wire: Wire<'_>, depth: usize) -> Node {
     match wire {
         Wire::Varint(value) => integer(value),
@@ -70,7 +70,8 @@ pub(super) fn value(wire: Wire<'_>, depth: usize) -> Node {
     }
 }
 
-/// Ten bytes of a negative number look like a very large one.
+/// Negative numbers are encoded as huge unsigned ones, so values near `u64::MAX` are shown as
+/// negative.
 fn integer(value: u64) -> Node {
     match i64::try_from(value) {
         Ok(value) => Node::Int(value),
@@ -80,7 +81,7 @@ fn integer(value: u64) -> Node {
 }
 
 fn guess(bytes: &[u8], depth: usize) -> Node {
-    // The tag of a first field that has text or a message is a line feed.
+    // The tag of a length-delimited field 1 is a line feed, so such bytes are probably a message.
     let like_text = is_text(bytes) && bytes.first() != Some(&b'\n');
     if !like_text && is_message(bytes) {
         return match depth < MAX_DEPTH {
@@ -94,7 +95,7 @@ fn guess(bytes: &[u8], depth: usize) -> Node {
     }
 }
 
-/// What is shown of a message that is nested too deep.
+/// Returns the placeholder for a message that is nested too deeply.
 pub(super) fn too_deep(bytes: &[u8]) -> Node {
     Node::text(format!("{} bytes, nested too deeply to show", bytes.len()))
 }

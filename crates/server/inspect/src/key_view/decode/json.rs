@@ -1,4 +1,4 @@
-//! JSON in both directions; members keep their order.
+//! Parses and formats JSON, preserving the order of object members.
 
 use std::fmt::{self, Write};
 
@@ -7,12 +7,12 @@ use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::{node::Node, paint::Paint};
 
-/// The value of a JSON document; `None` when it is none, or is nested deeper than 128.
+/// Parses a JSON document. Returns `None` if it is invalid, or nested more than 128 levels deep.
 pub fn read(bytes: &[u8]) -> Option<Node> {
     serde_json::from_slice(bytes).ok()
 }
 
-/// Writes a value on lines of its own, without a last line feed.
+/// Formats a value with indentation, and without a final newline.
 pub(super) fn write(node: &Node, paint: Paint) -> String {
     let mut out = String::new();
     value(&mut out, node, paint, Some(0));
@@ -25,14 +25,14 @@ pub fn object_line<'a>(members: impl IntoIterator<Item = (&'a str, Node)>) -> St
     write_line(&Node::Map(members.collect()))
 }
 
-/// Writes a value on one line.
+/// Formats a value on one line.
 pub(super) fn write_line(node: &Node) -> String {
     let mut out = String::new();
     value(&mut out, node, Paint::OFF, None);
     out
 }
 
-/// Writes a value; `indent` is that of its line, without one everything goes on one line.
+/// `indent` is the indentation of the current line, or `None` for single-line output.
 fn value(out: &mut String, node: &Node, paint: Paint, indent: Option<usize>) {
     match node {
         Node::Null => out.push_str("null"),
@@ -87,7 +87,7 @@ fn new_line(out: &mut String, indent: Option<usize>) {
     }
 }
 
-/// A text in quotes; what a terminal should not be sent is escaped.
+/// Quotes a string. Unprintable characters are escaped too, so that it is safe for a terminal.
 fn literal(value: &str) -> String {
     let mut quoted = String::new();
     text(&mut quoted, value);

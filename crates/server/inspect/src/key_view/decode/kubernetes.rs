@@ -1,7 +1,8 @@
-//! What a Kubernetes API server stores: objects in an envelope, as JSON, or encrypted.
+//! Decodes the values that kube-apiserver stores: protobuf objects in an envelope, JSON, and
+//! encrypted values.
 //!
-//! The envelope is the four bytes `k8s\0` and a message with the object's type, its bytes, and how
-//! those are encoded.
+//! The envelope is the four bytes `k8s\0`, followed by a message with the object's type, its bytes
+//! and their encoding.
 
 use super::{
     dump, json,
@@ -11,24 +12,23 @@ use super::{
     wire::is_message,
 };
 
-/// What the envelope begins with.
 const MAGIC: &[u8] = b"k8s\0";
-/// What encrypted values begin with: then provider, version and key name, each followed by `:`.
+/// The prefix of an encrypted value. The provider, version and key name follow, each terminated by
+/// `:`.
 const ENCRYPTED: &[u8] = b"k8s:enc:";
 /// The message that holds the metadata of an object.
 const METADATA: &str = "meta/v1.ObjectMeta";
-/// An annotation that repeats a whole object.
+/// An annotation that holds a copy of the whole object.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// A value in the envelope.
+/// An object that was decoded from an envelope.
 pub(super) struct Enveloped {
-    /// The object.
     pub(super) node: Node,
-    /// What should be said about it.
+    /// Why the object was not decoded completely.
     pub(super) note: Option<String>,
 }
 
-/// Opens the envelope; `None` when there is none.
+/// Decodes an object in an envelope. Returns `None` if the value has no envelope.
 pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<Enveloped> {
     let message = value.strip_prefix(MAGIC)?;
     let type_meta = part(message, 1).unwrap_or_default();
@@ -80,7 +80,8 @@ pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<Enveloped> {
     Some(Enveloped { node: sorted(all), note: None })
 }
 
-/// An object within an object: in the envelope, as JSON, or something else.
+/// Decodes an embedded object (a `RawExtension`), which may be in an envelope, JSON or another
+/// format.
 pub(super) fn extension(bytes: &[u8], depth: usize) -> Node {
     if let Some(Enveloped { node, .. }) = enveloped(bytes, depth) {
         return node;
@@ -92,7 +93,7 @@ pub(super) fn extension(bytes: &[u8], depth: usize) -> Node {
     }
 }
 
-/// What can be said of an encrypted value.
+/// Describes an encrypted value. Returns `None` if the value is not encrypted.
 pub(super) fn encrypted(value: &[u8]) -> Option<String> {
     let rest = value.strip_prefix(ENCRYPTED)?;
     let mut words = rest.splitn(4, |byte| *byte == b':');
@@ -102,12 +103,12 @@ pub(super) fn encrypted(value: &[u8]) -> Option<String> {
     Some(format!("encrypted by {provider} {version}, key {key}: {left} bytes"))
 }
 
-/// Whether this is an object of Kubernetes.
+/// Returns whether a value has the `apiVersion` and `kind` of a Kubernetes object.
 pub(super) fn is_object(node: &Node) -> bool {
     ["apiVersion", "kind"].iter().all(|name| node.get(name).is_some_and(|n| n.as_text().is_some()))
 }
 
-/// Takes the values out of a secret; their sizes stay.
+/// Replaces the values of a Secret with their sizes.
 pub(super) fn hide_secret(node: &mut Node) {
     if node.get("kind").and_then(Node::as_text) != Some("Secret") {
         return;
@@ -153,12 +154,12 @@ pub(super) fn hide_unknown(node: &mut Node) {
     }
 }
 
-/// The number of bytes that a text in base 64 stands for.
+/// Returns the length of the data that a base64 string encodes.
 fn decoded_length(text: &str) -> usize {
     text.trim_end_matches('=').len() * 3 / 4
 }
 
-/// Drops the record of who set which field.
+/// Removes `metadata.managedFields`.
 pub(super) fn drop_managed_fields(node: &mut Node) {
     if let Some(Node::Map(members)) = node.get_mut("metadata") {
         members.retain(|(name, _)| name != "managedFields");

@@ -1,9 +1,9 @@
-//! Values as people read them: Kubernetes objects and JSON as YAML or JSON, text as it is, other
-//! messages by field number, and anything else escaped. Nothing that is shown can move a
-//! terminal's cursor or change its state.
+//! Decodes values for display. Kubernetes objects and JSON become YAML or JSON, text is unchanged,
+//! other protobuf messages are shown by field number, and anything else is escaped. The output
+//! never contains terminal control sequences from a value.
 //!
-//! **Architecture invariant:** any bytes decode to something, in time and memory that grow with
-//! their number; nesting and the size of decompressed values are bounded.
+//! **Architecture invariant:** decoding accepts any bytes, and its time and memory are bounded by
+//! their length. Nesting and the size of decompressed values are limited.
 
 mod cbor;
 mod compressed;
@@ -26,17 +26,15 @@ use go_text::quote::quote;
 use node::Node;
 use paint::Paint;
 
-/// How values are shown.
+/// The output syntax of decoded values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
-    /// For people.
     Yaml,
-    /// For programs.
     Json,
 }
 
 impl Style {
-    /// The style of this name.
+    /// Parses the value of `--decode`.
     pub fn named(name: &str) -> Result<Style, Failure> {
         match name {
             "yaml" => Ok(Style::Yaml),
@@ -50,16 +48,16 @@ impl Style {
     }
 }
 
-/// What is left out of a decoded value.
+/// The parts of an object that are hidden unless they are requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Show {
-    /// The values of secrets.
+    /// The values of Secrets.
     pub secrets: bool,
-    /// The record of who set which field of an object.
+    /// `metadata.managedFields`.
     pub managed_fields: bool,
 }
 
-/// What a value is.
+/// The detected type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// A Kubernetes object, in any encoding.
@@ -76,21 +74,19 @@ pub enum Form {
     Binary,
 }
 
-/// A value, understood as far as possible.
+/// A value that was decoded as far as possible.
 #[derive(Debug, PartialEq)]
 pub struct Decoded {
-    /// What should be said before it.
+    /// Why the value was not decoded completely. YAML output shows it as a comment.
     note: Option<String>,
     body: Body,
 }
 
 #[derive(Debug, PartialEq)]
 enum Body {
-    /// An object.
     Tree(Node),
-    /// Text that can be shown as it is.
+    /// Printable text.
     Text(String),
-    /// Anything else.
     Bytes(Vec<u8>),
 }
 
@@ -146,7 +142,7 @@ fn decode_plain(value: &[u8], show: Show) -> Decoded {
     Decoded { note, body: Body::Tree(node) }
 }
 
-/// A JSON document that has members; a lone number or text is text.
+/// Parses a JSON object or array. A bare number or string is left to be shown as text.
 fn object_of_json(value: &[u8]) -> Option<Node> {
     let first = value.iter().find(|byte| !byte.is_ascii_whitespace());
     if !first.is_some_and(|byte| b"{[".contains(byte)) {
@@ -156,7 +152,6 @@ fn object_of_json(value: &[u8]) -> Option<Node> {
 }
 
 impl Decoded {
-    /// Returns what the value turned out to be.
     pub fn form(&self) -> Form {
         match &self.body {
             Body::Tree(node) if kubernetes::is_object(node) => Form::Kubernetes,
@@ -202,7 +197,7 @@ impl Decoded {
         self.note.as_deref()
     }
 
-    /// The value on lines of its own, each with its end.
+    /// Formats the value. Unless it is empty, the result ends with a newline.
     pub fn render(&self, style: Style, paint: Paint) -> String {
         let mut out = match style {
             Style::Yaml => self.yaml(paint),
@@ -228,7 +223,7 @@ impl Decoded {
         out
     }
 
-    /// The value as a tree.
+    /// Converts the value to a tree.
     fn node(&self) -> Node {
         match &self.body {
             Body::Tree(node) => node.clone(),
@@ -243,7 +238,7 @@ impl Decoded {
     }
 }
 
-/// A decoded value as a tree.
+/// Decodes a value to a tree.
 pub fn value_node(value: &[u8], show: Show) -> Node {
     decode(value, show).node()
 }

@@ -1,33 +1,25 @@
-//! A decoded value as a tree: what YAML and JSON can both say.
+//! The tree of a decoded value, which can be formatted as YAML or as JSON.
 
-/// One value of the tree.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Node {
-    /// Nothing.
     Null,
-    /// A truth value.
     Bool(bool),
-    /// An integer.
     Int(i64),
-    /// An integer above the range of [`Node::Int`].
+    /// An integer that is too large for [`Node::Int`].
     Uint(u64),
-    /// A number with a fraction or an exponent.
     Float(f64),
-    /// Text.
     Text(String),
-    /// A list.
     List(Vec<Node>),
-    /// Members in the order they are shown.
+    /// The members in display order.
     Map(Vec<(String, Node)>),
 }
 
 impl Node {
-    /// Text.
     pub fn text(text: impl Into<String>) -> Node {
         Node::Text(text.into())
     }
 
-    /// Whether the value is what its type is without one: zero, empty, false.
+    /// Returns whether this is a zero value: null, false, 0 or the empty string.
     pub fn is_zero(&self) -> bool {
         match self {
             Node::Null | Node::Bool(false) | Node::Int(0) | Node::Uint(0) => true,
@@ -36,13 +28,12 @@ impl Node {
         }
     }
 
-    /// The member of this name.
+    /// Returns a member of a map.
     pub fn get(&self, name: &str) -> Option<&Node> {
         let Node::Map(members) = self else { return None };
         members.iter().find(|(member, _)| member == name).map(|(_, node)| node)
     }
 
-    /// The member of this name.
     pub fn get_mut(&mut self, name: &str) -> Option<&mut Node> {
         let Node::Map(members) = self else { return None };
         members.iter_mut().find(|(member, _)| member == name).map(|(_, node)| node)
@@ -63,7 +54,6 @@ impl Node {
         }
     }
 
-    /// The text, if it is one.
     pub fn as_text(&self) -> Option<&str> {
         match self {
             Node::Text(text) => Some(text),
@@ -72,7 +62,7 @@ impl Node {
     }
 }
 
-/// Sorts members by name, as Kubernetes' tools show objects; of two with one name the last stays.
+/// Sorts members by name, as kubectl does. If a name is repeated, the last value wins.
 pub(super) fn sorted(mut members: Vec<(String, Node)>) -> Node {
     members.reverse();
     members.sort_by(|(one, _), (other, _)| one.cmp(other));

@@ -1,7 +1,7 @@
-//! Messages of known types: names from the tables, values as Kubernetes' JSON has them.
+//! Decodes protobuf messages of known types, with the field names and value formats of Kubernetes'
+//! JSON.
 //!
-//! A field that the tables do not have, or that has another wire type than they say, is shown by
-//! its number.
+//! A field that is not in the schema, or that has an unexpected wire type, is shown by its number.
 
 use go_text::{duration::GoDuration, quote::quote};
 
@@ -15,12 +15,12 @@ use super::{
     wire::{Wire, fields, packed},
 };
 
-/// The members of a message, sorted by name.
+/// Decodes a message, with its members sorted by name.
 pub(super) fn object(message: &Message, bytes: &[u8], depth: usize) -> Node {
     sorted(members(message, bytes, depth))
 }
 
-/// The members of a message, in the order of the wire.
+/// Decodes the members of a message in wire order.
 pub(super) fn members(message: &Message, bytes: &[u8], depth: usize) -> Vec<(String, Node)> {
     let mut members = Vec::new();
     for field in fields(bytes) {
@@ -39,7 +39,7 @@ pub(super) fn members(message: &Message, bytes: &[u8], depth: usize) -> Vec<(Str
             Some((field, value))
         });
         match known {
-            Some((field, value)) => place(&mut members, field, value),
+            Some((field, value)) => insert(&mut members, field, value),
             None => dump::add(&mut members, dump::name(number), dump::value(wire, depth)),
         }
     }
@@ -49,7 +49,7 @@ pub(super) fn members(message: &Message, bytes: &[u8], depth: usize) -> Vec<(Str
     members
 }
 
-/// Entries of a map came in any order.
+/// Sorts a map, whose entries can be in any order on the wire.
 fn sort_map(node: &mut Node) {
     if let Node::Map(entries) = node
         && !entries.is_sorted_by(|(one, _), (other, _)| one < other)
@@ -58,8 +58,8 @@ fn sort_map(node: &mut Node) {
     }
 }
 
-/// Puts a value where its field belongs among the members.
-fn place(members: &mut Vec<(String, Node)>, field: &Field, value: Node) {
+/// Adds the value of a field to `members`, merging it into an existing list or map.
+fn insert(members: &mut Vec<(String, Node)>, field: &Field, value: Node) {
     let found = members.iter_mut().find(|(name, _)| name == field.name).map(|(_, node)| node);
     match (field.shape, value) {
         (Shape::Inline, Node::Map(inner)) => members.extend(inner),
@@ -75,14 +75,14 @@ fn place(members: &mut Vec<(String, Node)>, field: &Field, value: Node) {
             _ => members.push((field.name.to_owned(), Node::Map(entry))),
         },
         (_, value) => match found {
-            Some(place) => *place = value,
+            Some(insert) => *insert = value,
             None => members.push((field.name.to_owned(), value)),
         },
     }
 }
 
-/// The value of a field: lists and maps as such, of one element; `None` when the wire has another
-/// type.
+/// Decodes one occurrence of a field. For a list or a map, the result has only the elements of that
+/// occurrence. Returns `None` if the wire type is wrong.
 fn value(field: &Field, wire: Wire<'_>, depth: usize) -> Option<Node> {
     match (field.shape, wire) {
         (Shape::List, Wire::Bytes(bytes)) if matches!(field.kind, Kind::Int | Kind::Bool) => {
@@ -101,7 +101,7 @@ fn value(field: &Field, wire: Wire<'_>, depth: usize) -> Option<Node> {
                     _ => {}
                 }
             }
-            // A zero may be left out.
+            // An encoder may omit a zero value.
             let value = match value {
                 Some(value) => value,
                 None => single(&field.kind, zero(&field.kind), depth)?,
@@ -113,7 +113,7 @@ fn value(field: &Field, wire: Wire<'_>, depth: usize) -> Option<Node> {
     }
 }
 
-/// The wire form of a value that was left out.
+/// Returns the wire form of a type's zero value.
 fn zero(kind: &Kind) -> Wire<'static> {
     match kind {
         Kind::Bool | Kind::Int => Wire::Varint(0),
@@ -134,8 +134,8 @@ fn single(kind: &Kind, wire: Wire<'_>, depth: usize) -> Option<Node> {
     match kind {
         Kind::Text => Some(Node::Text(text(bytes))),
         Kind::Bytes => Some(Node::text(base64(bytes))),
-        Kind::Time | Kind::MicroTime => moment(bytes, *kind == Kind::MicroTime),
-        Kind::Duration => span(bytes),
+        Kind::Time | Kind::MicroTime => timestamp(bytes, *kind == Kind::MicroTime),
+        Kind::Duration => duration(bytes),
         Kind::Quantity => Some(Node::Text(part(bytes, 1).map(text).unwrap_or_default())),
         Kind::IntOrString => Some(match integer(bytes, 1) {
             0 => Node::Int(integer(bytes, 2)),
@@ -164,7 +164,7 @@ pub(super) fn nested(name: &str, bytes: &[u8], depth: usize) -> Option<Node> {
     Some(object(message, bytes, depth + 1))
 }
 
-/// A JSON schema, or what stands in its place.
+/// Decodes a union of a JSON schema and an alternative.
 fn schema_or(alternative: Alternative, name: &str, bytes: &[u8], depth: usize) -> Option<Node> {
     let schemas = |number: u32| -> Option<Node> {
         let all = fields(bytes).flatten().filter(|(at, _)| *at == number);
@@ -192,8 +192,8 @@ fn schema_or(alternative: Alternative, name: &str, bytes: &[u8], depth: usize) -
     }
 }
 
-/// A time; nothing when it is not set, and seconds when no calendar has it.
-fn moment(bytes: &[u8], micros: bool) -> Option<Node> {
+/// Decodes a time. It is null if it is not set, and a number of seconds if it is out of range.
+fn timestamp(bytes: &[u8], micros: bool) -> Option<Node> {
     if bytes.is_empty() {
         return Some(Node::Null);
     }
@@ -201,11 +201,11 @@ fn moment(bytes: &[u8], micros: bool) -> Option<Node> {
     Some(time(seconds, nanos, micros).map_or(Node::Int(seconds), Node::Text))
 }
 
-fn span(bytes: &[u8]) -> Option<Node> {
+fn duration(bytes: &[u8]) -> Option<Node> {
     Some(Node::text(GoDuration::from_nanos(integer(bytes, 1)).to_string()))
 }
 
-/// The integer of a field, or 0.
+/// Returns the last value of an integer field, or 0.
 fn integer(bytes: &[u8], number: u32) -> i64 {
     let found = fields(bytes).flatten().filter(|(at, _)| *at == number).last();
     match found {
@@ -214,7 +214,7 @@ fn integer(bytes: &[u8], number: u32) -> i64 {
     }
 }
 
-/// The bytes of a field that is there.
+/// Returns the last value of a length-delimited field.
 pub(super) fn part(bytes: &[u8], number: u32) -> Option<&[u8]> {
     match fields(bytes).flatten().filter(|(at, _)| *at == number).last() {
         Some((_, Wire::Bytes(bytes))) => Some(bytes),
@@ -231,7 +231,7 @@ fn texts(bytes: &[u8], number: u32) -> Vec<Node> {
     texts.collect()
 }
 
-/// Text that should be UTF-8; what is not is shown with escapes.
+/// Converts a string field. Invalid UTF-8 is quoted with escapes.
 pub(super) fn text(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) => text.to_owned(),

@@ -1,4 +1,4 @@
-//! What a terminal is shown, and what a pipe gets: colours and escapes, or bytes as they are.
+//! Colours and escapes output for a terminal, and leaves it unchanged for a pipe.
 
 use std::{
     borrow::Cow,
@@ -7,25 +7,22 @@ use std::{
 
 use super::text;
 
-/// Where keys are written to.
+/// The kind of output that keys are written to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Screen {
-    /// Its colours.
     pub paint: Paint,
-    /// Whether people look at it, or a program reads it.
     pub terminal: bool,
 }
 
 impl Screen {
-    /// A pipe or file.
+    /// A pipe or a file.
     pub const PIPE: Screen = Screen { paint: Paint::OFF, terminal: false };
 
-    /// Standard output.
     pub fn stdout() -> Screen {
         Screen { paint: Paint::of_stdout(), terminal: stdout().is_terminal() }
     }
 
-    /// A key: escaped for people where it is not printable, as it is for programs.
+    /// Formats a key. Unprintable keys are escaped for a terminal, and unchanged otherwise.
     pub fn key(self, key: &[u8]) -> Cow<'_, [u8]> {
         match self.terminal {
             true => Cow::Owned(text::key(key).into_owned().into_bytes()),
@@ -33,7 +30,7 @@ impl Screen {
         }
     }
 
-    /// A prefix with keys below it.
+    /// Formats a prefix like a key, and colours it.
     pub fn prefix(self, key: &[u8]) -> Cow<'_, [u8]> {
         match self.terminal {
             true => Cow::Owned(self.paint.prefix(&text::key(key)).into_bytes()),
@@ -42,54 +39,48 @@ impl Screen {
     }
 }
 
-/// Whether text is coloured.
+/// Applies ANSI colours, if they are enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Paint {
     on: bool,
 }
 
 impl Paint {
-    /// Text as it is.
     pub const OFF: Paint = Paint { on: false };
 
-    /// Colours if standard output is a terminal that has some, and `NO_COLOR` is not set.
+    /// Enables colours if standard output is a terminal that supports them, and `NO_COLOR` is not
+    /// set.
     pub fn of_stdout() -> Paint {
         let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let dumb = std::env::var_os("TERM").is_some_and(|value| value == "dumb");
         Paint { on: stdout().is_terminal() && !refused && !dumb }
     }
 
-    /// The name of a member.
+    /// Colours the name of a field.
     pub fn name(self, text: &str) -> String {
         self.sgr("36", text)
     }
 
-    /// A prefix with keys below it.
     pub fn prefix(self, text: &str) -> String {
         self.sgr("1;34", text)
     }
 
-    /// What was added.
     pub fn added(self, text: &str) -> String {
         self.sgr("32", text)
     }
 
-    /// What was removed.
     pub fn removed(self, text: &str) -> String {
         self.sgr("31", text)
     }
 
-    /// What was changed.
     pub fn changed(self, text: &str) -> String {
         self.sgr("33", text)
     }
 
-    /// What is beside the point.
     pub fn faint(self, text: &str) -> String {
         self.sgr("2", text)
     }
 
-    /// What is the point.
     pub fn strong(self, text: &str) -> String {
         self.sgr("1", text)
     }

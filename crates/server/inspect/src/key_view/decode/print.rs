@@ -1,4 +1,4 @@
-//! Decoded values as a stream: YAML documents, or a line of JSON for each key.
+//! Prints keys with their decoded values, as YAML documents or as one line of JSON for each key.
 
 use std::io::{self, Write};
 
@@ -10,7 +10,6 @@ use go_flags::{
 
 use super::{Show, Style, decode, json_line, paint::Screen, text};
 
-/// `--decode`.
 pub const DECODE: Flag = Flag::new(
     "decode",
     Kind::Text,
@@ -18,13 +17,11 @@ pub const DECODE: Flag = Flag::new(
 )
 .alone("yaml")
 .hints(&["yaml", "json"]);
-/// `--reveal`.
 pub const REVEAL: Flag = Flag::new(
     "reveal",
     Kind::Bool,
     "show the values of Kubernetes Secrets, which are hidden by default",
 );
-/// `--show-managed-fields`.
 pub const MANAGED_FIELDS: Flag = Flag::new(
     "show-managed-fields",
     Kind::Bool,
@@ -32,7 +29,6 @@ pub const MANAGED_FIELDS: Flag = Flag::new(
 );
 
 impl Show {
-    /// What the flags ask for.
     pub fn from_flags(flags: &Flags) -> Show {
         Show {
             secrets: flags.bool(REVEAL.name()),
@@ -41,7 +37,7 @@ impl Show {
     }
 }
 
-/// The style that `--decode` asks for, if it was given.
+/// Returns the style that `--decode` selects, if the flag is set.
 pub fn style(flags: &Flags) -> Result<Option<Style>, Failure> {
     match flags.changed(DECODE.name()) {
         true => Style::named(flags.text(DECODE.name())).map(Some),
@@ -49,28 +45,23 @@ pub fn style(flags: &Flags) -> Result<Option<Style>, Failure> {
     }
 }
 
-/// Writes keys with their decoded values, one after the other.
 pub struct Printer {
-    /// The form of the values.
     pub style: Style,
-    /// What is shown of them.
     pub show: Show,
-    /// Without the keys.
     pub value_only: bool,
-    /// Where they go.
     pub screen: Screen,
-    /// Whether anything was written yet.
-    pub some: bool,
+    /// Whether a YAML document has been written, so that the next needs a separator.
+    pub has_printed: bool,
 }
 
 impl Printer {
-    /// Writes one key; `note` is added to what is said of it.
+    /// Writes one key. `note` is appended to the comment that names it.
     pub fn print(&mut self, kv: &KeyValue, note: &str, out: &mut dyn Write) -> io::Result<()> {
         let paint = self.screen.paint;
         if self.style == Style::Json && !self.value_only {
             return writeln!(out, "{}", json_line(kv, self.show));
         }
-        if self.style == Style::Yaml && std::mem::replace(&mut self.some, true) {
+        if self.style == Style::Yaml && std::mem::replace(&mut self.has_printed, true) {
             out.write_all(b"---\n")?;
         }
         if !self.value_only {

@@ -1,13 +1,15 @@
-//! What Kubernetes' messages have in which field: the tables of `tables/*.txt`.
+//! Parses the field tables of Kubernetes' protobuf messages, which are in `tables/*.txt`.
 //!
-//! A table is a line `@ group/version`, then a line for each message, which indented lines
-//! continue: its name, then `name=number:type` for each field, `name` being that of the JSON form.
-//! A type is a word below, or a message of the same table, or `group/version.Message`; `[type]` is
-//! a list, `{type}` a map from text. `type?` is left out where it is zero. `~number:Message` has no
-//! name: its members are those of the message around it.
+//! A table begins with the line `@ group/version`. Each message has one line, which indented lines
+//! continue: its name, and then `name=number:type` for each field, with the field's JSON name.
 //!
-//! Source: the field numbers of Kubernetes' public API (1.36); lists and options, which are never
-//! stored, are left out.
+//! - A type is a word from [`kind`], a message of the same table, or `group/version.Message`.
+//! - `[type]` is a list, and `{type}` is a map with string keys.
+//! - `type?` is omitted from the output if it is zero.
+//! - `~number:Message` is inlined: its members belong to the enclosing message.
+//!
+//! Source: the field numbers of Kubernetes' public API (1.36). List and option types are left out,
+//! because they are never stored.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -39,7 +41,6 @@ const TABLES: [&str; 23] = [
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::read(&TABLES));
 
-/// The type of one value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Text,
@@ -51,90 +52,83 @@ pub(super) enum Kind {
     Time,
     /// A time, shown to the microsecond.
     MicroTime,
-    /// Nanoseconds.
+    /// A number of nanoseconds.
     Duration,
-    /// A number with a unit, kept as text.
+    /// A number with a unit, stored as a string.
     Quantity,
-    /// Either of the two.
     IntOrString,
-    /// JSON.
+    /// Raw JSON.
     Json,
-    /// An object of any kind.
+    /// An embedded object of any kind.
     Extension,
-    /// A list in a message of its own.
+    /// A list of strings that is wrapped in a message.
     Texts,
-    /// A JSON schema, or what may stand in its place.
+    /// A union of a JSON schema, whose message is named, and an alternative.
     SchemaOr(Alternative, String),
     /// A message, by its full name.
     Message(String),
 }
 
-/// What may stand in the place of a JSON schema.
+/// The alternative to a JSON schema in a union.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Alternative {
-    /// Whether anything is allowed.
+    /// Whether any value is allowed.
     Bool,
-    /// Several schemas.
+    /// A list of schemas.
     Schemas,
-    /// Names.
+    /// A list of property names.
     Texts,
 }
 
-/// How many values a field has.
+/// The cardinality of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {
     One,
     List,
-    /// By text.
+    /// A map with string keys.
     Map,
-    /// One message whose members are those of the message around it.
+    /// A message whose members belong to the enclosing message.
     Inline,
 }
 
-/// A field of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Field {
-    /// Its number on the wire.
     pub(super) number: u32,
     /// Its name in JSON.
     pub(super) name: &'static str,
     pub(super) kind: Kind,
     pub(super) shape: Shape,
-    /// Not shown when zero.
+    /// Whether a zero value is omitted.
     pub(super) optional: bool,
 }
 
-/// A message's fields.
 #[derive(Debug)]
 pub(super) struct Message {
     fields: Vec<Field>,
 }
 
 impl Message {
-    /// The field of this number.
     pub(super) fn field(&self, number: u32) -> Option<&Field> {
         self.fields.iter().find(|field| field.number == number)
     }
 }
 
-/// All tables.
+/// The messages of all tables, by their full names.
 #[derive(Debug)]
 pub(super) struct Schema {
     messages: BTreeMap<String, Message>,
 }
 
 impl Schema {
-    /// The tables that the tool is built with.
     pub(super) fn built_in() -> &'static Schema {
         &SCHEMA
     }
 
-    /// The message of an object: `apps/v1` and `Deployment`.
+    /// Returns the message for an API version and a kind, such as `apps/v1` and `Deployment`.
     pub(super) fn object(&self, api_version: &str, kind: &str) -> Option<&Message> {
         self.message(&format!("{}.{kind}", table_of(api_version)?))
     }
 
-    /// The message of this full name.
     pub(super) fn message(&self, name: &str) -> Option<&Message> {
         self.messages.get(name)
     }
@@ -162,7 +156,7 @@ impl Schema {
     }
 }
 
-/// The table of an API version. Groups of others, which have dots, have none.
+/// Returns the name of the table for an API version. Third-party groups have none.
 fn table_of(api_version: &str) -> Option<String> {
     let Some((group, version)) = api_version.split_once('/') else {
         return Some(format!("core/{api_version}"));
@@ -232,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_message_that_a_field_names_is_there() {
+    fn every_referenced_message_exists() {
         let schema = Schema::built_in();
         assert!(schema.messages.len() > 900, "{}", schema.messages.len());
         for (name, message) in &schema.messages {

@@ -1,10 +1,10 @@
-//! What values decode to, and that no bytes break it.
+//! Tests of decoded values, including arbitrary and corrupt input.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// A field with bytes: a text or a message.
+/// Encodes a length-delimited field.
 fn bytes(number: u32, value: impl AsRef<[u8]>) -> Vec<u8> {
     let value = value.as_ref();
     let mut out = Vec::new();
@@ -14,7 +14,7 @@ fn bytes(number: u32, value: impl AsRef<[u8]>) -> Vec<u8> {
     out
 }
 
-/// A field with an integer.
+/// Encodes an integer field.
 fn varint(number: u32, value: u64) -> Vec<u8> {
     let mut out = Vec::new();
     prost::encoding::encode_varint(u64::from(number) << 3, &mut out);
@@ -26,14 +26,14 @@ fn entry(key: &str, value: impl AsRef<[u8]>) -> Vec<u8> {
     [bytes(1, key), bytes(2, value)].concat()
 }
 
-/// An object as an API server stores it.
+/// Encodes an object as kube-apiserver stores it.
 fn object(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
     let type_meta = [bytes(1, api_version), bytes(2, kind)].concat();
     let message = [bytes(1, type_meta), bytes(2, raw), bytes(3, ""), bytes(4, "")].concat();
     [b"k8s\0", &message[..]].concat()
 }
 
-/// `metadata` of an object, with what real ones always have.
+/// Encodes `metadata` with the fields that real objects always have.
 fn metadata(name: &str, namespace: &str) -> Vec<u8> {
     let created = [varint(1, 1_700_000_000), varint(2, 0)].concat();
     [
@@ -59,7 +59,7 @@ fn yaml(value: &[u8]) -> String {
 fn a_pod() {
     let resources = bytes(2, entry("cpu", bytes(1, "100m")));
     let port = [varint(2, 0), varint(3, 8080), bytes(4, "TCP")].concat();
-    // A handler is no member of its own in JSON.
+    // The probe's handler is inlined in JSON.
     let get = bytes(
         2,
         [bytes(1, "/healthz"), bytes(2, [varint(1, 0), varint(2, 8080)].concat())].concat(),
@@ -304,7 +304,7 @@ field2:
 field3: //4=
 ";
     assert_eq!(yaml(&object("example.com/v1", "Widget", &raw)), expected);
-    // Without an envelope the same message is no object.
+    // Without an envelope, the same message is not treated as a Kubernetes object.
     let text = yaml(&raw);
     assert!(
         text.starts_with("# protobuf message: fields are shown by number\nfield1:\n"),
@@ -313,7 +313,7 @@ field3: //4=
 }
 
 #[test]
-fn values_of_others() {
+fn values_that_are_not_kubernetes_objects_are_decoded() {
     assert_eq!(yaml(b"plain text"), "plain text\n");
     assert_eq!(yaml(b"42"), "42\n");
     assert_eq!(yaml(b""), "");
@@ -368,7 +368,7 @@ fn nesting_is_bounded() {
     assert_eq!(yaml(deep.as_bytes()), format!("{deep}\n"));
 }
 
-/// Trees that YAML and JSON can say.
+/// Generates trees that both YAML and JSON can represent.
 fn node() -> impl Strategy<Value = Node> {
     let text = prop_oneof![
         "[a-z0-9:#. \\-\n\t\"'{}\\[\\],&*!|>%@~=_+]{0,12}",
@@ -432,7 +432,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn any_bytes_decode_to_something_harmless(
+    fn any_bytes_decode_to_printable_text(
         value in prop::collection::vec(any::<u8>(), 0..200),
         encoding in 0_usize..3,
     ) {
@@ -445,7 +445,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_objects_decode_to_something_harmless(
+    fn corrupt_objects_decode_to_printable_text(
         at in 0_usize..400,
         byte in any::<u8>(),
         cut in 0_usize..400,

@@ -1,4 +1,4 @@
-//! Bytes as text: what a terminal may be shown, base 64, times.
+//! Formats bytes and times as text that is safe for a terminal.
 
 use std::borrow::Cow;
 
@@ -7,17 +7,16 @@ use go_text::{
     time::rfc3339,
 };
 
-/// Whether the bytes can be shown as they are: UTF-8 of printable characters, tabs and line feeds.
+/// Returns whether the bytes are UTF-8 with only printable characters, tabs and newlines.
 pub fn is_text(bytes: &[u8]) -> bool {
-    std::str::from_utf8(bytes).is_ok_and(|text| text.chars().all(is_shown))
+    std::str::from_utf8(bytes).is_ok_and(|text| text.chars().all(is_text_char))
 }
 
-/// Whether a character shows itself, or is a tab or line feed.
-pub(super) fn is_shown(c: char) -> bool {
+pub(super) fn is_text_char(c: char) -> bool {
     matches!(c, '\n' | '\t') || is_printable(c)
 }
 
-/// A key on one line of a terminal: as it is when it is printable, else in quotes with escapes.
+/// Formats a key for one line of a terminal. It is quoted with escapes unless it is printable.
 pub fn key(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) if text.chars().all(is_printable) => Cow::Borrowed(text),
@@ -25,14 +24,14 @@ pub fn key(bytes: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// Base 64 with padding.
+/// Encodes bytes in base64 with padding.
 pub fn base64(bytes: &[u8]) -> String {
     let mut out = String::new();
     go_text::json::base64(&mut out, bytes);
     out
 }
 
-/// Seconds and nanoseconds since 1970 as RFC 3339 has them; `None` outside the years 0 to 9999.
+/// Formats a Unix time in RFC 3339. Returns `None` outside the years 0 to 9999.
 pub(super) fn time(seconds: i64, nanos: i64, micros: bool) -> Option<String> {
     let fraction = u32::try_from(nanos).ok().filter(|nanos| *nanos < 1_000_000_000);
     match micros {

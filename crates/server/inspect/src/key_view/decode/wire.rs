@@ -1,37 +1,32 @@
-//! The protobuf wire format: numbered fields without their names. Every length is checked before
-//! it is used.
+//! Parses the protobuf wire format without a schema. Every length is checked before it is used.
 
-/// The value of one field.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Wire<'a> {
-    /// An integer or truth value.
+    /// An integer or a boolean.
     Varint(u64),
-    /// Eight bytes.
     Fixed64(u64),
-    /// Four bytes.
     Fixed32(u32),
-    /// Text, bytes, a message, or packed numbers.
+    /// A string, bytes, a message or a packed list.
     Bytes(&'a [u8]),
 }
 
-/// Bytes that are no fields; how many of them were left.
+/// The error for bytes that do not parse as a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Malformed {
-    /// From the field that could not be read on.
+    /// The number of bytes from the start of that field to the end of the message.
     pub(super) left: usize,
 }
 
-/// Fields one after the other. Ends after the first malformed one.
+/// An iterator over the fields of a message. It stops after the first malformed one.
 pub(super) struct Fields<'a> {
     rest: &'a [u8],
 }
 
-/// The fields of a message.
 pub(super) fn fields(message: &[u8]) -> Fields<'_> {
     Fields { rest: message }
 }
 
-/// Whether the bytes are fields from the first to the last; a message of no fields is none.
+/// Returns whether the bytes are not empty, and parse completely as fields.
 pub(super) fn is_message(bytes: &[u8]) -> bool {
     !bytes.is_empty() && fields(bytes).all(|field| field.is_ok())
 }
@@ -51,7 +46,7 @@ impl<'a> Iterator for Fields<'a> {
     }
 }
 
-/// Integers one after the other, of a packed list.
+/// Decodes a packed list of varints.
 pub(super) fn packed(bytes: &[u8]) -> Option<Vec<u64>> {
     let mut reader = Reader { rest: bytes };
     let mut numbers = Vec::new();
@@ -88,7 +83,7 @@ impl<'a> Reader<'a> {
             let (&byte, rest) = self.rest.split_first()?;
             self.rest = rest;
             let bits = u64::from(byte & 0x7f);
-            // The tenth byte has room for one bit.
+            // The tenth byte can hold only one more bit.
             if shift == 63 && bits > 1 {
                 return None;
             }

@@ -1,15 +1,15 @@
-//! Writes YAML as Kubernetes' tools do: block style, lists at the indent of their key.
+//! Formats YAML as kubectl does: in block style, with list items at the indentation of their key.
 //!
-//! What is written reads back as the same value (YAML 1.1 and 1.2), and has no character that a
-//! terminal would act upon.
+//! The output parses back to the same value in YAML 1.1 and 1.2, and contains no terminal control
+//! characters.
 
 use std::fmt::Write;
 
 use go_text::quote::is_printable;
 
-use super::{node::Node, paint::Paint, text::is_shown};
+use super::{node::Node, paint::Paint, text::is_text_char};
 
-/// A document, with a last line feed.
+/// Formats a document, with a final newline.
 pub(super) fn write(node: &Node, paint: Paint) -> String {
     let mut out = Writer { out: String::new(), paint };
     match node {
@@ -30,7 +30,7 @@ impl Writer {
         self.out.extend(std::iter::repeat_n(' ', indent));
     }
 
-    /// `inline`: the first member goes on the line that was begun.
+    /// With `inline`, the first member continues the current line.
     fn map(&mut self, members: &[(String, Node)], indent: usize, mut inline: bool) {
         for (name, value) in members {
             if !std::mem::take(&mut inline) {
@@ -70,7 +70,7 @@ impl Writer {
         }
     }
 
-    /// A value on the line that was begun, and the line's end.
+    /// Writes a value on the current line, and ends the line.
     fn scalar(&mut self, node: &Node, indent: usize) {
         let text = match node {
             Node::Null => "null".to_owned(),
@@ -88,7 +88,7 @@ impl Writer {
         self.out.push('\n');
     }
 
-    /// Lines as they are, below the line that was begun.
+    /// Writes a string as a literal block scalar.
     fn block(&mut self, text: &str, indent: usize) {
         let body = text.trim_end_matches('\n');
         self.out.push_str(match text.len() - body.len() {
@@ -116,16 +116,16 @@ fn float(value: f64) -> String {
     }
 }
 
-/// Whether a text may be written as lines below its key.
+/// Returns whether a string can be written as a literal block scalar.
 fn is_block(text: &str) -> bool {
     text.trim_end_matches('\n').contains('\n')
         && !text.starts_with([' ', '\t', '\n'])
-        && text.chars().all(is_shown)
-        // Lines of blanks, and a last line that would be read as less indented.
+        && text.chars().all(is_text_char)
+        // A block scalar does not reliably preserve lines that have only whitespace.
         && text.lines().all(|line| line.is_empty() || !line.trim_matches([' ', '\t']).is_empty())
 }
 
-/// Whether a text may be written without quotes, and is then read as the same text.
+/// Returns whether a string parses back unchanged without quotes.
 fn is_plain(text: &str) -> bool {
     let Some(first) = text.chars().next() else { return false };
     let dash =
@@ -140,17 +140,17 @@ fn is_plain(text: &str) -> bool {
         && !text.ends_with([' ', ':'])
         && !text.contains(": ")
         && !text.contains(" #")
-        && !is_word(text)
+        && !is_keyword(text)
         && !looks_like_number(text)
 }
 
-/// Words that are read as truth values or nothing by some reader.
-fn is_word(text: &str) -> bool {
+/// Returns whether some YAML parser would read a word as a boolean or as null.
+fn is_keyword(text: &str) -> bool {
     const WORDS: [&str; 10] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null", "none"];
     WORDS.contains(&text.to_lowercase().as_str())
 }
 
-/// Numbers in any of YAML's forms, and times; more than those, at the worst.
+/// Returns whether a string could be read as a number or a time. A false positive only adds quotes.
 fn looks_like_number(text: &str) -> bool {
     let unsigned = text.trim_start_matches(['+', '-']);
     let Some(first) = unsigned.chars().next() else { return true };
@@ -172,7 +172,7 @@ fn looks_like_number(text: &str) -> bool {
         || lower.parse::<f64>().is_ok()
 }
 
-/// A text in double quotes, with escapes.
+/// Formats a string in double quotes, with escapes.
 fn quoted(text: &str) -> String {
     let mut out = String::from("\"");
     for c in text.chars() {

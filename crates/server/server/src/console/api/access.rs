@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use super::{Call, watchers::range};
 use crate::console::reply::{Reply, ok};
 
-/// The users, and the roles, on one page. Reading each of them takes a Raft proposal.
+/// The number of users, and of roles, on one page. Reading each of them takes a Raft proposal.
 const PAGE: usize = 50;
 
-/// Lists one `page` of all users and roles for an administrator, and their own for anybody else.
+/// Lists one `page` of all users and roles for an administrator. Other users get only their own.
 pub(crate) async fn access(call: &Call<'_>) -> Reply {
-    let (client, viewer) = (call.quorum()?, call.viewer());
+    let (client, viewer) = (call.quorum()?, &call.viewer);
     let (users, roles) = if viewer.is_admin {
         let users = client.user_list(AuthUserListRequest {}).await?.users;
         (users, client.role_list(AuthRoleListRequest {}).await?.roles)
@@ -24,7 +24,7 @@ pub(crate) async fn access(call: &Call<'_>) -> Reply {
         let name = viewer.user.clone().unwrap_or_default();
         (vec![name.clone()], client.user_get(AuthUserGetRequest { name }).await?.roles)
     };
-    let page = usize::try_from(call.query().number("page")?.unwrap_or(0)).unwrap_or(usize::MAX);
+    let page = usize::try_from(call.query.number("page")?.unwrap_or(0)).unwrap_or(usize::MAX);
     let skipped = page.saturating_mul(PAGE);
     let has_more = users.len().max(roles.len()) > skipped.saturating_add(PAGE);
     let users =

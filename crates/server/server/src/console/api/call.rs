@@ -11,44 +11,28 @@ use inspect::key_view::keyspace::Read;
 use member_runtime::{common::Failure, telemetry::audit};
 use tokio::time::timeout;
 
-use crate::console::{query::Query, reply::Refusal, state::State, viewer::Viewer};
+use crate::console::{query::Query, reply::ApiError, state::State, viewer::Viewer};
 
 /// How long a request waits for its turn to decode a value.
 const DECODER_WAIT: Duration = Duration::from_secs(15);
 /// The most keys that one range request reads.
 const RANGE_KEYS_MAX: i64 = 256;
 
-/// What a handler works with.
+/// The context of an API handler.
 pub(crate) struct Call<'a> {
-    state: &'a State,
-    viewer: Viewer,
-    query: Query<'a>,
+    pub(crate) state: &'a State,
+    pub(crate) viewer: Viewer,
+    pub(crate) query: Query<'a>,
 }
 
-impl<'a> Call<'a> {
-    pub(crate) fn new(state: &'a State, viewer: Viewer, query: Query<'a>) -> Call<'a> {
-        Call { state, viewer, query }
-    }
-
-    pub(crate) fn state(&self) -> &State {
-        self.state
-    }
-
-    pub(crate) fn viewer(&self) -> &Viewer {
-        &self.viewer
-    }
-
-    pub(crate) fn query(&self) -> Query<'a> {
-        self.query
-    }
-
+impl Call<'_> {
     /// Returns the user's etcd token, if they have one.
     pub(crate) fn token(&self) -> Option<&str> {
         self.viewer.credentials.token.as_deref()
     }
 
     /// Returns the user's client for calls that need a quorum. It fails at once without a leader.
-    pub(crate) fn quorum(&self) -> Result<Client, Refusal> {
+    pub(crate) fn quorum(&self) -> Result<Client, ApiError> {
         match self.state.status.progress().leader().0 {
             0 => Err(Failure::from(Etcd::NoLeader).into()),
             _ => Ok(self.viewer.client.clone()),
@@ -56,7 +40,7 @@ impl<'a> Call<'a> {
     }
 
     /// Records that a secret is about to be shown. It must not be shown if this fails.
-    pub(crate) fn record_reveal(&self, key: &[u8], revision: i64) -> Result<(), Refusal> {
+    pub(crate) fn record_reveal(&self, key: &[u8], revision: i64) -> Result<(), ApiError> {
         let Viewer { user, connection, .. } = &self.viewer;
         let client = connection.client_of(user.as_deref().unwrap_or_default());
         let client: &str = client.name();
@@ -72,8 +56,8 @@ impl<'a> Call<'a> {
     pub(crate) async fn decode<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Refusal> {
-        let stopped = || Refusal::from(Failure::from(Etcd::Stopped));
+    ) -> Result<T, ApiError> {
+        let stopped = || ApiError::from(Failure::from(Etcd::Stopped));
         let permit = timeout(DECODER_WAIT, self.state.decoders.clone().acquire_owned()).await;
         let permit = permit.map_err(|_| Failure::from(Etcd::TooManyRequests))?;
         let permit = permit.map_err(|_| stopped())?;

@@ -13,12 +13,12 @@ use crate::console::reply::{Reply, int, key, ok};
 
 /// The most revisions that one request replays. A page that is further behind skips the rest.
 const REVISIONS_MAX: i64 = 2000;
-/// The same for the bytes of the replayed values.
+/// The maximum size of the values that one request replays.
 const REPLAYED_BYTES_MAX: usize = 16 << 20;
 const CHANGES_MAX: usize = 100;
 const KEY_BYTES_MAX: usize = 128 << 10;
-/// The interval at which a silent watch is asked whether it has caught up.
-const ASK: Duration = Duration::from_millis(50);
+/// The interval between progress requests while the watch is idle.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Lists the changes under `prefix` since the revision `after`, newest first. The response's `revision`
@@ -30,10 +30,10 @@ pub(crate) async fn changes(call: &Call<'_>) -> Reply {
 }
 
 async fn replay(call: &Call<'_>) -> Reply {
-    let (start, range_end) = range_of(&call.query().bytes("prefix").unwrap_or_default());
-    let store = call.state().status.shared().store();
+    let (start, range_end) = range_of(&call.query.bytes("prefix").unwrap_or_default());
+    let store = call.state.status.shared().store();
     let end = store.revision();
-    let wanted = call.query().number("after")?.unwrap_or(end).min(end);
+    let wanted = call.query.number("after")?.unwrap_or(end).min(end);
     let after = wanted.max(end - REVISIONS_MAX).max(store.compact_revision().min(end));
     let request = WatchCreateRequest {
         key: start,
@@ -41,7 +41,7 @@ async fn replay(call: &Call<'_>) -> Reply {
         start_revision: after + 1,
         ..Default::default()
     };
-    let mut watcher = call.viewer().client.watch(request).await;
+    let mut watcher = call.viewer.client.watch(request).await;
     // A refused watch has no header, and its only response is the reason.
     let mut is_done = after == end && watcher.header().revision != 0;
     let (mut changes, mut bytes, mut has_skipped) = (VecDeque::new(), 0, after > wanted);
@@ -51,7 +51,7 @@ async fn replay(call: &Call<'_>) -> Reply {
             has_skipped = true;
             break;
         }
-        let Ok(response) = timeout(ASK, watcher.next()).await else {
+        let Ok(response) = timeout(PROGRESS_INTERVAL, watcher.next()).await else {
             watcher.progress_handle().try_request();
             continue;
         };

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{Call, keys::read, values::compare_sources};
-use crate::console::reply::{Refusal, Reply, int, ok};
+use crate::console::reply::{ApiError, Reply, int, ok};
 
 /// The body of an edit.
 #[derive(Deserialize)]
@@ -26,19 +26,19 @@ pub(crate) enum Edit {
 }
 
 /// Returns the key, the `mod_revision` that it must still have (0 if it must not exist), and its new value.
-async fn resolve(call: &Call<'_>, edit: Edit) -> Result<(Vec<u8>, i64, Option<Bytes>), Refusal> {
-    let key = call.query().key()?;
-    let seen = call.query().number("mod_revision")?;
+async fn resolve(call: &Call<'_>, edit: Edit) -> Result<(Vec<u8>, i64, Option<Bytes>), ApiError> {
+    let key = call.query.key()?;
+    let seen = call.query.number("mod_revision")?;
     let seen = seen.ok_or_else(|| {
-        Refusal::invalid("The parameter `mod_revision` is required. It is 0 for a new key.")
+        ApiError::invalid("The parameter `mod_revision` is required. It is 0 for a new key.")
     })?;
     let value = match edit {
-        Edit::Put { value } if value.len() > call.state().status.limits().grpc_bytes_max => {
-            return Err(Refusal::invalid("The value is larger than --max-request-bytes allows."));
+        Edit::Put { value } if value.len() > call.state.status.limits().grpc_bytes_max => {
+            return Err(ApiError::invalid("The value is larger than --max-request-bytes allows."));
         }
         Edit::Put { value } => Some(value.into()),
         Edit::Delete {} if seen == 0 => {
-            return Err(Refusal::invalid(
+            return Err(ApiError::invalid(
                 "A deletion requires the `mod_revision` of an existing key.",
             ));
         }
@@ -46,14 +46,14 @@ async fn resolve(call: &Call<'_>, edit: Edit) -> Result<(Vec<u8>, i64, Option<By
         Edit::Restore { revision } => {
             let revision = revision.parse().ok().filter(|revision| *revision > 0);
             let revision = revision
-                .ok_or_else(|| Refusal::invalid("`revision` must be a positive integer."))?;
+                .ok_or_else(|| ApiError::invalid("`revision` must be a positive integer."))?;
             let old = read(call, &key, revision).await?;
             let old =
-                old.ok_or_else(|| Refusal::not_found("The key did not exist at that revision."))?;
+                old.ok_or_else(|| ApiError::not_found("The key did not exist at that revision."))?;
             if seen == 0 && old.lease != 0 {
                 let message = "That version had a lease. Restoring it would create a key that \
                     never expires, so the console does not do that.";
-                return Err(Refusal::invalid(message));
+                return Err(ApiError::invalid(message));
             }
             Some(old.value)
         }
@@ -61,14 +61,14 @@ async fn resolve(call: &Call<'_>, edit: Edit) -> Result<(Vec<u8>, i64, Option<By
     Ok((key, seen, value))
 }
 
-fn conflict(seen: i64) -> Refusal {
+fn conflict(seen: i64) -> ApiError {
     let message = match seen {
         0 => "This key already exists, so nothing was written.".to_owned(),
         _ => format!(
             "The key has changed since revision {seen}, so nothing was written. Reload it and try again."
         ),
     };
-    Refusal::new(StatusCode::CONFLICT, "conflict", message)
+    ApiError::new(StatusCode::CONFLICT, "conflict", message)
 }
 
 /// Responds with the diff that an edit would cause. With `reveal=true`, secrets are included.
@@ -79,7 +79,7 @@ pub(crate) async fn preview(call: &Call<'_>, edit: Edit) -> Reply {
         return Err(conflict(seen));
     }
     let (show, own_key) =
-        (Show { secrets: call.query().flag("reveal"), managed_fields: true }, key.clone());
+        (Show { secrets: call.query.flag("reveal"), managed_fields: true }, key.clone());
     let work = move || {
         compare_sources(
             &own_key,
@@ -94,7 +94,7 @@ pub(crate) async fn preview(call: &Call<'_>, edit: Edit) -> Reply {
     ok(&body)
 }
 
-/// Makes an edit. A key keeps its lease.
+/// Applies an edit. An existing key keeps its lease.
 pub(crate) async fn apply(call: &Call<'_>, edit: Edit) -> Reply {
     let (key, seen, value) = resolve(call, edit).await?;
     let key = Bytes::from(key);

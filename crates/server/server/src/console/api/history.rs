@@ -1,4 +1,4 @@
-//! The versions of a key, and who wrote them.
+//! The versions of a key, and the clients that wrote them.
 
 use api::{error::Error as Etcd, etcdserverpb::RangeRequest};
 use inspect::key_view::keyspace::Read;
@@ -12,7 +12,7 @@ use super::{
 use crate::console::{
     cluster::{explain, name},
     reply::{Reply, int, ok},
-    report::Question,
+    report::ReportRequest,
 };
 
 const VERSIONS_MAX: usize = 25;
@@ -36,11 +36,11 @@ fn manager(now: &[Manager], before: Option<&[Manager]>) -> Option<Value> {
 /// index, so the history of other keys is not read. With `writers=true` it also asks the members who wrote
 /// them, which only administrators may know.
 pub(crate) async fn history(call: &Call<'_>) -> Reply {
-    let key = call.query().key()?;
+    let key = call.query.key()?;
     // This read checks the permission, even if there turns out to be no version.
     call.range(RangeRequest { count_only: true, ..client::kv::get(key.clone()) }).await?;
-    let through = call.query().number("before")?.map_or(i64::MAX, |before| before - 1);
-    let store = call.state().status.shared().store();
+    let through = call.query.number("before")?.map_or(i64::MAX, |before| before - 1);
+    let store = call.state.status.shared().store();
     let mut revisions = store.revisions_of(&key, through, VERSIONS_MAX + 1);
     let has_more = revisions.len() > VERSIONS_MAX;
     // The version after the page is read too, as the predecessor of the last one.
@@ -73,9 +73,9 @@ pub(crate) async fn history(call: &Call<'_>) -> Reply {
         version["manager"] = manager(&all_managers[at], before).into();
     }
     let mut gaps = Vec::new();
-    if call.viewer().is_admin && call.query().flag("writers") {
-        let question = Question { revisions: revisions.clone(), ..Question::default() };
-        for (member, report) in call.state().peers.ask_all(question, call.token()).await {
+    if call.viewer.is_admin && call.query.flag("writers") {
+        let wanted = ReportRequest { revisions: revisions.clone(), ..ReportRequest::default() };
+        for (member, report) in call.state.peers.ask_all(wanted, call.token()).await {
             let writers = report.map(|report| report.writers).unwrap_or_else(|absence| {
                 gaps.push(json!({ "member": name(&member), "error": explain(&absence) }));
                 Vec::new()

@@ -8,7 +8,7 @@ use super::{
     Call,
     values::{Shown, compare},
 };
-use crate::console::reply::{self, Refusal, Reply, id, int, ok};
+use crate::console::reply::{self, ApiError, Reply, id, int, ok};
 
 /// Reads a key as it was at a revision, or now for 0.
 pub(super) async fn read(
@@ -19,7 +19,7 @@ pub(super) async fn read(
     match get(call, key, revision).await {
         // A compaction keeps the version that was current then, but only its own revision can read it.
         Err(error) if error.is(Etcd::Compacted) => {
-            let compacted = call.state().status.shared().store().compact_revision();
+            let compacted = call.state.status.shared().store().compact_revision();
             let kept = get(call, key, compacted).await?;
             kept.filter(|kv| kv.mod_revision <= revision).map(Some).ok_or(error)
         }
@@ -28,18 +28,18 @@ pub(super) async fn read(
 }
 
 fn show(call: &Call<'_>, reveals: bool) -> Show {
-    Show { secrets: reveals, managed_fields: call.query().flag("managed_fields") }
+    Show { secrets: reveals, managed_fields: call.query.flag("managed_fields") }
 }
 
 /// Responds with the value of `key` at `revision`.
 pub(crate) async fn key(call: &Call<'_>, reveals: bool) -> Reply {
-    let (key, revision) = (call.query().key()?, call.query().number("revision")?.unwrap_or(0));
+    let (key, revision) = (call.query.key()?, call.query.number("revision")?.unwrap_or(0));
     let kv = read(call, &key, revision).await?.ok_or_else(|| match revision {
-        0 => Refusal::not_found("This key does not exist."),
-        _ => Refusal::not_found(format!("This key did not exist at revision {revision}.")),
+        0 => ApiError::not_found("This key does not exist."),
+        _ => ApiError::not_found(format!("This key did not exist at revision {revision}.")),
     })?;
     let (show, is_whole, is_editable) =
-        (show(call, reveals), call.query().flag("whole"), call.state().allows_edits);
+        (show(call, reveals), call.query.flag("whole"), call.state.allows_edits);
     let revision = kv.mod_revision;
     let describe = move || {
         let shown = Shown::new(&kv.key, &kv.value, show);
@@ -64,11 +64,11 @@ pub(crate) async fn key(call: &Call<'_>, reveals: bool) -> Reply {
 /// Responds with the changes to `key` between the revisions `from` and `to`. Without `from`, they are
 /// those that `to` made.
 pub(crate) async fn diff(call: &Call<'_>, reveals: bool) -> Reply {
-    let key = call.query().key()?;
-    let to = call.query().number("to")?.filter(|to| *to > 1);
+    let key = call.query.key()?;
+    let to = call.query.number("to")?.filter(|to| *to > 1);
     let to =
-        to.ok_or_else(|| Refusal::invalid("The parameter `to` must be a revision above 1."))?;
-    let from = call.query().number("from")?.unwrap_or(to - 1);
+        to.ok_or_else(|| ApiError::invalid("The parameter `to` must be a revision above 1."))?;
+    let from = call.query.number("from")?.unwrap_or(to - 1);
     let after = read(call, &key, to).await?;
     let is_new = after.as_ref().is_some_and(|kv| kv.create_revision == to && from == to - 1);
     let before = if is_new { None } else { read(call, &key, from).await? };

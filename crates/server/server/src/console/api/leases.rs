@@ -11,30 +11,30 @@ use serde_json::{Value, json};
 
 use super::Call;
 use crate::console::{
-    reply::{Refusal, Reply, id, int, key, ok},
-    report::Question,
+    reply::{ApiError, Reply, id, int, key, ok},
+    report::ReportRequest,
 };
 
 const LEASES_MAX: usize = 50;
 const KEYS_MAX: usize = 500;
 
 /// Parses a parameter that holds a lease ID in hexadecimal.
-fn parameter(call: &Call<'_>, name: &str) -> Result<Option<u64>, Refusal> {
+fn parameter(call: &Call<'_>, name: &str) -> Result<Option<u64>, ApiError> {
     let parse = |text: Vec<u8>| u64::from_str_radix(&String::from_utf8_lossy(&text), 16);
-    let parsed = call.query().bytes(name).map(parse).transpose();
+    let parsed = call.query.bytes(name).map(parse).transpose();
     parsed.map_err(|_| {
-        Refusal::invalid(format!("The parameter `{name}` must be a lease ID in hexadecimal."))
+        ApiError::invalid(format!("The parameter `{name}` must be a lease ID in hexadecimal."))
     })
 }
 
 /// Asks the members to which clients they granted these leases, which only administrators may know.
 async fn holders(call: &Call<'_>, leases: &[u64]) -> BTreeMap<u64, Option<String>> {
     let mut holders = BTreeMap::new();
-    if !call.viewer().is_admin || leases.is_empty() {
+    if !call.viewer.is_admin || leases.is_empty() {
         return holders;
     }
-    let question = Question { leases: leases.to_vec(), ..Question::default() };
-    for (_, report) in call.state().peers.ask_all(question, call.token()).await {
+    let wanted = ReportRequest { leases: leases.to_vec(), ..ReportRequest::default() };
+    for (_, report) in call.state.peers.ask_all(wanted, call.token()).await {
         for (lease, client) in report.map(|report| report.holders).unwrap_or_default() {
             let client = Some(inspect::top::text(client.as_bytes()));
             // Members disagree if the ID was used before, and then none of them can be trusted.
@@ -46,10 +46,10 @@ async fn holders(call: &Call<'_>, leases: &[u64]) -> BTreeMap<u64, Option<String
     holders
 }
 
-/// Lists the leases behind the ID `after`. Only the leader knows their remaining times.
+/// Lists the leases after the ID `after`. Only the leader knows their remaining TTLs.
 pub(crate) async fn leases(call: &Call<'_>) -> Reply {
     let after = parameter(call, "after")?;
-    let all = call.viewer().client.lease_leases(LeaseLeasesRequest {}).await?.leases;
+    let all = call.viewer.client.lease_leases(LeaseLeasesRequest {}).await?.leases;
     let mut ids: Vec<_> =
         all.iter().map(|it| it.id.cast_unsigned()).filter(|it| Some(*it) > after).collect();
     let has_more = ids.len() > LEASES_MAX;
@@ -73,18 +73,18 @@ async fn summary(call: &Call<'_>, lease: u64) -> Value {
         Err(_) => None,
     };
     let (ttl, granted) = times.map(|it| (int(it.ttl), int(it.granted_ttl))).unzip();
-    let count = call.state().status.shared().lessor().lock().key_count(LeaseId(request.id));
+    let count = call.state.status.shared().lessor().lock().key_count(LeaseId(request.id));
     json!({ "id": id(lease), "ttl": ttl, "granted_ttl": granted, "count": count })
 }
 
 /// Describes the lease `id`.
 pub(crate) async fn lease(call: &Call<'_>) -> Reply {
     let lease = parameter(call, "id")?
-        .ok_or_else(|| Refusal::invalid("The parameter `id` is required."))?;
+        .ok_or_else(|| ApiError::invalid("The parameter `id` is required."))?;
     let request = LeaseTimeToLiveRequest { id: lease.cast_signed(), keys: true };
     let mut response = call.quorum()?.lease_time_to_live(request).await?;
     if response.granted_ttl == 0 {
-        return Err(Refusal::not_found("This lease has expired or was revoked."));
+        return Err(ApiError::not_found("This lease has expired or was revoked."));
     }
     response.keys.sort_unstable();
     let holders = holders(call, &[lease]).await;

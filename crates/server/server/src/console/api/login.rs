@@ -14,19 +14,19 @@ use serde_json::json;
 
 use crate::console::{
     guard::Link,
-    reply::{Refusal, Reply, id, int, ok},
+    reply::{ApiError, Reply, id, int, ok},
     state::State,
     viewer::{Credentials, Viewer, cookie_name},
 };
 
-/// The body of a login.
 #[derive(Deserialize)]
 pub(crate) struct Login {
     user: String,
     password: String,
 }
 
-/// Describes the user and the member. Somebody who has not signed in learns only what the form needs.
+/// Describes the user and the member. Without a valid session, it returns only what the login form
+/// needs.
 pub(crate) async fn session(
     state: &State,
     connection: &Arc<Connection>,
@@ -70,7 +70,7 @@ pub(crate) async fn login(
 ) -> Reply {
     if state.status.progress().leader().0 == 0 {
         let message = "Signing in with a password needs a quorum, and this member has no leader.";
-        return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "no-leader", message));
+        return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no-leader", message));
     }
     let Login { user, password } = login;
     let address = link.ends.remote.map(|remote| remote.ip());
@@ -80,35 +80,34 @@ pub(crate) async fn login(
         let text = "the console has delayed a login after too many failed attempts";
         connection
             .refuse(Limit::Other, Failure::new(api::error::Code::ResourceExhausted, text.into()));
-        Refusal::new(StatusCode::TOO_MANY_REQUESTS, "too-many-attempts", message)
+        ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too-many-attempts", message)
     })?;
     let client =
         Credentials { session: None, token: None, ..old.clone() }.client(state, connection)?;
     let token =
         match client.authenticate(AuthenticateRequest { name: user.clone(), password }).await {
             Ok(response) => response.token,
-            // The second is the error for a user who has no password.
+            // `Unknown` is the error code for a user without a password.
             Err(error) if error.is(Etcd::AuthFailed) || error.code() == Code::Unknown => {
                 let message = "The user name or password is incorrect.";
-                return Err(Refusal::new(StatusCode::UNAUTHORIZED, "wrong-password", message));
+                return Err(ApiError::new(StatusCode::UNAUTHORIZED, "wrong-password", message));
             }
             Err(error) => {
-                state.attempts.lock().forgive(address, &user);
+                state.attempts.lock().cancel(address, &user);
                 return Err(error.into());
             }
         };
-    state.attempts.lock().forgive(address, &user);
+    state.attempts.lock().cancel(address, &user);
     old.session.iter().for_each(|session| state.sessions.close(session));
     with_cookie(state, link, is_https, &state.sessions.open(user, token, Instant::now()))
 }
 
-/// Closes the session.
 pub(crate) fn logout(state: &State, link: &Link, credentials: &Credentials) -> Reply {
     credentials.session.iter().for_each(|session| state.sessions.close(session));
     with_cookie(state, link, false, "; Max-Age=0")
 }
 
-/// `is_https` says that the browser uses TLS, possibly only as far as a proxy.
+/// `is_https` is true if the browser uses TLS, even if a proxy terminates it.
 fn with_cookie(state: &State, link: &Link, is_https: bool, value: &str) -> Reply {
     let (name, secure) =
         (cookie_name(state, link), if link.is_tls || is_https { "; Secure" } else { "" });

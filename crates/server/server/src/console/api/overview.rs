@@ -4,9 +4,10 @@ use api::{
     etcdserverpb::Member,
     oxetcdpb::{certificate::Kind, replication::State as Replicating},
 };
+use go_text::quote::shell_word;
 use http::StatusCode;
 use http_stack::reply::reply;
-use inspect::doctor::{Commands, Finding, Miss, Skipped, Visit, Visits, shell_word, unix_ms};
+use inspect::doctor::{Commands, FailedVisit, Finding, Skipped, Visit, Visits, unix_ms};
 use inspect::top::Absence;
 use serde_json::{Value, json};
 
@@ -16,15 +17,15 @@ use crate::console::{
     reply::{Reply, id, int},
 };
 
-/// The rows of each list of `top`.
+/// The maximum number of rows in each list of `top`.
 const TOP_ROWS: usize = 40;
 
 /// Responds with the overview. With `partial=true` it does not wait for members that are slow to respond.
 pub(crate) async fn overview(call: &Call<'_>) -> Reply {
-    let (state, is_admin) = (call.state(), call.viewer().is_admin);
+    let (state, is_admin) = (call.state, call.viewer.is_admin);
     let cluster = if is_admin { &state.detailed_cluster } else { &state.cluster };
-    let snapshot = cluster.look(call.token(), !call.query().flag("partial")).await;
-    let user = call.viewer().user.as_deref().filter(|_| call.token().is_some());
+    let snapshot = cluster.poll(call.token(), !call.query.flag("partial")).await;
+    let user = call.viewer.user.as_deref().filter(|_| call.token().is_some());
     let key =
         format!("{:?}", (snapshot.generation, snapshot.pending(), snapshot.members.len(), user));
     let mut rendered = cluster.rendered.lock();
@@ -41,7 +42,7 @@ fn endpoint(member: &Member) -> String {
     member.client_urls.first().cloned().unwrap_or_default()
 }
 
-/// Presents the current reports to the doctor.
+/// Converts the current reports to the doctor's input.
 fn visits(snapshot: &Snapshot, own: u64, user: Option<&str>) -> Visits {
     let own = snapshot.members.iter().filter(|(member, _)| member.id == own);
     let commands = Commands {
@@ -53,15 +54,15 @@ fn visits(snapshot: &Snapshot, own: u64, user: Option<&str>) -> Visits {
     for (member, known) in &snapshot.members {
         match known.current(snapshot.now) {
             Some(Ok(Received { report, round_trip })) => {
-                let told = report.inspected.clone().unwrap_or_default();
-                let visit = Visit::new(endpoint(member), told, Some(*round_trip));
+                let inspection = report.inspected.clone().unwrap_or_default();
+                let visit = Visit::new(endpoint(member), inspection, Some(*round_trip));
                 visits.reached.push((endpoint(member), member.id));
-                visits.answered.push(Visit { serves: report.serves, ..visit });
+                visits.responded.push(Visit { serves: report.serves, ..visit });
             }
             Some(Err(Absence::NotSupported)) => visits.unreported.push(member.id),
             Some(Err(absence)) => {
                 let error = client::Error::Refused(explain(absence).to_owned());
-                visits.failed.push(Miss {
+                visits.failed.push(FailedVisit {
                     endpoint: endpoint(member),
                     error,
                     is_unresponsive: false,
@@ -70,9 +71,9 @@ fn visits(snapshot: &Snapshot, own: u64, user: Option<&str>) -> Visits {
             None => {}
         }
     }
-    visits.answered.sort_by_key(|visit| std::cmp::Reverse(visit.status.raft_applied_index));
+    visits.responded.sort_by_key(|visit| std::cmp::Reverse(visit.status.raft_applied_index));
     // Comparing hashes would make every member read all of its keys.
-    if visits.serves() && visits.answered.len() > 1 {
+    if visits.serves() && visits.responded.len() > 1 {
         visits.comparison.skipped =
             visits.of_members().map(|it| (it.id, Skipped::OnRequest)).collect();
     }
@@ -135,7 +136,7 @@ fn member(snapshot: &Snapshot, visits: &Visits, member: &Member, known: &Known) 
     })
 }
 
-/// Returns what a member reported about itself, possibly long ago.
+/// Returns the figures from a member's latest report, which may be old.
 fn figures(Received { report, round_trip }: &Received) -> Option<Value> {
     let inspected = report.inspected.as_ref()?;
     let status = inspected.status.as_ref()?;

@@ -12,17 +12,17 @@ use member_runtime::common::Failure;
 use serde_json::json;
 
 use super::Call;
-use crate::console::reply::{Refusal, Reply, key, ok};
+use crate::console::reply::{ApiError, Reply, key, ok};
 
 const MATCHES_MAX: usize = 100;
 /// One request makes at most this many reads, each of [`READ_KEYS_MAX`] keys.
 const READS_MAX: usize = 40;
 const READ_KEYS_MAX: i64 = 250;
-/// It also ends when the names that it has read, or those that match, are this long in total.
+/// A request also stops when the names that it has read, or those that match, reach these sizes.
 const READ_BYTES_MAX: usize = 4 << 20;
 const MATCH_BYTES_MAX: usize = 128 << 10;
 
-/// The first key of a range, and its end unless it has none.
+/// The first key of a range, and its end, or `None` if it is unbounded.
 type Span = (Bytes, Option<Bytes>);
 
 fn successor(key: &[u8]) -> Bytes {
@@ -42,10 +42,10 @@ fn span(key: Bytes, range_end: Bytes) -> Span {
 fn readable(call: &Call<'_>, prefix: &[u8]) -> Vec<Span> {
     let (start, end) = range_of(prefix);
     let (start, end) = span(start, end);
-    let Some(user) = call.viewer().user.as_deref().filter(|_| !call.viewer().is_admin) else {
+    let Some(user) = call.viewer.user.as_deref().filter(|_| !call.viewer.is_admin) else {
         return vec![(start, end)];
     };
-    let auth = call.state().status.shared().auth();
+    let auth = call.state.status.shared().auth();
     let roles = auth.user_get(user).unwrap_or_default();
     let permissions = roles.iter().flat_map(|role| auth.role_get(role).unwrap_or_default());
     let reads =
@@ -64,14 +64,14 @@ fn readable(call: &Call<'_>, prefix: &[u8]) -> Vec<Span> {
 /// reads no values, and only a bounded number of names. `next` in the response is where to continue.
 pub(crate) async fn search(call: &Call<'_>) -> Reply {
     let lowercase = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_lowercase();
-    let text = call.query().bytes("text").filter(|text| !text.is_empty());
-    let text = text.ok_or_else(|| Refusal::invalid("The parameter `text` is required."))?;
+    let text = call.query.bytes("text").filter(|text| !text.is_empty());
+    let text = text.ok_or_else(|| ApiError::invalid("The parameter `text` is required."))?;
     let text = lowercase(&text);
-    let spans = readable(call, &call.query().bytes("prefix").unwrap_or_default());
+    let spans = readable(call, &call.query.bytes("prefix").unwrap_or_default());
     if spans.is_empty() {
         return Err(Failure::from(Etcd::PermissionDenied).into());
     }
-    let mut from = Bytes::from(call.query().bytes("from").unwrap_or_default());
+    let mut from = Bytes::from(call.query.bytes("from").unwrap_or_default());
     let (mut matches, mut searched, mut next) = (Vec::new(), 0, None);
     let (mut reads, mut read_bytes, mut match_bytes) = (0, 0, 0);
     'spans: for (start, end) in spans {

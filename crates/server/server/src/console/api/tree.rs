@@ -14,14 +14,14 @@ const CHILDREN_MAX: usize = 100;
 /// A page ends early when its keys are this long in total.
 const KEY_BYTES_MAX: usize = 128 << 10;
 
-/// Lists the children whose keys begin with `prefix`, behind the child `after`. Values are not read, and
-/// the keys below a child are skipped.
+/// Lists the children whose keys begin with `prefix`, starting after the child `after`. Values are
+/// not read, and the keys below a child are skipped.
 pub(crate) async fn tree(call: &Call<'_>) -> Reply {
-    let prefix = call.query().bytes("prefix").unwrap_or_default();
+    let prefix = call.query.bytes("prefix").unwrap_or_default();
     let end = prefix.iter().rposition(|byte| *byte == SEPARATOR).map_or(0, |at| at + 1);
     let (parent, start) = prefix.split_at(end);
     let mut children = Children::matching(call, parent, start);
-    if let Some(after) = call.query().bytes("after") {
+    if let Some(after) = call.query.bytes("after") {
         children = children.behind(&after);
     }
     let (mut listed, mut bytes, mut has_more) = (Vec::new(), 0, false);

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 /// A longer text or diff is cut off, unless the whole is requested.
 const TEXT_BYTES_MAX: usize = 64 << 10;
-/// The limit even then. A compressed value can decode to much more than its size.
+/// The limit for a whole text. A compressed value can decode to much more than its size.
 const WHOLE_BYTES_MAX: usize = 8 << 20;
 const DIFF_LINES_MAX: usize = 2000;
 /// Texts with more lines than this in total are not compared.
@@ -34,7 +34,7 @@ pub(super) struct Shown {
     text: String,
     /// Whether the value is a secret, regardless of whether `text` contains it.
     pub(super) is_secret: bool,
-    /// Whether something is left out because of that.
+    /// Whether `text` omits anything because the value is a secret.
     is_hidden: bool,
 }
 
@@ -169,7 +169,7 @@ fn compare_as(key: &[u8], values: [Option<&[u8]>; 2], show: Show, as_source: boo
         "is_truncated": is_truncated,
         "is_secret": sides.iter().flatten().any(|side| side.is_secret),
         "is_hidden": is_hidden,
-        // A preview must not let somebody test guesses at a hidden secret without a record.
+        // A preview must not let a user test guesses at a hidden secret without an audit record.
         "is_identical": !is_hidden && values[0] == values[1],
     })
 }

@@ -10,17 +10,17 @@ use super::Call;
 use crate::console::{
     cluster::{explain, name},
     reply::{Reply, int, key, ok},
-    report::{Question, WATCHERS_MAX},
+    report::{ReportRequest, WATCHERS_MAX},
 };
 
 /// Lists the watchers that are furthest behind. Like `etcdctl top`, this is for administrators.
 pub(crate) async fn watchers(call: &Call<'_>) -> Reply {
-    if !call.viewer().is_admin {
+    if !call.viewer.is_admin {
         return Err(Failure::from(Etcd::PermissionDenied).into());
     }
-    let question = Question { wants_watchers: true, ..Question::default() };
+    let wanted = ReportRequest { wants_watchers: true, ..ReportRequest::default() };
     let (mut count, mut all, mut gaps) = (0, Vec::new(), Vec::new());
-    for (member, report) in call.state().peers.ask_all(question, call.token()).await {
+    for (member, report) in call.state.peers.ask_all(wanted, call.token()).await {
         match report.map(|report| report.watchers.unwrap_or_default()) {
             Ok(response) => {
                 count = response.total.saturating_add(count);

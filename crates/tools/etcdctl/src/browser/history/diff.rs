@@ -1,6 +1,7 @@
-//! `diff`: what changed below a prefix between two revisions.
+//! `diff`: shows the changes under a prefix between two revisions.
 //!
-//! Both revisions are read in order, without values; values are read for the keys that changed.
+//! The keys of both revisions are read in order, without values. Values are read only for the keys
+//! that changed.
 
 use std::{collections::VecDeque, io::Write};
 
@@ -17,19 +18,18 @@ use inspect::key_view::{
         print::{MANAGED_FIELDS, REVEAL},
         value_node,
     },
-    keyspace::{Pages, Read, What, get},
+    keyspace::{Content, Pages, Read, get},
 };
 
 use super::{lines, revision};
 use crate::browser::{
     self,
-    tree::{Look, ls::name_node},
+    tree::{OutputStyle, ls::name_node},
 };
 
-/// Keys that are read at once.
+/// The number of keys in one request.
 const PAGE: i64 = 1000;
 
-/// `diff`.
 pub(crate) static COMMAND: Command = Command::new(
     "diff [options] [prefix]",
     "Shows what changed between two revisions",
@@ -58,8 +58,9 @@ pub(crate) static COMMAND: Command = Command::new(
     MANAGED_FIELDS,
 ]);
 
-/// The revisions that `--rev` names, the second 0 for now. Without any, what changed since `past`.
-pub(crate) fn span(flags: &Flags, past: i64) -> Result<(i64, i64), Failure> {
+/// Returns the two revisions to compare, where 0 is the current one. Without `--rev`, compares
+/// `past`, the revision that the shell is viewing, with the current one.
+pub(crate) fn revisions_to_compare(flags: &Flags, past: i64) -> Result<(i64, i64), Failure> {
     let revisions: Result<Vec<_>, _> =
         flags.list("rev").iter().map(|text| revision(text)).collect();
     match revisions?[..] {
@@ -71,7 +72,6 @@ pub(crate) fn span(flags: &Flags, past: i64) -> Result<(i64, i64), Failure> {
     }
 }
 
-/// What is shown.
 #[derive(Clone, Copy)]
 pub(crate) struct Options {
     brief: bool,
@@ -79,13 +79,12 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// What the flags ask for.
     pub(crate) fn from_flags(flags: &Flags) -> Options {
         Options { brief: flags.bool("brief"), show: Show::from_flags(flags) }
     }
 }
 
-/// The keys of one revision, in order.
+/// A cursor over the keys at one revision.
 struct Side<'a, R> {
     pages: Pages<'a, R>,
     read: VecDeque<KeyValue>,
@@ -98,13 +97,12 @@ impl<'a, R: Read> Side<'a, R> {
 
     async fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
         if self.read.is_empty() {
-            self.read = self.pages.next(PAGE, What::Keys).await?.into();
+            self.read = self.pages.next(PAGE, Content::Keys).await?.into();
         }
         Ok(self.read.front())
     }
 }
 
-/// What happened to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     Added,
@@ -112,10 +110,10 @@ enum Change {
     Changed,
 }
 
-/// Shows the differences between the two revisions of `span`.
+/// Prints the keys that differ between the revisions `from` and `to`.
 pub(crate) async fn diff<R: Read>(
     reader: &R,
-    look: Look,
+    style: OutputStyle,
     prefix: &[u8],
     (from, to): (i64, i64),
     options: Options,
@@ -151,9 +149,9 @@ pub(crate) async fn diff<R: Read>(
         let kv = if change == Change::Removed { one } else { other };
         let key = kv.map(|kv| kv.key).unwrap_or_default();
         let revisions = (before.pages.revision(), after.pages.revision());
-        show(reader, look, change, &key, revisions, options, out).await?;
+        show(reader, style, change, &key, revisions, options, out).await?;
     }
-    if !look.json {
+    if !style.json {
         let [added, removed, changed] = counts;
         writeln!(out, "{added} added, {removed} removed, {changed} changed")?;
     }
@@ -162,7 +160,7 @@ pub(crate) async fn diff<R: Read>(
 
 async fn show(
     reader: &impl Read,
-    look: Look,
+    style: OutputStyle,
     change: Change,
     key: &[u8],
     (from, to): (i64, i64),
@@ -173,16 +171,17 @@ async fn show(
         true => get(reader, key, revision).await.map(|kv| kv.map(|kv| kv.value)),
         false => Ok(None),
     };
-    // People see how a value changed; programs see all of them.
-    let is_shown = |without| change != without && (look.json || change == Change::Changed);
+    // Text output shows values only for changed keys. JSON also has those of added and removed
+    // keys.
+    let is_shown = |without| change != without && (style.json || change == Change::Changed);
     let before = value(from, is_shown(Change::Added)).await?;
     let after = value(to, is_shown(Change::Removed)).await?;
-    write(look, change, key, (before.as_deref(), after.as_deref()), options.show, out)
+    write(style, change, key, (before.as_deref(), after.as_deref()), options.show, out)
 }
 
-/// Shows how a key differs from what it was: its value before and after, `None` where it is not there.
+/// Prints the difference between two values of a key. `None` means that the key does not exist.
 pub(crate) fn difference(
-    look: Look,
+    style: OutputStyle,
     key: &[u8],
     (before, after): (Option<&[u8]>, Option<&[u8]>),
     show: Show,
@@ -193,18 +192,18 @@ pub(crate) fn difference(
         (_, None) => Change::Removed,
         _ => Change::Changed,
     };
-    write(look, change, key, (before, after), show, out)
+    write(style, change, key, (before, after), show, out)
 }
 
 fn write(
-    look: Look,
+    style: OutputStyle,
     change: Change,
     key: &[u8],
     (before, after): (Option<&[u8]>, Option<&[u8]>),
     show: Show,
     out: &mut dyn Write,
 ) -> Outcome {
-    if look.json {
+    if style.json {
         let name = format!("{change:?}").to_lowercase();
         let mut members = vec![("change", Node::text(name)), ("key", name_node(key))];
         for (name, value) in [("before", before), ("after", after)] {
@@ -212,14 +211,14 @@ fn write(
         }
         return Ok(writeln!(out, "{}", json::object_line(members))?);
     }
-    let paint = look.screen.paint;
+    let paint = style.screen.paint;
     let mark = match change {
         Change::Added => paint.added("+ "),
         Change::Removed => paint.removed("- "),
         Change::Changed => paint.changed("~ "),
     };
     out.write_all(mark.as_bytes())?;
-    out.write_all(&look.screen.key(key))?;
+    out.write_all(&style.screen.key(key))?;
     out.write_all(b"\n")?;
     if let (Some(before), Some(after)) = (before, after) {
         lines::changed(before, after, show, paint, out)?;

@@ -1,4 +1,4 @@
-//! What changed between two values, line by line.
+//! Prints line-by-line diffs of decoded values.
 
 use std::io::{self, Write};
 
@@ -7,7 +7,6 @@ use inspect::key_view::{
     diff::{ChangeTag, hunks},
 };
 
-/// Shows how one value became another, as lines of what they decode to.
 pub(crate) fn changed(
     before: &[u8],
     after: &[u8],
@@ -33,7 +32,7 @@ pub(crate) fn changed(
     Ok(())
 }
 
-/// Shows a whole value, with this mark before each line.
+/// Prints every line of a value with the marker for `tag`.
 pub(super) fn whole(
     value: &[u8],
     tag: ChangeTag,

@@ -1,4 +1,4 @@
-//! `history`: every version of a key that is still there, and what each changed.
+//! `history`: shows each version of a key that has not been compacted, with its changes.
 
 use std::{collections::VecDeque, io::Write};
 
@@ -28,7 +28,6 @@ use crate::browser::{
     tree::{View, ls::REV},
 };
 
-/// `history`.
 pub(crate) static COMMAND: Command = Command::new(
     "history [options] <key>",
     "Shows every version of a key that has not been compacted",
@@ -51,18 +50,15 @@ const FLAGS: &[Flag] = &[
     REV,
 ];
 
-/// What is shown.
 #[derive(Clone, Copy)]
 pub(crate) struct Options {
-    /// The most versions; 0 for all.
+    /// The maximum number of versions, or 0 for all.
     limit: usize,
-    /// One line for each.
     brief: bool,
     show: Show,
 }
 
 impl Options {
-    /// What the flags ask for.
     pub(crate) fn from_flags(flags: &go_flags::flag::Flags) -> Options {
         Options {
             limit: usize::try_from(flags.uint("limit")).unwrap_or(usize::MAX),
@@ -72,18 +68,17 @@ impl Options {
     }
 }
 
-/// Shows the versions of `key`.
 pub(crate) async fn history(
     view: &View,
     key: &[u8],
     options: Options,
     out: &mut dyn Write,
 ) -> Outcome {
-    let mut shown = Shown { view, options, before: None, any: false };
+    let mut printer = VersionPrinter { view, options, before: None, has_versions: false };
     if options.limit == 0 {
-        replay(&view.keys, key, |version| shown.version(version, out)).await?;
+        replay(&view.keys, key, |version| printer.version(version, out)).await?;
     } else {
-        // One more than is shown, for what the first of them changed.
+        // Keep one extra version, which the first printed one is compared with.
         let mut newest = VecDeque::new();
         replay(&view.keys, key, |version| {
             if newest.len() > options.limit {
@@ -94,11 +89,11 @@ pub(crate) async fn history(
         })
         .await?;
         if newest.len() > options.limit {
-            shown.pass(newest.pop_front());
+            printer.set_previous(newest.pop_front());
         }
-        newest.into_iter().try_for_each(|version| shown.version(version, out))?;
+        newest.into_iter().try_for_each(|version| printer.version(version, out))?;
     }
-    match shown.any {
+    match printer.has_versions {
         true => Ok(()),
         false => {
             let text = format!(
@@ -110,18 +105,17 @@ pub(crate) async fn history(
     }
 }
 
-/// Versions as they are shown.
-struct Shown<'a> {
+struct VersionPrinter<'a> {
     view: &'a View,
     options: Options,
-    /// The value before.
+    /// The value of the previous version.
     before: Option<Vec<u8>>,
-    any: bool,
+    has_versions: bool,
 }
 
-impl Shown<'_> {
-    /// Takes notice of a version that is not shown.
-    fn pass(&mut self, version: Option<Version>) {
+impl VersionPrinter<'_> {
+    /// Records a version as the one that the next is compared with.
+    fn set_previous(&mut self, version: Option<Version>) {
         self.before = match version {
             Some(Version::Put(kv) | Version::Kept { kv, .. }) => Some(kv.value.to_vec()),
             _ => None,
@@ -129,7 +123,7 @@ impl Shown<'_> {
     }
 
     fn version(&mut self, version: Version, out: &mut dyn Write) -> Outcome {
-        self.any = true;
+        self.has_versions = true;
         let (name, revision) = match &version {
             Version::Kept { kv, .. } => ("kept", kv.mod_revision),
             Version::Put(kv) if kv.version == 1 => ("created", kv.mod_revision),
@@ -140,12 +134,12 @@ impl Shown<'_> {
             Version::Kept { kv, .. } | Version::Put(kv) => Some(kv),
             Version::Deleted(_) => None,
         };
-        if self.view.look.json {
+        if self.view.style.json {
             writeln!(out, "{}", self.json(name, revision, kv))?;
         } else {
             self.lines(&version, name, revision, kv, out)?;
         }
-        self.pass(Some(version));
+        self.set_previous(Some(version));
         Ok(())
     }
 
@@ -172,7 +166,7 @@ impl Shown<'_> {
         kv: Option<&KeyValue>,
         out: &mut dyn Write,
     ) -> std::io::Result<()> {
-        let paint = self.view.look.screen.paint;
+        let paint = self.view.style.screen.paint;
         let name = match name {
             "created" => paint.added(name),
             "deleted" => paint.removed(name),

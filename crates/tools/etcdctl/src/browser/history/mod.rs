@@ -1,4 +1,4 @@
-//! The past of keys: `history` and `diff`.
+//! Commands that read earlier revisions: `history` and `diff`.
 
 pub(crate) mod diff;
 pub(crate) mod lines;
@@ -8,7 +8,7 @@ mod replay;
 use go_flags::exit::Failure;
 use go_text::{number, quote::quote};
 
-/// A revision as it is typed.
+/// Parses a positive revision number.
 pub(crate) fn revision(text: &str) -> Result<i64, Failure> {
     match number::parse_int(text.trim(), 10) {
         Ok(revision) if revision > 0 => Ok(revision),

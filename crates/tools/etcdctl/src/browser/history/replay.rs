@@ -1,7 +1,7 @@
-//! Every version of a key that the store still has, oldest first.
+//! Reads all versions of a key that have not been compacted, oldest first.
 //!
-//! A watch from the oldest revision delivers them all, deletions included, which reads at past
-//! revisions could not find. What the compaction kept of the key comes before.
+//! This uses a watch from the oldest revision, because reads at past revisions cannot find
+//! deletions. The version that the last compaction kept comes first.
 
 use std::time::Duration;
 
@@ -10,35 +10,31 @@ use client::{error::Error, watch::Watcher};
 use go_flags::exit::Failure;
 use inspect::key_view::keyspace::{Keyspace, Read, decoded, get};
 
-/// How often the watch is asked how far it is.
-const ASK: Duration = Duration::from_millis(100);
+/// The interval between progress requests while the watch is idle.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What happened to the key.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Version {
-    /// It was so when the store was compacted; what was before is gone.
+    /// The version that was current at the revision `compacted`. Earlier versions are gone.
     Kept {
-        /// The key.
         kv: KeyValue,
-        /// The compaction.
         compacted: i64,
     },
-    /// It was put.
     Put(KeyValue),
-    /// It was deleted at this revision.
+    /// The key was deleted at this revision.
     Deleted(i64),
 }
 
-/// Hands over each version of `key` up to the keyspace's revision.
+/// Calls `take` for each version of `key`, up to the revision of `keys`.
 pub(super) async fn replay(
     keys: &Keyspace,
     key: &[u8],
     mut take: impl FnMut(Version) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let answer = keys.range(client::kv::get(key.to_vec())).await?;
-    let now = answer.header.unwrap_or_default().revision;
+    let response = keys.range(client::kv::get(key.to_vec())).await?;
+    let now = response.header.unwrap_or_default().revision;
     let end = if keys.revision == 0 { now } else { keys.revision.min(now) };
-    let last = decoded(&answer)?.pop().map(|kv| kv.mod_revision);
+    let last = decoded(&response)?.pop().map(|kv| kv.mod_revision);
     let mut start = 1;
     loop {
         let request = WatchCreateRequest {
@@ -67,8 +63,8 @@ pub(super) async fn replay(
     }
 }
 
-/// Takes what a watch delivers until it has come to `end`, or to the `last` version. When the
-/// watch begins before the compaction, its revision.
+/// Passes events to `take` until the watch reaches the revision `end`, or the key's `last` version.
+/// Returns the compacted revision if the watch started before it.
 async fn follow(
     mut watcher: Watcher,
     timeout: Duration,
@@ -77,23 +73,23 @@ async fn follow(
     take: &mut impl FnMut(Version) -> Result<(), Failure>,
 ) -> Result<Option<i64>, Failure> {
     let progress = watcher.progress_handle();
-    let mut quiet = Duration::ZERO;
-    let mut some = false;
+    let mut idle = Duration::ZERO;
+    let mut has_events = false;
     loop {
-        let response = match tokio::time::timeout(ASK, watcher.next()).await {
+        let response = match tokio::time::timeout(PROGRESS_INTERVAL, watcher.next()).await {
             Ok(Some(response)) => response,
             Ok(None) => return Err(Error::Canceled.into()),
-            Err(_) if quiet >= timeout => {
+            Err(_) if idle >= timeout => {
                 return Err(Error::DeadlineExceeded { connecting: None }.into());
             }
             Err(_) => {
-                quiet += ASK;
+                idle += PROGRESS_INTERVAL;
                 progress.request().await;
                 continue;
             }
         };
-        quiet = Duration::ZERO;
-        if response.compact_revision != 0 && !some {
+        idle = Duration::ZERO;
+        if response.compact_revision != 0 && !has_events {
             return Ok(Some(response.compact_revision));
         }
         if let Some(error) = response.error() {
@@ -104,7 +100,7 @@ async fn follow(
             if kv.mod_revision > end {
                 return Ok(None);
             }
-            some = true;
+            has_events = true;
             let revision = kv.mod_revision;
             take(match event.r#type() {
                 EventType::Put => Version::Put(kv),

@@ -1,4 +1,4 @@
-//! Versions of a key and differences between revisions, as text.
+//! Tests of the output of `diff`.
 
 use api::{
     etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader},
@@ -16,12 +16,12 @@ use inspect::key_view::{
 };
 
 use super::{
-    diff::{COMMAND, Options, diff, span},
+    diff::{COMMAND, Options, diff, revisions_to_compare},
     lines,
 };
-use crate::browser::tree::Look;
+use crate::browser::tree::OutputStyle;
 
-/// Puts and deletions; the first is revision 2.
+/// A key space that is defined by a list of puts and deletions. The first has revision 2.
 struct Log(Vec<(&'static str, Option<&'static str>)>);
 
 impl Read for Log {
@@ -77,11 +77,11 @@ fn check(words: &str, prefix: &str, json: bool, expected: &str) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let mut out = Vec::new();
     let options = Options::from_flags(&flags);
-    let span = span(&flags, 0).unwrap();
+    let revisions_to_compare = revisions_to_compare(&flags, 0).unwrap();
     runtime
         .block_on(async {
-            let look = Look { screen: Screen::PIPE, json };
-            diff(&log, look, prefix.as_bytes(), span, options, &mut out).await
+            let style = OutputStyle { screen: Screen::PIPE, json };
+            diff(&log, style, prefix.as_bytes(), revisions_to_compare, options, &mut out).await
         })
         .unwrap();
     assert_eq!(String::from_utf8(out).unwrap(), expected);
@@ -111,11 +111,11 @@ fn added_removed_and_changed_keys() {
 }
 
 #[test]
-fn revisions_of_a_span() {
-    assert_eq!(span(&flags(""), 5).unwrap(), (5, 0));
-    assert_eq!(span(&flags("--rev 7"), 5).unwrap(), (7, 0));
+fn the_rev_flag_selects_one_or_two_revisions() {
+    assert_eq!(revisions_to_compare(&flags(""), 5).unwrap(), (5, 0));
+    assert_eq!(revisions_to_compare(&flags("--rev 7"), 5).unwrap(), (7, 0));
     for bad in ["--rev 1,2,3", "--rev x", "--rev 0", "--rev=-4"] {
-        assert!(span(&flags(bad), 0).is_err(), "{bad}");
+        assert!(revisions_to_compare(&flags(bad), 0).is_err(), "{bad}");
     }
 }
 

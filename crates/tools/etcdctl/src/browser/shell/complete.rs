@@ -1,6 +1,6 @@
-//! What the tab key offers: verbs and commands, their flags, and keys.
+//! Tab completion of commands, flags and keys.
 //!
-//! Keys are those of one level, and only so many: what lies below is not read.
+//! Only a limited number of keys of one level are offered, and the keys below them are not read.
 
 use std::time::Duration;
 
@@ -20,15 +20,15 @@ use super::{
 };
 use crate::commands::ROOT;
 
-/// Keys that are offered.
-const MOST: usize = 200;
-/// How long a read may take while somebody waits for the tab key.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The maximum number of keys that are offered.
+const CANDIDATES_MAX: usize = 200;
+/// A short timeout, because the user is waiting for the completion.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What is shown, and what is put in the place of the word.
+/// The text to display, and the text that replaces the word.
 pub(super) type Candidate = (String, String);
 
-/// What may follow the line: where the word begins that is replaced, and by what.
+/// Returns the position of the word to replace, and the candidates for it.
 pub(super) fn candidates(runtime: &Runtime, place: &Place, line: &str) -> (usize, Vec<Candidate>) {
     let Some(unfinished) = Unfinished::of(line) else { return (line.len(), Vec::new()) };
     let mut candidates: Vec<Candidate> = match unfinished.names() {
@@ -46,20 +46,20 @@ pub(super) fn candidates(runtime: &Runtime, place: &Place, line: &str) -> (usize
     (unfinished.start, candidates)
 }
 
-/// The end of a line that is being typed.
+/// The command at the end of a line that is being typed.
 #[derive(Debug, PartialEq, Eq)]
 struct Unfinished {
-    /// The words of the command before.
+    /// The complete words before `word`.
     before: Vec<Vec<u8>>,
-    /// The word, as far as it is typed.
+    /// The partial word at the cursor.
     word: Vec<u8>,
-    /// Where it begins.
+    /// The position of `word` in the line.
     start: usize,
 }
 
 impl Unfinished {
-    /// `None` behind a quote that has ended, and where a program is typed. A quote that is open is
-    /// closed first.
+    /// Returns `None` directly after a closing quote, or after a `|`. An open quote is treated as
+    /// if it were closed.
     fn of(line: &str) -> Option<Unfinished> {
         let closed = ["", "'", "\""].map(|end| format!("{line}{end}"));
         let (tokens, open) = closed
@@ -85,7 +85,7 @@ impl Unfinished {
         Some(unfinished)
     }
 
-    /// Names that may stand here; `None` where keys may.
+    /// Returns the command or flag names that are valid here, or `None` if a key is expected.
     fn names(&self) -> Option<Vec<String>> {
         let children = |command: &'static Command| {
             command.children().iter().map(|child| child.name().to_owned()).collect::<Vec<_>>()
@@ -112,7 +112,7 @@ impl Unfinished {
         (verb.is_none() && !command.children().is_empty()).then(|| children(command))
     }
 
-    /// The command of etcdctl that the words name.
+    /// Returns the etcdctl command that the preceding words name.
     fn command(&self, rest: &[Vec<u8>]) -> &'static Command {
         let mut words = if self.before[0] == b"etcdctl" { rest } else { &self.before[..] };
         let mut command = &ROOT;
@@ -124,15 +124,15 @@ impl Unfinished {
         command
     }
 
-    /// Keys and prefixes of one level that begin as the word does.
+    /// Returns the keys and prefixes of one level that start with the word.
     async fn keys(&self, place: &Place) -> Vec<Candidate> {
         let (typed, start) = split(&self.word);
         let prefix = place.resolve(typed);
-        let keys = Keyspace { timeout: PATIENCE, ..place.view.keys.clone() };
+        let keys = Keyspace { timeout: READ_TIMEOUT, ..place.view.keys.clone() };
         let mut children = Children::matching(&keys, &prefix, start);
         let mut found = Vec::new();
-        // A level that cannot be read has nothing to offer.
-        while let (true, Ok(Some(child))) = (found.len() < MOST, children.next().await) {
+        // A failed read only ends the list of candidates.
+        while let (true, Ok(Some(child))) = (found.len() < CANDIDATES_MAX, children.next().await) {
             let name = match child {
                 Child::Prefix(name) | Child::Key { name, .. } => name,
             };
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_word_at_the_end() {
+    fn the_last_word_of_a_line_is_completed() {
         let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
         assert_eq!(unfinished(""), Some((vec![], String::new(), 0)));
         assert_eq!(unfinished("ls; ca"), Some((vec![], "ca".to_owned(), 4)));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn names_by_place() {
+    fn offered_names_depend_on_the_preceding_words() {
         let has = |line: &str, name: &str| {
             let names = Unfinished::of(line).unwrap().names();
             names.is_some_and(|names| names.iter().any(|other| other == name))

@@ -1,7 +1,7 @@
-//! `sh` on a terminal: the shell over the keys, in which lines of `sh` run too.
+//! The interactive `sh`: a key browser that also runs `sh` command lines.
 //!
-//! The first word of a line decides which of the two reads it. The prompt comes whether or not a member
-//! answers: the first lines are often those that say how to reach one.
+//! The first word of a line decides which of the two runs it. The prompt appears even if no member
+//! responds, because the first lines often export the connection settings.
 
 use std::{process::ExitCode, rc::Rc, time::Duration};
 
@@ -19,15 +19,15 @@ use super::{
     verbs::{ALIASES, child, find_verb},
 };
 use crate::{
-    browser::tree::{Look, View},
+    browser::tree::{OutputStyle, View},
     commands::ROOT,
     global::{FLAGS, Spec, variable},
     printer::Display,
     session::kubeadm,
 };
 
-/// How long the first prompt waits for a member.
-const FIRST_LOOK: Duration = Duration::from_secs(1);
+/// How long to wait for a member before the first prompt.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the key browser for an `sh` whose input is a terminal.
 pub fn console(mut sh: mini_sh::Shell) -> ExitCode {
@@ -54,7 +54,7 @@ fn connect<'a>(runtime: &'a Runtime, sh: &mini_sh::Shell) -> Result<Shell<'a>, F
     });
     let client = runtime.block_on(Client::new(Spec::from_flags(&flags)?.config()?))?;
     let keys = Keyspace { client, timeout: flags.duration("command-timeout"), revision: 0 };
-    let view = View { keys, look: Look { screen: Screen::stdout(), json: false } };
+    let view = View { keys, style: OutputStyle { screen: Screen::stdout(), json: false } };
     let display = Display { format: Format::Simple, hex: false, value_only: false };
     let etcdctl = Rc::new(Etcdctl::InSh(sh.clone()));
     let place = Place { view, at: Vec::new(), before: Vec::new(), display, etcdctl };
@@ -73,7 +73,7 @@ fn run(mut sh: mini_sh::Shell) -> Result<u8, Failure> {
          --help`). Press Ctrl-D to exit."
     );
     let mut keys = connect(runtime, &sh);
-    if let Err(failure) = keys.as_mut().map_err(|failure| failure.clone()).and_then(first_look) {
+    if let Err(failure) = keys.as_mut().map_err(|failure| failure.clone()).and_then(enter_root) {
         println!(
             "Not connected ({failure}). To connect, export ETCDCTL_ENDPOINTS, \
              ETCDCTL_CACERT, ETCDCTL_CERT, ETCDCTL_KEY or ETCDCTL_USER as needed."
@@ -84,7 +84,7 @@ fn run(mut sh: mini_sh::Shell) -> Result<u8, Failure> {
         let Some(line) = editor.line(place)? else { return Ok(0) };
         if is_about_keys(&line) {
             keys = keys.or_else(|_| connect(runtime, &sh));
-            match keys.as_mut().map(|keys| keys.typed(&line, &mut editor)) {
+            match keys.as_mut().map(|keys| keys.run_typed(&line, &mut editor)) {
                 Ok(true) => return Ok(0),
                 Ok(false) => {}
                 Err(failure) => eprintln!("{failure}"),
@@ -103,10 +103,10 @@ fn run(mut sh: mini_sh::Shell) -> Result<u8, Failure> {
     }
 }
 
-/// Goes to where all keys begin.
-fn first_look(keys: &mut Shell<'_>) -> Result<(), Failure> {
+/// Changes to the root prefix, which also tests the connection.
+fn enter_root(keys: &mut Shell<'_>) -> Result<(), Failure> {
     let mut view = keys.place.view.clone();
-    view.keys.timeout = FIRST_LOOK;
+    view.keys.timeout = CONNECT_TIMEOUT;
     keys.place.at = keys.runtime.block_on(beginning(&view))?;
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! Lines from a terminal: edited, completed, remembered from one time to the next.
+//! Reads lines from a terminal, with editing, completion and a persistent history.
 //!
-//! Lines that begin with a blank are not remembered.
+//! Lines that begin with a space are not added to the history.
 
 use std::{
     borrow::Cow,
@@ -23,41 +23,40 @@ use tokio::runtime::Runtime;
 
 use super::{complete::candidates, place::Place};
 
-/// Lines that are remembered.
-const REMEMBERED: usize = 2000;
+const HISTORY_LINES: usize = 2000;
 
-/// The editor of lines.
 pub(super) struct Editor<'a> {
-    inner: rustyline::Editor<Assistant<'a>, FileHistory>,
-    file: Option<PathBuf>,
+    inner: rustyline::Editor<Completion<'a>, FileHistory>,
+    history_file: Option<PathBuf>,
 }
 
-/// What completion works with.
-struct Assistant<'a> {
+/// The state that tab completion needs.
+struct Completion<'a> {
     runtime: &'a Runtime,
     place: Option<Place>,
 }
 
 impl<'a> Editor<'a> {
-    /// An editor with the lines of earlier times.
+    /// Creates an editor, and loads the history of earlier sessions.
     pub(super) fn open(runtime: &'a Runtime) -> std::result::Result<Self, Failure> {
         let failed = |error: ReadlineError| Failure::error(error);
         let builder = Config::builder().completion_type(CompletionType::List);
-        let builder = builder.max_history_size(REMEMBERED).map_err(failed)?;
+        let builder = builder.max_history_size(HISTORY_LINES).map_err(failed)?;
         let builder = builder.history_ignore_dups(true).map_err(failed)?;
         let config = builder.history_ignore_space(true).color_mode(ColorMode::Enabled).build();
         let history = FileHistory::with_config(&config);
         let mut inner = rustyline::Editor::with_history(config, history).map_err(failed)?;
-        inner.set_helper(Some(Assistant { runtime, place: None }));
-        let file = file();
-        if let Some(file) = &file {
-            // The first time there is none.
-            let _ = inner.load_history(file);
+        inner.set_helper(Some(Completion { runtime, place: None }));
+        let history_file = history_file();
+        if let Some(history_file) = &history_file {
+            // The history is optional, and empty on the first run.
+            let _ = inner.load_history(history_file);
         }
-        Ok(Editor { inner, file })
+        Ok(Editor { inner, history_file })
     }
 
-    /// The next line; `None` at the end. Without a place there is no client to complete keys by.
+    /// Returns the next line, or `None` at the end of the input. Keys are completed only if there
+    /// is a `place`.
     pub(super) fn line(
         &mut self,
         place: Option<&Place>,
@@ -68,7 +67,7 @@ impl<'a> Editor<'a> {
         loop {
             match self.inner.readline(&place.map_or_else(|| "etcd> ".to_owned(), Place::prompt)) {
                 Ok(line) => {
-                    // A line that is not remembered is no failure.
+                    // The history is optional.
                     let _ = self.inner.add_history_entry(&line);
                     return Ok(Some(line));
                 }
@@ -79,7 +78,7 @@ impl<'a> Editor<'a> {
         }
     }
 
-    /// Adds lines to one for as long as it is `unfinished`; `None` when it is given up.
+    /// Reads continuation lines while the text is `unfinished`. Returns `None` if the user cancels.
     pub(super) fn continued(
         &mut self,
         mut line: String,
@@ -88,44 +87,44 @@ impl<'a> Editor<'a> {
         while unfinished(&line) {
             line = format!("{line}\n{}", self.inner.readline("> ").ok()?);
         }
-        // A single line is there already, and is not remembered twice.
+        // A single line is already in the history, which ignores duplicates.
         let _ = self.inner.add_history_entry(&line);
         Some(line)
     }
 
-    /// Asks a question; anything but yes is no.
+    /// Asks a yes-or-no question. The default is no.
     pub(super) fn confirm(&mut self, question: &str) -> bool {
         let (text, prompt) = question.rsplit_once('\n').unwrap_or(("", question));
         println!("{text}");
-        let answer = self.inner.readline(prompt).unwrap_or_default();
-        ["y", "yes"].contains(&answer.trim().to_lowercase().as_str())
+        let reply = self.inner.readline(prompt).unwrap_or_default();
+        ["y", "yes"].contains(&reply.trim().to_lowercase().as_str())
     }
 
-    /// Writes down the lines so far.
+    /// Appends the new lines to the history file.
     pub(super) fn save(&mut self) {
-        if let Some(file) = &self.file {
-            // Without a place to write to, lines are remembered as long as the shell runs.
-            let _ = self.inner.append_history(file);
+        if let Some(history_file) = &self.history_file {
+            // If this fails, the history lasts only until the shell exits.
+            let _ = self.inner.append_history(history_file);
         }
     }
 }
 
-/// The file of remembered lines, which only its owner may read.
-fn file() -> Option<PathBuf> {
+/// Creates the history file if necessary, readable only by its owner, and returns its path.
+fn history_file() -> Option<PathBuf> {
     let absolute = |name: &str| {
         let path = PathBuf::from(std::env::var_os(name)?);
         path.is_absolute().then_some(path)
     };
     let state =
         absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
-    let folder = state.join("oxetcd");
-    DirBuilder::new().recursive(true).mode(0o700).create(&folder).ok()?;
-    let file = folder.join("shell_history");
-    OpenOptions::new().create(true).append(true).mode(0o600).open(&file).ok()?;
-    Some(file)
+    let dir = state.join("oxetcd");
+    DirBuilder::new().recursive(true).mode(0o700).create(&dir).ok()?;
+    let history_file = dir.join("shell_history");
+    OpenOptions::new().create(true).append(true).mode(0o600).open(&history_file).ok()?;
+    Some(history_file)
 }
 
-impl Completer for Assistant<'_> {
+impl Completer for Completion<'_> {
     type Candidate = Pair;
 
     fn complete(&self, line: &str, at: usize, _: &Context<'_>) -> Result<(usize, Vec<Pair>)> {
@@ -139,17 +138,17 @@ impl Completer for Assistant<'_> {
     }
 }
 
-impl Highlighter for Assistant<'_> {
+impl Highlighter for Completion<'_> {
     fn highlight_prompt<'b, 's: 'b, 'p: 'b>(&'s self, prompt: &'p str, _: bool) -> Cow<'b, str> {
         let Some(place) = &self.place else { return prompt.into() };
-        Cow::Owned(place.view.look.screen.paint.prefix(prompt))
+        Cow::Owned(place.view.style.screen.paint.prefix(prompt))
     }
 }
 
-impl Hinter for Assistant<'_> {
+impl Hinter for Completion<'_> {
     type Hint = String;
 }
 
-impl Validator for Assistant<'_> {}
+impl Validator for Completion<'_> {}
 
-impl Helper for Assistant<'_> {}
+impl Helper for Completion<'_> {}

@@ -1,4 +1,4 @@
-//! `help`: the verbs, and the flags of one.
+//! The shell's `help` command.
 
 use std::io::Write;
 
@@ -11,7 +11,7 @@ use go_text::quote::quote;
 
 use super::verbs::{ALIASES, VERBS, find_verb};
 
-/// Helps with one verb, or lists all.
+/// Prints the help of the command named in `about`, or lists all commands.
 pub(super) fn help(about: &[Vec<u8>], out: &mut dyn Write) -> Outcome {
     let [name, ..] = about else { return all(out) };
     let Some(verb) = find_verb(name) else {

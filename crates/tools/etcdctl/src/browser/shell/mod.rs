@@ -1,9 +1,10 @@
-//! `shell`: the keyspace as a place to walk around in. Verbs read paths from the prefix that the
-//! shell is in and at the revision it looks at; every command of etcdctl works too, as it does
-//! outside.
+//! `shell`: browses the key space like a file system.
 //!
-//! Lines come from a terminal, with editing, history and completion, or from `-c` or a pipe, where
-//! the first failure ends the shell and nothing is asked.
+//! The built-in commands (*verbs*) resolve paths against the current prefix, and read at the
+//! selected revision. All other etcdctl commands work as they do outside the shell.
+//!
+//! Lines come from a terminal, from `-c` or from a pipe. In the last two cases the first failure
+//! exits the shell, and it never asks for confirmation.
 
 mod complete;
 pub(crate) mod console;
@@ -50,10 +51,9 @@ use place::Place;
 use verbs::{ALIASES, Step, child, find_verb};
 use words::CommandLine;
 
-/// Within this time a signal that has come is noticed.
-const SIGNAL_PASSES: Duration = Duration::from_millis(1);
+/// The time that the runtime needs to process a pending signal.
+const SIGNAL_DELAY: Duration = Duration::from_millis(1);
 
-/// `shell`.
 pub(crate) static COMMAND: Command = Command::new(
     "shell [options] [prefix]",
     "Opens an interactive shell for browsing keys with ls, cd, cat, rm, watch and more",
@@ -76,7 +76,7 @@ pub(crate) static COMMAND: Command = Command::new(
     REV,
 ]);
 
-/// Runs the shell from the prefix `start` on; without one, from where all keys begin.
+/// Runs the shell at the prefix `start`, or at the root prefix.
 pub(super) fn run(
     invocation: &Invocation,
     session: &Session,
@@ -110,18 +110,20 @@ pub(super) fn run(
     Ok(())
 }
 
-/// Has Ctrl-C end what runs, not the shell.
+/// Installs a SIGINT handler, so that Ctrl-C cancels the running command and does not exit the
+/// shell.
 fn outlive_interrupts(runtime: &Runtime) -> Outcome {
     let _within = runtime.enter();
     Ok(tokio::signal::unix::signal(tokio::signal::unix::SignalKind::interrupt()).map(drop)?)
 }
 
-/// Lets a signal pass that ended another process: it came here too, and is not for what comes next.
+/// Discards a SIGINT that was meant for a child process, so that it does not cancel the next
+/// command.
 fn pass_signal(runtime: &Runtime) {
-    runtime.block_on(async { tokio::time::sleep(SIGNAL_PASSES).await });
+    runtime.block_on(async { tokio::time::sleep(SIGNAL_DELAY).await });
 }
 
-/// Where all keys begin; for who may not see that, the empty prefix.
+/// Returns the common root of all keys, or the empty prefix if the user may not read them all.
 async fn beginning(view: &View) -> Result<Vec<u8>, Failure> {
     match top(&view.keys, 0).await {
         Err(error) if error.is(api::error::Error::PermissionDenied) => Ok(Vec::new()),
@@ -129,16 +131,15 @@ async fn beginning(view: &View) -> Result<Vec<u8>, Failure> {
     }
 }
 
-/// The shell at work.
 struct Shell<'a> {
     runtime: &'a Runtime,
     place: Place,
-    /// Lines that nobody typed are shown.
+    /// Whether each line of a script is printed before it runs.
     echo: bool,
 }
 
 impl Shell<'_> {
-    /// Runs lines that nobody watches; true when one of them ends the shell.
+    /// Runs lines non-interactively. Returns true if one of them exits the shell.
     fn script(&mut self, text: &str) -> Result<bool, Failure> {
         if self.echo {
             writeln!(stdout(), "{}{text}", self.place.prompt())?;
@@ -148,12 +149,12 @@ impl Shell<'_> {
         self.lines(text, &mut { refuse })
     }
 
-    /// Reads lines from the terminal until it ends.
+    /// Runs lines from the terminal until the user exits.
     fn interactive(&mut self) -> Outcome {
         let mut editor = Editor::open(self.runtime)?;
         println!("Keys are shown as paths. Run `help` to list the commands. Press Ctrl-D to exit.");
         while let Some(line) = editor.line(Some(&self.place))? {
-            if self.typed(&line, &mut editor) {
+            if self.run_typed(&line, &mut editor) {
                 break;
             }
             editor.save();
@@ -161,11 +162,11 @@ impl Shell<'_> {
         Ok(())
     }
 
-    /// Runs a line from the terminal and tells its failure; true when it ends the shell.
-    fn typed(&mut self, line: &str, editor: &mut Editor<'_>) -> bool {
+    /// Runs a line from the terminal, and prints its error. Returns true if it exits the shell.
+    fn run_typed(&mut self, line: &str, editor: &mut Editor<'_>) -> bool {
         match self.lines(line, &mut |question| Ok(editor.confirm(question))) {
-            Ok(ends) => return ends,
-            // Behind the ^C that the terminal shows.
+            Ok(exits) => return exits,
+            // End the line after the ^C that the terminal echoes.
             Err(failure) if failure.code() == Code::Interrupted as u8 => println!(),
             Err(failure) if !failure.message().is_empty() => eprintln!("{failure}"),
             Err(_) => {}
@@ -188,7 +189,7 @@ impl Shell<'_> {
         Ok(false)
     }
 
-    /// Runs one command; true when it ends the shell.
+    /// Runs one command. Returns true if it exits the shell.
     fn command(
         &mut self,
         line: CommandLine,
@@ -196,10 +197,11 @@ impl Shell<'_> {
     ) -> Result<bool, Failure> {
         let mut output = Output::open(line.pipe.as_deref())?;
         let outcome = self.run(line.words, &mut output, confirm);
-        // What a program that reads the output did not want is no failure.
-        let left = line.pipe.is_some() && matches!(&outcome, Err(failure) if failure.code() == 141);
+        // A program such as `head` may close the pipe early, which is not a failure.
+        let reader_closed =
+            line.pipe.is_some() && matches!(&outcome, Err(failure) if failure.code() == 141);
         output.close()?;
-        if left { Ok(false) } else { outcome }
+        if reader_closed { Ok(false) } else { outcome }
     }
 
     fn run(
@@ -208,7 +210,7 @@ impl Shell<'_> {
         output: &mut Output,
         confirm: &mut dyn FnMut(&str) -> Result<bool, Failure>,
     ) -> Result<bool, Failure> {
-        let words = expanded(words);
+        let words = expand_alias(words);
         let Some((name, rest)) = words.split_first() else {
             return Err(Failure::bad_args("no command before '|'"));
         };
@@ -233,8 +235,8 @@ impl Shell<'_> {
             help::help(about, output)?;
             return Ok(false);
         }
-        let screen = output.screen(self.place.view.look.screen);
-        let before = std::mem::replace(&mut self.place.view.look.screen, screen);
+        let screen = output.screen(self.place.view.style.screen);
+        let before = std::mem::replace(&mut self.place.view.style.screen, screen);
         let step =
             self.runtime.block_on(interruptible(verbs::run(&mut self.place, &invocation, output)));
         output.flush()?;
@@ -250,12 +252,12 @@ impl Shell<'_> {
             }),
             Err(failure) => Err(failure),
         };
-        self.place.view.look.screen = before;
+        self.place.view.style.screen = before;
         outcome
     }
 }
 
-/// Work that Ctrl-C ends.
+/// Runs `work` until it completes or Ctrl-C is pressed.
 async fn interruptible<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     tokio::select! {
         result = work => result,
@@ -263,8 +265,8 @@ async fn interruptible<T>(work: impl Future<Output = Result<T, Failure>>) -> Res
     }
 }
 
-/// The words with a short word for a command replaced by that.
-fn expanded(mut words: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+/// Expands an alias in the first word.
+fn expand_alias(mut words: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let Some(first) = words.first() else { return words };
     if first == b"quit" {
         words[0] = b"exit".to_vec();

@@ -1,4 +1,4 @@
-//! Where a command of the shell writes: to standard output, or to a program that `sh` runs.
+//! The output of a shell command: standard output, or a pipe to a program that `sh` runs.
 
 use std::{
     io::{self, BufWriter, Stdout, Write},
@@ -8,24 +8,22 @@ use std::{
 use go_flags::exit::{Failure, Outcome};
 use inspect::key_view::decode::paint::Screen;
 
-/// The output of one command.
 pub(super) enum Output {
-    /// Standard output.
-    Own(BufWriter<Stdout>),
-    /// A program's input.
+    Stdout(BufWriter<Stdout>),
     Program(Program),
 }
 
-/// A program that reads the output.
 pub(super) struct Program {
     child: Child,
     input: Option<BufWriter<ChildStdin>>,
 }
 
 impl Output {
-    /// Starts the program, if there is one.
+    /// Starts the program, if the command has a pipe.
     pub(super) fn open(program: Option<&str>) -> Result<Output, Failure> {
-        let Some(program) = program else { return Ok(Output::Own(BufWriter::new(io::stdout()))) };
+        let Some(program) = program else {
+            return Ok(Output::Stdout(BufWriter::new(io::stdout())));
+        };
         let child = Command::new("sh").arg("-c").arg(program).stdin(Stdio::piped()).spawn();
         let mut child = child
             .map_err(|error| Failure::error(format!("cannot run sh for the pipe: {error}")))?;
@@ -33,18 +31,18 @@ impl Output {
         Ok(Output::Program(Program { child, input }))
     }
 
-    /// The screen, if the output goes there.
+    /// Returns `screen` for standard output, and plain formatting for a pipe.
     pub(super) fn screen(&self, screen: Screen) -> Screen {
         match self {
-            Output::Own(_) => screen,
+            Output::Stdout(_) => screen,
             Output::Program(_) => Screen::PIPE,
         }
     }
 
-    /// What another process may write to instead; nothing when that is standard output.
+    /// Takes the pipe for use as a child's standard output. Returns `None` if there is no pipe.
     pub(super) fn take(&mut self) -> Option<Stdio> {
         match self {
-            Output::Own(_) => None,
+            Output::Stdout(_) => None,
             Output::Program(program) => {
                 let input = program.input.take()?.into_inner().ok()?;
                 Some(Stdio::from(input))
@@ -52,12 +50,13 @@ impl Output {
         }
     }
 
-    /// Ends the output, and waits for the program.
+    /// Flushes the output, and waits for the program to exit.
     pub(super) fn close(self) -> Outcome {
         match self {
-            Output::Own(mut out) => Ok(out.flush()?),
+            Output::Stdout(mut out) => Ok(out.flush()?),
             Output::Program(Program { mut child, input }) => {
-                // A program that has ended has read what it wanted.
+                // A failed flush is ignored, because the program may exit before it has read
+                // everything.
                 drop(input);
                 match child.wait()?.code() {
                     // `sh` has reported a missing program, which must not pass for success.
@@ -72,7 +71,7 @@ impl Output {
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            Output::Own(out) => out.write(bytes),
+            Output::Stdout(out) => out.write(bytes),
             Output::Program(program) => match &mut program.input {
                 Some(input) => input.write(bytes),
                 None => Err(io::ErrorKind::BrokenPipe.into()),
@@ -82,7 +81,7 @@ impl Write for Output {
 
     fn flush(&mut self) -> io::Result<()> {
         match self {
-            Output::Own(out) => out.flush(),
+            Output::Stdout(out) => out.flush(),
             Output::Program(program) => program.input.as_mut().map_or(Ok(()), Write::flush),
         }
     }

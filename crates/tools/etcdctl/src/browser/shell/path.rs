@@ -1,12 +1,12 @@
-//! Paths: how a word names a key, seen from the prefix that the shell is in.
+//! Resolves paths against the shell's current prefix.
 //!
-//! A word that begins with `/` stands for itself; any other follows the prefix. `.` and `..` are
-//! read as in a file system, nothing else is: `a//b` is not `a/b`. Above `/` is the empty prefix,
-//! which every key has.
+//! A path that begins with `/` is absolute, and any other is appended to the prefix. `.` and `..`
+//! work as in a file system, but nothing else is normalized: `a//b` differs from `a/b`. The parent
+//! of `/` is the empty prefix, which matches every key.
 
 use inspect::key_view::children::SEPARATOR;
 
-/// The key or prefix that `word` names from `at`, a prefix that is empty or ends with `/`.
+/// Returns the key or prefix that `word` names relative to `at`, which is empty or ends with `/`.
 pub(super) fn resolve(at: &[u8], word: &[u8]) -> Vec<u8> {
     let mut path = if word.first() == Some(&SEPARATOR) { Vec::new() } else { at.to_vec() };
     let mut parts = word.split(|byte| *byte == SEPARATOR).peekable();
@@ -26,20 +26,20 @@ pub(super) fn resolve(at: &[u8], word: &[u8]) -> Vec<u8> {
     path
 }
 
-/// Takes the last part from a prefix.
+/// Removes the last segment from a prefix.
 fn up(path: &mut Vec<u8>) {
     path.pop();
     let end = path.iter().rposition(|byte| *byte == SEPARATOR).map_or(0, |at| at + 1);
     path.truncate(end);
 }
 
-/// What follows the last separator, leaving out one at the end.
+/// Returns the last segment of a path, ignoring a trailing separator.
 pub(super) fn last_part(path: &[u8]) -> &[u8] {
     let path = path.strip_suffix(&[SEPARATOR]).unwrap_or(path);
     path.rsplit(|byte| *byte == SEPARATOR).next().unwrap_or(path)
 }
 
-/// The prefix that a word for a key has, and what follows it.
+/// Splits a path after its last separator.
 pub(super) fn split(word: &[u8]) -> (&[u8], &[u8]) {
     let end = word.iter().rposition(|byte| *byte == SEPARATOR).map_or(0, |at| at + 1);
     word.split_at(end)
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn from_a_prefix() {
+    fn paths_are_resolved_against_the_current_prefix() {
         for (at, word, path) in [
             ("/r/pods/", "", "/r/pods/"),
             ("/r/pods/", "x", "/r/pods/x"),

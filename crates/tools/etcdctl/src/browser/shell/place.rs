@@ -1,4 +1,4 @@
-//! Where the shell is: in which prefix, at which revision, of which cluster.
+//! The shell's current cluster, prefix and revision.
 
 use std::rc::Rc;
 
@@ -8,12 +8,11 @@ use inspect::key_view::decode::text;
 use super::{etcdctl::Etcdctl, path::resolve};
 use crate::{browser::tree::View, printer::Display};
 
-/// What the verbs work with.
 #[derive(Clone)]
 pub(super) struct Place {
-    /// The keyspace, at the revision that is looked at, and how answers look.
+    /// The key space at the selected revision, and the output style.
     pub(super) view: View,
-    /// The prefix, empty or with `/` at its end.
+    /// The current prefix, which is empty or ends with `/`.
     pub(super) at: Vec<u8>,
     /// The prefix before the last `cd`.
     pub(super) before: Vec<u8>,
@@ -23,12 +22,11 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// The key or prefix that a word names.
     pub(super) fn resolve(&self, word: &[u8]) -> Vec<u8> {
         resolve(&self.at, word)
     }
 
-    /// The key or prefix of an argument, or where the shell is.
+    /// Resolves an optional path argument. The default is the current prefix.
     pub(super) fn argument(&self, args: &[Vec<u8>]) -> Result<Vec<u8>, Failure> {
         match args {
             [] => Ok(self.at.clone()),
@@ -37,7 +35,7 @@ impl Place {
         }
     }
 
-    /// The prefix as it is shown.
+    /// Formats the current prefix for display.
     pub(super) fn shown(&self) -> String {
         match &self.at[..] {
             b"" => "(all keys)".to_owned(),
@@ -45,7 +43,7 @@ impl Place {
         }
     }
 
-    /// The prompt, without colours.
+    /// Returns the prompt, without colours.
     pub(super) fn prompt(&self) -> String {
         match self.view.keys.revision {
             0 => format!("etcd {}> ", self.shown()),
@@ -53,7 +51,7 @@ impl Place {
         }
     }
 
-    /// Nothing is written while the past is looked at.
+    /// Fails while the shell is viewing a past revision.
     pub(super) fn writable(&self) -> Outcome {
         match self.view.keys.revision {
             0 => Ok(()),

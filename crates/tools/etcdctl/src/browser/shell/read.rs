@@ -1,4 +1,4 @@
-//! Verbs that read: `cat`, `get`, `find`, `grep`.
+//! The shell commands that read keys: `cat`, `get`, `find` and `grep`.
 
 use std::io::Write;
 
@@ -15,22 +15,21 @@ use inspect::key_view::{
         print::{Printer, style},
         text,
     },
-    keyspace::{Pages, Read, What, count, decoded, get as get_key},
+    keyspace::{Content, Pages, Read, count, decoded, get as get_key},
 };
 
 use super::place::Place;
 use crate::{
     browser::tree::{ls::keys_text, nothing_at},
     commands::get,
-    printer::{Answer, Display},
+    printer::{Display, Output},
 };
 
-/// Keys that are read at once without their values.
+/// The number of keys in one request without values.
 const KEYS_PAGE: i64 = 10_000;
-/// Keys that are read at once with them.
+/// The number of keys in one request with values.
 const VALUES_PAGE: i64 = 64;
 
-/// Shows the values of keys.
 pub(super) async fn cat(
     place: &Place,
     flags: &Flags,
@@ -42,7 +41,7 @@ pub(super) async fn cat(
     }
     let show = Show::from_flags(flags);
     let style = if flags.bool("json") { Style::Json } else { Style::Yaml };
-    let paint = place.view.look.screen.paint;
+    let paint = place.view.style.screen.paint;
     for (at, word) in args.iter().enumerate() {
         let kv = value(place, &place.resolve(word)).await?;
         if flags.bool("raw") {
@@ -57,7 +56,7 @@ pub(super) async fn cat(
     Ok(())
 }
 
-/// The key of this name.
+/// Reads a key. If the path is only a prefix, the error says so.
 async fn value(place: &Place, key: &[u8]) -> Result<KeyValue, Failure> {
     if !key.is_empty()
         && let Some(kv) = get_key(&place.view.keys, key, 0).await?
@@ -76,7 +75,7 @@ async fn value(place: &Place, key: &[u8]) -> Result<KeyValue, Failure> {
     }
 }
 
-/// `get` as of etcdctl, with keys as paths.
+/// Runs etcdctl's `get`, with keys given as paths.
 pub(super) async fn get(
     place: &Place,
     flags: &Flags,
@@ -85,39 +84,39 @@ pub(super) async fn get(
 ) -> Outcome {
     let args: Vec<_> = args.iter().map(|word| place.resolve(word)).collect();
     let request = get::request(flags, &args)?;
-    let answer = place.view.keys.range(request).await?;
+    let response = place.view.keys.range(request).await?;
     let value_only = flags.bool("print-value-only");
     let Some(style) = style(flags)? else {
-        return Display { value_only, ..place.display }.write(&Answer::Get(&answer), out);
+        return Display { value_only, ..place.display }.write(&Output::Get(&response), out);
     };
-    let screen = place.view.look.screen;
+    let screen = place.view.style.screen;
     let mut printer =
-        Printer { style, show: Show::from_flags(flags), value_only, screen, some: false };
-    for kv in decoded(&answer)? {
+        Printer { style, show: Show::from_flags(flags), value_only, screen, has_printed: false };
+    for kv in decoded(&response)? {
         printer.print(&kv, "", out)?;
     }
     Ok(())
 }
 
-/// Lists the keys that a pattern fits.
+/// Lists the keys that match a pattern.
 pub(super) async fn find(place: &Place, args: &[Vec<u8>], out: &mut dyn Write) -> Outcome {
     let (pattern, prefix) = pattern(place, args, "find")?;
     let pattern = Pattern::new(pattern);
     let mut pages = Pages::new(&place.view.keys, &prefix, 0);
     loop {
-        let page = pages.next(KEYS_PAGE, What::Keys).await?;
+        let page = pages.next(KEYS_PAGE, Content::Keys).await?;
         if page.is_empty() {
             return Ok(());
         }
-        for kv in page.iter().filter(|kv| pattern.fits(&kv.key)) {
-            out.write_all(&place.view.look.screen.key(&kv.key))?;
+        for kv in page.iter().filter(|kv| pattern.matches(&kv.key)) {
+            out.write_all(&place.view.style.screen.key(&kv.key))?;
             out.write_all(b"\n")?;
         }
         out.flush()?;
     }
 }
 
-/// Shows the lines of values that have a text.
+/// Prints the lines of decoded values that contain a text.
 pub(super) async fn grep(
     place: &Place,
     flags: &Flags,
@@ -129,10 +128,10 @@ pub(super) async fn grep(
     let folded = |text: &str| if fold { text.to_lowercase() } else { text.to_owned() };
     let wanted = folded(&String::from_utf8_lossy(wanted));
     let show = Show::from_flags(flags);
-    let screen = place.view.look.screen;
+    let screen = place.view.style.screen;
     let mut pages = Pages::new(&place.view.keys, &prefix, 0);
     loop {
-        let page = pages.next(VALUES_PAGE, What::Values).await?;
+        let page = pages.next(VALUES_PAGE, Content::Values).await?;
         if page.is_empty() {
             return Ok(());
         }
@@ -165,10 +164,11 @@ fn pattern<'a>(
     }
 }
 
-/// What keys are searched for.
+/// The pattern of `find`.
 struct Pattern<'a> {
     text: &'a [u8],
-    /// With `*` and `?`, for the whole last parts of a key.
+    /// Whether it has `*` or `?`. It must then match whole trailing segments, instead of any
+    /// substring.
     glob: bool,
 }
 
@@ -177,12 +177,13 @@ impl<'a> Pattern<'a> {
         Pattern { text, glob: text.iter().any(|byte| b"*?".contains(byte)) }
     }
 
-    fn fits(&self, key: &[u8]) -> bool {
+    fn matches(&self, key: &[u8]) -> bool {
         if !self.glob {
             return self.text.is_empty()
                 || key.windows(self.text.len()).any(|window| window == self.text);
         }
-        // As many parts of the key as the pattern has; all of it if the pattern begins with `/`.
+        // Match as many trailing segments as the pattern has, or the whole key if the pattern
+        // begins with `/`.
         let parts = self.text.iter().filter(|byte| **byte == b'/').count();
         let starts = std::iter::once(0)
             .chain(key.iter().enumerate().filter(|(_, b)| **b == b'/').map(|(at, _)| at + 1));
@@ -194,8 +195,8 @@ impl<'a> Pattern<'a> {
     }
 }
 
-/// Whether the whole text fits: `*` is any bytes, `?` one, both without `/`. Goes back to the last
-/// `*` only, which is enough when it can be followed by anything.
+/// Returns whether `pattern` matches all of `text`. `*` matches any bytes and `?` matches one, but
+/// neither matches `/`. Backtracking to the last `*` is sufficient.
 pub(crate) fn glob(pattern: &[u8], text: &[u8]) -> bool {
     let (mut p, mut t) = (0, 0);
     let mut star = None;
@@ -231,8 +232,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns() {
-        for (pattern, key, fits) in [
+    fn find_matches_substrings_and_wildcards() {
+        for (pattern, key, matches) in [
             ("web", "/r/pods/web-1", true),
             ("pods/w", "/r/pods/web-1", true),
             ("x", "/r/pods/web-1", false),
@@ -250,7 +251,11 @@ mod tests {
             ("a?c", "abc", true),
             ("a?c", "a/c", false),
         ] {
-            assert_eq!(Pattern::new(pattern.as_bytes()).fits(key.as_bytes()), fits, "{pattern}");
+            assert_eq!(
+                Pattern::new(pattern.as_bytes()).matches(key.as_bytes()),
+                matches,
+                "{pattern}"
+            );
         }
     }
 }

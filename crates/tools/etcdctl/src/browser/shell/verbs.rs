@@ -1,4 +1,4 @@
-//! The shell's own verbs, as tables, and what each does.
+//! Declares the shell's built-in commands, and dispatches them.
 
 use std::io::Write;
 
@@ -132,7 +132,7 @@ pub(super) fn child(command: &'static Command, name: &[u8]) -> Option<&'static C
     command.children().iter().copied().find(|child| child.name().as_bytes() == name)
 }
 
-/// Short words for commands of etcdctl.
+/// Aliases for etcdctl commands.
 pub(super) const ALIASES: &[(&str, &[&str])] = &[
     ("status", &["endpoint", "status", "--cluster", "--write-out=table"]),
     ("health", &["endpoint", "health", "--cluster"]),
@@ -140,18 +140,15 @@ pub(super) const ALIASES: &[(&str, &[&str])] = &[
     ("leases", &["lease", "list"]),
 ];
 
-/// What is left to do after a verb.
+/// What the shell does after a command has run.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Nothing.
     Done,
-    /// The shell ends.
     Exit,
-    /// These ranges are deleted if the answer is yes.
+    /// Asks for confirmation, and then deletes these ranges.
     Confirm(write::Deletion),
 }
 
-/// Does what a verb says.
 pub(super) async fn run(
     place: &mut Place,
     invocation: &Invocation,
@@ -202,7 +199,7 @@ async fn cd(place: &mut Place, args: &[Vec<u8>]) -> Outcome {
     Ok(())
 }
 
-/// Asks whether any key has this prefix.
+/// Returns a request for the first key with this prefix.
 fn any_key(prefix: &[u8]) -> RangeRequest {
     let (key, range_end) = range_of(prefix);
     RangeRequest { key, range_end, limit: 1, keys_only: true, ..RangeRequest::default() }
@@ -224,7 +221,7 @@ async fn rev(place: &mut Place, args: &[Vec<u8>], out: &mut dyn Write) -> Outcom
         [word] => revision(&String::from_utf8_lossy(word))?,
         _ => return Err(Failure::bad_args("rev expects one revision, or `now`")),
     };
-    // Refused when it is compacted, or yet to come.
+    // This fails for a compacted or future revision.
     keys.call().range(RangeRequest { revision, ..any_key(&place.at) }).await?;
     keys.revision = revision;
     Ok(())

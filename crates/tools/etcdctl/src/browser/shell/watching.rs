@@ -1,4 +1,4 @@
-//! `watch`: changes as they come.
+//! The shell's `watch` command.
 
 use std::io::Write;
 
@@ -22,7 +22,7 @@ use inspect::key_view::{
 use super::place::Place;
 use crate::browser::history::lines;
 
-/// Shows changes of a key, or of all keys below a prefix, until the wanted number has come.
+/// Prints the changes to a key or prefix, until `--count` of them have arrived.
 pub(super) async fn watch(
     place: &Place,
     flags: &Flags,
@@ -34,7 +34,7 @@ pub(super) async fn watch(
     let (key, range_end) = range(place, &path).await?;
     let revision = match (flags.int("rev"), place.view.keys.revision) {
         (0, 0) => 0,
-        // In the past, what came after it.
+        // When viewing a past revision, start with the changes after it.
         (0, past) => past + 1,
         (rev, _) => rev,
     };
@@ -63,7 +63,7 @@ pub(super) async fn watch(
     Err(Failure::from(client::error::Error::Canceled))
 }
 
-/// A key if it is one, else everything below it.
+/// Returns the range of the keys below `path` if there are any, and otherwise of the single key.
 async fn range(place: &Place, path: &[u8]) -> Result<(Bytes, Bytes), Failure> {
     if path.is_empty() || path.last() == Some(&SEPARATOR) {
         return Ok(range_of(path));
@@ -82,7 +82,7 @@ fn show(
     show: Show,
     out: &mut dyn Write,
 ) -> std::io::Result<()> {
-    let paint = place.view.look.screen.paint;
+    let paint = place.view.style.screen.paint;
     let decoded = |kv: &Option<api::kv::RawKeyValue>| -> Option<KeyValue> {
         kv.as_ref().and_then(|kv| kv.decode().ok())
     };
@@ -99,7 +99,7 @@ fn show(
     };
     let name = paint.faint(&format!("({name})"));
     write!(out, "{:>8} {mark} ", kv.mod_revision)?;
-    out.write_all(&place.view.look.screen.key(&kv.key))?;
+    out.write_all(&place.view.style.screen.key(&kv.key))?;
     writeln!(out, " {name}")?;
     if values && event.r#type() == EventType::Put {
         let before = decoded(&event.prev_kv).unwrap_or_default();

@@ -1,45 +1,41 @@
-//! Lines of the shell as words. Blanks separate words, `;` and line ends separate commands, `#`
-//! begins a comment, `|` hands the output to a program. A backslash takes the next character as it
-//! is, single quotes what is in them; double quotes know Go's escapes, so that any bytes can be
-//! typed.
+//! Splits the shell's input into commands and words.
+//!
+//! Whitespace separates words, `;` and newlines separate commands, `#` begins a comment, and `|`
+//! pipes the output to a program. A backslash escapes the next character, and single quotes
+//! preserve their contents. Double quotes support Go's escapes, so that any bytes can be typed.
 
 use std::ops::Range;
 
 use go_text::quote::{quote, unquote};
 use inspect::key_view::decode::text;
 
-/// One command of a line.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct CommandLine {
-    /// Its name and arguments.
     pub(super) words: Vec<Vec<u8>>,
-    /// What its output is handed to, for `sh`.
+    /// The `sh` command line that receives the output.
     pub(super) pipe: Option<String>,
 }
 
-/// A part of a line.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Token {
-    /// A word.
     Word {
-        /// What it means.
+        /// The word after quotes and escapes have been resolved.
         text: Vec<u8>,
-        /// Where it stands.
         span: Range<usize>,
-        /// Whether quotes are part of it.
+        /// Whether any part of it was quoted.
         quoted: bool,
     },
     /// The end of a command.
     End,
-    /// The rest of the command is for `sh`.
+    /// The text after a `|`, which `sh` runs.
     Pipe(String),
 }
 
-/// A quote that does not end, or an escape that is none.
+/// The error for an unterminated quote or an invalid escape.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Unfinished;
 
-/// The commands of a text, which may have several lines.
+/// Parses a text of one or more lines.
 pub(super) fn commands(text: &str) -> Result<Vec<CommandLine>, Unfinished> {
     let mut commands = vec![CommandLine::default()];
     for token in tokens(text)? {
@@ -57,7 +53,6 @@ pub(super) fn commands(text: &str) -> Result<Vec<CommandLine>, Unfinished> {
     Ok(commands)
 }
 
-/// The parts of a text.
 pub(super) fn tokens(text: &str) -> Result<Vec<Token>, Unfinished> {
     let mut tokens = Vec::new();
     let mut at = 0;
@@ -90,7 +85,7 @@ fn line_end(text: &str) -> usize {
     text.find('\n').unwrap_or(text.len())
 }
 
-/// Where a command for `sh` ends: at a `;` or line end that is not in quotes.
+/// Returns the position of the first `;` or newline outside quotes.
 fn command_end(text: &str) -> usize {
     let mut quote = None;
     let mut escaped = false;
@@ -107,7 +102,7 @@ fn command_end(text: &str) -> usize {
     text.len()
 }
 
-/// The word that begins at `start`.
+/// Parses the word that begins at `start`.
 fn word(text: &str, start: usize) -> Result<Token, Unfinished> {
     let mut word = Vec::new();
     let mut quoted = false;
@@ -142,7 +137,7 @@ fn word(text: &str, start: usize) -> Result<Token, Unfinished> {
     Ok(Token::Word { text: word, span: start..at, quoted })
 }
 
-/// The length of the literal that `text` begins with, quotes included.
+/// Returns the length of the double-quoted string at the start of `text`, including its quotes.
 fn double_quoted(text: &str) -> Option<usize> {
     let mut escaped = false;
     for (at, c) in text.char_indices().skip(1) {
@@ -156,7 +151,7 @@ fn double_quoted(text: &str) -> Option<usize> {
     None
 }
 
-/// How a word is typed that means these bytes.
+/// Quotes or escapes a word, so that the shell parses it back to the same bytes.
 pub(super) fn escaped(word: &[u8]) -> String {
     let shown = text::key(word);
     if word.is_empty() || shown.as_bytes() != word {
@@ -217,13 +212,13 @@ mod tests {
         }
 
         #[test]
-        fn text_with_marks_can_be_typed(word in "[ab#;|'\"\\\\ \u{e9}]{0,8}") {
+        fn words_with_special_characters_can_be_typed(word in "[ab#;|'\"\\\\ \u{e9}]{0,8}") {
             let line = format!("a {} b", escaped(word.as_bytes()));
             prop_assert_eq!(&commands(&line).unwrap()[0].words[1][..], word.as_bytes());
         }
 
         #[test]
-        fn any_line_is_read(line in any::<String>()) {
+        fn parsing_never_panics(line in any::<String>()) {
             let _ = commands(&line);
         }
     }

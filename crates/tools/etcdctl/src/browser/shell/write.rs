@@ -1,4 +1,4 @@
-//! Verbs that write: `put`, `rm`, `cp`, `mv`.
+//! The shell commands that write keys: `put`, `rm`, `cp` and `mv`.
 
 use std::io::Write;
 
@@ -19,22 +19,22 @@ use go_flags::{
 use inspect::key_view::{
     children::{SEPARATOR, prefix_of},
     decode::text,
-    keyspace::{Keyspace, Pages, Read, What, count, get as get_key, range_of},
+    keyspace::{Content, Keyspace, Pages, Read, count, get as get_key, range_of},
 };
 
 use super::{path::last_part, place::Place, verbs::Step};
 use crate::{
     browser::tree::{ls::keys_text, nothing_at},
     commands::put,
-    printer::Answer,
+    printer::Output,
 };
 
-/// Keys of one transaction: two comparisons and two operations each are what etcd accepts.
+/// The number of keys in one transaction. With two comparisons and two operations each, that
+/// reaches etcd's default limit of 128.
 const BATCH: usize = 64;
-/// Bytes of one transaction, well below what etcd accepts.
+/// The maximum size of one transaction, well below etcd's request limit.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Writes one key.
 pub(super) async fn put(
     place: &Place,
     flags: &Flags,
@@ -49,22 +49,21 @@ pub(super) async fn put(
     let mut args = args.to_vec();
     args[0] = place.resolve(&args[0]);
     let request = put::request(flags, &args, || None)?;
-    let answer = place.view.keys.call().put(request).await?;
-    place.display.write(&Answer::Put(&answer), out)
+    let response = place.view.keys.call().put(request).await?;
+    place.display.write(&Output::Put(&response), out)
 }
 
-/// Ranges to delete.
 #[derive(Debug)]
 pub(super) struct Deletion {
     ranges: Vec<(Bytes, Bytes)>,
-    /// The revision at which the keys were counted; nothing that is newer is deleted. 0 when nobody
-    /// is asked.
+    /// The revision at which the keys were counted. A range with newer keys is not deleted. 0 with
+    /// `--force`.
     revision: i64,
-    /// What is asked before.
+    /// The confirmation prompt.
     pub(super) question: String,
 }
 
-/// Deletes keys; asks before, unless told not to.
+/// Deletes keys at once with `--force`, and otherwise returns the deletion for confirmation.
 pub(super) async fn rm(
     place: &Place,
     flags: &Flags,
@@ -77,7 +76,7 @@ pub(super) async fn rm(
     }
     let keys = &place.view.keys;
     let (mut ranges, mut lines) = (Vec::new(), Vec::new());
-    // Of the first count: what came later was perhaps not counted.
+    // Use the revision of the first count, because later writes may not have been counted.
     let mut revision = 0;
     for word in args {
         let path = place.resolve(word);
@@ -117,7 +116,6 @@ pub(super) async fn rm(
     Ok(Step::Done)
 }
 
-/// Deletes what was confirmed.
 pub(super) async fn delete(place: &Place, deletion: Deletion, out: &mut dyn Write) -> Outcome {
     let mut deleted = 0;
     for (key, range_end) in deletion.ranges {
@@ -128,8 +126,8 @@ pub(super) async fn delete(place: &Place, deletion: Deletion, out: &mut dyn Writ
         }
         let compare = not_newer(&request, deletion.revision);
         let delete = vec![delete_op(request)];
-        let answer = place.view.keys.call().txn(txn(vec![compare], delete, Vec::new())).await?;
-        if !answer.succeeded {
+        let response = place.view.keys.call().txn(txn(vec![compare], delete, Vec::new())).await?;
+        if !response.succeeded {
             let text = format!(
                 "stopped because another client modified the keys after they were counted; \
                  {} deleted",
@@ -137,34 +135,34 @@ pub(super) async fn delete(place: &Place, deletion: Deletion, out: &mut dyn Writ
             );
             return Err(Failure::error(text));
         }
-        deleted += answer.responses.iter().map(deleted_by).sum::<i64>();
+        deleted += response.responses.iter().map(deleted_by).sum::<i64>();
     }
     Ok(writeln!(out, "{} deleted", keys_text(deleted))?)
 }
 
-/// How many keys have this prefix, and at which revision.
+/// Returns the number of keys with this prefix, and the revision of that count.
 async fn count_at(keys: &Keyspace, prefix: &[u8]) -> Result<(i64, i64), Failure> {
     let (key, range_end) = range_of(prefix);
     let request = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
-    let answer = keys.range(request).await?;
-    Ok((answer.count, answer.header.unwrap_or_default().revision))
+    let response = keys.range(request).await?;
+    Ok((response.count, response.header.unwrap_or_default().revision))
 }
 
-/// How many keys an operation deleted.
-fn deleted_by(answer: &ResponseOp) -> i64 {
-    match &answer.response {
-        Some(Response::ResponseDeleteRange(answer)) => answer.deleted,
+/// Returns the number of keys that an operation deleted.
+fn deleted_by(response: &ResponseOp) -> i64 {
+    match &response.response {
+        Some(Response::ResponseDeleteRange(response)) => response.deleted,
         _ => 0,
     }
 }
 
-/// One key on its way.
+/// A key to copy or move, and its destination.
 struct Transfer {
     kv: KeyValue,
     to: Vec<u8>,
 }
 
-/// Copies or moves.
+/// Copies keys or, with `remove`, moves them.
 pub(super) async fn copy(
     place: &Place,
     flags: &Flags,
@@ -177,15 +175,15 @@ pub(super) async fn copy(
         return Err(Failure::bad_args("expected two paths: a source and a destination"));
     };
     let (from, to) = (place.resolve(from), place.resolve(to));
-    let work = Work { place, force: flags.bool("force"), remove };
+    let copier = Copier { place, force: flags.bool("force"), remove };
     let done = if flags.bool("recursive") {
         let (from, to) = (prefix_of(&from), prefix_of(&to));
         if to.starts_with(&from) {
             let text = "cannot copy or move a prefix into itself";
             return Err(Failure::bad_args(text));
         }
-        work.keep_sources(&from, &to).await?;
-        work.prefix(&from, &to).await?
+        copier.check_overlap(&from, &to).await?;
+        copier.prefix(&from, &to).await?
     } else {
         let Some(kv) = get_key(&place.view.keys, &from, 0).await? else {
             let below = count(&place.view.keys, &prefix_of(&from), 0).await?;
@@ -199,7 +197,7 @@ pub(super) async fn copy(
                 }
             });
         };
-        // Into a prefix, under the same name.
+        // If the destination is a prefix, the key keeps its last segment.
         let to = match to.last() {
             None | Some(&SEPARATOR) => [&to[..], last_part(&from)].concat(),
             Some(_) => to,
@@ -207,23 +205,23 @@ pub(super) async fn copy(
         if to == from {
             return Err(Failure::bad_args("the source and the destination are the same"));
         }
-        work.batch(vec![Transfer { kv, to }]).await?;
+        copier.batch(vec![Transfer { kv, to }]).await?;
         1
     };
     let verb = if remove { "moved" } else { "copied" };
     Ok(writeln!(out, "{} {verb}", keys_text(done))?)
 }
 
-struct Work<'a> {
+struct Copier<'a> {
     place: &'a Place,
     force: bool,
     remove: bool,
 }
 
-impl Work<'_> {
-    /// Fails when a key would be written to where another one is yet to be read from: `/a/b/b/x`
-    /// becomes `/a/b/x` when `/a/b/` goes to `/a/`.
-    async fn keep_sources(&self, from: &[u8], to: &[u8]) -> Outcome {
+impl Copier<'_> {
+    /// Fails if a key would overwrite a source that has not been read yet: moving `/a/b/` to `/a/`
+    /// turns `/a/b/b/x` into `/a/b/x`.
+    async fn check_overlap(&self, from: &[u8], to: &[u8]) -> Outcome {
         let Some(inner) = from.strip_prefix(to) else { return Ok(()) };
         let inner = [from, inner].concat();
         match count(&self.place.view.keys, &inner, 0).await? {
@@ -239,14 +237,15 @@ impl Work<'_> {
         }
     }
 
-    /// Everything below a prefix, as of one revision, in batches that are done whole or not.
+    /// Transfers the keys below a prefix as of one revision, in atomic batches. Returns their
+    /// number.
     async fn prefix(&self, from: &[u8], to: &[u8]) -> Result<i64, Failure> {
         let mut pages = Pages::new(&self.place.view.keys, from, 0);
         let mut done = 0;
         let mut batch: Vec<Transfer> = Vec::new();
         let mut bytes = 0;
         loop {
-            let page = pages.next(BATCH as i64, What::Values).await?;
+            let page = pages.next(BATCH as i64, Content::Values).await?;
             let end = page.is_empty();
             for kv in page {
                 let to = [to, &kv.key[from.len()..]].concat();
@@ -273,7 +272,8 @@ impl Work<'_> {
         Ok(done)
     }
 
-    /// One transaction: nothing is written if a source changed since, or a destination is there.
+    /// Transfers keys in one transaction. It fails if a source has changed or, without `--force`,
+    /// if a destination exists.
     async fn batch(&self, batch: Vec<Transfer>) -> Outcome {
         let mut compare = Vec::new();
         let mut ops = Vec::new();
@@ -288,8 +288,8 @@ impl Work<'_> {
                 ops.push(delete_op(DeleteRangeRequest { key, ..Default::default() }));
             }
         }
-        let answer = self.place.view.keys.call().txn(txn(compare, ops, Vec::new())).await?;
-        if answer.succeeded {
+        let response = self.place.view.keys.call().txn(txn(compare, ops, Vec::new())).await?;
+        if response.succeeded {
             return Ok(());
         }
         if !self.force {
@@ -306,7 +306,7 @@ impl Work<'_> {
         ))
     }
 
-    /// A move takes the lease along; a copy is there to stay.
+    /// A moved key keeps its lease, but a copy has none.
     fn put(&self, kv: &KeyValue, to: &[u8]) -> RequestOp {
         let lease = if self.remove { kv.lease } else { 0 };
         let (key, value) = (to.to_vec().into(), kv.value.clone());
@@ -314,7 +314,7 @@ impl Work<'_> {
     }
 }
 
-/// True while no key of the range was written after `revision`.
+/// Returns a comparison that holds if no key in the range was written after `revision`.
 fn not_newer(range: &DeleteRangeRequest, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Less.into(),

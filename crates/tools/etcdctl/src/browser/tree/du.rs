@@ -1,7 +1,7 @@
-//! `du`: how many bytes the keys below a prefix and their values have.
+//! `du`: shows the size of the keys and values below a prefix.
 //!
-//! What is counted are keys and values as they are at one revision. The database has more: older
-//! revisions until they are compacted, and what its pages cost.
+//! It counts the data at one revision. The backend is larger, because it also holds older revisions
+//! until they are compacted, and has overhead for its pages.
 
 use std::io::Write;
 
@@ -15,24 +15,23 @@ use go_text::size;
 use inspect::key_view::{
     children::{SEPARATOR, prefix_of},
     decode::{json, node::Node},
-    keyspace::{Pages, Read, What, get},
+    keyspace::{Content, Pages, Read, get},
 };
 
 use super::{
-    Look,
+    OutputStyle,
     ls::{REV, keys_text, name_node},
     nothing_at,
 };
 use crate::browser;
 
-/// Keys of the first page.
+/// The number of keys in the first request.
 const FIRST_PAGE: i64 = 16;
-/// The most keys of a page: large values may follow any number of small ones.
+/// The maximum number of keys in a request. It is small because large values may follow small ones.
 const LAST_PAGE: i64 = 256;
-/// Bytes that a page should have.
+/// The target size of a response.
 const PAGE_BYTES: u64 = 4 << 20;
 
-/// `du`.
 pub(crate) static COMMAND: Command = Command::new(
     "du [options] [prefix]",
     "Shows the size of keys and values, grouped by prefix",
@@ -50,17 +49,15 @@ pub(crate) static COMMAND: Command = Command::new(
     REV,
 ]);
 
-/// What is shown.
 #[derive(Clone, Copy)]
 pub(crate) struct Options {
-    /// Levels below the prefix.
+    /// The number of levels below the prefix to report.
     pub(crate) depth: usize,
-    /// Exact numbers.
+    /// Whether sizes are exact numbers of bytes.
     pub(crate) bytes: bool,
 }
 
 impl Options {
-    /// What the flags ask for.
     pub(crate) fn from_flags(flags: &Flags) -> Options {
         Options {
             depth: usize::try_from(flags.uint("depth")).unwrap_or(usize::MAX),
@@ -69,7 +66,6 @@ impl Options {
     }
 }
 
-/// What one prefix has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Usage {
     pub(super) name: Vec<u8>,
@@ -84,10 +80,9 @@ impl Usage {
     }
 }
 
-/// Shows what is below `path`.
 pub(crate) async fn du<R: Read>(
     reader: &R,
-    look: Look,
+    style: OutputStyle,
     path: &[u8],
     options: Options,
     out: &mut dyn Write,
@@ -98,7 +93,7 @@ pub(crate) async fn du<R: Read>(
     }
     parts.sort_by(|one, other| other.bytes.cmp(&one.bytes).then(one.name.cmp(&other.name)));
     for (usage, is_total) in parts.iter().map(|part| (part, false)).chain([(&total, true)]) {
-        if look.json {
+        if style.json {
             let name = if is_total { "total" } else { "prefix" };
             let members = [
                 (name, name_node(&usage.name)),
@@ -114,16 +109,16 @@ pub(crate) async fn du<R: Read>(
         };
         write!(out, "{bytes:>12} {:>14}  ", keys_text(usage.keys))?;
         match is_total {
-            true => out.write_all(look.screen.paint.strong("total").as_bytes())?,
-            false => out.write_all(&look.screen.prefix(&usage.name))?,
+            true => out.write_all(style.screen.paint.strong("total").as_bytes())?,
+            false => out.write_all(&style.screen.prefix(&usage.name))?,
         }
         out.write_all(b"\n")?;
     }
     Ok(())
 }
 
-/// The usage of each prefix down to `depth` levels below `path`, and of all of it with the key of
-/// that name.
+/// Returns the usage of each prefix down to `depth` levels below `path`, and the total, which
+/// includes the key named `path`.
 pub(super) async fn measure<R: Read>(
     reader: &R,
     path: &[u8],
@@ -132,12 +127,12 @@ pub(super) async fn measure<R: Read>(
     let prefix = prefix_of(path);
     let mut total = Usage { name: prefix.clone(), ..Usage::default() };
     let mut parts: Vec<Usage> = Vec::new();
-    // Parts of the current key, outermost first: indices into `parts`.
+    // The prefixes of the current key, outermost first, as indexes into `parts`.
     let mut open: Vec<usize> = Vec::new();
     let mut pages = Pages::new(reader, &prefix, 0);
     let mut limit = FIRST_PAGE;
     loop {
-        let page = pages.next(limit, What::Values).await?;
+        let page = pages.next(limit, Content::Values).await?;
         if page.is_empty() {
             break;
         }
@@ -156,7 +151,7 @@ pub(super) async fn measure<R: Read>(
                 parts[*at].add(kv);
             }
         }
-        // As many keys as make a page of the wanted size, if they go on as they were.
+        // Size the next request by the average size of the keys in this one.
         let each = (total.bytes - before) / page.len() as u64;
         let fitting = i64::try_from(PAGE_BYTES / each.max(1)).unwrap_or(LAST_PAGE);
         limit = fitting.clamp(FIRST_PAGE, LAST_PAGE.min(limit * 4));

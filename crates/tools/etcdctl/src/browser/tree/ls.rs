@@ -1,4 +1,4 @@
-//! `ls`: the children of a prefix.
+//! `ls`: lists the keys and prefixes directly under a prefix.
 
 use std::io::Write;
 
@@ -15,13 +15,12 @@ use inspect::key_view::{
     keyspace::{Read, count, decoded, get},
 };
 
-use super::{Look, nothing_at};
+use super::{OutputStyle, nothing_at};
 use crate::browser;
 
-/// Keys whose values are measured with one read.
-const MEASURED: usize = 16;
+/// The number of keys whose values are read in one request, to get their sizes.
+const VALUES_PAGE: usize = 16;
 
-/// `ls`.
 pub(crate) static COMMAND: Command = Command::new(
     "ls [options] [prefix]",
     "Lists the keys and prefixes directly under a prefix",
@@ -36,7 +35,6 @@ pub(crate) static COMMAND: Command = Command::new(
 .group(Group::Own)
 .flags(&[LONG, REV]);
 
-/// Revisions, leases and sizes.
 const LONG: Flag = Flag::new(
     "long",
     Kind::Bool,
@@ -44,14 +42,13 @@ const LONG: Flag = Flag::new(
 )
 .short('l');
 
-/// The past.
 pub(crate) const REV: Flag =
     Flag::new("rev", Kind::Int, "read the keys as they were at this revision");
 
-/// Lists what is at `path`: the key of that name, and the children of the prefix.
+/// Lists the key named `path`, if it exists, and the children of that prefix.
 pub(crate) async fn ls<R: Read>(
     reader: &R,
-    look: Look,
+    style: OutputStyle,
     path: &[u8],
     long: bool,
     out: &mut dyn Write,
@@ -59,7 +56,8 @@ pub(crate) async fn ls<R: Read>(
     let prefix = prefix_of(path);
     let mut children = Children::new(reader, &prefix, 0);
     let mut next = children.next().await?;
-    let mut rows = Rows { reader, revision: children.revision(), look, long, out, some: false };
+    let mut rows =
+        Rows { reader, revision: children.revision(), style, long, out, has_rows: false };
     if path != prefix
         && let Some(kv) = get(reader, path, rows.revision).await?
     {
@@ -74,27 +72,26 @@ pub(crate) async fn ls<R: Read>(
                 rows.prefix(&prefix, &name).await?;
             }
         }
-        if keys.len() == MEASURED {
+        if keys.len() == VALUES_PAGE {
             rows.keys(std::mem::take(&mut keys)).await?;
         }
         next = children.next().await?;
     }
     rows.keys(keys).await?;
-    match rows.some || path.is_empty() {
+    match rows.has_rows || path.is_empty() {
         true => Ok(()),
         false => Err(nothing_at(path)),
     }
 }
 
-/// Rows that are written as they come.
+/// Writes the rows of a listing as they are read.
 struct Rows<'a, R> {
     reader: &'a R,
     revision: i64,
-    look: Look,
+    style: OutputStyle,
     long: bool,
     out: &'a mut dyn Write,
-    /// Whether there were any.
-    some: bool,
+    has_rows: bool,
 }
 
 impl<R: Read> Rows<'_, R> {
@@ -121,9 +118,9 @@ impl<R: Read> Rows<'_, R> {
     fn key(&mut self, name: &[u8], kv: &KeyValue) -> Outcome {
         self.head()?;
         let size = kv.value.len();
-        // A key that is the prefix itself.
+        // The name is empty if the key equals the prefix.
         let name = if name.is_empty() { b"." } else { name };
-        if self.look.json {
+        if self.style.json {
             let mut members = vec![("name", name_node(name))];
             if self.long {
                 members.extend([
@@ -145,7 +142,7 @@ impl<R: Read> Rows<'_, R> {
             let (revision, version) = (kv.mod_revision, kv.version);
             write!(self.out, "{revision:>10} {version:>8} {lease:>16} {size:>12}  ")?;
         }
-        self.out.write_all(&self.look.screen.key(name))?;
+        self.out.write_all(&self.style.screen.key(name))?;
         Ok(self.out.write_all(b"\n")?)
     }
 
@@ -155,7 +152,7 @@ impl<R: Read> Rows<'_, R> {
             true => count(self.reader, &[prefix, name].concat(), self.revision).await?,
             false => 0,
         };
-        if self.look.json {
+        if self.style.json {
             let mut members = vec![("prefix", name_node(name))];
             if self.long {
                 members.push(("keys", Node::Int(keys)));
@@ -166,22 +163,22 @@ impl<R: Read> Rows<'_, R> {
             let keys = keys_text(keys);
             write!(self.out, "{:>10} {:>8} {:>16} {keys:>12}  ", "-", "-", "-")?;
         }
-        self.out.write_all(&self.look.screen.prefix(name))?;
+        self.out.write_all(&self.style.screen.prefix(name))?;
         Ok(self.out.write_all(b"\n")?)
     }
 
-    /// What stands above the first row.
+    /// Writes the column headings before the first row.
     fn head(&mut self) -> Result<(), Failure> {
-        if !std::mem::replace(&mut self.some, true) && self.long && !self.look.json {
+        if !std::mem::replace(&mut self.has_rows, true) && self.long && !self.style.json {
             let head =
                 format!("{:>10} {:>8} {:>16} {:>12}  NAME", "REVISION", "VERSION", "LEASE", "SIZE");
-            writeln!(self.out, "{}", self.look.screen.paint.faint(&head))?;
+            writeln!(self.out, "{}", self.style.screen.paint.faint(&head))?;
         }
         Ok(())
     }
 }
 
-/// A name in JSON, which has no bytes.
+/// Converts a name for JSON. It is quoted with escapes if it is not UTF-8.
 pub(crate) fn name_node(name: &[u8]) -> Node {
     match std::str::from_utf8(name) {
         Ok(name) => Node::text(name),
@@ -189,7 +186,7 @@ pub(crate) fn name_node(name: &[u8]) -> Node {
     }
 }
 
-/// `1 key`, `2 keys`.
+/// Formats a count as `1 key` or `2 keys`.
 pub(crate) fn keys_text(count: i64) -> String {
     match count {
         1 => "1 key".to_owned(),

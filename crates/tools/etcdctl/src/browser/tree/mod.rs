@@ -1,8 +1,8 @@
-//! The keyspace as a tree: `ls`, `tree` and `du`. etcd knows no directories; here keys are paths,
-//! and `/` separates their parts.
+//! Shows the key space as a tree: `ls`, `tree` and `du`. etcd has no directories, so these commands
+//! treat keys as paths that are separated by `/`.
 //!
-//! **Architecture invariant:** memory grows with what is shown of one level, not with the keys
-//! below it.
+//! **Architecture invariant:** memory use grows with the entries shown for one level, not with the
+//! number of keys below them.
 
 pub(crate) mod du;
 pub(crate) mod ls;
@@ -14,25 +14,22 @@ use inspect::key_view::{
     keyspace::Keyspace,
 };
 
-/// What reading verbs work with, as commands and in the shell.
+/// The key space that a command reads, and the style of its output.
 #[derive(Clone)]
 pub(crate) struct View {
-    /// What they read.
     pub(crate) keys: Keyspace,
-    /// How they write.
-    pub(crate) look: Look,
+    pub(crate) style: OutputStyle,
 }
 
-/// How answers look.
+/// The style of the output.
 #[derive(Clone, Copy)]
-pub(crate) struct Look {
-    /// Where they go.
+pub(crate) struct OutputStyle {
     pub(crate) screen: Screen,
-    /// Lines of JSON instead of lines for people.
+    /// Whether to print JSON lines instead of text.
     pub(crate) json: bool,
 }
 
-/// No key has this path, or has it before a separator.
+/// Returns the error for a path that is neither a key nor a prefix of any key.
 pub(crate) fn nothing_at(path: &[u8]) -> Failure {
     let path = text::key(path);
     Failure::error(format!("no keys found at {path}"))

@@ -1,4 +1,4 @@
-//! Listings over keys in memory.
+//! Tests of `ls`, `tree` and `du` on an in-memory key space.
 
 use std::{
     collections::BTreeMap,
@@ -18,13 +18,13 @@ use inspect::key_view::{
 };
 
 use super::{
-    Look,
+    OutputStyle,
     du::{Usage, measure},
     ls::ls,
     walk::tree,
 };
 
-/// A store with one revision.
+/// A key space with one revision, which counts the requests and the keys that it returns.
 struct Store {
     keys: BTreeMap<Vec<u8>, usize>,
     reads: AtomicUsize,
@@ -106,7 +106,7 @@ fn children_of_levels() {
 }
 
 #[test]
-fn keys_far_below_cost_nothing() {
+fn listing_a_level_skips_the_keys_below_it() {
     let mut keys: Vec<(Vec<u8>, usize)> = Vec::new();
     for prefix in 0..20 {
         keys.extend((0..5000).map(|at| (format!("/r/{prefix:02}/{at}").into_bytes(), 1)));
@@ -131,8 +131,8 @@ fn keys_far_below_cost_nothing() {
 fn check(path: &str, long: bool, json: bool, expected: &str) {
     let store = Store::new(SMALL);
     let mut out = Vec::new();
-    let look = Look { json, screen: Screen::PIPE };
-    run(ls(&store, look, path.as_bytes(), long, &mut out)).unwrap();
+    let style = OutputStyle { json, screen: Screen::PIPE };
+    run(ls(&store, style, path.as_bytes(), long, &mut out)).unwrap();
     assert_eq!(String::from_utf8(out).unwrap(), expected);
 }
 
@@ -156,8 +156,8 @@ fn lists() {
          \"lease\":\"0000000000000abc\",\"size\":3}\n{\"prefix\":\"y/\",\"keys\":1}\n",
     );
     let store = Store::new(SMALL);
-    let look = Look { json: false, screen: Screen::PIPE };
-    let failure = run(ls(&store, look, b"/none", false, &mut Vec::new())).unwrap_err();
+    let style = OutputStyle { json: false, screen: Screen::PIPE };
+    let failure = run(ls(&store, style, b"/none", false, &mut Vec::new())).unwrap_err();
     assert_eq!(failure.to_string(), "no keys found at /none");
 }
 
@@ -198,7 +198,7 @@ fn trees_of_many_prefixes_take_few_reads() {
     assert!(out.ends_with("\n\n20200 prefixes, 20000 keys shown\n"));
     assert_eq!(out.lines().count(), 1 + 20_200 + 20_000 + 2);
     assert!(store.reads.load(Ordering::Relaxed) < 100);
-    // Counts of prefixes that are not opened come from the same reads.
+    // The counts of prefixes at the last level come from the same reads.
     let store = Store::new((0..3000).map(|at| (format!("/p/{:04}/{at}", at / 2), 1)));
     let mut out = Vec::new();
     run(tree(&store, b"/p", 1, Screen::PIPE, &mut out)).unwrap();
@@ -222,7 +222,7 @@ fn usage_by_prefix() {
         ]
     );
     assert_eq!(total, usage("/", 6, 2 + 1 + 4 + 2 + 17 + 3 + 5 + 11));
-    // The key of the same name is part of it.
+    // The total includes the key named like the prefix.
     let (_, total) = run(measure(&store, b"/a", 0)).unwrap();
     assert_eq!(total, usage("/a/", 3, 17 + 3));
 }

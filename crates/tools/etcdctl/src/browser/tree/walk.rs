@@ -1,4 +1,4 @@
-//! `tree`: a prefix and everything below it.
+//! `tree`: shows a prefix and everything below it.
 
 use std::io::Write;
 
@@ -19,10 +19,8 @@ use super::{
 };
 use crate::browser;
 
-/// Levels that are shown at the most.
 const MAX_DEPTH: usize = 64;
 
-/// `tree`.
 pub(crate) static COMMAND: Command = Command::new(
     "tree [options] [prefix]",
     "Shows the keys under a prefix as a tree",
@@ -36,7 +34,7 @@ pub(crate) static COMMAND: Command = Command::new(
 .group(Group::Own)
 .flags(&[Flag::new("depth", Kind::Uint, "number of levels to show (0 means all)").short('L'), REV]);
 
-/// The meaning of `--depth`.
+/// Converts `--depth` to a number of levels. 0 means the maximum.
 pub(crate) fn depth(flag: u64) -> usize {
     match usize::try_from(flag) {
         Ok(depth @ 1..MAX_DEPTH) => depth,
@@ -44,7 +42,7 @@ pub(crate) fn depth(flag: u64) -> usize {
     }
 }
 
-/// A level that is being shown: what is left of it.
+/// The remaining children of one level, with one child of lookahead.
 struct Level<'a, R> {
     children: Children<'a, R>,
     next: Option<(Child, Below)>,
@@ -69,7 +67,7 @@ impl<'a, R: Read> Level<'a, R> {
     }
 }
 
-/// Shows what is below `path`, as of one revision.
+/// Prints the tree below `path`, as of one revision.
 pub(crate) async fn tree<'a, R: Read>(
     reader: &'a R,
     path: &[u8],
@@ -134,7 +132,7 @@ pub(crate) async fn tree<'a, R: Read>(
     Ok(writeln!(out, "\n{prefixes}, {keys} shown")?)
 }
 
-/// The lines before a name: a bar for each level that goes on.
+/// Returns the line drawing before a name, with a bar for each level that has more children.
 fn bars<R>(levels: &[Level<'_, R>]) -> String {
     let (last, above) = levels.split_last().expect("a name belongs to a level");
     let mut bars: String =

@@ -20,13 +20,10 @@ use super::{
 };
 use crate::session::Session;
 
-/// `--dry-run`.
 pub(super) const DRY_RUN: Flag =
     Flag::new("dry-run", Kind::Bool, "show the changes without writing them");
-/// `--yes`.
 pub(super) const YES: Flag =
     Flag::new("yes", Kind::Bool, "write the changes without asking for confirmation").short('y');
-/// `--max-txn-ops`.
 pub(super) const MAX_TXN_OPS: Flag =
     Flag::new("max-txn-ops", Kind::Uint, "maximum number of operations in one transaction")
         .default("128");

@@ -26,7 +26,6 @@ use crate::{
 /// Without `--max-age`, a backup that is older than this gets a warning.
 const OLD: Duration = Duration::from_secs(24 * 3600);
 
-/// `backup ls`.
 pub(super) fn ls(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let fetch = restore::flags::open(&session.flags)?;
@@ -44,7 +43,7 @@ pub(super) fn ls(invocation: &Invocation) -> Outcome {
         text +=
             "Several of these timelines could be the latest one, so a restore needs --timeline.\n";
     }
-    Records::Told(&list, &text).print(session.format)
+    Records::WithText(&list, &text).print(session.format)
 }
 
 fn record(row: &Row) -> Record {
@@ -107,7 +106,6 @@ fn describe(row: &Row) -> String {
     text
 }
 
-/// `backup verify`.
 pub(super) fn verify(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let flags = &session.flags;

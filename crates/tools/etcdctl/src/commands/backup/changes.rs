@@ -30,7 +30,6 @@ pub(super) struct Change {
 }
 
 impl Change {
-    /// Returns the key.
     pub(super) fn key(&self) -> Bytes {
         let kv = self.now.as_ref().or(self.then.as_ref());
         kv.map(|kv| kv.key.clone()).unwrap_or_default()
@@ -71,7 +70,7 @@ pub(super) fn next_pair(
     Ok(Some(Change { now, then }))
 }
 
-/// How far [`write`] has come.
+/// The progress of [`write`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Written {
     /// The number of changes that were committed.

@@ -93,7 +93,6 @@ impl<'a> Search<'a> {
         Ok(Search { fetch, catalog, bounds, periods: HashMap::new(), keys, selects })
     }
 
-    /// Returns the number of periods.
     pub(super) fn period_count(&self) -> usize {
         self.bounds.len()
     }

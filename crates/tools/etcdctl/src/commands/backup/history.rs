@@ -37,11 +37,10 @@ use super::{
     source::Source,
 };
 use crate::{
-    browser::{history::diff::difference, tree::Look},
+    browser::{history::diff::difference, tree::OutputStyle},
     session::Session,
 };
 
-/// `backup history`.
 pub(super) static COMMAND: Command = Command::new(
     "history [options] <key>",
     "Shows the versions of a key in a backup, with their times",
@@ -122,7 +121,7 @@ impl Versions {
     }
 
     /// Records that the changes after the listed versions could not be read.
-    fn miss(&mut self, why: String) {
+    fn record_unread(&mut self, why: String) {
         self.unread.push((self.list.len(), why));
         self.interrupt();
     }
@@ -250,12 +249,15 @@ fn read(session: &Session, fetch: &Fetch, key: &[u8], since_ms: u64) -> Result<V
         };
         let replayed = replay();
         if let Err(failure) = &replayed {
-            versions.miss(format!("cannot read all of timeline {timeline}: {}", explain(failure)));
+            versions.record_unread(format!(
+                "cannot read all of timeline {timeline}: {}",
+                explain(failure)
+            ));
         }
         end = replayed.ok();
     }
     if let Some(why) = missing_end(&catalog, &selection) {
-        versions.miss(why);
+        versions.record_unread(why);
     }
     Ok(versions)
 }
@@ -272,7 +274,8 @@ pub(super) fn missing_end(catalog: &Catalog, selection: &Selection) -> Option<St
     ))
 }
 
-/// Words the failure of a replay for this command, which has no flags that select a restore point.
+/// Rewords the failure of a replay for this command, which has no flags that select a restore
+/// point.
 fn explain(failure: &Failure) -> String {
     let (message, advice) = (failure.message(), format!(". {}", Nearest::default()));
     let why = message.split_once(advice.as_str()).map_or(message, |(why, _)| why);
@@ -326,10 +329,10 @@ fn print(
     let screen = Screen::stdout();
     if let Some(previous) = previous {
         let values = (Some(&previous.value[..]), Some(&kv.value[..]));
-        return difference(Look { screen, json: false }, &kv.key, values, show, out);
+        return difference(OutputStyle { screen, json: false }, &kv.key, values, show, out);
     }
     let mut value = Vec::new();
-    Printer { style: Style::Yaml, show, value_only: true, screen, some: false }
+    Printer { style: Style::Yaml, show, value_only: true, screen, has_printed: false }
         .print(kv, "", &mut value)?;
     for line in String::from_utf8_lossy(&value).lines() {
         writeln!(out, "    {line}")?;

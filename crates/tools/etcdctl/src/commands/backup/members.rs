@@ -27,15 +27,15 @@ use crate::{
     session::Session,
 };
 
-/// How often the leader is asked whether the full backup is stored.
-const ASK: Duration = Duration::from_millis(200);
-/// Single requests fail at every provider, but so many in a row are an error.
+/// The interval at which the leader is polled until the full backup is stored.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The number of consecutive failed uploads that counts as an error. Single requests fail at every
+/// provider.
 const FAILURES: u64 = 3;
 /// The labels of the columns in [`record`].
 const LABELS: &str = "endpoint, activity, restorable revision, restorable time, lag, last full backup, \
                       last test restore, consecutive failures, problems";
 
-/// `backup status`.
 pub(super) fn status(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let (mut list, mut text) = (Vec::new(), String::new());
@@ -49,14 +49,14 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
                 text += &describe(&endpoint, &response);
             }
             Err(error) => {
-                let why = told(&error);
+                let why = error_text(&error);
                 eprintln!("Failed to get the backup status of endpoint {endpoint} ({why})");
                 failed = true;
             }
         }
     }
     if stdout().is_terminal() {
-        Records::Told(&list, &text).print(session.format)?;
+        Records::WithText(&list, &text).print(session.format)?;
     } else {
         if matches!(session.format, Format::Simple) && !list.is_empty() {
             eprintln!("{LABELS}");
@@ -66,14 +66,14 @@ pub(super) fn status(invocation: &Invocation) -> Outcome {
     if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
 }
 
-/// Errors of this service are sentences of their own.
-fn told(error: &Error) -> String {
+/// Returns the server's message alone if it is one of oxetcd's, which needs no gRPC prefix.
+fn error_text(error: &Error) -> String {
     let message = error.message();
     if message.starts_with("oxetcd: ") { message } else { error.to_string() }
 }
 
 fn failure(error: &Error) -> Failure {
-    Failure::error(told(error))
+    Failure::error(error_text(error))
 }
 
 /// Returns the verdict, and the problems in one line.
@@ -83,7 +83,7 @@ fn health(status: &BackupStatusResponse) -> (&'static str, String) {
             let messages: Vec<&str> = status.problems.iter().map(|it| &it.message[..]).collect();
             (if healthy { "healthy" } else { "unhealthy" }, messages.join("; "))
         }
-        // An earlier release cannot tell.
+        // Earlier releases do not report their health.
         None if status.failures_in_a_row > 0 => ("unknown", status.last_error.clone()),
         None => ("unknown", status.verify_error.clone()),
     }
@@ -160,7 +160,6 @@ fn record(endpoint: &str, status: &BackupStatusResponse) -> Record {
     }
 }
 
-/// `backup now`.
 pub(super) fn now(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let (mut began, timeout) = (Instant::now(), session.flags.duration("timeout"));
@@ -168,12 +167,12 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
     let call = || leader.with_timeout(session.timeout());
     let accept = session.flags.bool("accept-timeline");
     let allow_unencrypted = session.flags.bool("allow-unencrypted");
-    let ask = |accept_timeline| {
+    let request_backup = |accept_timeline| {
         let request = MakeBaseRequest { accept_timeline, allow_unencrypted };
         let response = session.run(call().backup_make_base(request));
         response.map_err(|error| failure(&error))
     };
-    let look = || {
+    let poll = || {
         let status = session.run(call().backup_status(BackupStatusRequest {}));
         let status = status.map_err(|error| failure(&error))?;
         match refusal(&status).filter(|_| !allow_unencrypted) {
@@ -181,8 +180,8 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
             None => Ok(status),
         }
     };
-    let pause = || session.run(async { tokio::time::sleep(ASK).await });
-    let mut seen = look()?;
+    let pause = || session.run(async { tokio::time::sleep(POLL_INTERVAL).await });
+    let mut seen = poll()?;
     if accept && seen.healthy.is_none() {
         return Err(Failure::error("the leader's release does not support --accept-timeline"));
     }
@@ -194,7 +193,7 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
             )));
         }
         pause();
-        seen = look()?;
+        seen = poll()?;
     }
     if accept && !seen.other_timelines.is_empty() {
         eprint!("{}", expiring(&seen));
@@ -202,7 +201,7 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
             if !is_confirmed()? {
                 return Err(Failure::silent(Code::Error as u8));
             }
-            let shown = std::mem::replace(&mut seen, look()?).other_timelines;
+            let shown = std::mem::replace(&mut seen, poll()?).other_timelines;
             if seen.other_timelines.iter().any(|new| shown.iter().all(|it| it.name != new.name)) {
                 return Err(Failure::error("another timeline has appeared; run the command again"));
             }
@@ -210,9 +209,9 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
         }
     }
     let before = seen.clone();
-    let asked_ms = ask(accept)?.asked_ms;
+    let asked_ms = request_backup(accept)?.asked_ms;
     let status = loop {
-        let status = look()?;
+        let status = poll()?;
         let is_in_timeline = !accept || status.history != before.history;
         // The time alone is not enough, because an earlier clock may have been ahead.
         let is_new = status.bases > before.bases && status.base_time_ms != before.base_time_ms;
@@ -225,7 +224,7 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
         let is_too_old = is_new && status.base_time_ms != seen.base_time_ms;
         if is_too_old {
             // That full backup had started before the request, and absorbed it.
-            ask(false)?;
+            request_backup(false)?;
         }
         if status.header.is_none_or(|header| header.member_id != status.leader) {
             return Err(Failure::error(
@@ -257,13 +256,13 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
     Records::One(&record, &text).print(session.format)
 }
 
-/// The error if the leader uploads nothing because it has no key for an encrypted backup.
+/// Returns an error if the leader uploads nothing because it has no key for an encrypted backup.
 fn refusal(status: &BackupStatusResponse) -> Option<Failure> {
     let problem = status.problems.iter().find(|it| it.kind == Aspect::Unencrypted.name())?;
     Some(Failure::error(format!("the leader reports: {}; {}", problem.message, problem.remedy)))
 }
 
-/// Whether the leader has found out which timelines are not its cluster's.
+/// Returns whether the leader has determined which timelines belong to other clusters.
 fn has_compared(status: &BackupStatusResponse) -> bool {
     matches!(status.doing(), Doing::Beginning | Doing::Shipping | Doing::Overflowing)
         || refusal(status).is_some()
@@ -287,7 +286,7 @@ fn expiring(status: &BackupStatusResponse) -> String {
     text
 }
 
-/// A client of the member that leads, whichever the endpoints are.
+/// Returns a client for the leader, even if it is not among the endpoints.
 fn leader(session: &Session) -> Result<Client, Failure> {
     let mut leader = 0;
     let mut failed = None;

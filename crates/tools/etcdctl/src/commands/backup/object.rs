@@ -26,7 +26,6 @@ pub(super) struct Object {
 }
 
 impl Object {
-    /// Decodes the value of a key.
     pub(super) fn of(kv: &KeyValue) -> Object {
         let decoded = decode::decode(&kv.value, Show::default());
         Object { fields: json(&decoded), is_known_kind: decoded.note().is_none() }
@@ -47,7 +46,6 @@ impl Object {
         self.text("/metadata/deletionTimestamp").is_some()
     }
 
-    /// Returns the UID.
     pub(super) fn uid(&self) -> Option<&str> {
         self.text("/metadata/uid")
     }

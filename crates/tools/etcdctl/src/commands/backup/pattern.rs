@@ -12,7 +12,6 @@ use go_flags::{
 use super::source::prefixed;
 use crate::browser::shell::read::glob;
 
-/// `--exclude`.
 pub(super) const EXCLUDE: Flag = Flag::new(
     "exclude",
     Kind::Texts,
@@ -67,7 +66,6 @@ fn head<'a>(key: &'a [u8], pattern: &[u8]) -> &'a [u8] {
 pub(super) struct Exclusions(pub(super) Vec<String>);
 
 impl Exclusions {
-    /// Reads the flag.
     pub(super) fn from_flags(flags: &Flags) -> Result<Exclusions, Failure> {
         let patterns = flags.list(EXCLUDE.name());
         match patterns.iter().any(String::is_empty) {

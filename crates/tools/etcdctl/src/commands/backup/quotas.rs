@@ -21,7 +21,6 @@ const PUT_BYTES: u64 = 256;
 /// The number of prefixes that a member lists for a pattern with a wildcard. It lists the largest.
 const LISTED_MAX: usize = 200;
 
-/// The result of the checks.
 #[derive(Debug, Default)]
 struct Findings {
     /// Why the writes would fail.

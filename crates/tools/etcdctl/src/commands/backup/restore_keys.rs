@@ -32,11 +32,10 @@ use super::{
     source::{Source, restored},
 };
 use crate::{
-    browser::{history::diff::difference, tree::Look},
+    browser::{history::diff::difference, tree::OutputStyle},
     session::Session,
 };
 
-/// `backup restore-keys`.
 pub(super) static COMMAND: Command = Command::new(
     "restore-keys [options] <key>...",
     "Restores keys in the running cluster to an earlier point in time",
@@ -303,13 +302,13 @@ fn keys(count: usize) -> String {
 }
 
 fn show(session: &Session, changes: &[Change], json: bool) -> Outcome {
-    let look = Look { screen: Screen::stdout(), json };
+    let style = OutputStyle { screen: Screen::stdout(), json };
     let show = Show::from_flags(&session.flags);
     let mut out = BufWriter::new(stdout().lock());
     for change in changes {
         let key = change.key();
         if !session.flags.bool("brief") {
-            difference(look, &key, change.values(), show, &mut out)?;
+            difference(style, &key, change.values(), show, &mut out)?;
             continue;
         }
         let (mark, name) = match change.values() {

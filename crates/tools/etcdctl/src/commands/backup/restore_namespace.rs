@@ -34,9 +34,8 @@ use super::{
     pattern::{EXCLUDE, Exclusions},
     source::{Source, restored},
 };
-use crate::session::{Session, say};
+use crate::session::{Session, print_line};
 
-/// `backup restore-namespace`.
 pub(super) static COMMAND: Command = Command::new(
     "restore-namespace [options] <name>",
     "Restores a deleted Kubernetes namespace in the running cluster",
@@ -110,9 +109,9 @@ fn run(invocation: &Invocation) -> Outcome {
     plan.warnings.extend(deletions.into_iter().chain(outside));
     plan.warnings.extend((count > 0).then(|| CONTROLLERS.to_owned()));
     if json {
-        say(json_report(&layout, &plan, &state, deleted_ms))?;
+        print_line(json_report(&layout, &plan, &state, deleted_ms))?;
     } else {
-        say(heading(&layout, &state, deleted_ms) + &summary(&plan, flags.bool("list")))?;
+        print_line(heading(&layout, &state, deleted_ms) + &summary(&plan, flags.bool("list")))?;
         for warning in &plan.warnings {
             eprintln!("\nWarning: {warning}");
         }

@@ -10,7 +10,6 @@ pub(super) struct Row {
     pub(super) origin: Option<Kind>,
     /// The time of the last test restore from one of its full backups, in Unix milliseconds, or 0.
     pub(super) restored_ms: u64,
-    /// The number of its segments.
     pub(super) segments: u64,
     /// The size of its full backups and segments.
     pub(super) bytes: u64,
@@ -27,7 +26,10 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
         let (first, end) = (span.first(), span.plan.end());
         let contents = &catalog.histories[&first.timeline];
         let has = |base| span.bases.iter().any(|(own, _)| *own == base);
-        let proofs = contents.proofs.iter().filter(|proof| proof.is_restored && has(proof.base));
+        let restores = contents
+            .proofs
+            .iter()
+            .filter(|verification| verification.is_restored && has(verification.base));
         let within =
             contents.segments.iter().filter(|(of, _)| first.index < of.last && of.last <= end);
         let lineage = catalog.lineage(first.timeline);
@@ -38,7 +40,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
         Row {
             span: span.clone(),
             origin: catalog.origins(first.timeline).pop().filter(|_| is_first).map(|of| of.kind),
-            restored_ms: proofs.map(|proof| proof.time_ms).max().unwrap_or(0),
+            restored_ms: restores.map(|verification| verification.time_ms).max().unwrap_or(0),
             segments: within.clone().count() as u64,
             bytes: base_bytes + within.map(|(_, bytes)| bytes).sum::<u64>(),
             gap_ms: before.map_or(0, |before| first.time_ms.saturating_sub(before.plan.end_ms())),
@@ -81,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_ends_a_span_and_a_base_begins_the_next() {
+    fn a_gap_ends_a_span_and_a_full_backup_begins_the_next() {
         let (old, new) = (history(1), history(2));
         let mut names = Vec::new();
         names.extend(base(old, 5));
@@ -102,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_has_no_span() {
+    fn there_is_no_span_without_a_full_backup() {
         assert_eq!(rows(&Catalog::default()), []);
         let lone = [segment(history(1), 1, 4)];
         assert_eq!(rows(&Catalog::read(lone)), []);

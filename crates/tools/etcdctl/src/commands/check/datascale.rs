@@ -1,4 +1,4 @@
-//! `check datascale`: what holding data costs a member in memory.
+//! `check datascale`: measures how much memory a member needs for a data set.
 
 use go_flags::{
     Command, Invocation,
@@ -9,14 +9,13 @@ use go_flags::{
 use super::{
     COMPACT, DEFRAG, clients, compact, defragment, delete_keys, load, load_index,
     memory::{Endpoint, resident_memory},
-    refuse_keys, report_errors,
+    report_errors, require_empty_prefix,
 };
 use crate::{
     process::Interrupt,
-    session::{Session, say},
+    session::{Session, print_line},
 };
 
-/// `check datascale`.
 pub(super) static COMMAND: Command = Command::new(
     "datascale [options]",
     "Measures how much memory a member uses to hold a data set",
@@ -39,10 +38,10 @@ pub(super) static COMMAND: Command = Command::new(
     DEFRAG,
 ]);
 
-/// Numbers of keys and clients, in the order of the loads.
+/// The numbers of keys and of clients for each `--load`.
 const LOADS: [(u64, usize); 4] =
     [(10_000, 50), (100_000, 200), (1_000_000, 500), (3_000_000, 1000)];
-/// Bytes of a key and of a value.
+/// The size of a key, and of a value, in bytes.
 const HALF: usize = 512;
 
 fn run(invocation: &Invocation) -> Outcome {
@@ -53,9 +52,9 @@ fn run(invocation: &Invocation) -> Outcome {
     let client = clients[0].clone();
     let endpoint = Endpoint::new(&session.spec)?;
     let (report, used) = session.run(async {
-        refuse_keys(&client, &prefix, &format!("etcdctl del --prefix {prefix}")).await?;
+        require_empty_prefix(&client, &prefix, &format!("etcdctl del --prefix {prefix}")).await?;
         let before = memory(&endpoint, "before").await?;
-        say(format_args!(
+        print_line(format_args!(
             "Start data scale check for work load [{puts} key-value pairs, {} bytes per \
              key-value, {count} concurrent clients].",
             2 * HALF
@@ -85,16 +84,16 @@ fn run(invocation: &Invocation) -> Outcome {
         return Err(Failure::silent(1));
     }
     let megabytes = used / f64::from(1 << 20);
-    say(format_args!("PASS: Approximate system memory used : {megabytes:.2} MB."))
+    print_line(format_args!("PASS: Approximate system memory used : {megabytes:.2} MB."))
 }
 
-/// The member's memory; the check cannot go on without it.
+/// Returns the member's resident memory. If it cannot be read, the check fails.
 async fn memory(endpoint: &Endpoint, when: &str) -> Result<f64, Failure> {
     match resident_memory(endpoint).await {
         Ok(bytes) => Ok(bytes),
         Err(why) => {
-            say(why)?;
-            say(format_args!(
+            print_line(why)?;
+            print_line(format_args!(
                 "FAIL: Could not read process_resident_memory_bytes {when} the put operations."
             ))?;
             Err(Failure::silent(1))

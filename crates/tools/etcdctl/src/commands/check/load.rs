@@ -1,4 +1,4 @@
-//! Puts under load: many clients at once, at a rate or as fast as they can, measured.
+//! Generates puts from many concurrent clients, and measures their latency.
 
 use std::{
     collections::BTreeMap,
@@ -16,45 +16,40 @@ use tokio::sync::{Mutex, mpsc};
 
 use crate::progress::{Progress, Unit};
 
-/// What a load does.
 pub(super) struct Load {
-    /// Where keys begin.
     pub(super) prefix: String,
-    /// Bytes of a key after its prefix.
+    /// The length of a key after its prefix.
     pub(super) key_bytes: usize,
-    /// Bytes of a value.
     pub(super) value_bytes: usize,
-    /// Puts in all; without bound when there is none.
+    /// The total number of puts, or `None` for no limit.
     pub(super) puts: Option<u64>,
-    /// Puts a second; as many as the clients can make when there is none.
+    /// Puts per second, or `None` for as many as possible.
     pub(super) rate: Option<u64>,
-    /// How long to put.
     pub(super) duration: Option<Duration>,
 }
 
-/// How a load went.
 #[derive(Debug, Default)]
 pub(super) struct Report {
-    /// Seconds that each put took, sorted.
+    /// The latency of each successful put in seconds, in ascending order.
     pub(super) latencies: Vec<f64>,
-    /// Failed puts by error.
+    /// The number of failed puts for each error message.
     pub(super) errors: BTreeMap<String, u64>,
-    /// From the first put to the end of the last.
+    /// The time from the start of the first put to the end of the last.
     pub(super) total: Duration,
 }
 
 impl Report {
-    /// Puts a second.
+    /// Returns the successful puts per second.
     pub(super) fn rate(&self) -> f64 {
         self.latencies.len() as f64 / self.total.as_secs_f64()
     }
 
-    /// The slowest put in seconds.
+    /// Returns the highest latency in seconds.
     pub(super) fn slowest(&self) -> f64 {
         self.latencies.last().copied().unwrap_or(0.0)
     }
 
-    /// The standard deviation of the puts in seconds.
+    /// Returns the standard deviation of the latency in seconds.
     pub(super) fn deviation(&self) -> f64 {
         let count = self.latencies.len() as f64;
         let mean = self.latencies.iter().sum::<f64>() / count;
@@ -63,7 +58,7 @@ impl Report {
     }
 }
 
-/// Runs a load until it is through, or `stop` completes.
+/// Runs a load until it is finished, or until `stop` completes.
 pub(super) async fn run(
     clients: Vec<Client>,
     load: Load,
@@ -77,7 +72,7 @@ pub(super) async fn run(
         .into_iter()
         .map(|client| tokio::spawn(work(client, puts.clone(), done.clone())))
         .collect();
-    // The receiver must go with the workers, or a load that failed would wait for them.
+    // Only the workers may hold the receiver, or `feed` would block forever after they have exited.
     drop(puts);
     let progress = tokio::spawn(show(done, load.puts, load.duration));
     tokio::select! {
@@ -94,7 +89,7 @@ pub(super) async fn run(
     }
     report.total = start.elapsed();
     progress.abort();
-    // Ended, it has left an empty line.
+    // Wait until the task has cleared its progress line.
     let _ = progress.await;
     report.latencies.sort_by(f64::total_cmp);
     report
@@ -121,7 +116,7 @@ async fn work(
     }
 }
 
-/// Makes puts at the load's rate until it is through.
+/// Queues puts at the load's rate until its count or duration is reached.
 async fn feed(load: Load, sender: mpsc::Sender<PutRequest>) {
     let start = Instant::now();
     let value = Bytes::from(vec![0; load.value_bytes]);
@@ -147,10 +142,10 @@ async fn feed(load: Load, sender: mpsc::Sender<PutRequest>) {
     }
 }
 
-/// Shows on a terminal how far the load is, by puts or by time.
+/// Shows the progress on a terminal, in puts or in seconds.
 async fn show(done: Arc<AtomicU64>, puts: Option<u64>, duration: Option<Duration>) {
     let start = Instant::now();
-    let unit = if puts.is_some() { Unit::Things("puts") } else { Unit::Seconds };
+    let unit = if puts.is_some() { Unit::Items("puts") } else { Unit::Seconds };
     let mut progress = Progress::new("writing", unit);
     loop {
         match puts {
@@ -166,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_says_how_it_went() {
+    fn a_report_computes_rate_and_latency_statistics() {
         let report = Report {
             latencies: vec![0.1, 0.2, 0.3],
             errors: BTreeMap::new(),

@@ -1,4 +1,4 @@
-//! The memory of a member, from its metrics page.
+//! Reads a member's memory usage from its `/metrics` page.
 
 use client::endpoint::{Address, Endpoint as Parsed, Security};
 use go_flags::exit::Failure;
@@ -6,37 +6,36 @@ use http::{Request, header::HOST};
 
 use crate::global::Spec;
 
-/// The series to read.
 const SERIES: &str = "process_resident_memory_bytes";
-/// More than any member's metrics page has.
+/// A size limit that no member's metrics page reaches.
 const MAX_PAGE: usize = 64 << 20;
 
-/// Where a member's metrics page is.
+/// The HTTP endpoint of a member's metrics page.
 pub(super) struct Endpoint {
-    authority: String,
+    host_port: String,
     scheme: tls::Scheme,
     connector: tls::Connector,
 }
 
 impl Endpoint {
-    /// The first endpoint of `spec`, asked over HTTP.
+    /// Uses the first endpoint of `spec`.
     pub(super) fn new(spec: &Spec) -> Result<Endpoint, Failure> {
         let parsed = Parsed::parse(spec.endpoints.first().map_or("", String::as_str));
-        let Address::Tcp(authority) = parsed.address else {
+        let Address::Tcp(host_port) = parsed.address else {
             return Err(Failure::bad_args("the first endpoint does not serve /metrics"));
         };
         let (scheme, connector) = match parsed.security {
             Security::Required => (tls::Scheme::Tls, spec.secure.http_connector()?),
             _ => (tls::Scheme::Plain, tls::Connector::plain(&tls::ClientOptions::default())),
         };
-        Ok(Endpoint { authority, scheme, connector })
+        Ok(Endpoint { host_port, scheme, connector })
     }
 }
 
-/// Bytes of memory that the member has resident, or why that is not known.
+/// Returns the member's resident memory in bytes.
 pub(super) async fn resident_memory(endpoint: &Endpoint) -> Result<f64, String> {
     let page = fetch(endpoint).await.map_err(|why| match why.source() {
-        // The HTTP library says "connection error", and keeps the system's words below that.
+        // hyper reports only "connection error", and keeps the system error as the source.
         Some(cause) if !why.to_string().contains(&cause.to_string()) => {
             format!("fetch error: {why}: {cause}")
         }
@@ -48,10 +47,9 @@ pub(super) async fn resident_memory(endpoint: &Endpoint) -> Result<f64, String> 
     if bytes > 0.0 { Ok(bytes) } else { Err(format!("could not find: {SERIES}")) }
 }
 
-/// Fetches the metrics page.
 async fn fetch(endpoint: &Endpoint) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
     let (host, port) = endpoint
-        .authority
+        .host_port
         .rsplit_once(':')
         .ok_or("the endpoint has no valid port; expected HOST:PORT")?;
     let port = port.parse().map_err(|_| "the endpoint has no valid port; expected HOST:PORT")?;
@@ -59,11 +57,11 @@ async fn fetch(endpoint: &Endpoint) -> Result<String, Box<dyn std::error::Error 
     let stream =
         endpoint.connector.connect_via(proxy.as_ref(), endpoint.scheme, host, port).await?;
     let mut connection = http_stack::base::Connection::over(Box::new(stream)).await?;
-    let request = Request::get("/metrics").header(HOST, &endpoint.authority);
-    let answer = connection.send(request.body(http_stack::base::empty())?).await?;
-    if answer.status() != 200 {
-        return Err(format!("HTTP status {}", answer.status().as_u16()).into());
+    let request = Request::get("/metrics").header(HOST, &endpoint.host_port);
+    let response = connection.send(request.body(http_stack::base::empty())?).await?;
+    if response.status() != 200 {
+        return Err(format!("HTTP status {}", response.status().as_u16()).into());
     }
-    let page = connection.collect(answer.into_body(), MAX_PAGE).await?;
+    let page = connection.collect(response.into_body(), MAX_PAGE).await?;
     Ok(String::from_utf8_lossy(&page).into_owned())
 }

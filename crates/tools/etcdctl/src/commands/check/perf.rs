@@ -1,4 +1,4 @@
-//! `check perf`: puts at a steady rate for a minute.
+//! `check perf`: writes keys at a fixed rate for one minute, and checks throughput and latency.
 
 use std::time::Duration;
 
@@ -9,15 +9,14 @@ use go_flags::{
 };
 
 use super::{
-    COMPACT, DEFRAG, clients, compact, defragment, delete_keys, load, load_index, refuse_keys,
-    report_errors,
+    COMPACT, DEFRAG, clients, compact, defragment, delete_keys, load, load_index, report_errors,
+    require_empty_prefix,
 };
 use crate::{
     process::Interrupt,
-    session::{Session, say},
+    session::{Session, print_line},
 };
 
-/// `check perf`.
 pub(super) static COMMAND: Command =
     Command::new("perf [options]", "Checks whether a cluster sustains a given write rate", run)
         .long(
@@ -40,7 +39,7 @@ pub(super) static COMMAND: Command =
             DEFRAG,
         ]);
 
-/// Rates and numbers of clients, in the order of the loads.
+/// The puts per second and the number of clients for each `--load`.
 const LOADS: [(u64, usize); 4] = [(150, 50), (1000, 200), (8000, 500), (15000, 1000)];
 const DURATION: Duration = Duration::from_secs(60);
 
@@ -52,7 +51,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let client = clients[0].clone();
     let report = session.run(async {
         let hint = format!("'etcdctl del --prefix {prefix}'");
-        refuse_keys(&client, &prefix, &hint).await?;
+        require_empty_prefix(&client, &prefix, &hint).await?;
         let interrupt = Interrupt::catch()?;
         let load = load::Load {
             prefix: prefix.clone(),
@@ -63,13 +62,15 @@ fn run(invocation: &Invocation) -> Outcome {
             duration: Some(DURATION),
         };
         let report = load::run(clients, load, interrupt.wait()).await;
-        match delete_keys(&client.with_timeout(super::CLEANUP), &prefix).await {
+        match delete_keys(&client.with_timeout(super::CLEANUP_TIMEOUT), &prefix).await {
             Ok(revision) if session.flags.bool("auto-compact") => {
                 compact(&client, revision).await?;
             }
             Ok(_) => {}
             Err(error) => {
-                say(format_args!("FAIL: Cleanup failed during key deletion: ERROR({error})"))?;
+                print_line(format_args!(
+                    "FAIL: Cleanup failed during key deletion: ERROR({error})"
+                ))?;
             }
         }
         Ok::<_, Failure>(report)
@@ -86,24 +87,24 @@ fn judge(report: &load::Report, rate: u64) -> Outcome {
     let reached = report.rate() as u64 + 1;
     if report.rate() / rate as f64 <= 0.9 {
         passed = false;
-        say(format_args!("FAIL: Throughput too low: {reached} writes/s"))?;
+        print_line(format_args!("FAIL: Throughput too low: {reached} writes/s"))?;
     } else {
-        say(format_args!("PASS: Throughput is {reached} writes/s"))?;
+        print_line(format_args!("PASS: Throughput is {reached} writes/s"))?;
     }
     let slowest = report.slowest();
     if slowest > 0.5 {
         passed = false;
-        say(format_args!("Slowest request took too long: {slowest:.6}s"))?;
+        print_line(format_args!("Slowest request took too long: {slowest:.6}s"))?;
     } else {
-        say(format_args!("PASS: Slowest request took {slowest:.6}s"))?;
+        print_line(format_args!("PASS: Slowest request took {slowest:.6}s"))?;
     }
     let deviation = report.deviation();
     if deviation > 0.1 {
         passed = false;
-        say(format_args!("Stddev too high: {deviation:.6}s"))?;
+        print_line(format_args!("Stddev too high: {deviation:.6}s"))?;
     } else {
-        say(format_args!("PASS: Stddev is {deviation:.6}s"))?;
+        print_line(format_args!("PASS: Stddev is {deviation:.6}s"))?;
     }
-    say(if passed { "PASS" } else { "FAIL" })?;
+    print_line(if passed { "PASS" } else { "FAIL" })?;
     if passed { Ok(()) } else { Err(Failure::silent(1)) }
 }

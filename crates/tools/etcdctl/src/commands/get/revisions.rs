@@ -1,4 +1,4 @@
-//! What `get` does beyond etcdctl's: values decoded, and several revisions at once.
+//! oxetcd's extensions to `get`: decoded values, and reads at several revisions.
 
 use std::io::Write;
 
@@ -19,23 +19,21 @@ use inspect::key_view::{
 
 use crate::{
     browser::history::revision,
-    printer::{Answer, Display},
+    printer::{Display, Output},
     session::Session,
 };
 
-/// `--at-rev`.
 pub(crate) const AT_REV: Flag = Flag::new(
     "at-rev",
     Kind::List,
     "comma-separated list of revisions; the read is repeated at each of them",
 );
 
-/// Whether a `get` asks for any of this.
-pub(crate) fn is_asked(flags: &Flags) -> bool {
+/// Returns whether any flag of these extensions is set.
+pub(crate) fn is_requested(flags: &Flags) -> bool {
     [&DECODE, &REVEAL, &MANAGED_FIELDS, &AT_REV].iter().any(|flag| flags.changed(flag.name()))
 }
 
-/// Reads and prints.
 pub(crate) fn run(session: &Session, request: RangeRequest) -> Outcome {
     let flags = &session.flags;
     let value_only = flags.bool("print-value-only");
@@ -54,15 +52,15 @@ pub(crate) fn run(session: &Session, request: RangeRequest) -> Outcome {
         show: Show::from_flags(flags),
         value_only,
         screen,
-        some: false,
+        has_printed: false,
     });
     let display = Display { value_only, ..session.display() };
     let mut failed = false;
     for revision in revisions {
         let client = client.with_timeout(session.timeout());
         let request = RangeRequest { revision, ..request.clone() };
-        let answer = match session.run(client.range(request)) {
-            Ok(answer) => answer,
+        let response = match session.run(client.range(request)) {
+            Ok(response) => response,
             Err(error) if several => {
                 eprintln!("revision {revision}: {error}");
                 failed = true;
@@ -72,27 +70,29 @@ pub(crate) fn run(session: &Session, request: RangeRequest) -> Outcome {
         };
         let note = if several { format!(" at revision {revision}") } else { String::new() };
         match &mut decoder {
-            Some(decoder) => print_decoded(decoder, &answer, &note)?,
+            Some(decoder) => print_decoded(decoder, &response, &note)?,
             None => {
                 if several && display.format == Format::Simple && !value_only {
-                    crate::session::say(screen.paint.faint(&format!("revision {revision}")))?;
+                    crate::session::print_line(
+                        screen.paint.faint(&format!("revision {revision}")),
+                    )?;
                 }
-                display.print(&Answer::Get(&answer))?;
+                display.print(&Output::Get(&response))?;
             }
         }
     }
     if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
 }
 
-fn print_decoded(decoder: &mut Printer, answer: &RangeResponse, note: &str) -> Outcome {
+fn print_decoded(decoder: &mut Printer, response: &RangeResponse, note: &str) -> Outcome {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
-    for kv in decoded(answer)? {
+    for kv in decoded(response)? {
         decoder.print(&kv, note, &mut out)?;
     }
     Ok(out.flush()?)
 }
 
-/// The revisions of `--at-rev`, else that of `--rev`.
+/// Returns the revisions of `--at-rev`, or else that of `--rev`.
 fn revisions(flags: &Flags, rev: i64) -> Result<Vec<i64>, Failure> {
     if !flags.changed(AT_REV.name()) {
         return Ok(vec![rev]);

@@ -1,4 +1,4 @@
-//! One comparison of a transaction: `TARGET("key") OP "value"`.
+//! Parses a comparison of a transaction: `TARGET("key") OP "value"`.
 
 use api::etcdserverpb::{
     Compare,
@@ -11,7 +11,7 @@ use go_text::{
     scan::{self, Scanned},
 };
 
-/// Reads a comparison as etcdctl does; what follows the value is ignored.
+/// Parses a comparison as etcd's etcdctl does, which ignores any text after the value.
 pub(super) fn read(line: &[u8]) -> Result<Compare, Failure> {
     let line = String::from_utf8_lossy(line);
     let Some((target, rest)) = line.split_once('(') else {
@@ -26,8 +26,8 @@ pub(super) fn read(line: &[u8]) -> Result<Compare, Failure> {
     compare(&line, target, read)
 }
 
-/// Reads a comparison in which blanks or quotes are left out or others than etcdctl wants, such as
-/// `mod(k)=0`. Nothing may follow it.
+/// Parses a comparison with missing or different spaces and quotes, such as `mod(k)=0`. No text may
+/// follow the value.
 pub(super) fn read_loosely(text: &[u8]) -> Result<Compare, Failure> {
     let line = String::from_utf8_lossy(text);
     let parts = line.split_once('(');
@@ -55,7 +55,8 @@ fn compare(line: &str, target: &str, read: Scanned) -> Result<Compare, Failure> 
         "c" | "create" => (CompareTarget::Create, TargetUnion::CreateRevision(number(10)?)),
         "m" | "mod" => (CompareTarget::Mod, TargetUnion::ModRevision(number(10)?)),
         "val" | "value" => (CompareTarget::Value, TargetUnion::Value(read.value.clone().into())),
-        // In hex, as leases are written everywhere else; etcd's own tool fails on these.
+        // Lease IDs are hexadecimal, as in all other commands. etcd's etcdctl fails on lease
+        // comparisons.
         "lease" => (CompareTarget::Lease, TargetUnion::Lease(number(16)?)),
         _ => {
             let text = format!("malformed comparison: {line} (unknown target {target})");
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn blanks_and_quotes_may_be_left_out_where_the_meaning_is_clear() {
+    fn spaces_and_quotes_are_optional_if_the_comparison_is_unambiguous() {
         for (loose, exact) in [
             (r#"mod("k")="5""#, r#"mod("k") = "5""#),
             (r#"mod("k") = 5"#, r#"mod("k") = "5""#),

@@ -1,4 +1,4 @@
-//! One request of a transaction: a line with a command of etcdctl.
+//! Parses a request of a transaction, which is a `get`, `put` or `del` command line.
 
 use api::etcdserverpb::RequestOp;
 use client::kv;
@@ -10,10 +10,9 @@ use go_text::words;
 
 use super::super::{del, get, put};
 
-/// What a line of requests may hold.
 static REQUESTS: Command = Command::parent("", "", &[&put::COMMAND, &get::COMMAND, &del::COMMAND]);
 
-/// Reads one request. Who deletes a range is warned where `warns`.
+/// Parses one request. With `warns`, the deletion of a range prints a warning and pauses.
 pub(super) fn read(line: &[u8], warns: bool) -> Result<RequestOp, Failure> {
     let invalid = |text: String| Failure::new(Code::InvalidInput, text);
     let shown = String::from_utf8_lossy(line);
@@ -29,7 +28,7 @@ pub(super) fn read(line: &[u8], warns: bool) -> Result<RequestOp, Failure> {
         return Err(bad());
     }
     Ok(match parsed.command().name() {
-        // Standard input is the transaction: no value comes from there.
+        // Standard input holds the transaction, so a put cannot read its value from there.
         "put" => kv::put_op(put::request(flags, args, || None)?),
         "get" => kv::range_op(get::request(flags, args)?),
         "del" => {
@@ -43,7 +42,7 @@ pub(super) fn read(line: &[u8], warns: bool) -> Result<RequestOp, Failure> {
     })
 }
 
-/// Reads a request whose command has another name than etcdctl gives it.
+/// Parses a request that uses `delete` for `del`. Returns `None` for any other line.
 pub(super) fn read_renamed(line: &[u8], warns: bool) -> Option<Result<RequestOp, Failure>> {
     let rest = line.strip_prefix(b"delete").filter(|rest| rest.starts_with(b" "))?;
     Some(read(&[b"del", rest].concat(), warns))

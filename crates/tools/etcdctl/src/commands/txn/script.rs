@@ -1,8 +1,8 @@
-//! The three parts of a transaction.
+//! Parses the three parts of a transaction.
 //!
-//! A script is read as etcdctl reads it. One that etcdctl refuses is read again as people write
-//! them: without the last empty lines, with comments, texts of several lines in quotes, `delete` for
-//! `del`, and `mod(k)=0` for `mod("k") = "0"`.
+//! A script is first parsed exactly as etcd's etcdctl does. If that fails, it is parsed again with
+//! looser rules, which allow missing final empty lines, comments, quoted strings of several lines,
+//! `delete` for `del`, and `mod(k)=0` for `mod("k") = "0"`.
 
 use std::io::{self, BufRead};
 
@@ -15,52 +15,52 @@ use go_text::words;
 
 use super::{comparison, request};
 
-/// What is asked for, part by part.
+/// The prompt for each part.
 const TITLES: [&str; 3] =
     ["compares:", "success requests (get, put, del):", "failure requests (get, put, del):"];
 
-/// Reads a transaction. `prompt` is told which part comes next. Where a script is `typed` at a
-/// terminal, each line is judged when it ends, and the end of the input is a change of mind.
+/// Reads a transaction, and calls `prompt` before each part. If the script is `typed` at a
+/// terminal, each line is validated at once, and the end of the input cancels the transaction.
 pub(super) fn read(
     input: Box<dyn BufRead + '_>,
     typed: bool,
     prompt: &dyn Fn(&str) -> Outcome,
 ) -> Result<TxnRequest, Failure> {
     let mut script = Script { input, typed, prompt, lines: Vec::new(), at: 0, prompted: 0 };
-    match script.transaction(Reading::Exact) {
+    match script.transaction(Syntax::Exact) {
         Err(_) => {
             script.at = 0;
-            script.transaction(Reading::Loose)
+            script.transaction(Syntax::Loose)
         }
         read => read,
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reading {
-    /// As etcdctl does.
+enum Syntax {
+    /// The syntax of etcd's etcdctl.
     Exact,
-    /// As it is meant, where that can only be one thing.
+    /// Also accepts variants whose meaning is unambiguous.
     Loose,
 }
 
-/// A script, and how much of it was read.
+/// The input, which is buffered so that it can be parsed twice.
 struct Script<'a> {
     input: Box<dyn BufRead + 'a>,
     typed: bool,
     prompt: &'a dyn Fn(&str) -> Outcome,
-    /// Lines that came in, with their ends; an empty one is the end of the input.
+    /// The lines read so far, with their newlines. An empty one marks the end of the input.
     lines: Vec<Vec<u8>>,
-    /// The line that is next.
+    /// The index of the next line.
     at: usize,
-    /// How many parts were asked for.
+    /// The number of parts whose prompt has been shown.
     prompted: usize,
 }
 
 impl Script<'_> {
-    fn transaction(&mut self, reading: Reading) -> Result<TxnRequest, Failure> {
-        let loose = reading == Reading::Loose;
-        let compare = self.part(0, reading, |line, _| match loose {
+    fn transaction(&mut self, syntax: Syntax) -> Result<TxnRequest, Failure> {
+        let loose = syntax == Syntax::Loose;
+        let compare = self.part(0, syntax, |line, _| match loose {
             true => comparison::read_loosely(line),
             false => comparison::read(line),
         })?;
@@ -68,8 +68,8 @@ impl Script<'_> {
             Some(read) if loose => read,
             _ => request::read(line, is_new),
         };
-        let success = self.part(1, reading, request)?;
-        let failure = self.part(2, reading, request)?;
+        let success = self.part(1, syntax, request)?;
+        let failure = self.part(2, syntax, request)?;
         let transaction = TxnRequest { compare, success, failure };
         if loose && transaction == TxnRequest::default() {
             return Err(end_of_input());
@@ -77,11 +77,12 @@ impl Script<'_> {
         Ok(transaction)
     }
 
-    /// Reads lines up to an empty one. `item` is told whether a line has not been read before.
+    /// Parses lines up to an empty one. The second argument of `item` is true the first time that a
+    /// line is parsed.
     fn part<T>(
         &mut self,
         number: usize,
-        reading: Reading,
+        syntax: Syntax,
         item: impl Fn(&[u8], bool) -> Result<T, Failure>,
     ) -> Result<Vec<T>, Failure> {
         if self.prompted == number {
@@ -93,12 +94,12 @@ impl Script<'_> {
             let is_new = self.at == self.lines.len();
             let line = self.next()?;
             let has_ended = line.last() != Some(&b'\n');
-            if has_ended && (reading == Reading::Exact || self.typed) {
+            if has_ended && (syntax == Syntax::Exact || self.typed) {
                 return Err(end_of_input());
             }
             match line.trim_ascii() {
                 b"" => return Ok(items),
-                line if reading == Reading::Exact => items.push(item(line, is_new)?),
+                line if syntax == Syntax::Exact => items.push(item(line, is_new)?),
                 [b'#', ..] => {}
                 _ => {
                     let (text, is_open) = self.with_lines_in_quotes(line)?;
@@ -113,7 +114,7 @@ impl Script<'_> {
         }
     }
 
-    /// The next line with its end; nothing when there is none.
+    /// Returns the next line with its newline, or an empty vector at the end of the input.
     fn next(&mut self) -> Result<Vec<u8>, Failure> {
         if self.at == self.lines.len() {
             let line = self.read_line();
@@ -134,8 +135,8 @@ impl Script<'_> {
         Ok(line)
     }
 
-    /// Adds the lines on which a text in quotes goes on, if it ends on one. Says whether a quote is
-    /// open.
+    /// Appends lines until a quoted string is closed. If it never is, returns only `first`, and
+    /// true.
     fn with_lines_in_quotes(&mut self, first: Vec<u8>) -> Result<(Vec<u8>, bool), Failure> {
         let after = self.at;
         let mut text = first.clone();
@@ -145,7 +146,7 @@ impl Script<'_> {
                 self.at = after;
                 return Ok((first, true));
             }
-            // The text has line ends of its own, however the file ends its lines.
+            // Line breaks inside the string are always LF, even if the file uses CRLF.
             text.truncate(without_end(&text).len());
             text.push(b'\n');
             text.extend(line);
@@ -191,14 +192,14 @@ mod tests {
     }
 
     #[test]
-    fn what_etcdctl_reads_keeps_its_meaning() {
-        // A quote without an end is passed over.
+    fn a_script_that_etcd_accepts_keeps_its_meaning() {
+        // An unterminated quote is ignored.
         let script = "\nput k \"a\nput l b\"\n\n\n";
         assert_eq!(read_as(script, false).unwrap().success.len(), 2);
     }
 
     #[test]
-    fn a_script_that_cannot_be_read_is_refused_for_its_fault() {
+    fn an_invalid_script_reports_its_error() {
         for (script, code, message) in [
             ("", 3, "EOF"),
             ("\n\n", 3, "EOF"),
@@ -223,16 +224,16 @@ mod tests {
     }
 
     #[test]
-    fn at_a_terminal_lines_are_judged_one_by_one_and_the_end_is_no_answer() {
+    fn a_terminal_validates_each_line_and_eof_cancels() {
         assert!(read_as(EXACT, true).is_ok());
         assert!(read_as(EXACT.trim_end(), true).is_err());
         assert!(read_as("mod(k)=0\n\nput k \"a\n\n\n", true).is_ok());
-        let told = RefCell::new(Vec::new());
+        let prompts = RefCell::new(Vec::new());
         let prompt = |title: &str| {
-            told.borrow_mut().push(title.to_owned());
+            prompts.borrow_mut().push(title.to_owned());
             Ok(())
         };
         read(Box::new(&b"mod(k)=0\n\nput k v\n\n\n"[..]), true, &prompt).unwrap();
-        assert_eq!(told.into_inner(), TITLES);
+        assert_eq!(prompts.into_inner(), TITLES);
     }
 }

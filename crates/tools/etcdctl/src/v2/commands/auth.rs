@@ -1,19 +1,17 @@
-//! `auth`, and the client of commands about users and roles.
+//! The v2 `auth` command, and the client setup that `user` and `role` share with it.
 
 use super::no_arguments;
 use crate::v2::{
     Context, auth,
     cluster::Cluster,
-    error::{Ended, Outcome},
+    error::{Exit, Outcome},
     print_line, settings,
 };
 
-/// `auth enable`.
 pub(crate) fn enable(context: &Context) -> Outcome {
     switch(context, true)
 }
 
-/// `auth disable`.
 pub(crate) fn disable(context: &Context) -> Outcome {
     switch(context, false)
 }
@@ -21,21 +19,22 @@ pub(crate) fn disable(context: &Context) -> Outcome {
 fn switch(context: &Context, on: bool) -> Outcome {
     no_arguments(context)?;
     let cluster = cluster(context)?;
-    auth::switch(&cluster, on).map_err(Ended::line)?;
+    auth::switch(&cluster, on).map_err(Exit::line)?;
     print_line(if on { "Authentication Enabled" } else { "Authentication Disabled" })
 }
 
-/// The client.
-pub(super) fn cluster(context: &Context) -> Result<Cluster, Ended> {
+/// Creates the client. With `--debug`, etcdctl 3.4 prints the endpoints a second time for these
+/// commands.
+pub(super) fn cluster(context: &Context) -> Result<Cluster, Exit> {
     let cluster = settings::cluster(context)?;
     cluster.log_endpoints();
     Ok(cluster)
 }
 
-/// The client and the one argument, a name.
-pub(super) fn cluster_and_name(context: &Context, what: &str) -> Result<(Cluster, String), Ended> {
+/// Returns the client and the only argument, which is a name.
+pub(super) fn cluster_and_name(context: &Context, what: &str) -> Result<(Cluster, String), Exit> {
     if context.args().len() != 1 {
-        return Err(Ended::line(format_args!("Please provide a {what}")));
+        return Err(Exit::line(format_args!("Please provide a {what}")));
     }
     Ok((cluster(context)?, context.arg(0)))
 }

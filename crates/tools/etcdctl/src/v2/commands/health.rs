@@ -1,4 +1,4 @@
-//! `cluster-health`.
+//! The v2 `cluster-health` command.
 
 use std::time::Duration;
 
@@ -6,21 +6,20 @@ use serde_json::Value;
 
 use crate::v2::{
     Context,
-    error::{Code, Ended, Error, Outcome},
+    error::{Code, Error, Exit, Outcome},
     members::{self, Member},
     print_line,
     settings::{cluster_as_given, transport},
-    transport::{Ask, Bounds, Transport},
+    transport::{HttpRequest, Timeouts, Transport},
     url,
 };
 
-/// The time between two rounds.
+/// The time between two checks with `--forever`.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Asks each member over and over, or once.
 pub(crate) fn cluster_health(context: &Context) -> Outcome {
     let transport =
-        transport(context).map_err(|why| Ended::error(Code::Server, &Error::Other(why)))?;
+        transport(context).map_err(|why| Exit::error(Code::Server, &Error::Other(why)))?;
     let cluster = cluster_as_given(context, transport)?;
     let forever = context.flags().bool("forever");
     if forever {
@@ -31,7 +30,7 @@ pub(crate) fn cluster_health(context: &Context) -> Outcome {
         Ok(members) => members,
         Err(error) => {
             print_line("cluster may be unhealthy: failed to list members")?;
-            return Err(Ended::error(Code::Server, &error));
+            return Err(Exit::error(Code::Server, &error));
         }
     };
     loop {
@@ -46,7 +45,7 @@ pub(crate) fn cluster_health(context: &Context) -> Outcome {
             _ => "cluster is degraded",
         })?;
         if !forever {
-            let failed = Ended::new(Code::NotHealthy as u8, String::new());
+            let failed = Exit::new(Code::NotHealthy as u8, String::new());
             return if all { Ok(()) } else { Err(failed) };
         }
         print_line("\nnext check after 10 second...\n")?;
@@ -54,8 +53,8 @@ pub(crate) fn cluster_health(context: &Context) -> Outcome {
     }
 }
 
-/// Asks one member at one URL after the other.
-fn is_healthy(transport: &Transport, member: &Member) -> Result<bool, Ended> {
+/// Tries a member's client URLs in turn, and prints the first result.
+fn is_healthy(transport: &Transport, member: &Member) -> Result<bool, Exit> {
     let id = &member.id;
     if member.client_urls.is_empty() {
         print_line(format!("member {id} is unreachable: no available published client urls"))?;
@@ -81,11 +80,11 @@ fn is_healthy(transport: &Transport, member: &Member) -> Result<bool, Ended> {
     Ok(false)
 }
 
-/// What a member says of its health, as a text or a truth value.
+/// Queries `/health`, whose `health` field may be a string or a boolean.
 fn health(transport: &Transport, client_url: &str) -> Result<bool, String> {
-    let place = format!("{client_url}/health");
-    let url = url::parse(&place)?;
-    let ask = Ask {
+    let target = format!("{client_url}/health");
+    let url = url::parse(&target)?;
+    let request = HttpRequest {
         method: "GET",
         host: url.host.clone(),
         url,
@@ -93,11 +92,11 @@ fn health(transport: &Transport, client_url: &str) -> Result<bool, String> {
         authorization: String::new(),
         body: None,
     };
-    let answer = transport.exchange(&ask, Bounds::default(), &mut false);
-    let answer =
-        answer.map_err(|error| format!("Get {}: {error}", go_text::quote::quote(&place)))?;
-    let told: Value = answer.json().map_err(|error| error.to_string())?;
-    let field = told
+    let response = transport.exchange(&request, Timeouts::default(), &mut false);
+    let response =
+        response.map_err(|error| format!("Get {}: {error}", go_text::quote::quote(&target)))?;
+    let body: Value = response.json().map_err(|error| error.to_string())?;
+    let field = body
         .as_object()
         .and_then(|object| object.iter().find(|(name, _)| name.eq_ignore_ascii_case("health")));
     Ok(field.is_some_and(|(_, value)| value == "true" || value == &Value::Bool(true)))

@@ -1,4 +1,4 @@
-//! Commands about keys.
+//! The v2 commands that read and write keys and directories.
 
 use std::io::Read;
 
@@ -6,27 +6,27 @@ use super::show;
 use crate::v2::{
     Context,
     cluster::Cluster,
-    error::{Code, Ended, Error, Outcome},
+    error::{Code, Error, Exit, Outcome},
     keys::{self, Condition, Node, Response, Set},
     print_line,
     settings::cluster,
 };
 
-fn refused(error: &Error) -> Ended {
-    Ended::error(Code::Server, error)
+fn server_error(error: &Error) -> Exit {
+    Exit::error(Code::Server, error)
 }
 
-/// The client, and the key that must be given.
-fn cluster_and_key(context: &Context) -> Result<(Cluster, Vec<u8>), Ended> {
+/// Returns the client and the required key argument.
+fn cluster_and_key(context: &Context) -> Result<(Cluster, Vec<u8>), Exit> {
     let cluster = cluster(context)?;
     match context.args().first() {
         Some(key) => Ok((cluster, key.clone())),
-        None => Err(Ended::missing("key required")),
+        None => Err(Exit::missing("key required")),
     }
 }
 
-/// The second argument, or all of standard input.
-fn value(context: &Context) -> Result<Vec<u8>, Ended> {
+/// Returns the second argument, or else all of standard input.
+fn value(context: &Context) -> Result<Vec<u8>, Exit> {
     if let Some(value) = context.args().get(1) {
         return Ok(value.clone());
     }
@@ -34,11 +34,10 @@ fn value(context: &Context) -> Result<Vec<u8>, Ended> {
     let read = std::io::stdin().read_to_end(&mut value);
     match read {
         Ok(_) if !value.is_empty() => Ok(value),
-        _ => Err(Ended::missing("value required")),
+        _ => Err(Exit::missing("value required")),
     }
 }
 
-/// `mk`.
 pub(crate) fn mk(context: &Context) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
     let (value, ttl) = (value(context)?, context.flags().int("ttl"));
@@ -48,10 +47,9 @@ pub(crate) fn mk(context: &Context) -> Outcome {
         let condition = Condition { exists: "false", ..Condition::default() };
         keys::set(&cluster, &key, &Set { value, ttl, condition, dir: false })
     };
-    show(context, &response.map_err(|error| refused(&error))?)
+    show(context, &response.map_err(|error| server_error(&error))?)
 }
 
-/// `set`.
 pub(crate) fn set(context: &Context) -> Outcome {
     let condition = Condition {
         exists: "",
@@ -61,7 +59,6 @@ pub(crate) fn set(context: &Context) -> Outcome {
     put(context, condition)
 }
 
-/// `update`.
 pub(crate) fn update(context: &Context) -> Outcome {
     put(context, Condition { exists: "true", ..Condition::default() })
 }
@@ -70,20 +67,17 @@ fn put(context: &Context, condition: Condition) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
     let (value, ttl) = (value(context)?, context.flags().int("ttl"));
     let response = keys::set(&cluster, &key, &Set { value, ttl, condition, dir: false });
-    show(context, &response.map_err(|error| refused(&error))?)
+    show(context, &response.map_err(|error| server_error(&error))?)
 }
 
-/// `mkdir`.
 pub(crate) fn mkdir(context: &Context) -> Outcome {
     put_dir(context, "false")
 }
 
-/// `setdir`.
 pub(crate) fn setdir(context: &Context) -> Outcome {
     put_dir(context, "")
 }
 
-/// `updatedir`.
 pub(crate) fn updatedir(context: &Context) -> Outcome {
     put_dir(context, "true")
 }
@@ -92,14 +86,13 @@ fn put_dir(context: &Context, exists: &'static str) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
     let condition = Condition { exists, ..Condition::default() };
     let set = Set { dir: true, ttl: context.flags().int("ttl"), condition, value: Vec::new() };
-    let response = keys::set(&cluster, &key, &set).map_err(|error| refused(&error))?;
+    let response = keys::set(&cluster, &key, &set).map_err(|error| server_error(&error))?;
     match context.flags().text("output") {
         "simple" => Ok(()),
         _ => show(context, &response),
     }
 }
 
-/// `rm`.
 pub(crate) fn rm(context: &Context) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
     let flags = context.flags();
@@ -112,38 +105,35 @@ pub(crate) fn rm(context: &Context) -> Outcome {
     removed(context, keys::delete(&cluster, &key, dir, recursive, &condition))
 }
 
-/// `rmdir`.
 pub(crate) fn rmdir(context: &Context) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
     removed(context, keys::delete(&cluster, &key, true, false, &Condition::default()))
 }
 
 fn removed(context: &Context, response: Result<Response, Error>) -> Outcome {
-    let response = response.map_err(|error| refused(&error))?;
+    let response = response.map_err(|error| server_error(&error))?;
     if response.node().is_dir() && context.flags().text("output") == "simple" {
         return Ok(());
     }
     show(context, &response)
 }
 
-/// `get`.
 pub(crate) fn get(context: &Context) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
     let how = [false, context.flags().bool("sort"), context.flags().bool("quorum")];
-    let response = keys::get(&cluster, &key, how).map_err(|error| refused(&error))?;
+    let response = keys::get(&cluster, &key, how).map_err(|error| server_error(&error))?;
     if response.node().is_dir() {
-        return Err(Ended::line(format_args!("{}: is a directory", response.node().key())));
+        return Err(Exit::line(format_args!("{}: is a directory", response.node().key())));
     }
     show(context, &response)
 }
 
-/// `ls`.
 pub(crate) fn ls(context: &Context) -> Outcome {
     let cluster = cluster(context)?;
     let key = context.args().first().map_or(&b"/"[..], Vec::as_slice);
     let flags = context.flags();
     let how = [flags.bool("recursive"), flags.bool("sort"), flags.bool("quorum")];
-    let response = keys::get(&cluster, key, how).map_err(|error| refused(&error))?;
+    let response = keys::get(&cluster, key, how).map_err(|error| server_error(&error))?;
     if context.flags().text("output") != "simple" {
         return show(context, &response);
     }

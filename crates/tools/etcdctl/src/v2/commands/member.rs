@@ -1,24 +1,23 @@
-//! `member`.
+//! The v2 `member` command.
 
 use go_text::quote::quote;
 
 use super::no_arguments;
 use crate::v2::{
     Context,
-    error::{Ended, Outcome},
+    error::{Exit, Outcome},
     members, print_line,
     settings::cluster,
 };
 
-/// `member list`.
 pub(crate) fn list(context: &Context) -> Outcome {
     no_arguments(context)?;
     let cluster = cluster(context)?;
     let deadline = cluster.deadline();
-    let members = members::list(&cluster, deadline).map_err(Ended::line)?;
+    let members = members::list(&cluster, deadline).map_err(Exit::line)?;
     let leader = members::leader(&cluster, deadline);
     let leader =
-        leader.map_err(|error| Ended::line(format_args!("Failed to get leader:  {error}")))?;
+        leader.map_err(|error| Exit::line(format_args!("Failed to get leader:  {error}")))?;
     for member in members {
         let (id, peers) = (&member.id, member.peer_urls.join(","));
         if member.name.is_empty() {
@@ -34,17 +33,16 @@ pub(crate) fn list(context: &Context) -> Outcome {
     Ok(())
 }
 
-/// `member add`.
 pub(crate) fn add(context: &Context) -> Outcome {
     if context.args().len() != 2 {
-        return Err(Ended::line("Provide a name and a single member peerURL"));
+        return Err(Exit::line("Provide a name and a single member peerURL"));
     }
     let cluster = cluster(context)?;
     let deadline = cluster.deadline();
     let (name, url) = (context.arg(0), context.arg(1));
-    let added = members::add(&cluster, &url, deadline).map_err(Ended::line)?;
+    let added = members::add(&cluster, &url, deadline).map_err(Exit::line)?;
     print_line(format!("Added member named {name} with ID {} to cluster", added.id))?;
-    let members = members::list(&cluster, deadline).map_err(Ended::line)?;
+    let members = members::list(&cluster, deadline).map_err(Exit::line)?;
     let initial = members.iter().flat_map(|member| {
         let name = if member.id == added.id { &name } else { &member.name };
         member.peer_urls.iter().map(move |url| format!("{name}={url}"))
@@ -55,16 +53,15 @@ pub(crate) fn add(context: &Context) -> Outcome {
     print_line("ETCD_INITIAL_CLUSTER_STATE=\"existing\"")
 }
 
-/// `member remove`.
 pub(crate) fn remove(context: &Context) -> Outcome {
     if context.args().len() != 1 {
-        return Err(Ended::line("Provide a single member ID"));
+        return Err(Exit::line("Provide a single member ID"));
     }
     let id = context.arg(0);
     let cluster = cluster(context)?;
     let deadline = cluster.deadline();
     let members = members::list(&cluster, deadline).map_err(|error| {
-        Ended::line(format_args!("Error while verifying ID against known members: {error}"))
+        Exit::line(format_args!("Error while verifying ID against known members: {error}"))
     })?;
     for member in members.iter().filter(|member| member.name == id) {
         eprintln!(
@@ -79,18 +76,17 @@ pub(crate) fn remove(context: &Context) -> Outcome {
     }
     if !members.iter().any(|member| member.id == id) {
         let text = format!("Couldn't find a member in the cluster with an ID of {id}.");
-        return Err(Ended::line(text));
+        return Err(Exit::line(text));
     }
     members::remove(&cluster, &id, deadline).map_err(|error| {
-        Ended::new(1, format!("Received an error trying to remove member {id}: {error}"))
+        Exit::new(1, format!("Received an error trying to remove member {id}: {error}"))
     })?;
     print_line(format!("Removed member {id} from cluster"))
 }
 
-/// `member update`.
 pub(crate) fn update(context: &Context) -> Outcome {
     if context.args().len() != 2 {
-        return Err(Ended::line(
+        return Err(Exit::line(
             "Provide an ID and a list of comma separated peerURL (0xabcd \
              http://example.com,http://example1.com)",
         ));
@@ -98,6 +94,6 @@ pub(crate) fn update(context: &Context) -> Outcome {
     let cluster = cluster(context)?;
     let (id, urls) = (context.arg(0), context.arg(1));
     let urls: Vec<&str> = urls.split(',').collect();
-    members::update(&cluster, &id, &urls, cluster.deadline()).map_err(Ended::line)?;
+    members::update(&cluster, &id, &urls, cluster.deadline()).map_err(Exit::line)?;
     print_line(format!("Updated member with ID {id} in cluster"))
 }

@@ -1,4 +1,4 @@
-//! What the commands do.
+//! The implementations of the v2 commands.
 
 pub(crate) mod auth;
 pub(crate) mod health;
@@ -10,20 +10,19 @@ pub(crate) mod watch;
 
 use crate::v2::{
     Context,
-    error::{Ended, Outcome},
+    error::{Exit, Outcome},
     keys::Response,
     print_line,
 };
 
-/// Fails when there are arguments.
 fn no_arguments(context: &Context) -> Outcome {
     match context.args().is_empty() {
         true => Ok(()),
-        false => Err(Ended::line("No arguments accepted")),
+        false => Err(Exit::line("No arguments accepted")),
     }
 }
 
-/// Shows an answer about a key.
+/// Prints a response in the format that `--output` selects.
 fn show(context: &Context, response: &Response) -> Outcome {
     let node = response.node();
     let previous = response.prev_node.as_ref().map(|node| node.value());

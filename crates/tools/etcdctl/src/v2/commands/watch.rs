@@ -1,4 +1,4 @@
-//! Commands that wait for changes. They end with success when they are interrupted.
+//! The v2 `watch` and `exec-watch` commands. Both exit with code 0 when they are interrupted.
 
 use std::{
     ffi::OsStr,
@@ -9,22 +9,21 @@ use std::{
 use super::show;
 use crate::v2::{
     Context,
-    error::{Code, Ended, Outcome},
+    error::{Code, Exit, Outcome},
     keys::{Response, Watcher},
     print_line,
     settings::cluster,
 };
 
-/// `watch`.
 pub(crate) fn watch(context: &Context) -> Outcome {
     let cluster = cluster(context)?;
-    let Some(key) = context.args().first() else { return Err(Ended::missing("key required")) };
+    let Some(key) = context.args().first() else { return Err(Exit::missing("key required")) };
     let recursive = context.flags().bool("recursive");
     let after = context.flags().int("after-index").cast_unsigned();
     let mut watcher = Watcher::new(&cluster, key, after, recursive);
     cluster.transport.exit_on_interrupt();
     loop {
-        let response = watcher.next().map_err(|error| Ended::error(Code::Server, &error))?;
+        let response = watcher.next().map_err(|error| Exit::error(Code::Server, &error))?;
         if response.node().is_dir() {
             continue;
         }
@@ -38,14 +37,13 @@ pub(crate) fn watch(context: &Context) -> Outcome {
     }
 }
 
-/// `exec-watch`.
 pub(crate) fn exec_watch(context: &Context) -> Outcome {
     let cluster = cluster(context)?;
     let args = context.args();
     if args.len() < 2 {
-        return Err(Ended::missing("key and command to exec required"));
+        return Err(Exit::missing("key and command to exec required"));
     }
-    // `KEY -- COMMAND` is what the manual says. Without the dashes the key comes last.
+    // The documented form is `KEY -- COMMAND`. Without the dashes, the key comes last.
     let (key, command) = match context.before_dash() {
         Some(1) => (&args[0], &args[1..]),
         _ => args.split_last().expect("there are two arguments"),
@@ -54,7 +52,7 @@ pub(crate) fn exec_watch(context: &Context) -> Outcome {
     let mut watcher = Watcher::new(&cluster, key, after, context.flags().bool("recursive"));
     cluster.transport.exit_on_interrupt();
     loop {
-        let response = watcher.next().map_err(|error| Ended::error(Code::Server, &error))?;
+        let response = watcher.next().map_err(|error| Exit::error(Code::Server, &error))?;
         if response.node().is_dir() {
             eprintln!("Ignored dir {} change", response.node().key());
             continue;
@@ -63,7 +61,7 @@ pub(crate) fn exec_watch(context: &Context) -> Outcome {
     }
 }
 
-/// Starts a program; its end is not waited for.
+/// Starts a program without waiting for it.
 fn start(words: &[Vec<u8>], response: &Response) -> Outcome {
     let (program, arguments) = words.split_first().expect("there is a command");
     let program = OsStr::from_bytes(program);
@@ -76,10 +74,10 @@ fn start(words: &[Vec<u8>], response: &Response) -> Outcome {
     command.env("ETCD_WATCH_VALUE", node.value());
     match command.spawn() {
         Ok(mut child) => {
-            // Reaped when it ends; its status concerns nobody.
+            // Reap the child when it exits, and ignore its status.
             std::thread::spawn(move || child.wait());
             Ok(())
         }
-        Err(error) => Err(Ended::new(1, go_text::error::start(program, &error))),
+        Err(error) => Err(Exit::new(1, go_text::error::start(program, &error))),
     }
 }

@@ -12,7 +12,6 @@ use super::{
     plan::{Action, Plan},
 };
 
-/// Returns the warnings for a plan.
 pub(super) fn warnings(
     layout: &Layout,
     plan: &Plan,

@@ -25,7 +25,6 @@ pub(super) const TERMINATING: &str = "was already being deleted";
 /// What happens to an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// It is written.
     Restore,
     /// Its key exists, and is not changed.
     Keep,
