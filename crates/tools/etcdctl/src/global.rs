@@ -144,6 +144,11 @@ impl Spec {
         })
     }
 
+    /// Returns the same settings for a single endpoint.
+    pub(crate) fn at(&self, endpoint: &str) -> Spec {
+        Spec { endpoints: vec![endpoint.to_owned()], ..self.clone() }
+    }
+
     pub(crate) fn config(&self) -> Result<Config, Failure> {
         let size = |value: i64, default: usize| match usize::try_from(value) {
             Ok(value) if value > 0 => value,

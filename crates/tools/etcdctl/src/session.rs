@@ -67,7 +67,7 @@ impl Session {
 
     /// Creates a client for one endpoint.
     pub(crate) fn client_at(&self, endpoint: &str) -> Result<Client, Failure> {
-        self.client_of(&Spec { endpoints: vec![endpoint.to_owned()], ..self.spec.clone() })
+        self.client_of(&self.spec.at(endpoint))
     }
 
     /// Creates a client for `spec`. Invalid settings and rejected credentials have their own exit

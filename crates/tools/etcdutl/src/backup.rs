@@ -240,7 +240,7 @@ fn without_members<S: Source>(db: &Db<S>, target: &Path) -> Result<(), Failure> 
         let edit = Edit { clear: true, ..Edit::default() };
         (bucket.name().as_bytes().to_vec(), edit)
     };
-    Copy::plan(db, MEMBERS.map(clear).into())?.write(target)
+    Copy::plan(Some(db), MEMBERS.map(clear).into())?.write(target)
 }
 
 /// Writes a database that has only the applied index and term.
@@ -252,7 +252,7 @@ fn empty_database(target: &Path, state: &HardState) -> Result<(), Failure> {
             edit.put(key, value);
         }
     }
-    Copy::of_nothing(edits)?.write(target)
+    Copy::plan(None, edits)?.write(target)
 }
 
 /// Writes a WAL with new random member and cluster IDs.

@@ -161,7 +161,7 @@ fn compact(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<
     if target.is_empty() {
         return Err(Failure::error("required flag(s) \"output\" not set"));
     }
-    let copy = Copy::plan(file, BTreeMap::new())?;
+    let copy = Copy::plan(Some(file), BTreeMap::new())?;
     copy.write(Path::new(target))?;
     let (before, after) = (file.size(), copy.bytes());
     let gain = before as f64 / after as f64;

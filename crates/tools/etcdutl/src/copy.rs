@@ -125,17 +125,11 @@ pub(crate) struct Copy<'d> {
 }
 
 impl<'d> Copy<'d> {
-    /// Plans a file that holds only the entries of `edits`.
-    pub(crate) fn of_nothing(edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
-        Copy::plan_any(None, edits)
-    }
-
-    /// Reads the source, and plans its copy.
-    pub(crate) fn plan(db: &'d dyn Rows, edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
-        Copy::plan_any(Some(db), edits)
-    }
-
-    fn plan_any(db: Option<&'d dyn Rows>, edits: BTreeMap<Vec<u8>, Edit>) -> Result<Self, Failure> {
+    /// Reads the source, and plans its copy. Without a source, the file has only the entries of `edits`.
+    pub(crate) fn plan(
+        db: Option<&'d dyn Rows>,
+        edits: BTreeMap<Vec<u8>, Edit>,
+    ) -> Result<Self, Failure> {
         let mut writer = Writer::measure();
         feed(db, &edits, &mut writer)?;
         let plan = writer.finish()?;

@@ -59,7 +59,7 @@ pub(crate) fn rewrite(
     db: &Db<DbFile>,
     edits: BTreeMap<Vec<u8>, Edit>,
 ) -> Result<(), Failure> {
-    let copy = Copy::plan(db, edits)?;
+    let copy = Copy::plan(Some(db), edits)?;
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
     let temporary = Path::new(&name);

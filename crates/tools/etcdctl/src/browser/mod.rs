@@ -68,8 +68,7 @@ async fn read(
     if name == "diff" {
         let span = diff::revisions_to_compare(flags, keys.revision)?;
         let now = Keyspace { revision: 0, ..keys };
-        let options = diff::Options::from_flags(flags);
-        return diff::diff(&now, style, path.unwrap_or_default(), span, options, out).await;
+        return diff::diff(&now, style, path.unwrap_or_default(), span, flags, out).await;
     }
     if flags.changed("rev") {
         keys.revision = flags.int("rev").max(0);
@@ -84,11 +83,8 @@ async fn read(
             let depth = walk::depth(flags.uint("depth"));
             walk::tree(&keys, &path, depth, style.screen, out).await
         }
-        "du" => du::du(&keys, style, &path, du::Options::from_flags(flags), out).await,
-        "history" => {
-            let options = log::Options::from_flags(flags);
-            log::history(&View { keys, style }, &path, options, out).await
-        }
+        "du" => du::du(&keys, style, &path, flags, out).await,
+        "history" => log::history(&View { keys, style }, &path, flags, out).await,
         name => unreachable!("{name} is not a read-only command"),
     }
 }

@@ -9,7 +9,10 @@ use go_flags::{
     flag::{Flag, Kind},
 };
 
-use super::replication::{ask_leader, failure};
+use super::{
+    arguments::none,
+    replication::{ask_leader, failure},
+};
 use crate::{
     printer::{Record, Records, Value},
     session::Session,
@@ -65,12 +68,8 @@ const SETTINGS: &[Flag] = &[
 ];
 
 fn open(invocation: &Invocation) -> Result<Session, Failure> {
-    match invocation.args().is_empty() {
-        true => Session::open(invocation),
-        false => Err(Failure::bad_args(
-            "autopilot commands do not accept arguments; use flags to change settings",
-        )),
-    }
+    none(invocation, "autopilot commands do not accept arguments; use flags to change settings")?;
+    Session::open(invocation)
 }
 
 fn status(invocation: &Invocation) -> Outcome {

@@ -10,8 +10,9 @@ use go_flags::{
 use go_text::quote::shell_word;
 use inspect::doctor::{Access, Commands, Finding};
 
+use super::arguments::none;
 use crate::{
-    global::{self, Spec},
+    global,
     printer::{Record, Records, Value},
     session::Session,
 };
@@ -35,17 +36,11 @@ pub(crate) static COMMAND: Command =
         .group(Group::Own);
 
 fn run(invocation: &Invocation) -> Outcome {
-    if !invocation.args().is_empty() {
-        return Err(Failure::bad_args(
-            "doctor does not accept arguments; use --endpoints to select the cluster",
-        ));
-    }
+    none(invocation, "doctor does not accept arguments; use --endpoints to select the cluster")?;
     let session = Session::open(invocation)?;
     // Failed calls become findings, which the client's log messages would bury.
     let _quiet = session.mute_client_log();
-    let config = |endpoint: &str| {
-        Spec { endpoints: vec![endpoint.to_owned()], ..session.spec.clone() }.config()
-    };
+    let config = |endpoint: &str| session.spec.at(endpoint).config();
     let access = Access { runtime: &session.runtime, timeout: session.timeout(), config: &config };
     let hashes = !session.flags.bool("skip-hashes");
     let visits = inspect::doctor::examine(access, commands(invocation.flags(), &session), hashes)?;

@@ -57,12 +57,9 @@ pub(super) const CLUSTER: &[Flag] = &[Flag::new(
 fn health(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let endpoints = endpoints(&session)?;
-    let mut configs = Vec::new();
-    for endpoint in &endpoints {
-        let mut spec = session.spec.clone();
-        spec.endpoints = vec![endpoint.clone()];
-        configs.push(spec.config()?);
-    }
+    let configs: Result<Vec<_>, _> =
+        endpoints.iter().map(|it| session.spec.at(it).config()).collect();
+    let configs = configs?;
     let timeout = session.timeout();
     let list: Vec<_> = session.run(async {
         let checks: Vec<_> = configs
@@ -173,12 +170,11 @@ pub(super) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
     }
     let mut spec = session.spec.clone();
     (spec.max_request_bytes, spec.max_recv_bytes) = (0, 0);
-    let failed = |error: String| Failure::error(error);
     let client = session.client_of(&spec).map_err(|failure| failure.with_code(1))?;
     let client = client.with_timeout(session.timeout());
     let request = MemberListRequest { linearizable: true };
     let response = session.run(client.member_list(request)).map_err(|error| {
-        failed(format!("failed to fetch endpoints from etcd cluster member list: {error}"))
+        Failure::error(format!("failed to fetch endpoints from etcd cluster member list: {error}"))
     })?;
     Ok(response.members.into_iter().flat_map(|member| member.client_urls).collect())
 }

@@ -5,7 +5,10 @@ use go_flags::{
     exit::{Failure, Outcome},
 };
 
-use super::replication::{ask_leader, failure};
+use super::{
+    arguments::none,
+    replication::{ask_leader, failure},
+};
 use crate::{
     global::Spec,
     session::{Session, print_line},
@@ -24,9 +27,7 @@ pub(crate) static COMMAND: Command = Command::new(
 .group(Group::Own);
 
 fn run(invocation: &Invocation) -> Outcome {
-    if !invocation.args().is_empty() {
-        return Err(Failure::bad_args("finalize-migration does not accept arguments"));
-    }
+    none(invocation, "finalize-migration does not accept arguments")?;
     let session = Session::open(invocation)?;
     let unchanged =
         |why: &dyn std::fmt::Display| Failure::error(format!("{why}; no member was finalized"));

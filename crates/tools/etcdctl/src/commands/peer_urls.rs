@@ -11,14 +11,13 @@ pub(super) fn parse(list: &str) -> Result<Vec<String>, Failure> {
 }
 
 fn check(url: &str) -> Result<(), Failure> {
-    let failed = |text: String| Failure::error(text);
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     match scheme.to_lowercase().as_str() {
         "http" | "https" => {}
         "unix" | "unixs" => return Ok(()),
         _ => {
             let text = format!("URL scheme must be http, https, unix, or unixs: {url}");
-            return Err(failed(text));
+            return Err(Failure::error(text));
         }
     }
     let (host, path) = match rest.find(['/', '?', '#']) {
@@ -31,10 +30,10 @@ fn check(url: &str) -> Result<(), Failure> {
     };
     if !has_port {
         let text = format!("URL address does not have the form \"host:port\": {url}");
-        return Err(failed(text));
+        return Err(Failure::error(text));
     }
     if path.starts_with('/') {
-        return Err(failed(format!("URL must not contain a path: {url}")));
+        return Err(Failure::error(format!("URL must not contain a path: {url}")));
     }
     Ok(())
 }

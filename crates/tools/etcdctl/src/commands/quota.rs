@@ -8,7 +8,7 @@ use go_flags::{
 use go_text::size::{self, bytes};
 use inspect::top::{Gatherer, Order, QuotaRow};
 
-use super::replication::failure;
+use super::{arguments::none, replication::failure};
 use crate::{
     printer::{Record, Records, Value},
     session::Session,
@@ -40,9 +40,7 @@ pub(crate) static COMMAND: Command = Command::parent(
 .group(Group::Own);
 
 fn list(invocation: &Invocation) -> Outcome {
-    if !invocation.args().is_empty() {
-        return Err(Failure::bad_args("quota list does not accept arguments"));
-    }
+    none(invocation, "quota list does not accept arguments")?;
     let session = Session::open(invocation)?;
     let response = session.run(session.timed_client()?.quotas());
     let response = response.map_err(|error| failure("the endpoint", &error))?;

@@ -55,24 +55,16 @@ static STATUS: Command = Command::named(
     "status <filename>",
     "[deprecated] Shows the status of a snapshot file; use `etcdutl snapshot status`",
 )
-.forwards(status);
+.forwards(|words| offline("status", words));
 
 static RESTORE: Command = Command::named(
     "restore <filename>",
     "[deprecated] Restores a snapshot file to a data directory; use `etcdutl snapshot restore`",
 )
-.forwards(restore);
+.forwards(|words| offline("restore", words));
 
 /// The entry point of `etcdutl`, which the binary passes to [`crate::main`].
 pub(crate) static ETCDUTL: OnceLock<crate::Main> = OnceLock::new();
-
-fn status(words: Vec<Vec<u8>>) -> ExitCode {
-    offline("status", words)
-}
-
-fn restore(words: Vec<Vec<u8>>) -> ExitCode {
-    offline("restore", words)
-}
 
 /// Runs the command in etcdutl, where it has been since etcd 3.6.
 fn offline(verb: &str, words: Vec<Vec<u8>>) -> ExitCode {

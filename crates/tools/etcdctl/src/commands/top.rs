@@ -13,6 +13,7 @@ use go_flags::{
 };
 use inspect::top::{Gatherer, Order, Report};
 
+use super::arguments::none;
 use crate::session::Session;
 
 pub(crate) static COMMAND: Command = Command::new(
@@ -45,9 +46,7 @@ const LIMIT_DEFAULT: usize = 10;
 const CLEAR: &str = "\x1b[H\x1b[J";
 
 fn run(invocation: &Invocation) -> Outcome {
-    if !invocation.args().is_empty() {
-        return Err(Failure::bad_args("top does not accept arguments"));
-    }
+    none(invocation, "top does not accept arguments")?;
     let flags = invocation.flags();
     let order = order(flags.text("sort-by"))?;
     if flags.duration("interval").is_zero() {

@@ -9,10 +9,11 @@ use std::io::{IsTerminal, Write};
 
 use go_flags::{
     Command, Group, Invocation,
-    exit::{Failure, Outcome},
+    exit::Outcome,
     flag::{Flag, Kind},
 };
 
+use super::arguments::none;
 use crate::{printer::Output, session::Session};
 
 pub(crate) static COMMAND: Command =
@@ -34,9 +35,7 @@ pub(crate) static COMMAND: Command =
         .flags(&[Flag::new("interactive", Kind::Bool, "prompt for each part of the transaction").short('i')]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    if !invocation.args().is_empty() {
-        return Err(Failure::bad_args("txn command does not accept argument"));
-    }
+    none(invocation, "txn command does not accept argument")?;
     let session = Session::open(invocation)?;
     let client = session.client()?;
     let interactive = session.flags.bool("interactive");

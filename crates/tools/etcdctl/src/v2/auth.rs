@@ -122,11 +122,7 @@ fn text(value: Option<&Value>) -> String {
 }
 
 pub(crate) fn add_user(cluster: &Cluster, name: &str, password: &str) -> Result<(), Error> {
-    let body = user_body(name, |object| {
-        object.text("password", password);
-        object.null("roles");
-    });
-    send_checked(cluster, &put(Kind::Users, name, body), &[200, 201]).map(drop)
+    send_checked(cluster, &put_password(name, password), &[200, 201]).map(drop)
 }
 
 pub(crate) fn add_role(cluster: &Cluster, name: &str) -> Result<(), Error> {
@@ -162,11 +158,15 @@ pub(crate) fn change_password(
     name: &str,
     password: &str,
 ) -> Result<User, Error> {
+    read_user(&send_checked(cluster, &put_password(name, password), &[200])?)
+}
+
+fn put_password(name: &str, password: &str) -> Request {
     let body = user_body(name, |object| {
         object.text("password", password);
         object.null("roles");
     });
-    read_user(&send_checked(cluster, &put(Kind::Users, name, body), &[200])?)
+    put(Kind::Users, name, body)
 }
 
 fn user_body(name: &str, fill: impl FnOnce(&mut json::Object<'_>)) -> String {

@@ -200,8 +200,8 @@ static USER: &[&Command] = &[
     &command("get <user>", "show a user's roles", &[], user::get),
     &command("list <user>", "list all users", &[], user::list),
     &command("remove <user>", "remove a user", &[], user::remove),
-    &command("grant <user>", "grant roles to a user", &[ROLES], user::grant),
-    &command("revoke <user>", "revoke roles from a user", &[ROLES], user::revoke),
+    &command("grant <user>", "grant roles to a user", &[ROLES], |it| user::change(it, true)),
+    &command("revoke <user>", "revoke roles from a user", &[ROLES], |it| user::change(it, false)),
     &command("passwd <user>", "change a user's password", &[], user::passwd),
 ];
 
@@ -217,11 +217,13 @@ static ROLE: &[&Command] = &[
     &command("get <role>", "show a role's permissions", &[], role::get),
     &command("list", "list all roles", &[], role::list),
     &command("remove <role>", "remove a role", &[], role::remove),
-    &command("grant <role>", "grant a permission to a role", GRANT, role::grant),
-    &command("revoke <role>", "revoke a permission from a role", GRANT, role::revoke),
+    &command("grant <role>", "grant a permission to a role", GRANT, |it| role::change(it, true)),
+    &command("revoke <role>", "revoke a permission from a role", GRANT, |it| {
+        role::change(it, false)
+    }),
 ];
 
 static AUTH: &[&Command] = &[
-    &command("enable", "enable authentication", &[], auth::enable),
-    &command("disable", "disable authentication", &[], auth::disable),
+    &command("enable", "enable authentication", &[], |it| auth::switch(it, true)),
+    &command("disable", "disable authentication", &[], |it| auth::switch(it, false)),
 ];

@@ -141,7 +141,7 @@ impl Creation {
         let step = Step::begin("Checking the data");
         let revision = latest_revision(source)?;
         let alarms = alarms_of_others(source, &cluster)?;
-        let copy = Copy::plan(source, edits(config, &cluster, revision, &alarms)?)?;
+        let copy = Copy::plan(Some(source), edits(config, &cluster, revision, &alarms)?)?;
         drop(step);
 
         // The directories may have changed while the data was read.

@@ -72,18 +72,6 @@ pub(crate) fn revisions_to_compare(flags: &Flags, past: i64) -> Result<(i64, i64
     }
 }
 
-#[derive(Clone, Copy)]
-pub(crate) struct Options {
-    brief: bool,
-    show: Show,
-}
-
-impl Options {
-    pub(crate) fn from_flags(flags: &Flags) -> Options {
-        Options { brief: flags.bool("brief"), show: Show::from_flags(flags) }
-    }
-}
-
 /// A cursor over the keys at one revision.
 struct Side<'a, R> {
     pages: Pages<'a, R>,
@@ -116,7 +104,7 @@ pub(crate) async fn diff<R: Read>(
     style: OutputStyle,
     prefix: &[u8],
     (from, to): (i64, i64),
-    options: Options,
+    flags: &Flags,
     out: &mut dyn Write,
 ) -> Outcome {
     let mut before = Side::new(reader, prefix, from);
@@ -149,7 +137,7 @@ pub(crate) async fn diff<R: Read>(
         let kv = if change == Change::Removed { one } else { other };
         let key = kv.map(|kv| kv.key).unwrap_or_default();
         let revisions = (before.pages.revision(), after.pages.revision());
-        show(reader, style, change, &key, revisions, options, out).await?;
+        show(reader, style, change, &key, revisions, flags, out).await?;
     }
     if !style.json {
         let [added, removed, changed] = counts;
@@ -164,10 +152,10 @@ async fn show(
     change: Change,
     key: &[u8],
     (from, to): (i64, i64),
-    options: Options,
+    flags: &Flags,
     out: &mut dyn Write,
 ) -> Outcome {
-    let value = async |revision, wanted: bool| match wanted && !options.brief {
+    let value = async |revision, wanted: bool| match wanted && !flags.bool("brief") {
         true => get(reader, key, revision).await.map(|kv| kv.map(|kv| kv.value)),
         false => Ok(None),
     };
@@ -176,7 +164,7 @@ async fn show(
     let is_shown = |without| change != without && (style.json || change == Change::Changed);
     let before = value(from, is_shown(Change::Added)).await?;
     let after = value(to, is_shown(Change::Removed)).await?;
-    write(style, change, key, (before.as_deref(), after.as_deref()), options.show, out)
+    write(style, change, key, (before.as_deref(), after.as_deref()), Show::from_flags(flags), out)
 }
 
 /// Prints the difference between two values of a key. `None` means that the key does not exist.

@@ -6,7 +6,7 @@ use api::kv::KeyValue;
 use go_flags::{
     Command, Group,
     exit::{Failure, Outcome},
-    flag::{Flag, Kind},
+    flag::{Flag, Flags, Kind},
 };
 use go_text::size;
 use inspect::key_view::{
@@ -50,64 +50,46 @@ const FLAGS: &[Flag] = &[
     REV,
 ];
 
-#[derive(Clone, Copy)]
-pub(crate) struct Options {
-    /// The maximum number of versions, or 0 for all.
-    limit: usize,
-    brief: bool,
-    show: Show,
-}
-
-impl Options {
-    pub(crate) fn from_flags(flags: &go_flags::flag::Flags) -> Options {
-        Options {
-            limit: usize::try_from(flags.uint("limit")).unwrap_or(usize::MAX),
-            brief: flags.bool("brief"),
-            show: Show::from_flags(flags),
-        }
-    }
-}
-
 pub(crate) async fn history(
     view: &View,
     key: &[u8],
-    options: Options,
+    flags: &Flags,
     out: &mut dyn Write,
 ) -> Outcome {
-    let mut printer = VersionPrinter { view, options, before: None, has_versions: false };
-    if options.limit == 0 {
+    let limit = usize::try_from(flags.uint("limit")).unwrap_or(usize::MAX);
+    let (brief, show) = (flags.bool("brief"), Show::from_flags(flags));
+    let mut printer = VersionPrinter { view, brief, show, before: None, has_versions: false };
+    if limit == 0 {
         replay(&view.keys, key, |version| printer.version(version, out)).await?;
     } else {
         // Keep one extra version, which the first printed one is compared with.
         let mut newest = VecDeque::new();
         replay(&view.keys, key, |version| {
-            if newest.len() > options.limit {
+            if newest.len() > limit {
                 newest.pop_front();
             }
             newest.push_back(version);
             Ok(())
         })
         .await?;
-        if newest.len() > options.limit {
+        if newest.len() > limit {
             printer.set_previous(newest.pop_front());
         }
         newest.into_iter().try_for_each(|version| printer.version(version, out))?;
     }
-    match printer.has_versions {
-        true => Ok(()),
-        false => {
-            let text = format!(
-                "no history found for {}: the key never existed, or it was deleted and compacted",
-                text::key(key)
-            );
-            Err(Failure::error(text))
-        }
+    if !printer.has_versions {
+        return Err(Failure::error(format!(
+            "no history found for {}: the key never existed, or it was deleted and compacted",
+            text::key(key)
+        )));
     }
+    Ok(())
 }
 
 struct VersionPrinter<'a> {
     view: &'a View,
-    options: Options,
+    brief: bool,
+    show: Show,
     /// The value of the previous version.
     before: Option<Vec<u8>>,
     has_versions: bool,
@@ -151,8 +133,8 @@ impl VersionPrinter<'_> {
                 ("version", Node::Int(kv.version)),
                 ("lease", Node::text(format!("{:016x}", kv.lease))),
             ]);
-            if !self.options.brief {
-                members.push(("value", value_node(&kv.value, self.options.show)));
+            if !self.brief {
+                members.push(("value", value_node(&kv.value, self.show)));
             }
         }
         json::object_line(members)
@@ -183,10 +165,10 @@ impl VersionPrinter<'_> {
             write!(out, " (history before revision {compacted} is compacted)")?;
         }
         writeln!(out)?;
-        if self.options.brief {
+        if self.brief {
             return Ok(());
         }
-        let show = self.options.show;
+        let show = self.show;
         match (&self.before, version) {
             (_, Version::Kept { .. }) => {
                 lines::whole(&kv.value, ChangeTag::Equal, show, paint, out)

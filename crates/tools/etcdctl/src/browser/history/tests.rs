@@ -16,7 +16,7 @@ use inspect::key_view::{
 };
 
 use super::{
-    diff::{COMMAND, Options, diff, revisions_to_compare},
+    diff::{COMMAND, diff, revisions_to_compare},
     lines,
 };
 use crate::browser::tree::OutputStyle;
@@ -76,12 +76,11 @@ fn check(words: &str, prefix: &str, json: bool, expected: &str) {
     let flags = flags(words);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let mut out = Vec::new();
-    let options = Options::from_flags(&flags);
     let revisions_to_compare = revisions_to_compare(&flags, 0).unwrap();
     runtime
         .block_on(async {
             let style = OutputStyle { screen: Screen::PIPE, json };
-            diff(&log, style, prefix.as_bytes(), revisions_to_compare, options, &mut out).await
+            diff(&log, style, prefix.as_bytes(), revisions_to_compare, &flags, &mut out).await
         })
         .unwrap();
     assert_eq!(String::from_utf8(out).unwrap(), expected);

@@ -10,12 +10,7 @@ use inspect::key_view::decode::paint::Screen;
 
 pub(super) enum Output {
     Stdout(BufWriter<Stdout>),
-    Program(Program),
-}
-
-pub(super) struct Program {
-    child: Child,
-    input: Option<BufWriter<ChildStdin>>,
+    Program { child: Child, input: Option<BufWriter<ChildStdin>> },
 }
 
 impl Output {
@@ -28,14 +23,14 @@ impl Output {
         let mut child = child
             .map_err(|error| Failure::error(format!("cannot run sh for the pipe: {error}")))?;
         let input = child.stdin.take().map(BufWriter::new);
-        Ok(Output::Program(Program { child, input }))
+        Ok(Output::Program { child, input })
     }
 
     /// Returns `screen` for standard output, and plain formatting for a pipe.
     pub(super) fn screen(&self, screen: Screen) -> Screen {
         match self {
             Output::Stdout(_) => screen,
-            Output::Program(_) => Screen::PIPE,
+            Output::Program { .. } => Screen::PIPE,
         }
     }
 
@@ -43,10 +38,7 @@ impl Output {
     pub(super) fn take(&mut self) -> Option<Stdio> {
         match self {
             Output::Stdout(_) => None,
-            Output::Program(program) => {
-                let input = program.input.take()?.into_inner().ok()?;
-                Some(Stdio::from(input))
-            }
+            Output::Program { input, .. } => Some(input.take()?.into_inner().ok()?.into()),
         }
     }
 
@@ -54,7 +46,7 @@ impl Output {
     pub(super) fn close(self) -> Outcome {
         match self {
             Output::Stdout(mut out) => Ok(out.flush()?),
-            Output::Program(Program { mut child, input }) => {
+            Output::Program { mut child, input } => {
                 // A failed flush is ignored, because the program may exit before it has read
                 // everything.
                 drop(input);
@@ -72,17 +64,15 @@ impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Output::Stdout(out) => out.write(bytes),
-            Output::Program(program) => match &mut program.input {
-                Some(input) => input.write(bytes),
-                None => Err(io::ErrorKind::BrokenPipe.into()),
-            },
+            Output::Program { input: Some(input), .. } => input.write(bytes),
+            Output::Program { input: None, .. } => Err(io::ErrorKind::BrokenPipe.into()),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
         match self {
             Output::Stdout(out) => out.flush(),
-            Output::Program(program) => program.input.as_mut().map_or(Ok(()), Write::flush),
+            Output::Program { input, .. } => input.as_mut().map_or(Ok(()), Write::flush),
         }
     }
 }

@@ -49,23 +49,6 @@ pub(crate) static COMMAND: Command = Command::new(
     REV,
 ]);
 
-#[derive(Clone, Copy)]
-pub(crate) struct Options {
-    /// The number of levels below the prefix to report.
-    pub(crate) depth: usize,
-    /// Whether sizes are exact numbers of bytes.
-    pub(crate) bytes: bool,
-}
-
-impl Options {
-    pub(crate) fn from_flags(flags: &Flags) -> Options {
-        Options {
-            depth: usize::try_from(flags.uint("depth")).unwrap_or(usize::MAX),
-            bytes: flags.bool("bytes"),
-        }
-    }
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Usage {
     pub(super) name: Vec<u8>,
@@ -84,10 +67,11 @@ pub(crate) async fn du<R: Read>(
     reader: &R,
     style: OutputStyle,
     path: &[u8],
-    options: Options,
+    flags: &Flags,
     out: &mut dyn Write,
 ) -> Outcome {
-    let (mut parts, total) = measure(reader, path, options.depth).await?;
+    let depth = usize::try_from(flags.uint("depth")).unwrap_or(usize::MAX);
+    let (mut parts, total) = measure(reader, path, depth).await?;
     if total.keys == 0 && !path.is_empty() {
         return Err(nothing_at(path));
     }
@@ -103,7 +87,7 @@ pub(crate) async fn du<R: Read>(
             writeln!(out, "{}", json::object_line(members))?;
             continue;
         }
-        let bytes = match options.bytes {
+        let bytes = match flags.bool("bytes") {
             true => usage.bytes.to_string(),
             false => size::bytes(usage.bytes),
         };

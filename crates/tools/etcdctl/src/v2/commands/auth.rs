@@ -8,15 +8,7 @@ use crate::v2::{
     print_line, settings,
 };
 
-pub(crate) fn enable(context: &Context) -> Outcome {
-    switch(context, true)
-}
-
-pub(crate) fn disable(context: &Context) -> Outcome {
-    switch(context, false)
-}
-
-fn switch(context: &Context, on: bool) -> Outcome {
+pub(crate) fn switch(context: &Context, on: bool) -> Outcome {
     no_arguments(context)?;
     let cluster = cluster(context)?;
     auth::switch(&cluster, on).map_err(Exit::line)?;

@@ -46,15 +46,7 @@ pub(crate) fn remove(context: &Context) -> Outcome {
     print_line(format!("Role {name} removed"))
 }
 
-pub(crate) fn grant(context: &Context) -> Outcome {
-    change(context, true)
-}
-
-pub(crate) fn revoke(context: &Context) -> Outcome {
-    change(context, false)
-}
-
-fn change(context: &Context, grant: bool) -> Outcome {
+pub(crate) fn change(context: &Context, grant: bool) -> Outcome {
     let path = context.flags().text("path");
     if path.is_empty() {
         return Err(Exit::line("No path specified; please use `--path`"));

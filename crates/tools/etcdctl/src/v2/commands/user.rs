@@ -56,15 +56,7 @@ pub(crate) fn passwd(context: &Context) -> Outcome {
     print_line("Password updated")
 }
 
-pub(crate) fn grant(context: &Context) -> Outcome {
-    change(context, true)
-}
-
-pub(crate) fn revoke(context: &Context) -> Outcome {
-    change(context, false)
-}
-
-fn change(context: &Context, grant: bool) -> Outcome {
+pub(crate) fn change(context: &Context, grant: bool) -> Outcome {
     let roles = context.flags().list("roles");
     if roles.is_empty() {
         return Err(Exit::line("No roles specified; please use `--roles`"));
