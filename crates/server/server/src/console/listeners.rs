@@ -1,21 +1,16 @@
-//! Connects the web console to this member: its listeners, and the gRPC services that it calls.
+//! Accepts connections on the console's listeners.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, time::Duration};
 
-use crate::console::{Console, Reporter, Services};
-use api::oxetcdpb::{BackupStatusResponse, InspectResponse};
 use config::Config;
 use futures_util::future::join_all;
-use http::{Request, Response};
-use member_runtime::{admission::calls::Connection, handle::Handle};
+use member_runtime::handle::Handle;
 use tls::Acceptor;
 use tokio::task::{AbortHandle, JoinSet};
-use tonic::{Status, body::Body};
 
 use crate::{
-    http::grpc::Grpc,
+    console::{Console, Reporter},
     listen::Listener,
-    services::{backup, operations},
     tls_setup::log_refusal,
 };
 
@@ -25,39 +20,6 @@ const CONNECTIONS_MAX: usize = 128;
 const OF_ADDRESS_MAX: usize = 32;
 /// How long a connection may take to send its first byte and complete its handshake.
 const ARRIVAL: Duration = Duration::from_secs(20);
-
-const NOT_READY: &str = "This member has not been part of a quorum since it started, so it serves \
-    only the overview.";
-
-struct Member {
-    handle: Handle,
-    grpc: Grpc,
-}
-
-#[tonic::async_trait]
-impl Services for Member {
-    async fn call(&self, request: Request<Body>, connection: &Arc<Connection>) -> Response<Body> {
-        // A client listener makes the call wait instead.
-        if !self.handle.progress().is_ready() {
-            return Status::failed_precondition(NOT_READY).into_http();
-        }
-        self.grpc.call(request, connection).await
-    }
-
-    async fn inspect(&self, is_admin: bool) -> Result<InspectResponse, Status> {
-        Ok(operations::describe(&self.handle, is_admin).await?)
-    }
-
-    fn backup(&self) -> Option<(BackupStatusResponse, Vec<(u64, u64)>)> {
-        backup::describe(&self.handle)
-    }
-}
-
-/// Returns what reports this member's state to its own console and to those of other members.
-pub(crate) fn reporter(handle: &Handle, config: &Config) -> Reporter {
-    let member = Member { handle: handle.clone(), grpc: Grpc::new(handle) };
-    Reporter::new(handle, config, Arc::new(member))
-}
 
 /// Starts to serve the console until the member stops, if it has any listeners.
 pub(crate) fn spawn(

@@ -23,5 +23,6 @@ mod state;
 mod viewer;
 
 pub use connection::Console;
-pub(crate) use listeners::{reporter, spawn};
-pub use report::{PEER_PATH, Reporter, Services};
+pub(crate) use listeners::spawn;
+pub(crate) use report::reporter;
+pub use report::{PEER_PATH, Reporter};

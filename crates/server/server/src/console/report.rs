@@ -5,7 +5,7 @@
 //! data that any authenticated user may see, and the details for administrators only if the sender
 //! is authorized.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use api::{
     error::Error,
@@ -16,17 +16,12 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use http_stack::reply::{go_error, reply};
 use hyper::body::Incoming;
-use member_runtime::{
-    admission::{Reader, calls::Connection},
-    auth::{Authenticator, Caller},
-    common::Failure,
-    handle::Handle,
-    status::{MemberStatus, Oversight},
-    telemetry::{Observers, usage::Reports},
-};
+use member_runtime::{auth::Caller, common::Failure, handle::Handle, telemetry::usage::Reports};
 use prost::Message;
 use tokio::time::timeout;
 use tonic::{Status, body::Body, metadata::MetadataMap};
+
+use crate::services::{backup, operations};
 
 /// The path of report requests on the peer URLs.
 pub const PEER_PATH: &str = "/oxetcd/console";
@@ -35,19 +30,6 @@ const QUORUM_TIMEOUT: Duration = Duration::from_millis(1500);
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 /// The most watchers that a member lists.
 pub(crate) const WATCHERS_MAX: u32 = 500;
-
-/// What the console needs from the member's gRPC services.
-#[async_trait::async_trait]
-pub trait Services: Send + Sync {
-    /// Serves a gRPC request as a client listener would.
-    async fn call(&self, request: Request<Body>, connection: &Arc<Connection>) -> Response<Body>;
-
-    /// Returns the response to `Inspect`, for an administrator or for another user.
-    async fn inspect(&self, is_admin: bool) -> Result<InspectResponse, Status>;
-
-    /// Returns the status of the continuous backup and its restorable periods, if there is a backup.
-    fn backup(&self) -> Option<(BackupStatusResponse, Vec<(u64, u64)>)>;
-}
 
 /// Selects the parts of a report.
 #[derive(Clone, Message)]
@@ -115,40 +97,23 @@ pub(crate) struct Period {
 /// Builds this member's reports.
 #[derive(Clone)]
 pub struct Reporter {
-    status: Arc<MemberStatus>,
-    auth: Arc<Authenticator>,
-    reader: Arc<Reader>,
-    oversight: Arc<Oversight>,
-    observers: Arc<Observers>,
+    handle: Handle,
     usage: Reports,
-    services: Arc<dyn Services>,
     /// Whether clients need a certificate, which restricts access even if authentication is
     /// disabled.
-    requires_certificates: bool,
+    pub(super) requires_certificates: bool,
+}
+
+pub(crate) fn reporter(handle: &Handle, config: &config::Config) -> Reporter {
+    let tls = config.client_tls();
+    let requires_certificates = tls.client_cert_auth || !tls.trusted_ca_file.is_empty();
+    Reporter { handle: handle.clone(), usage: handle.into(), requires_certificates }
 }
 
 impl Reporter {
-    pub fn new(handle: &Handle, config: &config::Config, services: Arc<dyn Services>) -> Reporter {
-        let tls = config.client_tls();
-        Reporter {
-            status: handle.status().clone(),
-            auth: handle.auth().clone(),
-            reader: handle.reader().clone(),
-            oversight: handle.oversight().clone(),
-            observers: handle.observers().clone(),
-            usage: handle.into(),
-            services,
-            requires_certificates: tls.client_cert_auth || !tls.trusted_ca_file.is_empty(),
-        }
-    }
-
-    pub(crate) fn services(&self) -> &Arc<dyn Services> {
-        &self.services
-    }
-
     /// Returns the auth revision, or `None` if authentication is disabled.
     pub(crate) fn auth_revision(&self) -> Option<u64> {
-        let auth = self.status.shared().auth();
+        let auth = self.handle.status().shared().auth();
         auth.is_enabled().then(|| auth.revision())
     }
 
@@ -156,7 +121,7 @@ impl Reporter {
     /// member's certificate.
     pub async fn respond(&self, is_verified: bool, request: Request<Incoming>) -> Response<Body> {
         let (head, body) = request.into_parts();
-        let limit = self.status.limits().request_timeout;
+        let limit = self.handle.status().limits().request_timeout;
         let body = timeout(limit, Limited::new(body, REQUEST_BYTES_MAX).collect())
             .await
             .ok()
@@ -164,7 +129,9 @@ impl Reporter {
         let Some(wanted) = body.and_then(|body| ReportRequest::decode(body.to_bytes()).ok()) else {
             return go_error(StatusCode::BAD_REQUEST, "the request is malformed");
         };
-        if (wanted.cluster, wanted.member) != (self.status.cluster().0, self.status.member().0) {
+        if (wanted.cluster, wanted.member)
+            != (self.handle.status().cluster().0, self.handle.status().member().0)
+        {
             return go_error(
                 StatusCode::PRECONDITION_FAILED,
                 "another member listens at its peer URL",
@@ -204,7 +171,8 @@ impl Reporter {
             || match own {
                 None => !self.requires_certificates,
                 Some(_) => {
-                    timeout(QUORUM_TIMEOUT, self.auth.require_admin(caller)).await == Ok(Ok(()))
+                    timeout(QUORUM_TIMEOUT, self.handle.auth().require_admin(caller)).await
+                        == Ok(Ok(()))
                 }
             };
         (!is_entitled).then_some(
@@ -215,23 +183,23 @@ impl Reporter {
 
     /// Builds a report without checking permissions.
     pub(crate) async fn report(&self, wanted: &ReportRequest) -> Result<Report, Status> {
-        if self.status.progress().stopping() {
+        if self.handle.status().progress().stopping() {
             return Err(Failure::from(Error::Stopped).into());
         }
         let mut report = Report::default();
         if wanted.wants_state {
-            report.serves = self.status.progress().is_ready()
-                && !self.status.is_learner()
-                && timeout(QUORUM_TIMEOUT, self.reader.linearizable()).await == Ok(Ok(()));
-            report.inspected = Some(self.services.inspect(wanted.is_for_admin).await?);
-            report.sync_us = self.oversight.findings().sync_us;
+            report.serves = self.handle.status().progress().is_ready()
+                && !self.handle.status().is_learner()
+                && timeout(QUORUM_TIMEOUT, self.handle.reader().linearizable()).await == Ok(Ok(()));
+            report.inspected = Some(operations::describe(&self.handle, wanted.is_for_admin).await?);
+            report.sync_us = self.handle.oversight().findings().sync_us;
         }
         if !wanted.is_for_admin {
             return Ok(report);
         }
         if wanted.wants_state {
             report.top = Some(self.usage.top().await);
-            if let Some((status, periods)) = self.services.backup() {
+            if let Some((status, periods)) = backup::describe(&self.handle) {
                 report.backup = Some(status);
                 report.periods =
                     periods.into_iter().map(|(from_ms, to_ms)| Period { from_ms, to_ms }).collect();
@@ -242,7 +210,7 @@ impl Reporter {
         }
         report.writers = self.usage.writers(&wanted.revisions).writers;
         for &lease in &wanted.leases {
-            let holder = self.observers.usage().holder(LeaseId(lease.cast_signed()));
+            let holder = self.handle.observers().usage().holder(LeaseId(lease.cast_signed()));
             report.holders.extend(holder.map(|client| (lease, client.to_string())));
         }
         Ok(report)

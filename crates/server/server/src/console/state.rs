@@ -10,13 +10,16 @@ use member_runtime::{
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::console::{
-    attempts::Attempts,
-    cluster::{Cluster, Peers},
-    guard::Hosts,
-    report::{Reporter, Services},
-    series::Series,
-    sessions::Sessions,
+use crate::{
+    console::{
+        attempts::Attempts,
+        cluster::{Cluster, Peers},
+        guard::Hosts,
+        report::Reporter,
+        series::Series,
+        sessions::Sessions,
+    },
+    http::grpc::Grpc,
 };
 
 /// The number of values that are decoded or compared at a time.
@@ -33,7 +36,7 @@ pub(crate) struct State {
     pub(crate) auth: Arc<Authenticator>,
     pub(crate) clients: Arc<Clients>,
     pub(crate) observers: Arc<Observers>,
-    pub(crate) services: Arc<dyn Services>,
+    pub(crate) grpc: Arc<Grpc>,
     pub(crate) peers: Arc<Peers>,
     /// The members' reports for ordinary users.
     pub(crate) cluster: Arc<Cluster>,
@@ -47,11 +50,9 @@ pub(crate) struct State {
 
 impl State {
     pub(crate) fn new(handle: &Handle, config: &Config, reporter: Reporter) -> State {
-        let services = reporter.services().clone();
+        let requires_certificates = reporter.requires_certificates;
         let peers = Arc::new(Peers::new(handle, reporter));
         let urls = config.listen_console_urls().iter().chain(config.advertise_client_urls().iter());
-        let tls = config.client_tls();
-        let requires_certificates = tls.client_cert_auth || !tls.trusted_ca_file.is_empty();
         State {
             name: config.name().clone(),
             allows_edits: config.console_allow_edits(),
@@ -61,7 +62,7 @@ impl State {
             auth: handle.auth().clone(),
             clients: handle.clients().clone(),
             observers: handle.observers().clone(),
-            services,
+            grpc: Arc::new(Grpc::new(handle)),
             cluster: Arc::new(Cluster::new(peers.clone(), false)),
             detailed_cluster: Arc::new(Cluster::new(peers.clone(), true)),
             peers,

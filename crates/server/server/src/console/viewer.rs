@@ -11,12 +11,14 @@ use member_runtime::{
     admission::calls::Connection,
     auth::{Caller, CommonName},
 };
-use tonic::{body::Body, metadata::MetadataMap};
+use tonic::{Status, body::Body, metadata::MetadataMap};
 
 use crate::console::{guard::Link, reply::ApiError, state::State};
 
 /// The time limit for all gRPC calls of one request.
 const TIMEOUT: Duration = Duration::from_secs(15);
+const NOT_READY: &str = "This member has not been part of a quorum since it started, so it serves \
+    only the overview.";
 
 /// The credentials of a request, which have not been checked yet.
 #[derive(Clone, Default)]
@@ -73,14 +75,18 @@ impl Credentials {
         state: &State,
         connection: &Arc<Connection>,
     ) -> Result<Client, ApiError> {
-        let (credentials, services, connection) =
-            (self.clone(), state.services.clone(), connection.clone());
+        let (credentials, connection) = (self.clone(), connection.clone());
+        let (status, grpc) = (state.status.clone(), state.grpc.clone());
         let client = Client::in_process(Arc::new(move |request: http::Request<Body>| {
             let (mut head, body) = request.into_parts();
             credentials.attach(&mut head.headers, &mut head.extensions);
-            let (services, connection) = (services.clone(), connection.clone());
+            let (status, grpc, connection) = (status.clone(), grpc.clone(), connection.clone());
             Box::pin(async move {
-                services.call(http::Request::from_parts(head, body), &connection).await
+                // On a client listener, the call would wait instead.
+                if !status.progress().is_ready() {
+                    return Status::failed_precondition(NOT_READY).into_http();
+                }
+                grpc.call(http::Request::from_parts(head, body), &connection).await
             })
         }))?;
         Ok(client.with_timeout(TIMEOUT))
