@@ -89,6 +89,23 @@ const CHECKERS: &[(&str, &str)] = &[
 
 /// Returns the name of the check that reported a failure.
 pub fn checker(failure: &str) -> &'static str {
-    let found = CHECKERS.iter().find(|(text, _)| failure.contains(text));
+    // The parameters of the run follow the message, and their field names would match too.
+    let message = failure.rsplit_once("\nSwarm {").map_or(failure, |(message, _)| message);
+    let found = CHECKERS.iter().find(|(text, _)| message.contains(text));
     found.map_or("corruption detection", |(_, checker)| checker)
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{SeedableRng, rngs::StdRng};
+
+    use super::*;
+    use crate::cluster::Swarm;
+
+    #[test]
+    fn the_parameters_of_a_run_do_not_affect_its_classification() {
+        let swarm = Swarm::draw(&mut StdRng::seed_from_u64(1));
+        let failure = format!("seed 1: safety: member 2 cannot start: bad checksum\n{swarm:?}");
+        assert_eq!(checker(&failure), "crash recovery");
+    }
 }
