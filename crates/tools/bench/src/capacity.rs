@@ -10,7 +10,7 @@ use crate::{
         Program,
         members::{Layout, Members},
     },
-    load::record::Outcome,
+    load::Outcome,
     probe::Costs,
     report::{STEADY_SECONDS, table},
     verbs::kubernetes::trials::{Trial, Trials},

@@ -1,11 +1,9 @@
 //! The options of the load commands.
 
 use super::value::{User, duration, positive, size, user};
-use crate::grpc::endpoint::Endpoint;
-use crate::load::{
-    pace::Limit,
-    payload::{KeyPicker, KeySpace, Order, Values},
-    pod::Pods,
+use crate::{
+    grpc::Endpoint,
+    load::{KeyPicker, KeySpace, Limit, Order, Pods, Values},
 };
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};

@@ -1,12 +1,12 @@
 //! Tests the parsing of the command line.
 
-use std::time::Duration;
-
-use super::value::duration;
-use super::*;
-use crate::args::load::{Background, Consistency};
-use crate::load::pace::Limit;
+use super::{value::duration, *};
+use crate::{
+    args::load::{Background, Consistency},
+    load::Limit,
+};
 use client::endpoint::Security;
+use std::time::Duration;
 
 fn parse(line: &str) -> Cli {
     Cli::try_parse_from(std::iter::once("bench").chain(line.split(' '))).expect("parses")

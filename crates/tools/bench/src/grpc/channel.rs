@@ -1,11 +1,9 @@
 //! A connection to a server, and unary calls on it.
 
 use crate::grpc::{
-    endpoint::Endpoint,
-    frame::framed,
-    method::{Heads, Method},
-    status::{self, Failure},
-    target::Target,
+    Endpoint, Failure, Method, Target, framed,
+    method::Heads,
+    status::{self},
 };
 use anyhow::{Context as _, Result};
 use bytes::Bytes;

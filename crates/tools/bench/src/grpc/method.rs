@@ -1,6 +1,28 @@
-//! The gRPC methods that the generator calls, and their request headers.
+//! The gRPC methods that the generator calls, their request headers, and the framing of
+//! their messages.
 
+use api::etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
+use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Request, Version, header};
+use prost::Message;
+
+/// Appends `message` with its prefix to `out`.
+pub(crate) fn frame_into(message: &impl Message, out: &mut BytesMut) {
+    http_stack::framing::begin(message.encoded_len(), out);
+    message.encode(out).expect("capacity was reserved");
+}
+
+/// Returns `message` with its prefix.
+pub(crate) fn framed(message: &impl Message) -> Bytes {
+    let mut out = BytesMut::new();
+    frame_into(message, &mut out);
+    out.freeze()
+}
+
+/// Returns the framed request that creates a watcher.
+pub(crate) fn watch_request(create: WatchCreateRequest) -> Bytes {
+    framed(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) })
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Method {

@@ -3,13 +3,16 @@
 //! Everything stays on one thread, and each connection is one task. A call copies its message once,
 //! into the write buffer of its connection.
 
-pub(crate) mod channel;
-pub(crate) mod endpoint;
-pub(crate) mod frame;
-pub(crate) mod method;
-pub(crate) mod status;
+mod channel;
+mod method;
+mod status;
 pub(crate) mod stream;
-pub(crate) mod target;
+mod target;
+
+pub(crate) use channel::{Channel, Keep};
+pub(crate) use method::{Method, frame_into, framed, watch_request};
+pub(crate) use status::{Failure, TRANSPORT};
+pub(crate) use target::{Endpoint, Target, open_targets};
 
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,9 @@
 //! Streaming calls, such as watches and lease keep-alives.
 
 use crate::grpc::{
-    channel::{Channel, body_of},
-    method::Method,
-    status::{self, Failure},
+    Channel, Failure, Method,
+    channel::body_of,
+    status::{self},
 };
 use bytes::Bytes;
 use h2::{RecvStream, SendStream, client::ResponseFuture};

@@ -2,19 +2,44 @@
 
 use crate::{
     args::load::SecurityArgs,
-    grpc::{
-        channel::{Channel, Keep},
-        endpoint::Endpoint,
-        frame::framed,
-        method::Method,
-    },
+    grpc::{Channel, Keep, Method, framed},
 };
 use anyhow::{Context as _, Result};
 use api::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
-use client::endpoint::Security;
+use client::endpoint::{Address, Security};
 use http::HeaderValue;
 use prost::Message as _;
 use tls::Scheme;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Endpoint {
+    /// `host:port`.
+    pub(crate) authority: String,
+    /// Empty for the local machine.
+    pub(crate) host: String,
+    pub(crate) port: u16,
+    /// Whether the scheme requires TLS.
+    pub(crate) security: Security,
+}
+
+impl Endpoint {
+    /// Parses an endpoint as etcd's clients do, but rejects Unix sockets.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let endpoint = client::endpoint::Endpoint::parse(text.trim());
+        let Address::Tcp(address) = endpoint.address else {
+            return Err("expected host:port".into());
+        };
+        match address.rsplit_once(':').map(|(host, port)| (host, port.parse::<u16>())) {
+            Some((host, Ok(port))) => Ok(Self {
+                authority: endpoint.authority,
+                host: host.to_owned(),
+                port,
+                security: endpoint.security,
+            }),
+            _ => Err("expected host:port".into()),
+        }
+    }
+}
 
 #[derive(Clone)]
 pub(crate) struct Target {
@@ -37,7 +62,10 @@ impl Target {
 /// one.
 ///
 /// As in etcd's clients, an endpoint without a scheme uses TLS if any TLS option is set.
-pub(crate) async fn open(endpoints: &[Endpoint], security: &SecurityArgs) -> Result<Vec<Target>> {
+pub(crate) async fn open_targets(
+    endpoints: &[Endpoint],
+    security: &SecurityArgs,
+) -> Result<Vec<Target>> {
     let options = tls::ClientOptions {
         trusted_ca_file: security.cacert.clone(),
         key_pair: security.cert.clone().zip(security.key.clone()),
@@ -97,7 +125,7 @@ mod tests {
                 ..SecurityArgs::default()
             };
             let targets =
-                block_on(open(&endpoints, &security)).expect("runtime").expect("no files");
+                block_on(open_targets(&endpoints, &security)).expect("runtime").expect("no files");
             let found: Vec<_> = targets.iter().map(|target| target.scheme == Scheme::Tls).collect();
             assert_eq!(found, [&encrypted[..], &[false, true]].concat());
         }

@@ -1,14 +1,7 @@
 //! Tests calls against a server that sends scripted responses.
 
 use crate::{
-    grpc::{
-        channel::{Channel, Keep},
-        endpoint::Endpoint,
-        method::Method,
-        status::Failure,
-        stream,
-        target::Target,
-    },
+    grpc::{Channel, Endpoint, Failure, Keep, Method, Target, stream},
     runtime::block_on,
 };
 use bytes::Bytes;

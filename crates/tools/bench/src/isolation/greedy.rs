@@ -1,13 +1,6 @@
 //! The greedy clients. Each repeats one request as fast as the server responds.
 
-use std::{
-    fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-};
-
+use crate::grpc::{Channel, Endpoint, Keep, Method, framed, watch_request};
 use anyhow::{Context as _, Result, ensure};
 use api::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
@@ -16,17 +9,17 @@ use api::etcdserverpb::{
     request_op::Request as Op,
 };
 use bytes::Bytes;
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpSocket, TcpStream},
     task::JoinSet,
-};
-
-use crate::grpc::{
-    channel::{Channel, Keep},
-    endpoint::Endpoint,
-    frame::{framed, watch_request},
-    method::Method,
 };
 
 /// A kind of greedy client.

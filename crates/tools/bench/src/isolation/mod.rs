@@ -6,28 +6,26 @@
 mod greedy;
 mod modest;
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::{Duration, Instant},
-};
-
-use anyhow::{Context as _, Result, anyhow};
-use api::etcdserverpb::{RangeRequest, TxnRequest, request_op::Request as Op};
-use bytes::Bytes;
-use tokio::{
-    task::JoinSet,
-    time::{sleep, timeout},
-};
-
 use self::{
     greedy::{Counts, Greedy, op, put},
     modest::{Seen, percentile},
 };
 use crate::{
     args::compare::IsolationArgs,
-    grpc::{channel::Keep, frame::framed, method::Method},
+    grpc::{Keep, Method, framed},
     launch::{Program, Server},
     report::table,
+};
+use anyhow::{Context as _, Result, anyhow};
+use api::etcdserverpb::{RangeRequest, TxnRequest, request_op::Request as Op};
+use bytes::Bytes;
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::{Duration, Instant},
+};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
 };
 
 /// The pause after a request that failed.

@@ -1,25 +1,18 @@
 //! The modest client, which makes 200 puts and 200 linearizable gets a second whether or not the server
 //! keeps up. It has its own thread, because a greedy client saturates the generator's.
 
+use super::greedy::{Counts, put};
+use crate::{
+    grpc::{Channel, Endpoint, Keep, Method, framed},
+    runtime,
+};
+use anyhow::{Context as _, Result};
+use api::etcdserverpb::RangeRequest;
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
-
-use anyhow::{Context as _, Result};
-use api::etcdserverpb::RangeRequest;
 use tokio::{sync::oneshot, task::JoinSet, time::timeout};
-
-use super::greedy::{Counts, put};
-use crate::{
-    grpc::{
-        channel::{Channel, Keep},
-        endpoint::Endpoint,
-        frame::framed,
-        method::Method,
-    },
-    runtime,
-};
 
 /// The time between two requests, which are puts and gets in turn.
 const INTERVAL: Duration = Duration::from_micros(2500);

@@ -3,7 +3,7 @@
 use super::{Ports, Program, Server, mutual_tls::MutualTls};
 use crate::{
     args::{compare::HostArgs, load::LoadArgs},
-    grpc::endpoint::Endpoint,
+    grpc::Endpoint,
     probe::{self, threads::Role},
 };
 use anyhow::Result;

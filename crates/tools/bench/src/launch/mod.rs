@@ -10,8 +10,8 @@ pub(crate) mod mutual_tls;
 
 use crate::{
     args::compare::HostArgs,
-    grpc::{channel::Channel, endpoint::Endpoint, method::Method, target::Target},
-    load::timer::Timer,
+    grpc::{Channel, Endpoint, Method, Target},
+    load::Timer,
     probe::procfs::{self, Memory},
 };
 use anyhow::{Context as _, Result, bail, ensure};

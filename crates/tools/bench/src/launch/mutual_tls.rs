@@ -1,16 +1,14 @@
 //! Mutual TLS between the load generator and the members that it starts, and between the members, as
 //! in a Kubernetes cluster.
 
-use std::{fs, path::PathBuf};
-
-use anyhow::{Context as _, Result, anyhow};
-use tempfile::TempDir;
-
 use crate::{
     args::load::SecurityArgs,
-    grpc::endpoint::Endpoint,
+    grpc::Endpoint,
     launch::{Ports, Program},
 };
+use anyhow::{Context as _, Result, anyhow};
+use std::{fs, path::PathBuf};
+use tempfile::TempDir;
 
 /// One certificate that all sides present and trust.
 pub(crate) struct MutualTls {

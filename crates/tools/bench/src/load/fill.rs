@@ -1,12 +1,7 @@
 //! Writes the keys or leases that a measurement needs.
 
-use super::{
-    fleet::Fleet,
-    pace::Limit,
-    run::{Run, drive},
-    unary::{Requests, UnaryLoad},
-};
-use crate::grpc::target::Target;
+use super::{Fleet, Limit, Requests, Run, UnaryLoad, drive};
+use crate::grpc::Target;
 use anyhow::{Result, bail, ensure};
 use std::time::Duration;
 

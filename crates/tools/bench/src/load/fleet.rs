@@ -1,6 +1,6 @@
 //! The connections of a load, which its clients share.
 
-use crate::grpc::{channel::Channel, target::Target};
+use crate::grpc::{Channel, Target};
 use anyhow::{Result, ensure};
 
 #[derive(Clone, Debug)]

@@ -1,12 +1,22 @@
 //! Runs a load: [`pace`] schedules its requests, [`payload`] generates keys and values, [`run`] and
 //! [`unary`] drive its clients, and [`record`] collects the results.
 
-pub(crate) mod fill;
-pub(crate) mod fleet;
-pub(crate) mod pace;
-pub(crate) mod payload;
-pub(crate) mod pod;
-pub(crate) mod record;
-pub(crate) mod run;
-pub(crate) mod timer;
-pub(crate) mod unary;
+mod fill;
+mod fleet;
+mod pace;
+mod payload;
+mod pod;
+mod record;
+mod run;
+mod timer;
+mod unary;
+
+pub(crate) use fill::Filling;
+pub(crate) use fleet::Fleet;
+pub(crate) use pace::Limit;
+pub(crate) use payload::{KeyPicker, KeySpace, Order, STAMP_BYTES, Values, stamp_of};
+pub(crate) use pod::Pods;
+pub(crate) use record::{ErrorCount, Outcome, Recorder, Second, Summary, ratio};
+pub(crate) use run::{Load, Run, drive};
+pub(crate) use timer::Timer;
+pub(crate) use unary::{Call, Requests, UnaryLoad};

@@ -7,7 +7,7 @@
 //!
 //! Every load is bounded by a count, a duration, or both.
 
-use crate::load::timer::Timer;
+use crate::load::Timer;
 use anyhow::{Context as _, Result};
 use std::{
     cell::Cell,

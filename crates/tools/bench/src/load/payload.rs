@@ -1,6 +1,6 @@
 //! Generates keys and values of given sizes cheaply and reproducibly.
 
-use super::pod::Pods;
+use super::Pods;
 use anyhow::{Result, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
 use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};

@@ -1,6 +1,6 @@
 //! Records the results of requests: a latency histogram, counts per second, and errors.
 
-use crate::grpc::status::{Failure, TRANSPORT};
+use crate::grpc::{Failure, TRANSPORT};
 use anyhow::{Result, bail};
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};

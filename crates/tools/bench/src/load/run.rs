@@ -1,12 +1,8 @@
 //! Runs the clients of a load, shows its progress, and detects stalls.
 
 use crate::{
-    grpc::status::Failure,
-    load::{
-        fleet::Fleet,
-        pace::{Limit, Pacer},
-        record::{Outcome, Recorder, Summary},
-    },
+    grpc::Failure,
+    load::{Fleet, Limit, Outcome, Recorder, Summary, pace::Pacer},
     report::text::micros,
 };
 use anyhow::Result;

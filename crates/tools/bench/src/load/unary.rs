@@ -1,12 +1,8 @@
 //! A load of unary calls by many clients.
 
 use crate::{
-    grpc::{
-        channel::{Channel, Keep},
-        method::Method,
-        status::Failure,
-    },
-    load::{fleet::Fleet, record::Recorder, run::Load, run::Run},
+    grpc::{Channel, Failure, Keep, Method},
+    load::{Fleet, Load, Recorder, Run},
 };
 use bytes::{Bytes, BytesMut};
 use std::{cell::RefCell, rc::Rc, time::Duration};

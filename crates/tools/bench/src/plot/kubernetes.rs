@@ -170,7 +170,7 @@ pub(super) fn charts(steps: &[Step]) -> Vec<(&'static str, Chart)> {
 mod tests {
     use super::*;
     use crate::{
-        load::record::Recorder,
+        load::Recorder,
         report::{
             Report,
             comparison::{RunResult, medians},

@@ -7,7 +7,7 @@ mod svg;
 
 use crate::{
     args::page::PlotArgs,
-    load::record::Second,
+    load::Second,
     report::{Report, comparison::Comparison},
 };
 use anyhow::{Context as _, Result, bail};

@@ -10,14 +10,8 @@ pub(crate) mod procfs;
 pub(crate) mod threads;
 
 use crate::{
-    grpc::{
-        channel::{Channel, Keep},
-        endpoint::Endpoint,
-        frame::framed,
-        method::Method,
-        target::Target,
-    },
-    load::record::ratio,
+    grpc::{Channel, Endpoint, Keep, Method, Target, framed},
+    load::ratio,
 };
 use api::etcdserverpb::{StatusRequest, StatusResponse};
 use disk::Disks;

@@ -1,7 +1,7 @@
 //! CPU time and context switches of a member, by kind of thread.
 
 use super::procfs;
-use crate::load::record::ratio;
+use crate::load::ratio;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fs, time::Duration};
 

@@ -6,7 +6,7 @@ pub(crate) mod table;
 pub(crate) mod text;
 
 use crate::{
-    load::record::{ErrorCount, Outcome},
+    load::{ErrorCount, Outcome},
     probe::Costs,
 };
 use anyhow::{Context as _, Result};
@@ -92,7 +92,7 @@ pub(crate) fn emit(value: &impl Serialize, text: &str, json: Option<&Path>) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::load::record::Recorder;
+    use crate::load::Recorder;
 
     #[test]
     fn a_round_that_is_short_or_lacks_periodic_work_has_a_warning() {

@@ -1,7 +1,7 @@
 //! Formats the report of a load as text.
 
 use crate::{
-    load::record::{Outcome, Summary},
+    load::{Outcome, Summary},
     probe::{Costs, procfs::Memory, threads::MemberCosts},
     report::Report,
 };
@@ -143,7 +143,7 @@ pub(crate) fn report(report: &Report) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{grpc::status::Failure, load::record::Recorder};
+    use crate::{grpc::Failure, load::Recorder};
     use std::time::{Duration, Instant};
 
     #[test]

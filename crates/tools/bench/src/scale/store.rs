@@ -3,9 +3,9 @@
 use crate::{
     args::compare::ScaleArgs,
     compare::workloads,
-    grpc::{frame::framed, method::Method, stream},
+    grpc::{Method, framed, stream},
     launch::{Program, Server},
-    load::{fill::Filling, payload::KeySpace, record::Outcome},
+    load::{Filling, KeySpace, Outcome},
     report::figures::{Better, Figures},
     verbs::{self, background, txn},
 };

@@ -2,9 +2,9 @@
 
 use crate::{
     args::compare::{HostArgs, IdleArgs},
-    grpc::{channel::Keep, frame::framed, method::Method},
+    grpc::{Keep, Method, framed},
     launch::{Program, Server},
-    load::payload::{KeySpace, Values},
+    load::{KeySpace, Values},
     report::{
         emit,
         figures::{Better, Figures},

@@ -2,7 +2,7 @@
 
 use crate::{
     args::compare::HostArgs,
-    grpc::target,
+    grpc::open_targets,
     launch::{Ports, Program, Server, mutual_tls::MutualTls, read_once},
     probe::procfs,
     report::figures::{Better, Figures},
@@ -26,7 +26,7 @@ pub(crate) async fn measure(program: &Program, host: &HostArgs, clients: usize) 
     let (ports, tls) = (Ports::free()?, MutualTls::new()?);
     let mut program = program.clone();
     let endpoint = tls.serve(&mut program, ports)?;
-    let target = target::open(&[endpoint], &tls.security()).await?.remove(0);
+    let target = open_targets(&[endpoint], &tls.security()).await?.remove(0);
     let mut server = Server::spawn_member(&program, host, &[ports], 0)?;
     server.ready().await?;
 

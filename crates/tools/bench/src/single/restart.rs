@@ -2,12 +2,9 @@
 
 use crate::{
     args::compare::{FillArgs, HostArgs, RestartArgs},
-    grpc::method::Method,
+    grpc::Method,
     launch::{Program, Server},
-    load::{
-        fill::Filling,
-        payload::{KeySpace, Values},
-    },
+    load::{Filling, KeySpace, Values},
     probe::procfs,
     report::{
         emit,

@@ -9,16 +9,8 @@ mod catch_up;
 
 use crate::{
     args::load::{Background, LoadArgs},
-    grpc::{
-        channel::{Channel, Keep},
-        frame::framed,
-        method::Method,
-        target::Target,
-    },
-    load::{
-        fill::Filling,
-        payload::{KeySpace, Values},
-    },
+    grpc::{Channel, Keep, Method, Target, framed},
+    load::{Filling, KeySpace, Values},
     runtime,
     verbs::{lease::Grants, range::bounds, txn},
 };

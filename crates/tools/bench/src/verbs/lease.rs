@@ -2,18 +2,8 @@
 
 use crate::{
     args::load::LeaseArgs,
-    grpc::{
-        channel::{Channel, Keep},
-        frame,
-        method::Method,
-        status::Failure,
-        stream,
-    },
-    load::{
-        fleet::Fleet,
-        run::{Load, Run},
-        unary::{Call, Requests},
-    },
+    grpc::{Channel, Failure, Keep, Method, frame_into, framed, stream},
+    load::{Call, Fleet, Load, Requests, Run},
 };
 use anyhow::{Context as _, Result};
 use api::etcdserverpb::{
@@ -46,7 +36,7 @@ impl Grants {
 impl Requests for Grants {
     fn next(&mut self, message: &mut BytesMut) -> Call {
         self.last_id = self.last_id.map(|id| id + 1);
-        frame::encode(&LeaseGrantRequest { ttl: self.ttl, id: self.last_id.unwrap_or(0) }, message);
+        frame_into(&LeaseGrantRequest { ttl: self.ttl, id: self.last_id.unwrap_or(0) }, message);
         Call { method: Method::LeaseGrant, ticket: 0 }
     }
 }
@@ -68,7 +58,7 @@ impl KeepAliveLoad {
 impl Load for KeepAliveLoad {
     async fn prepare(&mut self, fleet: &Fleet, stall: Duration) -> Result<()> {
         for index in 0..self.clients {
-            let request = frame::framed(&LeaseGrantRequest { ttl: self.ttl, id: 0 });
+            let request = framed(&LeaseGrantRequest { ttl: self.ttl, id: 0 });
             let mut channel = fleet.channel(index);
             let grant = channel.unary(Method::LeaseGrant, request, Keep::Message);
             let response = timeout(stall, grant).await.context("timed out granting a lease")?;
@@ -92,7 +82,7 @@ impl Load for KeepAliveLoad {
 
 /// Renews `lease` until the load is over.
 async fn keep_alive(mut channel: Channel, lease: i64, run: &Run) -> Result<(), Failure> {
-    let framed = frame::framed(&LeaseKeepAliveRequest { id: lease });
+    let framed = framed(&LeaseKeepAliveRequest { id: lease });
     let (mut sender, mut receiver) = stream::open(&mut channel, Method::LeaseKeepAlive).await?;
     while let Some(start) = run.pacer.next_start().await {
         sender.send(framed.clone())?;

@@ -16,16 +16,8 @@ use crate::{
         Verb,
         load::{LoadArgs, PutArgs},
     },
-    grpc::{endpoint::Endpoint, method::Method, target},
-    load::{
-        fill::Filling,
-        fleet::Fleet,
-        pace::Limit,
-        payload::{KeySpace, Values},
-        record::ratio,
-        run::{Load, Run, drive},
-        unary::{Requests, UnaryLoad},
-    },
+    grpc::{Endpoint, Method, open_targets},
+    load::{Filling, Fleet, KeySpace, Limit, Load, Requests, Run, UnaryLoad, Values, drive, ratio},
     probe::{Probe, costs},
     report::Report,
 };
@@ -91,7 +83,7 @@ fn unary(requests: impl Requests + 'static, load: &LoadArgs) -> UnaryLoad {
 
 /// Connects, prepares the load, warms up, and measures it.
 async fn measure(name: &str, args: &LoadArgs, mut load: impl Load) -> Result<Report> {
-    let targets = target::open(&args.endpoints, &args.security).await?;
+    let targets = open_targets(&args.endpoints, &args.security).await?;
     let fleet = Fleet::connect(&targets, args.connections).await?;
     load.prepare(&fleet, args.stall_timeout)
         .await
@@ -185,7 +177,7 @@ async fn preload(args: &LoadArgs) -> Result<()> {
 
 async fn put_all(puts: put::Puts, args: &LoadArgs) -> Result<()> {
     let total = puts.len();
-    let targets = target::open(&args.endpoints, &args.security).await?;
+    let targets = open_targets(&args.endpoints, &args.security).await?;
     let filling =
         Filling { targets: &targets, connections: args.connections, stall: args.stall_timeout };
     filling.run(puts, FILL_CLIENTS, total).await

@@ -3,7 +3,7 @@
 
 use crate::{
     args::mvcc::{MvccArgs, MvccCommand},
-    load::{payload::KeySpace, record::Recorder},
+    load::{KeySpace, Recorder},
     probe::procfs,
     report::{
         emit,

@@ -2,11 +2,8 @@
 
 use crate::{
     args::load::PutArgs,
-    grpc::{frame, method::Method},
-    load::{
-        payload::{KeyPicker, KeySpace, Order, Values},
-        unary::{Call, Requests},
-    },
+    grpc::{Method, frame_into},
+    load::{Call, KeyPicker, KeySpace, Order, Requests, Values},
 };
 use anyhow::Result;
 use api::etcdserverpb::PutRequest;
@@ -43,7 +40,7 @@ impl Requests for Puts {
             value: self.values.next(),
             ..PutRequest::default()
         };
-        frame::encode(&put, message);
+        frame_into(&put, message);
         Call { method: Method::Put, ticket }
     }
 }

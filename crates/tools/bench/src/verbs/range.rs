@@ -2,11 +2,8 @@
 
 use crate::{
     args::load::RangeArgs,
-    grpc::{frame, method::Method},
-    load::{
-        payload::{KeyPicker, KeySpace},
-        unary::{Call, Requests},
-    },
+    grpc::{Method, frame_into},
+    load::{Call, KeyPicker, KeySpace, Requests},
 };
 use anyhow::{Result, ensure};
 use api::etcdserverpb::RangeRequest;
@@ -55,7 +52,7 @@ impl Requests for Ranges {
     fn next(&mut self, message: &mut BytesMut) -> Call {
         let ticket = self.picker.pick();
         let (key, range_end) = bounds(&self.space, ticket, self.span);
-        frame::encode(&RangeRequest { key, range_end, ..self.template.clone() }, message);
+        frame_into(&RangeRequest { key, range_end, ..self.template.clone() }, message);
         Call { method: self.method, ticket }
     }
 }

@@ -6,17 +6,8 @@
 
 use crate::{
     args::load::{Isolation, StmArgs},
-    grpc::{
-        channel::{Channel, Keep},
-        frame::framed,
-        method::Method,
-        status::Failure,
-    },
-    load::{
-        fleet::Fleet,
-        payload::{KeyPicker, KeySpace, Order, Values},
-        run::{Load, Run},
-    },
+    grpc::{Channel, Failure, Keep, Method, framed},
+    load::{Fleet, KeyPicker, KeySpace, Load, Order, Run, Values},
     verbs::txn::{put, unchanged},
 };
 use anyhow::{Result, ensure};

@@ -2,12 +2,8 @@
 
 use crate::{
     args::load::{PutArgs, TxnMixedArgs, TxnPutArgs},
-    grpc::{channel::Keep, frame, method::Method, status::Failure},
-    load::{
-        payload::{KeyPicker, KeySpace, Order, Values},
-        record::Recorder,
-        unary::{Call, Requests},
-    },
+    grpc::{Failure, Keep, Method, frame_into},
+    load::{Call, KeyPicker, KeySpace, Order, Recorder, Requests, Values},
     verbs::range::bounds,
 };
 use anyhow::{Result, ensure};
@@ -97,7 +93,7 @@ impl Requests for Puts {
         let ticket = self.picker.pick();
         let keys = (0..self.ops).map(|i| (ticket + i) % self.space.len());
         let success = keys.map(|number| put(self.space.key(number), self.values.next())).collect();
-        frame::encode(&TxnRequest { success, ..TxnRequest::default() }, message);
+        frame_into(&TxnRequest { success, ..TxnRequest::default() }, message);
         Call { method: Method::Txn, ticket }
     }
 }
@@ -134,7 +130,7 @@ impl Requests for Updates {
             success: vec![put(key.clone(), self.values.next())],
             failure: vec![range(key, Bytes::new())],
         };
-        frame::encode(&txn, message);
+        frame_into(&txn, message);
         Call { method: Method::Txn, ticket }
     }
 
@@ -205,7 +201,7 @@ impl Requests for Mixed {
         } else {
             put(self.space.key(ticket), self.values.next())
         };
-        frame::encode(&TxnRequest { success: vec![op], ..TxnRequest::default() }, message);
+        frame_into(&TxnRequest { success: vec![op], ..TxnRequest::default() }, message);
         Call { method: Method::Txn, ticket }
     }
 }

@@ -9,17 +9,11 @@
 use crate::{
     args::load::WatchArgs,
     grpc::{
-        channel::{Channel, Keep},
-        frame,
-        method::Method,
-        status::Failure,
+        Channel, Failure, Keep, Method, framed,
         stream::{self, Receiver, Sender},
+        watch_request,
     },
-    load::{
-        fleet::Fleet,
-        payload::{KeyPicker, KeySpace, Order, STAMP_BYTES, Values, stamp_of},
-        run::{Load, Run},
-    },
+    load::{Fleet, KeyPicker, KeySpace, Load, Order, Run, STAMP_BYTES, Values, stamp_of},
 };
 use anyhow::{Context as _, Result, ensure};
 use api::etcdserverpb::{PutRequest, WatchCreateRequest, WatchResponse};
@@ -142,7 +136,7 @@ pub(super) async fn watch(
     receiver: &mut Receiver,
     create: WatchCreateRequest,
 ) -> Result<()> {
-    sender.send(frame::watch_request(create)).context("failed to send a watch request")?;
+    sender.send(watch_request(create)).context("failed to send a watch request")?;
     let message = receiver.next().await.context("failed to create a watcher")?;
     let response = WatchResponse::decode(message.context("the watch stream was closed")?)?;
     ensure!(response.created && !response.canceled, "watch refused: {}", response.cancel_reason);
@@ -295,14 +289,14 @@ impl Putter {
             value: feed.values.stamped(self.deliveries.stamp(start)),
             ..PutRequest::default()
         };
-        frame::framed(&put)
+        framed(&put)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{load::pace::Limit, runtime::block_on};
+    use crate::{load::Limit, runtime::block_on};
     use api::{kv::KeyValue, mvccpb};
 
     fn event(value: Bytes) -> mvccpb::Event {

@@ -6,18 +6,8 @@
 
 use crate::{
     args::load::WatchGetArgs,
-    grpc::{
-        channel::{Channel, Keep},
-        frame::{framed, watch_request},
-        method::Method,
-        status::Failure,
-        stream,
-    },
-    load::{
-        fleet::Fleet,
-        payload::Values,
-        run::{Load, Run},
-    },
+    grpc::{Channel, Failure, Keep, Method, framed, stream, watch_request},
+    load::{Fleet, Load, Run, Values},
 };
 use anyhow::{Context as _, Result, ensure};
 use api::etcdserverpb::{PutRequest, PutResponse, RangeRequest, WatchCreateRequest};

@@ -3,8 +3,8 @@
 
 use super::REVISIONS;
 use crate::{
-    grpc::{channel::Channel, frame, method::Method, stream, target::Target},
-    load::payload::KeySpace,
+    grpc::{Channel, Method, Target, stream, watch_request},
+    load::KeySpace,
 };
 use anyhow::{Context as _, Result, bail};
 use api::etcdserverpb::{WatchCreateRequest, WatchResponse};
@@ -40,7 +40,7 @@ pub(super) async fn run(
             for watcher in own {
                 let key = space.key(watcher % space.len());
                 let create = WatchCreateRequest { key, start_revision: from, ..Default::default() };
-                sender.send(frame::watch_request(create))?;
+                sender.send(watch_request(create))?;
                 wanted += REVISIONS;
             }
             streams.push((sender, receiver, wanted));

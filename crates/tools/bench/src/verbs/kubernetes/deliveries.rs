@@ -3,7 +3,7 @@
 //! An event may arrive before the response to its write. Every member has one watcher for each
 //! directory, so a write is complete when it has one event from each member.
 
-use crate::grpc::status::Failure;
+use crate::grpc::Failure;
 use api::etcdserverpb::WatchResponse;
 use bytes::Bytes;
 use prost::Message as _;

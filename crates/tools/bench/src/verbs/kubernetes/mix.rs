@@ -6,8 +6,8 @@
 //! Invariant: an object has at most one write in flight, so only the intended comparisons fail.
 
 use crate::{
-    grpc::{frame::framed, method::Method, status::Failure},
-    load::pod::Pods,
+    grpc::{Failure, Method, framed},
+    load::Pods,
     verbs::txn::{delete, put_with_lease, range, unchanged},
 };
 use api::etcdserverpb::{

@@ -10,17 +10,10 @@ pub(crate) mod trials;
 use crate::{
     args::kubernetes::KubernetesArgs,
     grpc::{
-        channel::{Channel, Keep},
-        frame::framed,
-        method::Method,
-        status::Failure,
+        Channel, Failure, Keep, Method, Target, framed, open_targets,
         stream::{self, Receiver, Sender},
-        target::{self, Target},
     },
-    load::{
-        fleet::Fleet,
-        run::{Load, Run},
-    },
+    load::{Fleet, Load, Run},
     verbs::{txn, watch},
 };
 use anyhow::{Context as _, Result, ensure};
@@ -95,7 +88,7 @@ impl State {
 impl ControlPlane {
     pub(crate) async fn new(args: &KubernetesArgs) -> Result<Self> {
         ensure!(args.initial_pods > 0, "--initial-pods must be greater than zero");
-        let targets = target::open(&args.load.endpoints, &args.load.security).await?;
+        let targets = open_targets(&args.load.endpoints, &args.load.security).await?;
         let state = State {
             mix: Mix::new(args.load.seed),
             deliveries: Deliveries::new(targets.len()),

@@ -7,17 +7,8 @@ use super::{
 };
 use crate::{
     args::kubernetes::KubernetesArgs,
-    grpc::{
-        channel::{Channel, Keep},
-        method::Method,
-        status::Failure,
-    },
-    load::{
-        fleet::Fleet,
-        pace::Limit,
-        record::Outcome,
-        run::{Run, drive},
-    },
+    grpc::{Channel, Failure, Keep, Method},
+    load::{Fleet, Limit, Outcome, Run, drive},
     probe::{Costs, Probe, costs},
 };
 use anyhow::{Context as _, Result};
