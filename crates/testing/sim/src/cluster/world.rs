@@ -23,7 +23,12 @@ mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::backup::{Backup, BucketRequest, Incident};
+use self::{
+    autopilot::Pilots,
+    backup::{Backup, BucketRequest, Incident},
+    reads::Readers,
+    watchers::Watcher,
+};
 use ::backup::shipper::Answer;
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -37,10 +42,7 @@ use super::{
     disk::Disk,
     history::{Caller, History},
     member::{Identity, Live, Packet},
-    pilots::Pilots,
-    readers::Readers,
     swarm::{FaultKind, Swarm},
-    watcher::Watcher,
 };
 
 /// The statistics of a run.
@@ -140,32 +142,32 @@ pub(super) enum Task {
 }
 
 /// One member across all its lives.
-pub(super) struct Slot {
-    pub(super) identity: Identity,
+struct Slot {
+    identity: Identity,
     /// The disk while the member is not running.
-    pub(super) disk: Option<Disk>,
-    pub(super) live: Option<Live>,
+    disk: Option<Disk>,
+    live: Option<Live>,
     /// The number of starts. Tasks of an earlier life are ignored.
-    pub(super) life: u64,
-    pub(super) paused_until_us: u64,
+    life: u64,
+    paused_until_us: u64,
     /// The state machine starts no work until then.
-    pub(super) stalled_until_us: u64,
-    pub(super) writing: bool,
-    pub(super) applying: bool,
+    stalled_until_us: u64,
+    writing: bool,
+    applying: bool,
     /// The offset of its monotonic clock from the simulated time.
-    pub(super) clock_ahead_ms: u64,
+    clock_ahead_ms: u64,
     /// The length of its ticks, in thousandths of the nominal length.
-    pub(super) tick_pace: u64,
+    tick_pace: u64,
     /// The speed of its monotonic clock, in thousandths.
-    pub(super) clock_pace: u64,
-    pub(super) readers: Readers,
+    clock_pace: u64,
+    readers: Readers,
     /// The applied index at its last graceful stop.
-    pub(super) kept: RaftIndex,
+    kept: RaftIndex,
     /// Whether its disk was corrupted. It may then fail to start or stop with an error, and is
     /// replaced.
-    pub(super) is_corrupt: bool,
+    is_corrupt: bool,
     /// Whether it has stopped permanently.
-    pub(super) gone: bool,
+    gone: bool,
 }
 
 pub(crate) struct World {
@@ -255,7 +257,7 @@ impl World {
         ahead.map_or_else(T::default, |ahead| of(&ahead.workers.env.shared.membership()))
     }
 
-    pub(super) fn slot(&mut self, id: u64) -> &mut Slot {
+    fn slot(&mut self, id: u64) -> &mut Slot {
         self.slots.get_mut(&id).expect("members are never forgotten")
     }
 

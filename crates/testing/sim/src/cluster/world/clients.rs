@@ -11,12 +11,11 @@ use prost::Message;
 use raft_node::Input;
 use rand::Rng;
 
-use super::{Event, World};
+use super::{Event, World, reads::Waiter};
 use crate::{
     cluster::{
         client::{Client, LOCK_LEASES},
         history::{Call, Caller, Expiry, Reply},
-        readers::Waiter,
     },
     requests,
 };

@@ -14,11 +14,10 @@ use bytes::Bytes;
 use mutants::{Mutant, is_on};
 use rand::Rng;
 
-use super::{Event, World};
+use super::{Event, World, reads::Waiter};
 use crate::cluster::{
     client::{COUNT, Claim, LOCK, Locker, Step},
     history::{Call, Caller, Reply},
-    readers::Waiter,
 };
 
 impl World {

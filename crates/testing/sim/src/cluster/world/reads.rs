@@ -3,19 +3,48 @@
 //! A single member serves reads immediately, and any other uses ReadIndex rounds
 //! (`member_core::reads`). A leader renews leases with `member_core::renewals`.
 
-use api::ids::LeaseId;
+use api::ids::{LeaseId, Term};
 use member_core::{
-    reads::{Reads, Step},
-    renewals::{Proof, Renewed},
+    reads::{HURRY_MS, Limits, Reads, Step},
+    renewals::{Proof, Renewals, Renewed},
 };
 use mvcc::RangeQuery;
 use raft_node::Input;
 
 use super::{Task, World};
 use crate::cluster::{
+    boot::ELECTION_MS,
     history::{Call, Caller, Renewal, Reply},
-    readers::Waiter,
 };
+
+/// The server's limits, except that its timeout also includes election timeouts.
+const LIMITS: Limits = Limits { timeout_ms: 5_000, retry_ms: 500, hurry_ms: HURRY_MS };
+
+/// An operation that waits for a round.
+pub(super) enum Waiter {
+    Read(usize),
+    /// A renewal whose result is valid only if the member still led in `term`.
+    Renewal {
+        operation: usize,
+        term: Term,
+        asked_ms: u64,
+        renewal: Renewal,
+        renewed: Renewed,
+    },
+}
+
+/// The waiting operations of a member, the time of the next step of their round, and its renewals.
+pub(super) struct Readers {
+    pub(super) reads: Reads<Waiter>,
+    pub(super) due_ms: u64,
+    pub(super) renewals: Renewals,
+}
+
+impl Default for Readers {
+    fn default() -> Readers {
+        Readers { reads: Reads::new(LIMITS), due_ms: 0, renewals: Renewals::new(ELECTION_MS) }
+    }
+}
 
 impl World {
     /// Queues an operation for the next ReadIndex round.

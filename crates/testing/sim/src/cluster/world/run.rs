@@ -5,19 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::ids::{MemberId, RaftIndex};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-use super::{Event, Operator, Report, Slot, World, backup::Backup, founders};
-use crate::cluster::{
-    CLUSTER,
-    client::{Client, LOCK_LEASES},
-    disk::Disk,
-    history::History,
-    member::Identity,
-    older,
-    readers::Readers,
-    swarm::Swarm,
-    tuning::Steps,
+use super::{Event, Operator, Report, Slot, World, backup::Backup, founders, reads::Readers};
+use crate::{
+    cluster::{
+        CLUSTER,
+        client::{Client, LOCK_LEASES},
+        disk::Disk,
+        history::History,
+        member::Identity,
+        older,
+        swarm::Swarm,
+        tuning::Steps,
+    },
+    verdict::Failure,
 };
-use crate::verdict::Failure;
 
 /// The cluster must recover within this time after the faults stop.
 const RECOVERY_US: u64 = 60_000_000;
