@@ -14,6 +14,7 @@
 //!   and `admission::Proposal`.
 //! - `admission::checks` uses `auth` and `disk` to decide about a write.
 
+#![deny(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
 pub mod admission;

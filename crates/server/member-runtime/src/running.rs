@@ -56,14 +56,12 @@ use crate::{
 pub struct Options {
     pub config: Config,
     pub limits: Limits,
-    /// `--name`.
-    pub name: String,
+
     /// `--initial-advertise-peer-urls`.
     pub peer_urls: Vec<String>,
     /// How long a stream between members may stall.
     pub peer_stalled: Duration,
-    /// `--pre-vote`.
-    pub pre_vote: bool,
+
     /// The directory of the snapshot files, which is `member/snap` in the data directory.
     pub snap_dir: PathBuf,
     /// The file system that holds the WAL.
@@ -239,9 +237,9 @@ pub fn handle(options: &Options, parts: &mut Parts, peers: PeerClient) -> Result
     let finished = if unfinished { compacted - 1 } else { compacted };
     let term = api::ids::Term(recovered.hard_state.term);
     let progress = Progress::new(recovered.applied, term);
-    let Options { name, config, limits, .. } = options;
+    let Options { config, limits, .. } = options;
     let status = Arc::new(MemberStatus::new(*member, *cluster, progress, shared, limits.clone()));
-    let observers = Arc::new(Observers::start(name, config, limits.slow_apply));
+    let observers = Arc::new(Observers::start(config.name(), config, limits.slow_apply));
     // The first election takes a new cluster to term 2.
     let has_served = term.0 > 1;
     observers.audit().open(config, &status, &options.snap_dir, has_served)?;
@@ -362,7 +360,7 @@ fn node_loop(
     let snapshots = Snapshots::new(limits, recovered.snapshot.2.clone(), recovered.applied);
     let config = raft_node::Config {
         election_tick: election_ticks(options),
-        pre_vote: options.pre_vote,
+        pre_vote: options.config.pre_vote(),
         max_log_bytes: options.limits.raft_log_bytes_max as u64,
         max_held_log_bytes: options.limits.held_log_bytes_max as u64,
         max_waiting_bytes: options.limits.leaderless_bytes_max,

@@ -3,6 +3,7 @@
 //! The member's threads are in `member-runtime`. [`main`] runs a member that owns its process, and
 //! [`embedded`] one that does not.
 
+#![deny(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
 mod bootstrap;
@@ -25,7 +26,7 @@ mod settings;
 mod startup_log;
 mod systemd;
 mod tls_setup;
-pub mod v2http;
+mod v2http;
 
 #[cfg(test)]
 mod cluster_tests;
@@ -133,7 +134,7 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     };
     member.serve(&settings, listeners, stop).await;
     tracing::info!(
-        name = %settings.name,
+        name = %settings.config.name(),
         "data-dir" = config.data_dir(),
         "advertise-peer-urls" = %logging::strings(&settings.peer_urls),
         "advertise-client-urls" = %logging::strings(&settings.client_urls),
@@ -184,6 +185,7 @@ fn leave(signal: i32) -> ! {
 
 /// Raises the signal again with its default action, as etcd does. The first process of a container
 /// cannot be killed that way, so it exits with status 0.
+#[allow(unsafe_code, reason = "std cannot reset a signal's action")]
 fn exit_by_signal(signal: i32) -> ExitCode {
     if std::process::id() != 1 {
         // SAFETY: `SIG_DFL` installs no handler, so no code runs in signal context. It replaces

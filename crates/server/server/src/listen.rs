@@ -6,8 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use config::{Config, Url};
+use rustix::process::Resource;
+use rustix::process::Rlimit;
+use rustix::process::getrlimit;
+use rustix::process::setrlimit;
 use tls::Acceptor;
 use tokio::net::{TcpListener, UnixListener};
 
@@ -209,27 +213,19 @@ fn ipv6_is_listed(config: &Config, url: &Url) -> bool {
 /// Returns how many connections each client listener accepts. Unless the member is embedded, the limit
 /// of open files is first raised to its maximum, as Go does at every start.
 fn connections_max() -> Result<usize> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the pointer is to a live structure of the right type.
-    if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } != 0 {
-        return Err(io::Error::last_os_error())
-            .context("failed to read the open file limit (RLIMIT_NOFILE)");
+    let mut limit = getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: limit.maximum, ..limit };
+    if limit != raised && !executor::is_embedded() && setrlimit(Resource::Nofile, raised).is_ok() {
+        limit = raised;
     }
-    if limit.rlim_cur < limit.rlim_max && !executor::is_embedded() {
-        let raised = libc::rlimit { rlim_cur: limit.rlim_max, ..limit };
-        // SAFETY: as above.
-        if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const raised) } == 0 {
-            limit = raised;
-        }
-    }
-    if limit.rlim_cur <= RESERVED_FILES {
+    let limit = limit.current.unwrap_or(u64::MAX);
+    if limit <= RESERVED_FILES {
         bail!(
-            "file descriptor limit of etcd process is too low; please set higher (limit {}, \
-             recommended {RESERVED_FILES})",
-            limit.rlim_cur
+            "file descriptor limit of etcd process is too low; please set higher (limit {limit}, \
+             recommended {RESERVED_FILES})"
         );
     }
-    let most = usize::try_from(limit.rlim_cur - RESERVED_FILES).unwrap_or(usize::MAX);
+    let most = usize::try_from(limit - RESERVED_FILES).unwrap_or(usize::MAX);
     Ok(most.min(tokio::sync::Semaphore::MAX_PERMITS))
 }
 

@@ -15,7 +15,7 @@ use member_runtime::{
 use crate::{
     bootstrap, http,
     listen::{self, Bound, Listener},
-    peer_listener,
+    peer_listener::{self, PeerServer},
     periodic::{self, cluster_version::departure, corruption},
     publish, self_heal,
     settings::Settings,
@@ -82,7 +82,7 @@ impl Member {
         let handle = running::handle(&options, &mut parts, client)?;
         let release = Release(handle.clone());
         handle.store().damaged().add(is_corrupt.into());
-        if parts.had_data && settings.initial_corrupt_check {
+        if parts.had_data && settings.config.feature_gates().enabled("InitialCorruptCheck") {
             corruption::check_initially(&handle).await?;
         }
         let threads = Threads::start(&handle, &options, parts)?;
@@ -106,16 +106,17 @@ impl Member {
         let local = self_heal::Local::new(settings);
         let reporter = crate::console::reporter(&handle, &settings.config);
         let mut peer_tasks = tokio::task::JoinSet::new();
+        let server = PeerServer {
+            handle: handle.clone(),
+            stalled: settings.peer_stalled,
+            local: local.clone(),
+            reporter: reporter.clone(),
+        };
         for (listener, acceptor) in listeners.peer {
-            peer_tasks.spawn(executor::guard_task(peer_listener::serve(
-                listener,
-                acceptor,
-                (&handle).into(),
-                settings.peer_stalled,
-                local.clone(),
-                reporter.clone(),
-            )));
+            let serve = peer_listener::serve(listener, acceptor, server.clone());
+            peer_tasks.spawn(executor::guard_task(serve));
         }
+        drop(server);
         // Requests still time out during shutdown, so this task outlives the others.
         let expiring = member_runtime::admission::expire_waits(
             handle.proposer().clone(),
@@ -143,7 +144,7 @@ impl Member {
         tasks.spawn(repairs.clone().run());
         let publish = publish::run(
             handle.proposer().clone(),
-            settings.name.clone(),
+            settings.config.name().clone(),
             settings.client_urls.clone(),
         );
         handle.tasks().spawn(executor::guard_task(repairs.clone().admit(publish)));
@@ -236,10 +237,10 @@ fn options(settings: &Settings, dial: Arc<tls::Connector>) -> Options {
     Options {
         config: settings.config.clone(),
         limits: settings.limits.clone(),
-        name: settings.name.clone(),
+
         peer_urls: settings.peer_urls.clone(),
         peer_stalled: settings.peer_stalled,
-        pre_vote: settings.pre_vote,
+
         snap_dir: settings.data_dir.join("member/snap"),
         fs: settings.fs.clone(),
         dial,

@@ -3,7 +3,7 @@
 //!
 //! Texts and statuses match etcd's, because members that run other releases parse them.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use api::{
     error::Error,
@@ -22,14 +22,12 @@ use prost::Message;
 use tonic::{body::Body, metadata::MetadataMap};
 
 use member_runtime::{
-    admission::Reader,
-    auth::{Authenticator, Caller},
+    auth::Caller,
     common::Failure,
-    disk::StoreHandle,
     handle::Handle,
     operations::{
-        leases::{self, Leases, Unanswered},
-        members::{self, Members},
+        leases::{self, Unanswered},
+        members,
     },
     peers::client::{
         CLUSTER_ID,
@@ -37,34 +35,9 @@ use member_runtime::{
         lease::{ManyRenewals, ManyRenewed, RENEWALS},
         promote::{IN_SYNC, NOT_LEARNER},
     },
-    status::MemberStatus,
 };
 
 use crate::{http::plain::peer_version_json, periodic::corruption};
-
-/// The ports behind these paths.
-#[derive(Clone)]
-pub(crate) struct PeerPaths {
-    status: Arc<MemberStatus>,
-    auth: Arc<Authenticator>,
-    leases: Leases,
-    members: Members,
-    reader: Arc<Reader>,
-    store: StoreHandle,
-}
-
-impl From<&Handle> for PeerPaths {
-    fn from(handle: &Handle) -> PeerPaths {
-        PeerPaths {
-            status: handle.status().clone(),
-            auth: handle.auth().clone(),
-            leases: Leases::from(handle),
-            members: Members::from(handle),
-            reader: handle.reader().clone(),
-            store: handle.store().clone(),
-        }
-    }
-}
 
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/protobuf";
@@ -73,28 +46,28 @@ const PROMOTE: &str = "/members/promote/";
 const REQUEST_MAX: usize = 64 * 1024;
 
 /// Responds to a request that is not one of Raft's.
-pub(crate) async fn route(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> {
+pub(crate) async fn route(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
     let path = request.uri().path();
     match path {
-        "/members" => get(&request).unwrap_or_else(|| list_members(ports)),
+        "/members" => get(&request).unwrap_or_else(|| list_members(handle)),
         "/members/hashkv" => match get(&request) {
             Some(refusal) => refusal,
-            None => hash_kv(ports, request).await,
+            None => hash_kv(handle, request).await,
         },
-        "/leases" | "/leases/internal" | RENEWALS => lease(ports, request).await,
+        "/leases" | "/leases/internal" | RENEWALS => lease(handle, request).await,
         "/downgrade/enabled" => match get(&request) {
             Some(refusal) => refusal,
-            None => downgrade_enabled(ports).await,
+            None => downgrade_enabled(handle).await,
         },
         "/version" => get(&request)
-            .unwrap_or_else(|| reply(StatusCode::OK, JSON, peer_version_json(&ports.store))),
+            .unwrap_or_else(|| reply(StatusCode::OK, JSON, peer_version_json(handle.store()))),
         _ if path.starts_with(IN_SYNC) => match get(&request) {
             Some(refusal) => refusal,
-            None => in_sync(ports, &path[IN_SYNC.len()..]).await,
+            None => in_sync(handle, &path[IN_SYNC.len()..]).await,
         },
         _ => match path.strip_prefix(PROMOTE) {
             Some(_) if request.method() != Method::POST => method_not_allowed("POST"),
-            Some(id) => promote(ports, id, request.headers()).await,
+            Some(id) => promote(handle, id, request.headers()).await,
             None => go_error(StatusCode::NOT_FOUND, "404 page not found"),
         },
     }
@@ -106,16 +79,15 @@ fn get(request: &Request<Incoming>) -> Option<Response<Body>> {
 }
 
 /// Adds the cluster ID header.
-fn with_cluster(ports: &PeerPaths, mut response: Response<Body>) -> Response<Body> {
-    let id =
-        HeaderValue::from_str(&ports.status.cluster().to_string()).expect("hex digits are a value");
+fn with_cluster(handle: &Handle, mut response: Response<Body>) -> Response<Body> {
+    let id = HeaderValue::from_str(&handle.cluster().to_string()).expect("hex digits are a value");
     response.headers_mut().insert(CLUSTER_ID, id);
     response
 }
 
-fn list_members(ports: &PeerPaths) -> Response<Body> {
-    let json = members_json(ports.status.shared().membership().members());
-    with_cluster(ports, reply(StatusCode::OK, JSON, json))
+fn list_members(handle: &Handle) -> Response<Body> {
+    let json = members_json(handle.shared().membership().members());
+    with_cluster(handle, reply(StatusCode::OK, JSON, json))
 }
 
 /// Encodes members as Go's JSON encoder does, with a trailing newline.
@@ -125,15 +97,15 @@ fn members_json<'a>(members: impl IntoIterator<Item = &'a membership::Member>) -
     json
 }
 
-async fn promote(ports: &PeerPaths, id: &str, headers: &HeaderMap) -> Response<Body> {
+async fn promote(handle: &Handle, id: &str, headers: &HeaderMap) -> Response<Body> {
     let Ok(id) = id.parse().map(MemberId) else {
         let text = format!("member {id} not found in cluster");
-        return with_cluster(ports, go_error(StatusCode::NOT_FOUND, &text));
+        return with_cluster(handle, go_error(StatusCode::NOT_FOUND, &text));
     };
     let token = headers.get(header::AUTHORIZATION);
     let promoted = async {
-        ports.auth.require_admin(&caller(token)).await?;
-        members::promote(&ports.members, id, token).await
+        handle.auth().require_admin(&caller(token)).await?;
+        members::promote(&handle.into(), id, token).await
     };
     let response = match promoted.await {
         Ok(members) => reply(StatusCode::OK, JSON, members_json(&members)),
@@ -143,17 +115,17 @@ async fn promote(ports: &PeerPaths, id: &str, headers: &HeaderMap) -> Response<B
             refuse_promotion(&failure)
         }
     };
-    with_cluster(ports, response)
+    with_cluster(handle, response)
 }
 
 /// Reports whether a learner has caught up with this leader.
-async fn in_sync(ports: &PeerPaths, id: &str) -> Response<Body> {
+async fn in_sync(handle: &Handle, id: &str) -> Response<Body> {
     let id = MemberId(id.parse().unwrap_or(0));
-    let response = match members::check_in_sync(&ports.members, id).await {
+    let response = match members::check_in_sync(&handle.into(), id).await {
         Ok(()) => reply(StatusCode::NO_CONTENT, JSON, ""),
         Err(failure) => refuse_promotion(&failure),
     };
-    with_cluster(ports, response)
+    with_cluster(handle, response)
 }
 
 /// Returns the original caller of a forwarded request.
@@ -176,9 +148,9 @@ fn refuse_promotion(failure: &Failure) -> Response<Body> {
     }
 }
 
-async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> {
+async fn hash_kv(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
     let cluster = request.headers().get(CLUSTER_ID).map_or(&b""[..], HeaderValue::as_bytes);
-    if !cluster.is_empty() && cluster != ports.status.cluster().to_string().as_bytes() {
+    if !cluster.is_empty() && cluster != handle.cluster().to_string().as_bytes() {
         return go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch");
     }
     let Ok(body) = read(request).await else {
@@ -187,16 +159,16 @@ async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body
     let Ok(request) = serde_json::from_slice::<HashRequest>(&body) else {
         return go_error(StatusCode::BAD_REQUEST, "error unmarshalling request");
     };
-    match corruption::hash(&ports.status, request.revision).await {
+    match corruption::hash(handle.status(), request.revision).await {
         Ok(hash) => {
             let response = HashAnswer {
-                header: HashHeader { revision: ports.status.shared().store().revision() },
+                header: HashHeader { revision: handle.shared().store().revision() },
                 hash: hash.hash,
                 compact_revision: hash.compact_revision,
                 hash_revision: hash.revision,
             };
             let json = serde_json::to_vec(&response).expect("numbers always serialize");
-            with_cluster(ports, reply(StatusCode::OK, JSON, json))
+            with_cluster(handle, reply(StatusCode::OK, JSON, json))
         }
         Err(error) => {
             let revision = request.revision;
@@ -218,7 +190,7 @@ async fn hash_kv(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body
 }
 
 /// Serves the lease paths, which succeed only on the primary lessor.
-async fn lease(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> {
+async fn lease(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
     if request.method() != Method::POST {
         return go_error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
     }
@@ -233,31 +205,31 @@ async fn lease(ports: &PeerPaths, request: Request<Incoming>) -> Response<Body> 
     let unreadable = || go_error(StatusCode::BAD_REQUEST, "error unmarshalling request");
     match &path[..] {
         "/leases" => match LeaseKeepAliveRequest::decode(body) {
-            Ok(request) => renew(ports, request).await,
+            Ok(request) => renew(handle, request).await,
             Err(_) => unreadable(),
         },
         RENEWALS => match ManyRenewals::decode(body) {
-            Ok(request) => renew_all(ports, request).await,
+            Ok(request) => renew_all(handle, request).await,
             Err(_) => unreadable(),
         },
         _ => match LeaseInternalRequest::decode(body) {
-            Ok(request) => time_to_live(ports, request).await,
+            Ok(request) => time_to_live(handle, request).await,
             Err(_) => unreadable(),
         },
     }
 }
 
 /// Waits until the committed entries are applied, or returns the response for a timeout.
-async fn caught_up(ports: &PeerPaths) -> Result<(), Response<Body>> {
+async fn caught_up(handle: &Handle) -> Result<(), Response<Body>> {
     let text = "waiting for node to catch up its applied index has timed out";
-    ports.status.catch_up().await.map_err(|_| go_error(StatusCode::REQUEST_TIMEOUT, text))
+    handle.status().catch_up().await.map_err(|_| go_error(StatusCode::REQUEST_TIMEOUT, text))
 }
 
-async fn renew(ports: &PeerPaths, request: LeaseKeepAliveRequest) -> Response<Body> {
-    if let Err(refusal) = caught_up(ports).await {
+async fn renew(handle: &Handle, request: LeaseKeepAliveRequest) -> Response<Body> {
+    if let Err(refusal) = caught_up(handle).await {
         return refusal;
     }
-    match leases::renew_one_here(&ports.leases, LeaseId(request.id)).await {
+    match leases::renew_one_here(&handle.into(), LeaseId(request.id)).await {
         Ok(ttl) => {
             let response = LeaseKeepAliveResponse { header: None, id: request.id, ttl };
             reply(StatusCode::OK, PROTOBUF, response.encode_to_vec())
@@ -266,12 +238,12 @@ async fn renew(ports: &PeerPaths, request: LeaseKeepAliveRequest) -> Response<Bo
     }
 }
 
-async fn renew_all(ports: &PeerPaths, request: ManyRenewals) -> Response<Body> {
-    if let Err(refusal) = caught_up(ports).await {
+async fn renew_all(handle: &Handle, request: ManyRenewals) -> Response<Body> {
+    if let Err(refusal) = caught_up(handle).await {
         return refusal;
     }
     let ids: Vec<LeaseId> = request.ids.into_iter().map(LeaseId).collect();
-    match leases::renew_here(&ports.leases, &ids).await {
+    match leases::renew_here(&handle.into(), &ids).await {
         Ok(renewed) => reply(StatusCode::OK, PROTOBUF, ManyRenewed::new(&renewed).encode_to_vec()),
         Err(error) => not_renewed(error),
     }
@@ -287,12 +259,12 @@ fn not_renewed(why: Unanswered) -> Response<Body> {
     }
 }
 
-async fn time_to_live(ports: &PeerPaths, request: LeaseInternalRequest) -> Response<Body> {
-    if let Err(refusal) = caught_up(ports).await {
+async fn time_to_live(handle: &Handle, request: LeaseInternalRequest) -> Response<Body> {
+    if let Err(refusal) = caught_up(handle).await {
         return refusal;
     }
     let request = request.lease_time_to_live_request.unwrap_or_default();
-    match leases::time_to_live_here(&ports.leases, request).await {
+    match leases::time_to_live_here(&handle.into(), request).await {
         Ok(mut found) => {
             // Older members expect a header, even an empty one.
             found.header = Some(Default::default());
@@ -306,10 +278,10 @@ async fn time_to_live(ports: &PeerPaths, request: LeaseInternalRequest) -> Respo
     }
 }
 
-async fn downgrade_enabled(ports: &PeerPaths) -> Response<Body> {
-    let response = match ports.reader.linearizable().await {
+async fn downgrade_enabled(handle: &Handle) -> Response<Body> {
+    let response = match handle.reader().linearizable().await {
         Ok(()) => {
-            let enabled = ports.status.shared().membership().downgrade().enabled;
+            let enabled = handle.shared().membership().downgrade().enabled;
             reply(StatusCode::OK, "text/plain", enabled.to_string())
         }
         Err(failure) => {
@@ -317,7 +289,7 @@ async fn downgrade_enabled(ports: &PeerPaths) -> Response<Body> {
             go_error(StatusCode::INTERNAL_SERVER_ERROR, &text)
         }
     };
-    with_cluster(ports, response)
+    with_cluster(handle, response)
 }
 
 pub(crate) enum ReadError {

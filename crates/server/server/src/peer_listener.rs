@@ -2,12 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::console::Reporter;
+use crate::{console::Reporter, self_heal};
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
-use member_runtime::peers::client::lease::RENEWALS;
+use member_runtime::{handle::Handle, peers::client::lease::RENEWALS};
 use rafthttp::Served;
 use tls::Acceptor;
 use tokio::task::JoinSet;
@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use crate::{
     listen::Listener,
     peer_trust::{self, Sender},
-    self_heal::{Local, Routes},
+    self_heal::Local,
 };
 
 /// How long connections may finish their requests once the member stops.
@@ -28,21 +28,24 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
+/// The state that all peer connections share.
+#[derive(Clone)]
+pub(crate) struct PeerServer {
+    pub(crate) handle: Handle,
+    /// How long a stream between members may stall.
+    pub(crate) stalled: Duration,
+    pub(crate) local: Local,
+    pub(crate) reporter: Reporter,
+}
+
 /// Serves other members until the last step of the shutdown.
-pub(crate) async fn serve(
-    listener: Listener,
-    acceptor: Acceptor,
-    ports: Routes,
-    stalled: Duration,
-    local: Local,
-    reporter: Reporter,
-) {
-    let ports = Arc::new(ports);
+pub(crate) async fn serve(listener: Listener, acceptor: Acceptor, server: PeerServer) {
+    let server = Arc::new(server);
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
-            () = ports.status.progress().wait_peers_stopping() => break,
+            () = server.handle.progress().wait_peers_stopping() => break,
             Some(_) = connections.join_next() => continue,
         };
         let stream = match accepted {
@@ -53,14 +56,7 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        let connection = serve_connection(
-            stream,
-            acceptor.clone(),
-            ports.clone(),
-            stalled,
-            local.clone(),
-            reporter.clone(),
-        );
+        let connection = serve_connection(stream, acceptor.clone(), server.clone());
         connections.spawn(executor::guard_task(connection));
     }
     drop(listener);
@@ -68,14 +64,7 @@ pub(crate) async fn serve(
     let _cut_off = tokio::time::timeout(DRAIN, drained).await;
 }
 
-async fn serve_connection(
-    stream: tls::Socket,
-    acceptor: Acceptor,
-    ports: Arc<Routes>,
-    stalled: Duration,
-    local: Local,
-    reporter: Reporter,
-) {
+async fn serve_connection(stream: tls::Socket, acceptor: Acceptor, server: Arc<PeerServer>) {
     let remote = stream.remote_address();
     let (stream, certificate) = match accept_within(ACCEPT_TIMEOUT, &acceptor, stream).await {
         Some(Ok((stream, identity))) => (stream, identity.certificate),
@@ -87,14 +76,13 @@ async fn serve_connection(
             );
         }
     };
-    let sender = Arc::new(Sender { trust: local.trust.clone(), certificate });
-    let stopping = ports.clone();
+    let sender = Arc::new(Sender { trust: server.local.trust.clone(), certificate });
+    let (stopping, stalled) = (server.handle.clone(), server.stalled);
     let respond = move |request| {
-        let (ports, local, reporter) = (ports.clone(), local.clone(), reporter.clone());
-        let sender = sender.clone();
-        async move { route(&ports, &local, &reporter, &sender, request).await }
+        let (server, sender) = (server.clone(), sender.clone());
+        async move { route(&server, &sender, request).await }
     };
-    let shutdown = async move { stopping.status.progress().wait_peers_stopping().await };
+    let shutdown = async move { stopping.progress().wait_peers_stopping().await };
     rafthttp::direct(async move {
         if let Err(error) = rafthttp::serve_connection(stream, stalled, respond, shutdown).await {
             http_stack::refusal::log_http1(remote, &error);
@@ -114,14 +102,9 @@ async fn accept_within(
 }
 
 /// Passes Raft requests to the transport, and all others to their handlers.
-async fn route(
-    ports: &Routes,
-    local: &Local,
-    reporter: &Reporter,
-    sender: &Sender,
-    request: Request<Incoming>,
-) -> Response<Body> {
-    let Some(transport) = ports.status.network().transport() else {
+async fn route(server: &PeerServer, sender: &Sender, request: Request<Incoming>) -> Response<Body> {
+    let PeerServer { handle, local, reporter, .. } = server;
+    let Some(transport) = handle.status().network().transport() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
     let request = match transport.serve(request).await {
@@ -136,10 +119,10 @@ async fn route(
             peer_trust::refusal().map(boxed)
         }
         crate::console::PEER_PATH => {
-            let is_member = sender.is_at(&ports.member_urls());
+            let is_member = sender.is_at(&self_heal::member_urls(handle));
             Box::pin(reporter.respond(is_member, request)).await.map(boxed)
         }
-        _ => crate::self_heal::route(ports, local, sender, request).await.map(boxed),
+        _ => self_heal::route(handle, local, sender, request).await.map(boxed),
     }
 }
 

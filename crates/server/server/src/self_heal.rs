@@ -17,5 +17,5 @@ mod start;
 pub(crate) use local::Local;
 pub(crate) use monitor::Monitor;
 pub(crate) use restart::has_restarted;
-pub(crate) use routes::{Routes, route};
+pub(crate) use routes::{member_urls, route};
 pub(crate) use start::{introduce, prepare};

@@ -18,14 +18,9 @@ use crate::{
 };
 
 pub(crate) struct Settings {
-    pub(crate) name: String,
     pub(crate) data_dir: PathBuf,
     /// `--wal-dir`, or `member/wal` in the data dir.
     pub(crate) wal_dir: PathBuf,
-    /// `--initial-cluster`.
-    pub(crate) initial_cluster: String,
-    /// `--initial-cluster-token`.
-    pub(crate) initial_cluster_token: String,
     /// `--initial-advertise-peer-urls`.
     pub(crate) peer_urls: Vec<String>,
     /// The name that peer certificates must have, if `--discovery-srv` found the peers and no
@@ -33,20 +28,8 @@ pub(crate) struct Settings {
     pub(crate) peer_server_name: Option<String>,
     /// `--advertise-client-urls`.
     pub(crate) client_urls: Vec<String>,
-    /// `--pre-vote`.
-    pub(crate) pre_vote: bool,
-    /// The opposite of `--unsafe-no-fsync`.
-    pub(crate) fsync: bool,
     pub(crate) learners_max: usize,
-    /// Whether remaining times of leases are recorded (gate LeaseCheckpoint).
-    pub(crate) lease_checkpoint: bool,
-    /// Whether those are stored while the cluster version is below 3.6 (gate
-    /// LeaseCheckpointPersist).
-    pub(crate) lease_checkpoint_persist: bool,
     pub(crate) monitors: MonitorSettings,
-    /// Whether a member with data compares it with its peers before it serves (gate
-    /// InitialCorruptCheck).
-    pub(crate) initial_corrupt_check: bool,
     /// HTTP/2 settings of client connections.
     pub(crate) http: HttpSettings,
     pub(crate) limits: Limits,
@@ -70,22 +53,14 @@ impl Settings {
         };
         let backup = backup(config, &wal_dir);
         Ok(Settings {
-            name: config.name().clone(),
             data_dir,
             wal_dir,
-            initial_cluster: config.initial_cluster().clone(),
-            initial_cluster_token: config.initial_cluster_token().clone(),
             peer_urls: config.initial_advertise_peer_urls().texts(),
             peer_server_name: None,
             client_urls: config.advertise_client_urls().texts(),
-            pre_vote: config.pre_vote(),
-            fsync: !config.unsafe_no_fsync(),
             learners_max: usize::try_from(config.max_learners()).unwrap_or(0),
             backup,
-            lease_checkpoint: config.feature_gates().enabled("LeaseCheckpoint"),
-            lease_checkpoint_persist: config.feature_gates().enabled("LeaseCheckpointPersist"),
             monitors: monitor_settings(config)?,
-            initial_corrupt_check: config.feature_gates().enabled("InitialCorruptCheck"),
             http: http_settings(config),
             limits: Limits::new(config),
             peer_stalled: config.raft_read_timeout().max(config.raft_write_timeout()).to_std(),

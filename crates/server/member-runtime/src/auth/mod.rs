@@ -287,10 +287,7 @@ fn since_epoch() -> Duration {
 
 /// Removes expired tokens until the member stops.
 pub async fn sweep(status: Arc<MemberStatus>) {
-    loop {
-        tokio::select! {
-            () = executor::next_tick(SWEEP) => status.shared().tokens().sweep(status.clock().now_ms()),
-            () = status.progress().wait_stopping() => return,
-        }
+    while status.progress().runs_after(executor::next_tick(SWEEP)).await {
+        status.shared().tokens().sweep(status.clock().now_ms());
     }
 }

@@ -322,6 +322,14 @@ impl Progress {
         stopping.wait_for(|stopping| *stopping).await.expect("the sender is in self");
     }
 
+    /// Waits for `pause`. Returns `false`, without waiting any longer, if the member begins to stop.
+    pub async fn runs_after(&self, pause: impl Future) -> bool {
+        tokio::select! {
+            _ = pause => true,
+            () = self.wait_stopping() => false,
+        }
+    }
+
     /// Closes the peer listeners, which is the last step of a shutdown.
     pub fn set_peers_stopping(&self) {
         self.peers_stopping.send_replace(true);

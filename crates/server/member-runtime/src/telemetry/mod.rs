@@ -5,6 +5,7 @@ pub mod audit;
 pub mod describe;
 pub mod metrics;
 mod observers;
+#[allow(unsafe_code, reason = "the profiler needs a signal handler")]
 pub mod profile;
 #[allow(clippy::disallowed_methods, reason = "traces are exported on the runtime of the member")]
 pub mod trace;

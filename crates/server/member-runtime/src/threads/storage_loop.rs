@@ -4,7 +4,7 @@
 
 use std::{
     sync::{Arc, mpsc},
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use api::ids::{LeaseId, RaftIndex, Term};
@@ -18,7 +18,7 @@ use member_core::{
 
 use super::snapshots;
 use crate::{
-    common::{Inbox, fatal},
+    common::{Inbox, clock, fatal},
     disk::space,
     handle::Handle,
     telemetry::metrics::Compactions,
@@ -163,8 +163,7 @@ fn bytes_written_by(work: impl FnOnce()) -> u64 {
 fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
     compactions.keys.inc_by(removed as u64);
     compactions.pause.observe(began.elapsed().as_secs_f64() * 1000.0);
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    compactions.last.set(now.as_secs() as i64);
+    compactions.last.set((clock::unix_ms() / 1000) as i64);
 }
 
 /// Replaces the backend with a received snapshot. Nothing else writes meanwhile, because the apply

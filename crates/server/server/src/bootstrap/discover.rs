@@ -14,10 +14,8 @@ pub(crate) async fn discover(settings: &mut Settings) -> Result<()> {
     let found = crate::discovery::discover(&settings.config, &settings.peer_urls).await?;
     let Some(found) = found else { return Ok(()) };
     settings.config.set("initial-cluster", &found.cluster).map_err(anyhow::Error::msg)?;
-    settings.initial_cluster = found.cluster;
     if let Some(token) = found.token {
         settings.config.set("initial-cluster-token", &token).map_err(anyhow::Error::msg)?;
-        settings.initial_cluster_token = token;
     }
     settings.peer_server_name = found.server_name.or(settings.peer_server_name.take());
     Ok(())

@@ -21,15 +21,15 @@ use crate::settings::Settings;
 const PROBE: Duration = Duration::from_secs(1);
 
 fn members(settings: &Settings) -> Result<Vec<Member>> {
-    let cluster = InitialCluster::parse(&settings.initial_cluster)?;
-    Ok(cluster.members(&settings.initial_cluster_token)?)
+    let cluster = InitialCluster::parse(settings.config.initial_cluster())?;
+    Ok(cluster.members(settings.config.initial_cluster_token())?)
 }
 
 /// Validates the flags and computes this member's ID. If a peer reports that this member has
 /// already started, it has lost its data and must not rejoin under the same ID.
 pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result<Identity> {
     ensure!(
-        !settings.initial_cluster.is_empty(),
+        !settings.config.initial_cluster().is_empty(),
         "initial cluster unset and no discovery endpoints found"
     );
     let config = settings.config.clone();
@@ -37,9 +37,9 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
     checked.context("failed to validate the cluster flags")?.map_err(|error| anyhow!(error))?;
     let members = members(settings)?;
     check_learners(settings, members.iter())?;
-    let own = members.iter().find(|member| member.name == settings.name);
+    let own = members.iter().find(|member| member.name == *settings.config.name());
     let id = own.context("--initial-cluster does not list this member")?.id;
-    let others = urls_of_others(members.iter(), &settings.name);
+    let others = urls_of_others(members.iter(), settings.config.name());
     let cluster = membership::cluster_id(members.iter().map(|member| member.id));
     if let Some((running, known)) = client.cluster_of(&others, PROBE).await {
         let started = known.iter().any(|member| member.id == id && !member.client_urls.is_empty());

@@ -22,14 +22,14 @@ pub(super) async fn identify(settings: &Settings, client: &PeerClient) -> Result
         "discovery URL should not be set when joining existing initial cluster"
     );
     let local = Membership::from_initial_cluster(
-        &settings.initial_cluster,
-        &settings.initial_cluster_token,
+        settings.config.initial_cluster(),
+        settings.config.initial_cluster_token(),
         settings.learners_max,
     )?;
     let (matched, remotes) = find_self(settings, client, local).await?;
     let cluster = matched.cluster_id();
     let own = matched
-        .member_by_name(&settings.name)
+        .member_by_name(settings.config.name())
         .context("--initial-cluster does not list this member")?;
     let members: Vec<_> = matched.members().cloned().collect();
     // The cluster may lack a quorum until this member runs, so the timeout is shorter than etcd's.
@@ -52,7 +52,7 @@ async fn find_self(
     local: Membership,
 ) -> Result<(Membership, Vec<Member>)> {
     let mut failure = None;
-    for url in urls_of_others(local.members(), &settings.name) {
+    for url in urls_of_others(local.members(), settings.config.name()) {
         let Some((cluster, remotes)) = client.cluster_of(&[url], FETCH).await else { continue };
         let existing = Membership::from_members(cluster, settings.learners_max, remotes.clone());
         let shown = describe(&existing);

@@ -210,7 +210,7 @@ fn make_wal(settings: &Settings, fs: &Arc<dyn vfs::Fs>, identity: &Identity) -> 
 }
 
 fn wal_options(settings: &Settings) -> wal::Options {
-    wal::Options { sync: settings.fsync, ..wal::Options::default() }
+    wal::Options { sync: !settings.config.unsafe_no_fsync(), ..wal::Options::default() }
 }
 
 /// Returns the sorted peer URLs of all members except `own_name`.

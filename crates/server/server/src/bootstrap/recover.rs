@@ -149,7 +149,7 @@ pub(super) fn apply_config(
         quota_bytes: settings.limits.quota_bytes,
         max_learners: settings.learners_max,
         lease: lease_options(settings),
-        store_checkpoints: settings.lease_checkpoint_persist,
+        store_checkpoints: settings.config.feature_gates().enabled("LeaseCheckpointPersist"),
         token_ttl_ms: settings.config.auth_token_ttl().saturating_mul(1000),
         recent: settings.limits.recent,
         ..apply::Config::new(member, cluster)
@@ -162,7 +162,11 @@ fn lease_options(settings: &Settings) -> lease::Options {
     // Three election timeouts halved, in whole seconds, rounded up.
     let min_ttl_s = (election * 3 / 2).as_millis().div_ceil(1000) as i64;
     lease::Options {
-        checkpoint_interval_ms: settings.lease_checkpoint.then_some(CHECKPOINT_INTERVAL_MS),
+        checkpoint_interval_ms: settings
+            .config
+            .feature_gates()
+            .enabled("LeaseCheckpoint")
+            .then_some(CHECKPOINT_INTERVAL_MS),
         ..lease::Options::new(min_ttl_s)
     }
 }

@@ -57,9 +57,9 @@ pub(super) async fn mark_new_member(settings: &Settings, client: &PeerClient) ->
     // A member that rejoins a cluster has its peers in the roster, whatever its flags say.
     let mut urls: Vec<String> = dir.roster().into_iter().flat_map(|peer| peer.urls).collect();
     if !settings.config.is_new_cluster()
-        && let Ok(listed) = InitialCluster::parse(&settings.initial_cluster)
+        && let Ok(listed) = InitialCluster::parse(settings.config.initial_cluster())
     {
-        let members = listed.members(&settings.initial_cluster_token).unwrap_or_default();
+        let members = listed.members(settings.config.initial_cluster_token()).unwrap_or_default();
         urls.extend(members.into_iter().flat_map(|member| member.peer_urls));
     }
     urls.retain(|url| !settings.peer_urls.contains(url) && !dir.is_reversible());

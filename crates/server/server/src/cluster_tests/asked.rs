@@ -383,11 +383,15 @@ async fn members_with_the_same_discovery_token_form_a_cluster() {
         tokio::join!(bootstrap::discover(&mut first), bootstrap::discover(&mut second));
     one.unwrap();
     other.unwrap();
-    assert_eq!(first.initial_cluster, second.initial_cluster);
-    assert_eq!(first.initial_cluster_token, "t");
+    assert_eq!(first.config.initial_cluster(), second.config.initial_cluster());
+    assert_eq!(first.config.initial_cluster_token(), "t");
     for number in [1, 2] {
         let member = format!("m{number}={}", rig.peer_url(number));
-        assert!(first.initial_cluster.contains(&member), "{}", first.initial_cluster);
+        assert!(
+            first.config.initial_cluster().contains(&member),
+            "{}",
+            first.config.initial_cluster()
+        );
     }
     let error = bootstrap::discover(&mut settings(3)).await.unwrap_err().to_string();
     assert_eq!(error, "failed to join discovery cluster (discovery: cluster is full)");

@@ -138,13 +138,13 @@ async fn a_downgrade_reaches_its_target_although_the_version_rose_after_its_chec
     for version in ["3.6", "3.5"] {
         let action = DowngradeAction::Enable as i32;
         let enable = DowngradeRequest { action, version: version.into() };
-        downgrade(&handle.into(), enable).await.unwrap();
+        downgrade(handle, enable).await.unwrap();
         wait_for_version(handle, version).await;
     }
     // This is what a monitor proposes that last saw version 3.6 without a downgrade.
     handle.proposer().propose(set_version("3.7.0")).await.unwrap();
     wait_for_version(handle, "3.5").await;
     let cancel = DowngradeRequest { action: DowngradeAction::Cancel as i32, version: "".into() };
-    downgrade(&handle.into(), cancel).await.unwrap();
+    downgrade(handle, cancel).await.unwrap();
     rig.end().await;
 }

@@ -89,8 +89,8 @@ fn leave_empty_log(rig: &Rig, number: usize, id: MemberId, cluster: api::ids::Cl
 async fn an_interrupted_first_start_continues() {
     let mut rig = Rig::new(3);
     let settings = rig.settings(1);
-    let initial = ::membership::InitialCluster::parse(&settings.initial_cluster).unwrap();
-    let members = initial.members(&settings.initial_cluster_token).unwrap();
+    let initial = ::membership::InitialCluster::parse(settings.config.initial_cluster()).unwrap();
+    let members = initial.members(settings.config.initial_cluster_token()).unwrap();
     let cluster = ::membership::cluster_id(members.iter().map(|member| member.id));
     for member in &members {
         let number = member.name[1..].parse().unwrap();

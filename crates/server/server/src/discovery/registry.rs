@@ -95,15 +95,7 @@ impl Cluster {
 
 /// Joins a path as Go does: no empty parts, `.` and `..` resolved.
 fn join_path(parts: &[&str]) -> String {
-    let mut path: Vec<&str> = Vec::new();
-    for part in parts.iter().flat_map(|part| part.split('/')) {
-        match part {
-            "" | "." => {}
-            ".." => drop(path.pop()),
-            part => path.push(part),
-        }
-    }
-    format!("/{}", path.join("/"))
+    go_text::path::clean(&parts.join("/"))
 }
 
 /// Registers this member with `contents`, which has its name and URLs, and waits for the others.
@@ -247,9 +239,10 @@ fn read_size(value: Option<&[u8]>) -> Result<usize, DiscoveryError> {
 }
 
 fn prefix(prefix: &str) -> RangeRequest {
-    let mut end = prefix.as_bytes().to_vec();
-    *end.last_mut().expect("the prefix of members has letters") += 1;
-    RangeRequest { range_end: end.into(), ..client::kv::get(prefix.to_owned()) }
+    RangeRequest {
+        range_end: api::range::prefix_end(prefix.as_bytes()),
+        ..client::kv::get(prefix.to_owned())
+    }
 }
 
 /// Exponential backoff.

@@ -9,9 +9,7 @@ use http_stack::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };
-use member_runtime::{
-    disk::StoreHandle, handle::Handle, telemetry::metrics::exposition::Exposition,
-};
+use member_runtime::{disk::StoreHandle, handle::Handle};
 use tonic::body::Body;
 
 use super::health;
@@ -21,7 +19,7 @@ use crate::{listen::Surface, periodic::cluster_version::storage};
 /// The ports behind the plain paths.
 #[derive(Clone)]
 pub(crate) struct Pages {
-    exposition: Exposition,
+    handle: Handle,
     probes: health::Probes,
     store: StoreHandle,
 }
@@ -29,7 +27,7 @@ pub(crate) struct Pages {
 impl From<&Handle> for Pages {
     fn from(handle: &Handle) -> Pages {
         Pages {
-            exposition: Exposition::from(handle),
+            handle: handle.clone(),
             probes: health::Probes::from(handle),
             store: handle.store().clone(),
         }
@@ -49,7 +47,7 @@ pub(crate) async fn route(
     match path {
         "/metrics" => {
             let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
-            let text = member_runtime::telemetry::metrics::exposition::text(&ports.exposition);
+            let text = member_runtime::telemetry::metrics::exposition::text(&ports.handle);
             if takes_gzip(request.headers()) {
                 let mut response = reply(StatusCode::OK, kind, gzipped(&text));
                 let gzip = HeaderValue::from_static("gzip");

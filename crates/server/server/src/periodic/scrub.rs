@@ -34,11 +34,7 @@ const POSITION_NAME: &str = "oxetcd.scrub";
 /// Logs the corruption that reads have found, with `remedy`, until the member stops.
 pub(crate) async fn watch(handle: Handle, remedy: String) {
     let mut known = BTreeSet::new();
-    loop {
-        tokio::select! {
-            () = executor::next_tick(INTERVAL) => {}
-            () = handle.progress().wait_stopping() => return,
-        }
+    while handle.progress().runs_after(executor::next_tick(INTERVAL)).await {
         forget_compacted(&handle, &mut known).await;
         let mut found = handle.store().backend().take_damage();
         found.retain(|damage| known.insert(damage.clone()));
@@ -107,11 +103,7 @@ pub(crate) async fn scrub(handle: Handle, period: Duration) {
         Some(_) => INTERVAL,
         None => period.saturating_sub(since(ended)).max(INTERVAL),
     };
-    loop {
-        tokio::select! {
-            () = tokio::time::sleep(wait) => {}
-            () = handle.progress().wait_stopping() => return,
-        }
+    while handle.progress().runs_after(tokio::time::sleep(wait)).await {
         if !walk(&handle, &path, at.take().unwrap_or_default()).await {
             return;
         }

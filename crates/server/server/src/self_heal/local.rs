@@ -32,7 +32,7 @@ pub(crate) struct Local {
 
 impl Local {
     pub(crate) fn new(settings: &Settings) -> Local {
-        let initial = InitialCluster::parse(&settings.initial_cluster).ok();
+        let initial = InitialCluster::parse(settings.config.initial_cluster()).ok();
         let initial = initial.and_then(|initial| initial.members("").ok()).unwrap_or_default();
         Local {
             dir: DataDir::new(&settings.data_dir, Some(&settings.wal_dir)),

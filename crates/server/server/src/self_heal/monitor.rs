@@ -102,7 +102,7 @@ impl Monitor {
         if self.is_complete() {
             return;
         }
-        let Ok(own) = report(&handle.into(), &self.local).await else { return };
+        let Ok(own) = report(handle, &self.local).await else { return };
         let roster = if own.members.is_empty() { dir.roster() } else { Vec::new() };
         let urls = absent(&own, &roster, |id| handle.status().active_since(MemberId(id)).is_some());
         let replies = peers::ask(handle.peers(), &urls, None).await;

@@ -11,6 +11,7 @@ use repair::{
     healing::{Answer, Request},
     standing::{self, Standing},
 };
+use serde::Serialize;
 
 /// The path on the peer port that takes a corrupt member's [`Request`].
 pub(super) const HEAL_PATH: &str = "/oxetcd/heal";
@@ -31,27 +32,13 @@ pub(super) enum Reply {
     Silent,
 }
 
-impl Reply {
-    pub(super) fn report(self) -> Option<Standing> {
-        match self {
-            Reply::Report(report) => Some(*report),
-            Reply::Unsupported | Reply::Silent => None,
-        }
-    }
+async fn send(client: &PeerClient, ask: Ask<'_>) -> Option<client::Answer> {
+    client.ask(Ask { answer_max: standing::ANSWER_BYTES_MAX, ..ask }).await.ok()
 }
 
-async fn send(
-    client: &PeerClient,
-    (method, url, path): (Method, &str, &str),
-    (headers, body): (HeaderMap, Vec<u8>),
-    limit: Duration,
-) -> Option<client::Answer> {
-    let answer_max = standing::ANSWER_BYTES_MAX;
-    client.ask(Ask { method, url, path, headers, body: body.into(), limit, answer_max }).await.ok()
-}
-
-fn json(value: &impl serde::Serialize) -> (HeaderMap, Vec<u8>) {
-    (HeaderMap::new(), serde_json::to_vec(value).expect("numbers and strings are valid JSON"))
+fn post<'a>(url: &'a str, path: &'a str, value: &impl Serialize, limit: Duration) -> Ask<'a> {
+    let body = serde_json::to_vec(value).expect("numbers and strings are valid JSON").into();
+    Ask { body, ..Ask::new(Method::POST, url, path, limit) }
 }
 
 /// Asks all of these URLs at once. With `quorum`, each member has that long to find out whether it has quorum.
@@ -65,10 +52,8 @@ pub(super) async fn ask(
         None => standing::PATH.to_owned(),
     };
     let limit = REPORT_LIMIT + quorum.unwrap_or_default();
-    let asked: Vec<_> = urls
-        .iter()
-        .map(|url| send(client, (Method::GET, url, &path), Default::default(), limit))
-        .collect();
+    let asked: Vec<_> =
+        urls.iter().map(|url| send(client, Ask::new(Method::GET, url, &path, limit))).collect();
     let read = |response: Option<client::Answer>| match response {
         Some(response) if response.status == StatusCode::NOT_FOUND => Reply::Unsupported,
         Some(response) => {
@@ -80,8 +65,16 @@ pub(super) async fn ask(
 }
 
 /// Returns the reports of those members at these URLs that send one.
-pub(super) async fn reports(client: &PeerClient, urls: &[String]) -> Vec<Standing> {
-    ask(client, urls, None).await.into_iter().filter_map(Reply::report).collect()
+pub(super) async fn reports(
+    client: &PeerClient,
+    urls: &[String],
+    quorum: Option<Duration>,
+) -> Vec<Standing> {
+    let report = |reply| match reply {
+        Reply::Report(report) => Some(*report),
+        Reply::Unsupported | Reply::Silent => None,
+    };
+    ask(client, urls, quorum).await.into_iter().filter_map(report).collect()
 }
 
 /// Returns the cluster of the etcd member at `url`, if that cluster was recovered from `own`.
@@ -104,13 +97,13 @@ pub(super) async fn etcd_successor(
     ]);
     let path = format!("/raft/stream/message/{own}");
     let response =
-        send(client, (Method::GET, url, &path), (headers, Vec::new()), REPORT_LIMIT).await?;
+        send(client, Ask { headers, ..Ask::new(Method::GET, url, &path, REPORT_LIMIT) }).await?;
     (response.status == StatusCode::GONE).then_some(other)
 }
 
 /// Sends this member's report to one whose cluster must stop, and which may not know this member's address.
 pub(super) async fn fence(client: &PeerClient, url: &str, own: &Standing) {
-    send(client, (Method::POST, url, FENCE_PATH), json(own), REPORT_LIMIT).await;
+    send(client, post(url, FENCE_PATH, own, REPORT_LIMIT)).await;
 }
 
 /// The result of a request that only a leader can decide.
@@ -135,7 +128,7 @@ pub(super) async fn request(
 ) -> Decision {
     let mut asked = FuturesUnordered::new();
     for url in urls {
-        asked.push(send(client, (Method::POST, url, path), json(request), STEP_LIMIT));
+        asked.push(send(client, post(url, path, request, STEP_LIMIT)));
     }
     let mut is_removed = false;
     while let Some(response) = asked.next().await {

@@ -18,6 +18,7 @@ pub(crate) fn has_restarted() -> bool {
 
 /// Executes the program again in this process. This is equivalent to a crash, which loses no data.
 /// A graceful stop would report to systemd that the service is exiting.
+#[allow(unsafe_code, reason = "neither std nor rustix has close_range")]
 pub(super) fn restart(why: &str) -> ! {
     tracing::warn!("restarting {why}");
     member_runtime::common::restart_if_embedded();

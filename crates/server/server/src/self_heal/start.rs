@@ -193,7 +193,7 @@ impl Starter<'_> {
         let mut is_logged = false;
         loop {
             let (_, others) = self.local.addresses(own, &mark.peer_urls);
-            mark = fence::refreshed(own, mark, &peers::reports(self.client, &others).await);
+            mark = fence::refreshed(own, mark, &peers::reports(self.client, &others, None).await);
             let applicant = self.applicant(own, REJOIN_PATH, &mark, version);
             let loss = loss::assess(own, log.as_ref(), &mark.recoveries);
             let refusal = fenced::refusal(dir, own, &mark, loss);

@@ -139,7 +139,7 @@ pub(crate) async fn downgrade(
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse> {
     member.auth().require_admin(caller).await?;
-    downgrade::downgrade(&member.into(), request).await
+    downgrade::downgrade(member, request).await
 }
 
 /// Hashes the history up to `revision`.

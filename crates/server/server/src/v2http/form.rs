@@ -17,7 +17,7 @@ use member_runtime::admission::{
 
 /// The parameters of a request. Values from the body come before those from the query.
 #[derive(Debug, Default)]
-pub struct Form(HashMap<Vec<u8>, Vec<Vec<u8>>>);
+pub(crate) struct Form(HashMap<Vec<u8>, Vec<Vec<u8>>>);
 
 impl Form {
     /// Reads query and body. The error is Go's text.
@@ -45,13 +45,13 @@ impl Form {
     }
 
     /// Parses a query, and skips malformed pairs.
-    pub fn of_query(query: &str) -> Form {
+    pub(crate) fn of_query(query: &str) -> Form {
         let mut form = Form::default();
         let _skipped = form.add(query.as_bytes());
         form
     }
 
-    pub fn all(&self, key: &str) -> &[Vec<u8>] {
+    pub(crate) fn all(&self, key: &str) -> &[Vec<u8>] {
         self.0.get(key.as_bytes()).map_or(&[], Vec::as_slice)
     }
 
@@ -74,7 +74,7 @@ impl Form {
     }
 
     /// Returns the first value of a parameter.
-    pub fn get(&self, key: &str) -> Option<&[u8]> {
+    pub(crate) fn get(&self, key: &str) -> Option<&[u8]> {
         self.0.get(key.as_bytes()).map(|values| &values[0][..])
     }
 

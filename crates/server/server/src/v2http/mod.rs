@@ -19,7 +19,7 @@ use http_stack::reply::reply;
 use tonic::body::Body;
 use v2store::text;
 
-pub use form::Form;
+pub(crate) use form::Form;
 use member_runtime::{
     auth::Authenticator,
     handle::Handle,
@@ -31,7 +31,7 @@ use requester::Requester;
 
 /// The ports behind the v2 API.
 #[derive(Clone)]
-pub struct Ports {
+pub(crate) struct Ports {
     status: Arc<MemberStatus>,
     auth: Arc<Authenticator>,
     keys: V2Keys,
@@ -55,7 +55,7 @@ const KEYS: &str = "/v2/keys";
 
 /// Serves the v2 API.
 #[derive(Clone)]
-pub struct V2 {
+pub(crate) struct V2 {
     ports: Arc<Ports>,
     /// `--client-cert-auth`: a certificate's common name identifies a user.
     cert_auth: bool,
@@ -64,7 +64,7 @@ pub struct V2 {
 }
 
 impl V2 {
-    pub fn new(ports: Ports, cert_auth: bool) -> V2 {
+    pub(crate) fn new(ports: Ports, cert_auth: bool) -> V2 {
         V2 { ports: Arc::new(ports), cert_auth, ensured: Arc::default() }
     }
 }

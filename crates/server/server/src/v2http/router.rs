@@ -10,7 +10,7 @@ use super::{V2, auth, keys, members, message, roles, stats, users};
 
 impl V2 {
     /// Serves a request whose path begins with `/v2/`.
-    pub async fn route(&self, request: Request<Incoming>) -> Response<Body> {
+    pub(crate) async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         let Ok(path) = unescape(request.uri().path(), Part::Path) else {
             return go_error(StatusCode::BAD_REQUEST, "400 Bad Request");
         };

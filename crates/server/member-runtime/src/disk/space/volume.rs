@@ -9,14 +9,13 @@ use std::{
     fs::{self, File},
     hash::{BuildHasher, RandomState},
     io,
-    os::{
-        fd::AsRawFd,
-        unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
-    },
+    os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
 use backend::engine::disk_room;
+use rustix::fs::FallocateFlags;
+use rustix::fs::fallocate;
 
 /// The size of the reserve, which is enough for several large commits, or for 200,000 deletes in
 /// the WAL.
@@ -113,9 +112,9 @@ impl Volume {
         let mut options = File::options();
         options.write(true).mode(0o600).custom_flags(libc::O_TMPFILE);
         let file = options.open(&self.dir).ok()?;
-        // SAFETY: a plain system call on a descriptor that is open.
-        let code = unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, RESERVE_BYTES as libc::off_t) };
-        (code == 0 && fill_if_sparse(&file).is_ok()).then_some(Reserve::Held { _file: file })
+        fallocate(&file, FallocateFlags::empty(), 0, RESERVE_BYTES).ok()?;
+        fill_if_sparse(&file).ok()?;
+        Some(Reserve::Held { _file: file })
     }
 }
 

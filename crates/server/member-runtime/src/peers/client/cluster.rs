@@ -4,15 +4,12 @@
 use std::time::Duration;
 
 use api::ids::{ClusterId, MemberId};
-use http::{HeaderMap, Method};
+use http::Method;
 use membership::{Member, Version};
 use serde::Deserialize;
 
 use super::{Answer, Ask, CLUSTER_ID, PeerClient, PeerError};
 use crate::peers::versions;
-
-/// The longest list of members that is read.
-const ANSWER_MAX: usize = 4 << 20;
 
 /// The response of `/version`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -30,9 +27,7 @@ pub struct Versions {
 
 impl PeerClient {
     async fn get(&self, url: &str, path: &str, limit: Duration) -> Result<Answer, PeerError> {
-        let (headers, body) = (HeaderMap::new(), Default::default());
-        let answer_max = ANSWER_MAX;
-        self.ask(Ask { method: Method::GET, url, path, headers, body, limit, answer_max }).await
+        self.ask(Ask::new(Method::GET, url, path, limit)).await
     }
 
     /// Returns the cluster ID and members from the first URL that gives a valid response. `limit`

@@ -28,7 +28,7 @@ pub struct HashRequest {
 pub struct HashAnswer {
     /// Only the revision is filled in.
     pub header: HashHeader,
-    #[serde(skip_serializing_if = "is_zero_u32")]
+    #[serde(skip_serializing_if = "is_zero")]
     pub hash: u32,
     /// The compact revision at the time of hashing.
     #[serde(skip_serializing_if = "is_zero")]
@@ -46,12 +46,8 @@ pub struct HashHeader {
     pub revision: i64,
 }
 
-fn is_zero(number: &i64) -> bool {
-    *number == 0
-}
-
-fn is_zero_u32(number: &u32) -> bool {
-    *number == 0
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 /// Why a member returned no hash.
@@ -110,15 +106,8 @@ impl PeerClient {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let id = HeaderValue::from_str(&cluster.to_string()).expect("hex digits are a value");
         headers.insert(CLUSTER_ID, id);
-        let ask = Ask {
-            method: Method::GET,
-            url,
-            path: "/members/hashkv",
-            headers,
-            body: Bytes::from(body),
-            limit,
-            answer_max: ANSWER_MAX,
-        };
+        let ask = Ask::new(Method::GET, url, "/members/hashkv", limit);
+        let ask = Ask { headers, body: Bytes::from(body), answer_max: ANSWER_MAX, ..ask };
         let answer = self.ask(ask).await.map_err(|error| HashError::Unknown(error.to_string()))?;
         read(answer.status, &answer.text())
     }

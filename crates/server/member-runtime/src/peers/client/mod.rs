@@ -48,6 +48,14 @@ pub struct Ask<'a> {
     pub answer_max: usize,
 }
 
+impl<'a> Ask<'a> {
+    /// Creates a request without headers or a body, whose response may have up to 4 MiB.
+    pub fn new(method: Method, url: &'a str, path: &'a str, limit: Duration) -> Ask<'a> {
+        let (headers, body) = Default::default();
+        Ask { method, url, path, headers, body, limit, answer_max: 4 << 20 }
+    }
+}
+
 /// A member's HTTP response.
 pub struct Answer {
     pub status: StatusCode,

@@ -9,8 +9,6 @@ use membership::Member;
 use super::{Answer, Ask, PeerClient};
 use crate::common::Failure;
 
-const ANSWER_MAX: usize = 4 << 20;
-
 /// The peer route at which an oxetcd leader reports whether the learner whose ID follows has caught up.
 pub const IN_SYNC: &str = "/members/in-sync/";
 
@@ -45,7 +43,7 @@ impl PeerClient {
             headers.insert(header::AUTHORIZATION, token.clone());
         }
         let path = format!("/members/promote/{}", id.0);
-        match self.ask(request(Method::POST, url, &path, headers, limit)).await {
+        match self.ask(Ask { headers, ..Ask::new(Method::POST, url, &path, limit) }).await {
             Ok(response) => read(&response),
             Err(error) => Promotion::Unreachable(error.to_string()),
         }
@@ -54,7 +52,7 @@ impl PeerClient {
     /// Asks the leader at `url` whether the learner `id` has caught up.
     pub async fn check_learner(&self, url: &str, id: MemberId, limit: Duration) -> Promotion {
         let path = format!("{IN_SYNC}{}", id.0);
-        match self.ask(request(Method::GET, url, &path, HeaderMap::new(), limit)).await {
+        match self.ask(Ask::new(Method::GET, url, &path, limit)).await {
             Ok(response) if response.status == StatusCode::NO_CONTENT => Promotion::InSync,
             Ok(response) if response.text().starts_with("404 page not found") => {
                 Promotion::Unsupported
@@ -63,16 +61,6 @@ impl PeerClient {
             Err(error) => Promotion::Unreachable(error.to_string()),
         }
     }
-}
-
-fn request<'a>(
-    method: Method,
-    url: &'a str,
-    path: &'a str,
-    headers: HeaderMap,
-    limit: Duration,
-) -> Ask<'a> {
-    Ask { method, url, path, headers, body: Default::default(), limit, answer_max: ANSWER_MAX }
 }
 
 /// Decodes the leader's response. Several errors share a status, and differ only in their text.

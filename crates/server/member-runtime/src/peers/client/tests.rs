@@ -54,8 +54,7 @@ fn ok(body: &str) -> Vec<u8> {
 }
 
 fn ask<'a>(url: &'a str, limit: Duration) -> Ask<'a> {
-    let (headers, body) = (HeaderMap::new(), Bytes::new());
-    Ask { method: Method::GET, url, path: "/x", headers, body, limit, answer_max: 10 }
+    Ask { answer_max: 10, ..Ask::new(Method::GET, url, "/x", limit) }
 }
 
 #[tokio::test]

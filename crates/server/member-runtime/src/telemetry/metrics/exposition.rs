@@ -1,105 +1,73 @@
 //! Renders all metrics in the Prometheus text format, after updating those that are computed at
 //! each scrape.
 
-use std::sync::Arc;
-
 use api::ids::MemberId;
-use parking_lot::Mutex;
 use prometheus::{Encoder, TextEncoder, proto::MetricFamily};
 
 use super::{Metrics, named, network, process, scraped};
-use crate::{
-    admission::checks::Admission,
-    disk::StoreHandle,
-    handle::Handle,
-    status::{MemberStatus, Oversight},
-    telemetry::observers::Observers,
-};
+use crate::handle::Handle;
 
-#[derive(Clone)]
-pub struct Exposition {
-    status: Arc<MemberStatus>,
-    admission: Arc<Admission>,
-    observers: Arc<Observers>,
-    oversight: Arc<Oversight>,
-    store: StoreHandle,
-    watch_stats: Arc<Mutex<Option<watch::hub::Stats>>>,
-}
-
-impl From<&Handle> for Exposition {
-    fn from(handle: &Handle) -> Exposition {
-        Exposition {
-            status: handle.status().clone(),
-            admission: handle.admission().clone(),
-            observers: handle.observers().clone(),
-            oversight: handle.oversight().clone(),
-            store: handle.store().clone(),
-            watch_stats: handle.watch_stats().clone(),
-        }
-    }
-}
-
-pub fn text(ports: &Exposition) -> Vec<u8> {
-    let metrics = ports.observers.metrics();
+pub fn text(handle: &Handle) -> Vec<u8> {
+    let metrics = handle.observers().metrics();
     metrics.scraping.inc();
-    refresh_gauges(ports);
-    refresh_state(ports, metrics);
-    if ports.observers.v2_stats().is_enabled() {
+    refresh_gauges(handle);
+    refresh_state(handle, metrics);
+    if handle.observers().v2_stats().is_enabled() {
         // etcd also leaves these metrics unchanged without `--enable-v2`.
-        metrics.v2.refresh(ports.status.shared().v2().counts());
+        metrics.v2.refresh(handle.shared().v2().counts());
     }
     let mut text = Vec::new();
     let mut families = metrics.registry.gather();
-    families.extend(cluster_metrics(ports));
-    let (quotas, audit) = (ports.admission.quotas(), ports.observers.audit().stats());
+    families.extend(cluster_metrics(handle));
+    let (quotas, audit) = (handle.admission().quotas(), handle.observers().audit().stats());
     families.extend(scraped::usage(&quotas.uses(), quotas.rejections(), audit));
     TextEncoder::new().encode(&families, &mut text).expect("writing to a vector cannot fail");
-    text.extend_from_slice(network_metrics(ports).as_bytes());
-    text.extend_from_slice(process::text(ports.store.tasks()).as_bytes());
+    text.extend_from_slice(network_metrics(handle).as_bytes());
+    text.extend_from_slice(process::text(handle.store().tasks()).as_bytes());
     metrics.scrapes.with_label_values(&["200"]).inc();
     metrics.scraping.dec();
     text
 }
 
-fn refresh_gauges(ports: &Exposition) {
-    let (gauges, progress) = (&ports.observers.metrics().state, ports.status.progress());
+fn refresh_gauges(handle: &Handle) {
+    let (gauges, progress) = (&handle.observers().metrics().state, handle.progress());
     let (allocated, in_use) = progress.db_size();
-    let store = ports.status.shared().store();
+    let store = handle.shared().store();
     gauges.has_leader.set(i64::from(progress.leader().0 != 0));
-    gauges.is_leader.set(i64::from(progress.leader() == ports.status.member()));
+    gauges.is_leader.set(i64::from(progress.leader() == handle.member()));
     gauges.committed.set(progress.committed().0 as i64);
     gauges.applied.set(progress.applied().0 as i64);
     gauges.db_size.set(progress.db_counted() as i64);
     gauges.db_file.set(allocated as i64);
     gauges.db_in_use.set(progress.db_counted() as i64);
     gauges.db_file_in_use.set(in_use as i64);
-    gauges.quota.set(ports.status.limits().quota_bytes);
+    gauges.quota.set(handle.limits().quota_bytes);
     gauges.keys.set(store.stats().keys as i64);
     gauges.revision.set(store.revision());
     gauges.compact_revision.set(store.compact_revision());
-    if let Some(watch) = *ports.watch_stats.lock() {
+    if let Some(watch) = *handle.watch_stats().lock() {
         gauges.watchers.set(watch.watchers as i64);
         gauges.watch_streams.set(watch.streams as i64);
         gauges.slow_watchers.set(watch.slow_watchers as i64);
     }
-    gauges.auth_revision.set(ports.status.shared().auth().revision() as i64);
+    gauges.auth_revision.set(handle.shared().auth().revision() as i64);
     gauges.version.with_label_values(&[api::version::SERVER]).set(1);
-    gauges.server_id.with_label_values(&[ports.status.member().to_string()]).set(1);
+    gauges.server_id.with_label_values(&[handle.member().to_string()]).set(1);
 }
 
-fn refresh_state(ports: &Exposition, metrics: &Metrics) {
+fn refresh_state(handle: &Handle, metrics: &Metrics) {
     let state = &metrics.state;
     state.cluster_version.reset();
-    if let Some(version) = ports.status.shared().membership().cluster_version() {
+    if let Some(version) = handle.shared().membership().cluster_version() {
         let version = version.to_string();
         let short = version.rsplit_once('.').map_or(&*version, |(short, _)| short);
         state.cluster_version.with_label_values(&[short]).set(1);
     }
-    state.is_learner.set(i64::from(ports.status.is_learner()));
-    let streams = ports.status.limits().snapshot_streams_max;
-    let reading = streams.saturating_sub(ports.store.snapshots().available_permits());
+    state.is_learner.set(i64::from(handle.status().is_learner()));
+    let streams = handle.limits().snapshot_streams_max;
+    let reading = streams.saturating_sub(handle.store().snapshots().available_permits());
     metrics.store.readers.set(reading as i64);
-    if let Some(watch) = *ports.watch_stats.lock() {
+    if let Some(watch) = *handle.watch_stats().lock() {
         let pending = watch.delivered_events.saturating_sub(metrics.events_taken.get());
         metrics.sends.pending.set(pending as i64);
     }
@@ -107,27 +75,27 @@ fn refresh_state(ports: &Exposition, metrics: &Metrics) {
     for (member, alarm) in shown.iter() {
         state.alarms.with_label_values(&[member.as_str(), alarm]).set(0);
     }
-    for alarm in ports.status.shared().alarms().list(0) {
+    for alarm in handle.shared().alarms().list(0) {
         let (member, name) = named(&alarm);
         state.alarms.with_label_values(&[member.as_str(), name]).set(1);
         shown.insert((member, name));
     }
 }
 
-fn cluster_metrics(ports: &Exposition) -> Vec<MetricFamily> {
-    let members = ports.status.shared().membership();
-    let autopilot = ports.oversight.policy(&members).enabled;
+fn cluster_metrics(handle: &Handle) -> Vec<MetricFamily> {
+    let members = handle.shared().membership();
+    let autopilot = handle.oversight().policy(&members).enabled;
     let is_learner = |id| members.member(id).is_some_and(|member| member.is_learner);
-    scraped::cluster(&ports.oversight.findings(), autopilot, is_learner)
+    scraped::cluster(&handle.oversight().findings(), autopilot, is_learner)
 }
 
 /// Returns the metrics of the peer transport, or nothing if it is not running.
-fn network_metrics(ports: &Exposition) -> String {
-    let Some(stats) = ports.status.network().stats() else { return String::new() };
+fn network_metrics(handle: &Handle) -> String {
+    let Some(stats) = handle.status().network().stats() else { return String::new() };
     let known: Vec<MemberId> = {
-        let membership = ports.status.shared().membership();
+        let membership = handle.shared().membership();
         // As in etcd, the list includes this member.
         membership.members().map(|member| member.id).collect()
     };
-    network::page(ports.status.member(), &known, &stats)
+    network::page(handle.member(), &known, &stats)
 }

@@ -1,5 +1,5 @@
-//! Series of the gRPC server, `grpc_server_*`, by method, and what clients and the member say to each
-//! other in bytes. Every method has its counters from the start: a call looks nothing up but itself.
+//! Counts gRPC calls, messages and bytes by method (`grpc_server_*`). The counters of every method
+//! are created at startup, so a call needs only one lookup.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -17,13 +17,12 @@ use super::series::{Grpc, GrpcExtensive};
 use crate::telemetry::trace::Span;
 
 const CANCELED: usize = 1;
-/// The methods of the health service, and what they stream.
+/// The methods of the health service, and their streaming types.
 const HEALTH: [(&str, &str); 2] = [("Check", "unary"), ("Watch", "server_stream")];
-/// Number of client versions that are counted apart. Further ones are counted as unknown: a client may
-/// name a new version in every call.
+/// The most client versions that get their own series. Further ones count as unknown, because a
+/// client could send a new version with every call.
 const VERSIONS_MAX: usize = 64;
 
-/// Counters of one method.
 struct Method {
     is_stream: bool,
     started: IntCounter,
@@ -33,11 +32,10 @@ struct Method {
     seconds: Option<Histogram>,
 }
 
-/// The series of the gRPC server.
 pub struct GrpcMetrics {
     methods: HashMap<String, Arc<Method>>,
     requests: IntCounterVec,
-    /// Unary and streaming calls by the version that clients say they have.
+    /// The counters of unary and streaming calls, by the version that the client reports.
     versions: RwLock<BTreeMap<String, [IntCounter; 2]>>,
 }
 
@@ -70,14 +68,14 @@ impl GrpcMetrics {
         GrpcMetrics { methods, requests, versions: RwLock::default() }
     }
 
-    /// Begins to count a call; `None` for a method that is not there.
+    /// Starts counting a call. Returns `None` for an unknown method.
     pub fn start(&self, path: &str) -> Option<Call> {
         let method = self.methods.get(path)?.clone();
         method.started.inc();
         Some(Call { method, began: Instant::now(), code: CANCELED, span: None, message: None })
     }
 
-    /// Counts a call that was let in, by its client's version.
+    /// Counts an admitted call by its client's version.
     pub fn admitted(&self, call: Option<&Call>, version: &str) {
         let Some(call) = call else { return };
         let kind = usize::from(call.method.is_stream);
@@ -87,11 +85,11 @@ impl GrpcMetrics {
         }
         let mut versions = self.versions.write();
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".+-".contains(&byte);
-        let told = versions.len() < VERSIONS_MAX
+        let is_valid = versions.len() < VERSIONS_MAX
             && !version.is_empty()
             && version.len() <= 32
             && version.bytes().all(plain);
-        let version = if told { version } else { "unknown" };
+        let version = if is_valid { version } else { "unknown" };
         let counters = versions.entry(version.to_owned()).or_insert_with(|| {
             ["unary", "stream"].map(|kind| self.requests.with_label_values(&[kind, version]))
         });
@@ -99,7 +97,7 @@ impl GrpcMetrics {
     }
 }
 
-/// Every method with what it streams.
+/// Returns the path and the streaming type of every method.
 fn all() -> Vec<(String, &'static str)> {
     let mut all: Vec<(String, &'static str)> = go_text::protojson::METHODS
         .iter()
@@ -133,18 +131,19 @@ impl Traffic {
     }
 }
 
-/// A call under way. One that goes without a code was cancelled by its client.
+/// A call in progress. If it is dropped without [`Call::end`], it counts as cancelled by its
+/// client.
 pub struct Call {
     method: Arc<Method>,
     began: Instant,
     code: usize,
-    /// The span of the call, if it is traced, and what it failed with.
+    /// The span of a traced call, and its status message.
     span: Option<Span>,
     message: Option<String>,
 }
 
 impl Call {
-    /// Has `span` end with the call; returns it to be the current one.
+    /// Attaches `span`, which ends with the call, and returns it for use as the current span.
     pub fn begin_span(&mut self, span: Span, at: Option<SocketAddr>) -> Option<Span> {
         if let Some(address) = at {
             span.received_at(address);

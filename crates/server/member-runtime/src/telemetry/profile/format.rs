@@ -137,9 +137,7 @@ impl Profile {
         }
         profile.encoded.period_type = profile.encoded.sample_type.last().copied();
         profile.encoded.period = 1;
-        profile.encoded.time_nanos = std::time::SystemTime::now()
-            .duration_since(std::time::UNIX_EPOCH)
-            .map_or(0, |since| i64::try_from(since.as_nanos()).unwrap_or(i64::MAX));
+        profile.encoded.time_nanos = crate::common::clock::unix_ns();
         profile
     }
 

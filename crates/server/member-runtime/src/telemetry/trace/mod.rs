@@ -14,10 +14,7 @@ mod export;
 mod otlp;
 mod refusal;
 
-use std::{
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::sync::Arc;
 
 use config::TracingConfig;
 use futures_util::future::Either;
@@ -35,6 +32,8 @@ pub use attributes::{
 use context::Parent;
 pub use otlp::KeyValue;
 use otlp::SpanKind;
+
+use crate::common::clock;
 
 /// The most spans that may wait for export. Further ones are dropped.
 const QUEUE_SPANS: usize = 2048;
@@ -73,7 +72,7 @@ struct Exporter {
 
 impl Tracer {
     /// Creates the tracer, and starts the export task if tracing is enabled.
-    pub fn start(config: &TracingConfig) -> Tracer {
+    pub(crate) fn start(config: &TracingConfig) -> Tracer {
         if !config.enabled {
             return Tracer(None);
         }
@@ -168,8 +167,7 @@ fn begin(
 }
 
 fn unix_nanos() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
+    clock::unix_ns().unsigned_abs()
 }
 
 /// An open span. It ends when its last clone is dropped.

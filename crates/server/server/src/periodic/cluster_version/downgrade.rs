@@ -1,7 +1,5 @@
 //! Implements `Maintenance.Downgrade`, which validates, enables or cancels a downgrade.
 
-use std::sync::Arc;
-
 use api::{
     error::{Code, Error},
     etcdserverpb::{
@@ -12,89 +10,65 @@ use api::{
 };
 use membership::{Downgrade, Version};
 
-use member_runtime::{
-    admission::{Proposer, Reader},
-    peers::client::PeerClient,
-};
-use member_runtime::{common::Failure, handle::Handle, status::MemberStatus};
-use member_runtime::{disk::StoreHandle, peers::versions as decide};
-
-#[derive(Clone)]
-pub(crate) struct Downgrades {
-    status: Arc<MemberStatus>,
-    proposer: Arc<Proposer>,
-    reader: Arc<Reader>,
-    store: StoreHandle,
-    peers: Arc<PeerClient>,
-}
-
-impl From<&Handle> for Downgrades {
-    fn from(handle: &Handle) -> Downgrades {
-        Downgrades {
-            status: handle.status().clone(),
-            proposer: handle.proposer().clone(),
-            reader: handle.reader().clone(),
-            store: handle.store().clone(),
-            peers: handle.peers().clone(),
-        }
-    }
-}
+use member_runtime::peers::versions as decide;
+use member_runtime::{common::Failure, handle::Handle};
 
 pub(crate) async fn downgrade(
-    ports: &Downgrades,
+    handle: &Handle,
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse, Failure> {
     let result = match DowngradeAction::try_from(request.action) {
-        Ok(DowngradeAction::Validate) => validate(ports, &request.version).await,
-        Ok(DowngradeAction::Enable) => enable(ports, &request.version).await,
-        Ok(DowngradeAction::Cancel) => cancel(ports).await,
+        Ok(DowngradeAction::Validate) => validate(handle, &request.version).await,
+        Ok(DowngradeAction::Enable) => enable(handle, &request.version).await,
+        Ok(DowngradeAction::Cancel) => cancel(handle).await,
         Err(_) => {
             let message = "etcdserver: unknown method".into();
             return Err(Failure::new(Code::Unknown, message));
         }
     };
     let version = decide::shown(result?);
-    Ok(DowngradeResponse { header: Some(ports.status.header(0)), version })
+    Ok(DowngradeResponse { header: Some(handle.status().header(0)), version })
 }
 
 /// Checks that the cluster can be downgraded to `target`, and returns the current cluster version.
-async fn validate(ports: &Downgrades, target: &str) -> Result<Version, Failure> {
+async fn validate(handle: &Handle, target: &str) -> Result<Version, Failure> {
     let target = parse(target)?;
-    let current = cluster_version(ports)?;
-    if !is_above_held_version(ports, target).await? {
-        check(ports, target).await?;
+    let current = cluster_version(handle)?;
+    if !is_above_held_version(handle, target).await? {
+        check(handle, target).await?;
     }
     Ok(current)
 }
 
-async fn enable(ports: &Downgrades, target: &str) -> Result<Version, Failure> {
+async fn enable(handle: &Handle, target: &str) -> Result<Version, Failure> {
     let enabled = async {
         let target = parse(target)?;
-        if is_above_held_version(ports, target).await? {
-            return raise(ports, target).await;
+        if is_above_held_version(handle, target).await? {
+            return raise(handle, target).await;
         }
-        check(ports, target).await?;
-        set(ports, Some(target)).await
+        check(handle, target).await?;
+        set(handle, Some(target)).await
     };
     if let Err(failure) = enabled.await {
         tracing::warn!(error = %failure.message(), "reject downgrade request");
         return Err(failure);
     }
-    cluster_version(ports)
+    cluster_version(handle)
 }
 
 /// Returns whether a reversible migration has kept the cluster from ever exceeding `target`, and every
 /// member supports it. The steps of a rollback begin at 3.7, and must also work in such a cluster.
-async fn is_above_held_version(ports: &Downgrades, target: Version) -> Result<bool, Failure> {
-    ports.reader.linearizable().await?;
-    let members = ports.status.shared().membership().clone();
-    let held = ports.store.reversible().release(&members).filter(|_| !members.downgrade().enabled);
+async fn is_above_held_version(handle: &Handle, target: Version) -> Result<bool, Failure> {
+    handle.reader().linearizable().await?;
+    let members = handle.shared().membership().clone();
+    let held =
+        handle.store().reversible().release(&members).filter(|_| !members.downgrade().enabled);
     if !held.is_some_and(|held| (held..decide::server().minor_only()).contains(&target)) {
         return Ok(false);
     }
-    let others = members.members().filter(|member| member.id != ports.status.member());
+    let others = members.members().filter(|member| member.id != handle.member());
     for member in others.filter(|_| held != Some(target)) {
-        let versions = ports.peers.versions(member, ports.status.limits().request_timeout).await;
+        let versions = handle.peers().versions(member, handle.limits().request_timeout).await;
         if !versions
             .is_some_and(|it| it.is_reversible || Version::parse(&it.server) >= Some(target))
         {
@@ -105,36 +79,36 @@ async fn is_above_held_version(ports: &Downgrades, target: Version) -> Result<bo
 }
 
 /// Raises the cluster version to `target`, unless it is there already.
-async fn raise(ports: &Downgrades, target: Version) -> Result<(), Failure> {
-    if cluster_version(ports)? < target {
+async fn raise(handle: &Handle, target: Version) -> Result<(), Failure> {
+    if cluster_version(handle)? < target {
         let cluster_version_set = Some(ClusterVersionSetRequest { ver: target.to_string() });
         let request = InternalRaftRequest { cluster_version_set, ..Default::default() };
-        ports.proposer.propose(request).await?;
+        handle.proposer().propose(request).await?;
     }
     Ok(())
 }
 
 /// Cancels a downgrade. The client gets no error if there is none.
-async fn cancel(ports: &Downgrades) -> Result<Version, Failure> {
+async fn cancel(handle: &Handle) -> Result<Version, Failure> {
     let cancelled = async {
-        ports.reader.linearizable().await?;
-        if !ports.status.shared().membership().downgrade().enabled {
+        handle.reader().linearizable().await?;
+        if !handle.shared().membership().downgrade().enabled {
             return Err(Error::NoInflightDowngrade.into());
         }
-        set(ports, None).await
+        set(handle, None).await
     };
     if let Err(failure) = cancelled.await {
         tracing::warn!(error = %failure.message(), "failed to cancel downgrade");
     }
-    cluster_version(ports)
+    cluster_version(handle)
 }
 
 /// Proposes a downgrade to `target`, or with `None` the end of the current one.
-pub(crate) async fn set(ports: &Downgrades, target: Option<Version>) -> Result<(), Failure> {
+pub(crate) async fn set(handle: &Handle, target: Option<Version>) -> Result<(), Failure> {
     let ver = target.map(|target| target.to_string()).unwrap_or_default();
     let downgrade_info_set = Some(DowngradeInfoSetRequest { enabled: target.is_some(), ver });
-    ports
-        .proposer
+    handle
+        .proposer()
         .propose(InternalRaftRequest { downgrade_info_set, ..Default::default() })
         .await?;
     Ok(())
@@ -144,16 +118,16 @@ fn parse(target: &str) -> Result<Version, Failure> {
     decide::parse_target(target).ok_or_else(|| Error::WrongDowngradeVersionFormat.into())
 }
 
-fn cluster_version(ports: &Downgrades) -> Result<Version, Failure> {
-    let version = ports.status.shared().membership().cluster_version();
+fn cluster_version(handle: &Handle) -> Result<Version, Failure> {
+    let version = handle.shared().membership().cluster_version();
     version.ok_or_else(|| Error::ClusterVersionUnavailable.into())
 }
 
 /// Validates a target against the committed state of the cluster.
-async fn check(ports: &Downgrades, target: Version) -> Result<(), Failure> {
-    ports.reader.linearizable().await?;
-    let current = cluster_version(ports)?;
-    let current_downgrade = ports.status.shared().membership().downgrade().clone();
+async fn check(handle: &Handle, target: Version) -> Result<(), Failure> {
+    handle.reader().linearizable().await?;
+    let current = cluster_version(handle)?;
+    let current_downgrade = handle.shared().membership().downgrade().clone();
     Ok(check_target(target, current, &current_downgrade)?)
 }
 

@@ -104,11 +104,7 @@ async fn servers(handle: &Handle) -> Vec<Option<Version>> {
 
 /// While this member leads, ends a downgrade once all members run the target version.
 pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
-    loop {
-        tokio::select! {
-            () = sleep(interval) => {}
-            () = handle.progress().wait_stopping() => return,
-        }
+    while handle.progress().runs_after(sleep(interval)).await {
         let downgrade = handle.shared().membership().downgrade().clone();
         if !handle.status().leads() || !downgrade.enabled {
             continue;
@@ -118,7 +114,7 @@ pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
             continue;
         }
         tracing::info!("cluster-version" = %target, "the cluster has been downgraded");
-        if let Err(failure) = downgrade::set(&(&handle).into(), None).await {
+        if let Err(failure) = downgrade::set(&handle, None).await {
             tracing::warn!(error = %failure.message(), "failed to cancel downgrade");
         }
     }

@@ -67,11 +67,7 @@ pub(crate) async fn check_periodically(handle: Handle, period: Duration) {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     ticks.tick().await; // The first tick completes immediately.
-    loop {
-        tokio::select! {
-            _ = ticks.tick() => {}
-            () = handle.progress().wait_stopping() => return,
-        }
+    while handle.progress().runs_after(ticks.tick()).await {
         if !handle.status().leads() {
             continue;
         }
@@ -103,11 +99,7 @@ async fn check_now(handle: &Handle) -> Result<(), Failure> {
 pub(crate) async fn check_compactions(handle: Handle, period: Duration) {
     // The newest revision at which all members were found equal.
     let mut checked = 0;
-    loop {
-        tokio::select! {
-            () = sleep(period) => {}
-            () = handle.progress().wait_stopping() => return,
-        }
+    while handle.progress().runs_after(sleep(period)).await {
         if handle.status().leads() {
             check_compaction_hashes(&handle, &mut checked).await;
         }

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use super::{Next, START, Starter};
 use crate::{
     self_heal::{
-        peers::{self, REJOIN_PATH, Reply},
+        peers::{self, REJOIN_PATH},
         replace::{Outcome, PAUSE, Version},
     },
     settings::Settings,
@@ -33,8 +33,7 @@ impl Starter<'_> {
         let (mut quorum_limit, mut has_waited) = (None, false);
         loop {
             let has_asked_quorum = quorum_limit.is_some();
-            let replies = peers::ask(self.client, &others, quorum_limit.take()).await;
-            let reports: Vec<Standing> = replies.into_iter().filter_map(Reply::report).collect();
+            let reports = peers::reports(self.client, &others, quorum_limit.take()).await;
             let decision = empty_start(&urls, founded_cluster(self.settings), has_waited, &reports);
             if decision != EmptyStart::Ordinary && !std::mem::replace(&mut has_waited, true) {
                 self.standby.report(&own, Activity::Empty);
@@ -100,9 +99,9 @@ pub(super) fn is_empty(dir: &DataDir) -> bool {
 
 /// Returns the cluster that the flags would create on an empty data dir.
 fn founded_cluster(settings: &Settings) -> Option<u64> {
-    let initial = InitialCluster::parse(&settings.initial_cluster)
+    let initial = InitialCluster::parse(settings.config.initial_cluster())
         .ok()
         .filter(|_| settings.config.is_new_cluster())?;
-    let members = initial.members(&settings.initial_cluster_token).ok()?;
+    let members = initial.members(settings.config.initial_cluster_token()).ok()?;
     Some(membership::cluster_id(members.iter().map(|member| member.id)).0)
 }

@@ -13,10 +13,7 @@ use repair::{
 use tokio::time::{Instant, sleep};
 
 use super::{Starter, outline};
-use crate::self_heal::{
-    peers::{self, Reply},
-    replace::PAUSE,
-};
+use crate::self_heal::{peers, replace::PAUSE};
 
 /// The time for another survivor with a recovery request to withdraw it.
 const CLAIM_LIMIT: Duration = Duration::from_secs(10);
@@ -70,8 +67,7 @@ impl Starter<'_> {
     async fn recheck(&self, own: &Standing, order: &Order) -> Result<()> {
         let (_, others) = self.local.addresses(own, &[]);
         let patience = 3 * self.settings.limits.election_timeout;
-        let replies = peers::ask(self.client, &others, Some(patience)).await;
-        let reports: Vec<Standing> = replies.into_iter().filter_map(Reply::report).collect();
+        let reports = peers::reports(self.client, &others, Some(patience)).await;
         Ok(plan::recheck(order, &reports)?)
     }
 
@@ -81,7 +77,7 @@ impl Starter<'_> {
         let (_, others) = self.local.addresses(own, &[]);
         let deadline = Instant::now() + CLAIM_LIMIT;
         loop {
-            match fence::claim(order, &peers::reports(self.client, &others).await) {
+            match fence::claim(order, &peers::reports(self.client, &others, None).await) {
                 Claim::Granted => return Ok(()),
                 Claim::LostTo(other) => {
                     bail!(
