@@ -5,6 +5,7 @@
 //! handle, so ports can be tested without a running member.
 
 use std::{
+    ops::Deref,
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
 };
@@ -35,35 +36,49 @@ use crate::{
 /// Gives access to all parts of a running member. It is cheap to clone.
 #[derive(Clone)]
 pub struct Handle {
-    inner: Arc<Inner>,
+    inner: Arc<HandleParts>,
     admission: Arc<Admission>,
 }
 
 /// The parts that a handle shares.
-pub(crate) struct Inner {
+pub struct HandleParts {
     pub(crate) status: Arc<MemberStatus>,
+    /// The inbox of the node thread, which runs Raft.
     pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
     pub(crate) proposer: Arc<Proposer>,
     pub(crate) store: StoreHandle,
     pub(crate) reader: Arc<Reader>,
+    /// Decides whether the leader may renew leases without asking a quorum.
     pub(crate) renewals: Arc<Renewals>,
+    /// The lease renewals that wait to be forwarded to the leader.
     pub(crate) forwards: Arc<Waiting>,
     pub(crate) watch: Arc<Inbox<WatchCommand>>,
     pub(crate) oversight: Arc<Oversight>,
     pub(crate) clients: Arc<Clients>,
     pub(crate) lists: Arc<RangeReaders>,
     pub(crate) auth: Arc<Authenticator>,
+    /// The changes that wait for the watch thread.
     pub(crate) watch_backlog: Backlog,
+    /// The latest statistics of the watch hub.
     pub(crate) watch_stats: Arc<Mutex<Option<watch::hub::Stats>>>,
     pub(crate) peers: Arc<PeerClient>,
     pub(crate) snap_dir: PathBuf,
+    /// The file system that holds the WAL and the snapshot files.
     pub(crate) fs: Arc<dyn vfs::Fs>,
     pub(crate) backup: Arc<OnceLock<Backup>>,
 }
 
+impl Deref for Handle {
+    type Target = HandleParts;
+
+    fn deref(&self) -> &HandleParts {
+        &self.inner
+    }
+}
+
 impl Handle {
-    pub(crate) fn new(inner: Inner) -> Handle {
-        let Inner { auth, proposer, reader, store, .. } = &inner;
+    pub(crate) fn new(inner: HandleParts) -> Handle {
+        let HandleParts { auth, proposer, reader, store, .. } = &inner;
         let admission =
             Admission::new(auth.clone(), proposer.clone(), reader.clone(), store.clone());
         Handle { inner: Arc::new(inner), admission: Arc::new(admission) }
@@ -129,11 +144,6 @@ impl Handle {
         self.inner.status.limits()
     }
 
-    /// Returns the inbox of the node thread, which runs Raft.
-    pub(crate) fn node_inbox(&self) -> &Inbox<NodeEvent> {
-        &self.inner.node_inbox
-    }
-
     /// Asks the node thread for the current Raft state.
     pub async fn inspect_raft(&self) -> Option<Inspection> {
         node_event::inspect(&self.inner.node_inbox).await
@@ -146,26 +156,6 @@ impl Handle {
 
     pub fn watch(&self) -> &Arc<Inbox<WatchCommand>> {
         &self.inner.watch
-    }
-
-    /// Returns the accounting of changes that wait for the watch thread.
-    pub(crate) fn watch_backlog(&self) -> &Backlog {
-        &self.inner.watch_backlog
-    }
-
-    /// Returns the latest statistics of the watch hub.
-    pub(crate) fn watch_stats(&self) -> &Arc<Mutex<Option<watch::hub::Stats>>> {
-        &self.inner.watch_stats
-    }
-
-    /// Returns the state that decides whether the leader may renew leases without asking a quorum.
-    pub(crate) fn renewals(&self) -> &Arc<Renewals> {
-        &self.inner.renewals
-    }
-
-    /// Returns the lease renewals that wait to be forwarded to the leader.
-    pub(crate) fn forwards(&self) -> &Arc<Waiting> {
-        &self.inner.forwards
     }
 
     /// Returns the connected clients, with their queues and their memory budget.
@@ -188,11 +178,6 @@ impl Handle {
         &self.inner.oversight
     }
 
-    /// Returns the file system that holds the WAL and the snapshot files.
-    pub(crate) fn fs(&self) -> &Arc<dyn vfs::Fs> {
-        &self.inner.fs
-    }
-
     /// Returns the directory of the snapshot files.
     pub fn snap_dir(&self) -> &Path {
         &self.inner.snap_dir
@@ -206,9 +191,5 @@ impl Handle {
     /// Returns the cell that holds the continuous backup once it has started.
     pub fn backup_slot(&self) -> &Arc<OnceLock<Backup>> {
         &self.inner.backup
-    }
-
-    pub(crate) fn set_backup(&self, backup: Backup) {
-        assert!(self.inner.backup.set(backup).is_ok(), "a member starts once");
     }
 }

@@ -19,11 +19,11 @@ use crate::{
     auth::{Authenticator, Caller},
     common::{Failure, Inbox, NodeEvent},
     disk::{
-        CompactionProgress, Damaged, StoreHandle, StoreParts,
-        space::{Room, keeper},
+        CompactionProgress, CorruptRows, StoreHandle, StoreParts,
+        space::{Disks, keeper},
     },
     operations::{
-        leases::{self, Leases, Unanswered},
+        leases::{self, LeaseFailure, Leases},
         members::{self, Members},
         v2::{V2Failure, V2Keys},
     },
@@ -53,8 +53,8 @@ fn store_port(proposer: &Arc<Proposer>, observers: Arc<Observers>, dir: &Path) -
         proposer: proposer.clone(),
         node_inbox: proposer.node_inbox().clone(),
         compactions: CompactionProgress::new(0),
-        damaged: Damaged::default(),
-        room: Room::new(dir, dir),
+        damaged: CorruptRows::default(),
+        disks: Disks::new(dir, dir),
         reversible: Default::default(),
         window: Arc::new(backend::Window::new()),
         backend: Arc::new(backend::mem::MemBackend::default()),
@@ -121,7 +121,7 @@ async fn request_id(proposer: &Proposer) -> u64 {
 }
 
 #[tokio::test]
-async fn a_proposal_is_pending_until_it_is_answered() {
+async fn a_proposal_is_pending_until_it_has_a_result() {
     let (proposer, observers) = ports(|_| {});
     let mut proposal = pin!(proposer.propose(InternalRaftRequest::default()));
     assert!(proposal.as_mut().now_or_never().is_none());
@@ -171,9 +171,9 @@ async fn the_store_ends_a_wait_when_compaction_reaches_its_revision() {
     let dir = tempfile::tempdir().unwrap();
     let store = store_port(&proposer, observers, dir.path());
     let mut wait = pin!(store.wait_compacted(5));
-    store.compactions().finish(4);
+    store.compactions.finish(4);
     assert!(wait.as_mut().now_or_never().is_none());
-    store.compactions().finish(5);
+    store.compactions.finish(5);
     assert!(wait.now_or_never().is_some());
 }
 
@@ -221,7 +221,8 @@ async fn the_first_renewal_waits_for_a_quorum_and_the_next_does_not() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lease_is_reported_unknown_only_if_the_term_outlasts_the_quorum() {
-    for (term, expected) in [(Term(1), Unanswered::NotFound), (Term(2), Unanswered::NotPrimary)] {
+    for (term, expected) in [(Term(1), LeaseFailure::NotFound), (Term(2), LeaseFailure::NotPrimary)]
+    {
         let (port, proposer, reader) = leases_port();
         let request = LeaseTimeToLiveRequest { id: 2, keys: false };
         let mut answer = pin!(leases::time_to_live_here(&port, request));

@@ -34,11 +34,11 @@ use crate::{
     auth, backup,
     common::{Inbox, NodeEvent},
     disk::{
-        self, CompactionProgress, Damaged, StoreHandle, StoreParts,
+        self, CompactionProgress, CorruptRows, StoreHandle, StoreParts,
         reversible::{self, Reversible},
-        space::{Room, stalls},
+        space::{Disks, stalls},
     },
-    handle::{Handle, Inner},
+    handle::{Handle, HandleParts},
     peers::{self, client::PeerClient},
     status::{MemberStatus, Progress},
     telemetry::Observers,
@@ -140,7 +140,7 @@ impl Threads {
             handle.progress().hold_log(Some(RaftIndex(0)));
             let backup = backup::start(handle, options.clone())
                 .context("failed to start continuous backup")?;
-            handle.set_backup(backup);
+            assert!(handle.backup.set(backup).is_ok(), "a member starts once");
         }
         start_network(handle, options, &parts.remotes, &parts.founders);
         disk::measure(handle.store(), true);
@@ -193,7 +193,7 @@ impl Threads {
         }
         drop(self.mirroring);
         self.mirror.join().expect(joined);
-        self.handle.node_inbox().push_always(NodeEvent::Stop);
+        self.handle.node_inbox.push_always(NodeEvent::Stop);
         self.node.join().expect(joined);
         self.wal.join().expect(joined);
         self.apply.join().expect(joined);
@@ -255,7 +255,7 @@ pub fn handle(options: &Options, parts: &mut Parts, peers: PeerClient) -> Result
         node_inbox.clone(),
     ));
     let reader = Arc::new(Reader::new(status.clone(), observers.clone(), node_inbox.clone()));
-    Ok(Handle::new(Inner {
+    Ok(Handle::new(HandleParts {
         auth: Arc::new(auth::Authenticator::new(config, proposer.clone(), reader.clone())?),
         store: StoreHandle::new(StoreParts {
             status: status.clone(),
@@ -263,9 +263,9 @@ pub fn handle(options: &Options, parts: &mut Parts, peers: PeerClient) -> Result
             node_inbox: node_inbox.clone(),
             observers,
             compactions: CompactionProgress::new(finished),
-            damaged: Damaged::default(),
+            damaged: CorruptRows::default(),
             reversible,
-            room: Room::new(&options.snap_dir, log_disk(options)),
+            disks: Disks::new(&options.snap_dir, log_disk(options)),
             window,
             backend: parts.backend.clone(),
             snapshots: Arc::new(Semaphore::new(options.limits.snapshot_streams_max)),

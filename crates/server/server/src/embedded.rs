@@ -93,7 +93,7 @@ async fn serve(
         member = start => member?,
         _ = stop.wait_for(Option::is_some) => return Ok(Cause::Stopped),
     };
-    let handle = member.handle();
+    let handle = member.handle.clone();
     let mut cause = Cause::Removed;
     let stopped = async {
         tokio::select! {

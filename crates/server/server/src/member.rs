@@ -16,7 +16,7 @@ use crate::{
     bootstrap, http,
     listen::{self, Bound, Listener},
     peer_listener::{self, PeerServer},
-    periodic::{self, cluster_version::departure, corruption},
+    periodic::{self, cluster_version::export, corruption},
     publish, self_heal,
     settings::Settings,
     startup_log, systemd,
@@ -24,7 +24,7 @@ use crate::{
 
 /// A running member.
 pub(crate) struct Member {
-    handle: Handle,
+    pub(crate) handle: Handle,
     threads: Threads,
     _release: Release,
 }
@@ -89,10 +89,6 @@ impl Member {
         Ok(Member { handle, threads, _release: release })
     }
 
-    pub(crate) fn handle(&self) -> Handle {
-        self.handle.clone()
-    }
-
     /// Serves clients and peers until `stop` resolves or the member is removed from the cluster,
     /// then stops in etcd's order: leadership, streams and listeners, raft, apply, store, peers.
     pub(crate) async fn serve(
@@ -148,7 +144,7 @@ impl Member {
             settings.client_urls.clone(),
         );
         handle.tasks().spawn(executor::guard_task(repairs.clone().admit(publish)));
-        let lowered = handle.tasks().spawn(departure::follow(handle.clone()));
+        let lowered = handle.tasks().spawn(export::follow(handle.clone()));
         tokio::select! {
             () = stop => {
                 if !handle.progress().stopping() {
@@ -173,7 +169,7 @@ impl Member {
         let snap_dir = handle.snap_dir().to_owned();
         let files =
             repair::export::Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
-        departure::export_if_due(&handle, &files, lowered.await.ok().flatten());
+        export::export_if_due(&handle, &files, lowered.await.ok().flatten());
         handle.observers().tracer().close().await;
         let observers = handle.observers().clone();
         let _cancelled = executor::blocking(move || observers.audit().close()).await;

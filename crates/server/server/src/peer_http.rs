@@ -26,12 +26,12 @@ use member_runtime::{
     common::Failure,
     handle::Handle,
     operations::{
-        leases::{self, Unanswered},
+        leases::{self, LeaseFailure},
         members,
     },
     peers::client::{
         CLUSTER_ID,
-        hash_kv::{HashAnswer, HashHeader, HashRequest},
+        hash_kv::{HashHeader, HashRequest, HashResponse},
         lease::{ManyRenewals, ManyRenewed, RENEWALS},
         promote::{IN_SYNC, NOT_LEARNER},
     },
@@ -161,7 +161,7 @@ async fn hash_kv(handle: &Handle, request: Request<Incoming>) -> Response<Body> 
     };
     match corruption::hash(handle.status(), request.revision).await {
         Ok(hash) => {
-            let response = HashAnswer {
+            let response = HashResponse {
                 header: HashHeader { revision: handle.shared().store().revision() },
                 hash: hash.hash,
                 compact_revision: hash.compact_revision,
@@ -249,13 +249,13 @@ async fn renew_all(handle: &Handle, request: ManyRenewals) -> Response<Body> {
     }
 }
 
-fn not_renewed(why: Unanswered) -> Response<Body> {
+fn not_renewed(why: LeaseFailure) -> Response<Body> {
     match why {
-        Unanswered::NotFound => go_error(StatusCode::NOT_FOUND, "lease not found"),
-        Unanswered::NotPrimary => {
+        LeaseFailure::NotFound => go_error(StatusCode::NOT_FOUND, "lease not found"),
+        LeaseFailure::NotPrimary => {
             go_error(StatusCode::BAD_REQUEST, leases::not_primary().message())
         }
-        Unanswered::Failed(failure) => go_error(StatusCode::BAD_REQUEST, failure.message()),
+        LeaseFailure::Failed(failure) => go_error(StatusCode::BAD_REQUEST, failure.message()),
     }
 }
 
@@ -271,8 +271,8 @@ async fn time_to_live(handle: &Handle, request: LeaseInternalRequest) -> Respons
             let response = LeaseInternalResponse { lease_time_to_live_response: Some(found) };
             reply(StatusCode::OK, PROTOBUF, response.encode_to_vec())
         }
-        Err(Unanswered::NotFound) => go_error(StatusCode::NOT_FOUND, "lease not found"),
-        Err(Unanswered::NotPrimary | Unanswered::Failed(_)) => {
+        Err(LeaseFailure::NotFound) => go_error(StatusCode::NOT_FOUND, "lease not found"),
+        Err(LeaseFailure::NotPrimary | LeaseFailure::Failed(_)) => {
             go_error(StatusCode::INTERNAL_SERVER_ERROR, leases::not_primary().message())
         }
     }

@@ -12,8 +12,11 @@ pub struct CommonName(pub Arc<str>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
-    token: Option<String>,
-    common_name: Option<Arc<str>>,
+    /// The token, which has not been validated yet.
+    pub(super) token: Option<String>,
+    /// The name in the client's certificate. It is ignored for gateway calls, which are made on behalf
+    /// of others. An empty name is an authenticated user without permissions.
+    pub(super) common_name: Option<Arc<str>>,
 }
 
 impl Caller {
@@ -34,17 +37,6 @@ impl Caller {
         let through_gateway = metadata.contains_key("grpcgateway-accept");
         let named = extensions.get::<CommonName>().filter(|_| !through_gateway);
         Caller { token, common_name: named.map(|CommonName(name)| name.clone()) }
-    }
-
-    /// Returns the token, which has not been validated yet.
-    pub(super) fn token(&self) -> Option<&str> {
-        self.token.as_deref()
-    }
-
-    /// Returns the name in the client's certificate. It is ignored for gateway calls, which are made on
-    /// behalf of others. An empty name is an authenticated user without permissions.
-    pub(super) fn common_name(&self) -> Option<&str> {
-        self.common_name.as_deref()
     }
 }
 

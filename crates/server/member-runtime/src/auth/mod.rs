@@ -76,7 +76,7 @@ impl Authenticator {
         if !self.status.shared().auth().is_enabled() {
             return Ok(None);
         }
-        if let Some(token) = caller.token() {
+        if let Some(token) = &caller.token {
             let who = match &self.provider {
                 // Boxing keeps the futures of calls without a token small.
                 Provider::Simple => Box::pin(self.of_simple_token(token)).await,
@@ -94,7 +94,7 @@ impl Authenticator {
             return Ok(None);
         }
         let revision = self.status.shared().auth().revision();
-        let named = caller.common_name();
+        let named = caller.common_name.as_deref();
         calls::note(|call| call.identified(named.unwrap_or_default()));
         Ok(named.map(|name| Identity { user: name.to_string(), revision }))
     }

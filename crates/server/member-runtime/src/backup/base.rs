@@ -17,7 +17,7 @@ use object_storage::{
 
 use super::objects::Objects;
 use crate::{
-    common::{Spread, clock::unix_ms},
+    common::{Pacer, clock::unix_ms},
     disk::{self, space},
     handle::Handle,
 };
@@ -41,9 +41,9 @@ pub(super) fn make(
     let writer = objects.write(name);
     let mut sealer = Sealer::new(&objects.keys, LEVEL, Hashed::new(writer))?;
     let mut sum = digest::Context::new(&SHA256);
-    let mut spread = Spread::over(image.bytes());
+    let mut pacer = Pacer::over(image.bytes());
     image.write(&mut |chunk| {
-        spread.pass(handle.progress().stopping(), chunk.len());
+        pacer.pass(handle.progress().stopping(), chunk.len());
         if space::keeper::pins_too_much(handle.store(), &*view) {
             return Err(io::Error::other(
                 "the full backup was aborted because its read transaction kept too much free \

@@ -44,7 +44,7 @@ impl IdleProbe {
                 && (progress.term(), progress.log_end()) == (state.term, state.last)
             {
                 let idle = Idle { index: state.last, time_ms: state.time_ms };
-                let _stopped = to.send(Message::Tell(Event::Idle(idle)));
+                let _stopped = to.send(Message::Event(Event::Idle(idle)));
             }
         });
     }

@@ -61,7 +61,7 @@ impl LogOnDisk {
     /// Reads committed entries.
     pub(super) fn read(&mut self, from: RaftIndex, to: RaftIndex, bytes_max: usize) -> Answer {
         let follower = self.follower.take().filter(|follower| follower.next() == from);
-        let new = || Follower::new(self.handle.fs().clone(), &self.dir, from);
+        let new = || Follower::new(self.handle.fs.clone(), &self.dir, from);
         let mut follower = follower.unwrap_or_else(new);
         match follower.read(self.handle.progress().last_committed(), to, bytes_max) {
             Ok(Followed::Entries(entries)) => {

@@ -203,7 +203,7 @@ impl Shipping {
                     Event::Log(state)
                 }
                 Some(Err(_)) => continue,
-                Some(Ok(Message::Tell(event))) => event,
+                Some(Ok(Message::Event(event))) => event,
                 Some(Ok(Message::Stop)) => {
                     end = Some(Instant::now() + DRAIN_LIMIT);
                     let state = self.log.state();
@@ -296,7 +296,7 @@ impl Shipping {
                 && let Some(directory) = objects.place().strip_prefix("file://")
             {
                 let risk = mounts::risk(Path::new(directory), handle.snap_dir());
-                let _ended = messages.send(Message::Tell(Event::Location(risk)));
+                let _ended = messages.send(Message::Event(Event::Location(risk)));
             }
             let result = match work {
                 Work::List { after } => objects.list(&after).map(Answer::Listing),
@@ -316,7 +316,7 @@ impl Shipping {
         });
         if let Err(error) = begun {
             let result = Answer::Failed(format!("failed to start a thread: {error}"));
-            let _ended = self.messages.send(Message::Tell(Event::Done { number, answer: result }));
+            let _ended = self.messages.send(Message::Event(Event::Done { number, answer: result }));
         }
     }
 
@@ -328,7 +328,7 @@ impl Shipping {
         let messages = self.messages.clone();
         self.objects.spawn_work(move || {
             if let Some(event) = work() {
-                let _ended = messages.send(Message::Tell(event));
+                let _ended = messages.send(Message::Event(event));
             }
         })
     }

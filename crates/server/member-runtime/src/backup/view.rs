@@ -17,7 +17,7 @@ pub struct Backup {
 
 /// A message to the backup thread.
 pub(super) enum Message {
-    Tell(Event),
+    Event(Event),
     Stop,
 }
 
@@ -43,12 +43,12 @@ impl Backup {
     /// Requests a full backup from the leader; with `accept`, in a timeline that supersedes all others.
     pub fn make_base(&self, accept: bool) {
         // The request is dropped if the member is stopping.
-        let _stopping = self.messages.send(Message::Tell(Event::MakeBase { accept }));
+        let _stopping = self.messages.send(Message::Event(Event::MakeBase { accept }));
     }
 
     /// Allows the leader to continue an encrypted backup without encryption.
     pub fn allow_unencrypted(&self) {
-        let _stopping = self.messages.send(Message::Tell(Event::AllowUnencrypted));
+        let _stopping = self.messages.send(Message::Event(Event::AllowUnencrypted));
     }
 
     /// Uploads the remaining entries, for a limited time, and joins the thread.

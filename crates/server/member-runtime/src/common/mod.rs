@@ -6,9 +6,9 @@ mod fatal;
 mod inbox;
 pub(crate) mod mounts;
 pub(crate) mod node_event;
+mod pacer;
 mod request_id;
 pub(crate) mod resources;
-mod spread;
 
 pub use self::{
     failure::Failure,
@@ -18,6 +18,6 @@ pub use self::{
 pub(crate) use self::{
     inbox::{Gather, StandIn},
     node_event::NodeEvent,
+    pacer::Pacer,
     request_id::RequestIds,
-    spread::Spread,
 };

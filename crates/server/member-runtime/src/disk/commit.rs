@@ -38,7 +38,7 @@ pub fn flush(handle: &StoreHandle) {
             handle.observers().metrics().backend_commit.observe(took);
             handle.observers().metrics().store.write.observe(took);
             let event = NodeEvent::Flushed { index: flushed.index, term: flushed.term };
-            handle.node_inbox().push_quietly(event);
+            handle.node_inbox.push_quietly(event);
         }
         Err(error) => fatal("failed to commit to the backend", &error),
     }

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 #[derive(Default)]
-pub struct Damaged(AtomicU64);
+pub struct CorruptRows(AtomicU64);
 
-impl Damaged {
+impl CorruptRows {
     /// Adds rows, and returns whether they are the first.
     pub fn add(&self, rows: usize) -> bool {
         self.0.fetch_add(rows as u64, Ordering::Relaxed) == 0

@@ -7,10 +7,12 @@ pub mod reversible;
 pub mod space;
 mod store_handle;
 
-pub use self::{commit::flush, store_handle::StoreHandle};
+pub use self::{
+    commit::flush,
+    store_handle::{StoreHandle, StoreParts},
+};
 pub(crate) use self::{
     commit::{measure, parts, refresh_size},
     compaction::CompactionProgress,
-    corrupt_rows::Damaged,
-    store_handle::StoreParts,
+    corrupt_rows::CorruptRows,
 };

@@ -1,10 +1,10 @@
 //! The port for the backend: its free space, commits, compactions, corruption state and snapshots.
 
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
 use tokio::sync::Semaphore;
 
-use super::{CompactionProgress, Damaged, reversible::Reversible, space::Room};
+use super::{CompactionProgress, CorruptRows, reversible::Reversible, space::Disks};
 use crate::{
     admission::Proposer,
     common::{Inbox, NodeEvent},
@@ -20,19 +20,30 @@ pub struct StoreHandle {
 }
 
 /// The parts that a [`StoreHandle`] shares.
-pub(crate) struct StoreParts {
+pub struct StoreParts {
     pub(crate) status: Arc<MemberStatus>,
     pub(crate) observers: Arc<Observers>,
     pub(crate) proposer: Arc<Proposer>,
+    /// The inbox of the node thread, which is notified of every backend commit.
     pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
+    /// The progress of physical compaction.
     pub(crate) compactions: CompactionProgress,
-    pub(crate) damaged: Damaged,
-    pub(crate) room: Room,
+    pub(crate) damaged: CorruptRows,
+    /// The state of the disks, including their free space.
+    pub(crate) disks: Disks,
     pub(crate) reversible: Reversible,
     pub(crate) window: Arc<backend::Window>,
     pub(crate) backend: Arc<dyn backend::Backend>,
     pub(crate) snapshots: Arc<Semaphore>,
     pub(crate) tasks: tokio::runtime::Handle,
+}
+
+impl Deref for StoreHandle {
+    type Target = StoreParts;
+
+    fn deref(&self) -> &StoreParts {
+        &self.inner
+    }
 }
 
 impl StoreHandle {
@@ -44,27 +55,12 @@ impl StoreHandle {
         &self.inner.status
     }
 
-    /// Returns the inbox of the node thread, which is notified of every backend commit.
-    pub(crate) fn node_inbox(&self) -> &Inbox<NodeEvent> {
-        &self.inner.node_inbox
-    }
-
-    /// Returns the proposer, which is used to raise the NOSPACE alarm.
     pub(crate) fn proposer(&self) -> &Proposer {
         &self.inner.proposer
     }
 
     pub fn observers(&self) -> &Arc<Observers> {
         &self.inner.observers
-    }
-
-    pub(crate) fn compactions(&self) -> &CompactionProgress {
-        &self.inner.compactions
-    }
-
-    /// Returns the state of the disks, including their free space.
-    pub(crate) fn room(&self) -> &Room {
-        &self.inner.room
     }
 
     pub fn reversible(&self) -> &Reversible {
@@ -75,7 +71,7 @@ impl StoreHandle {
         &self.inner.backend
     }
 
-    pub fn damaged(&self) -> &Damaged {
+    pub fn damaged(&self) -> &CorruptRows {
         &self.inner.damaged
     }
 

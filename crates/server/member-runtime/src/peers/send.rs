@@ -9,7 +9,7 @@ use member_core::transfer::Outgoing;
 use rafthttp::SnapshotBody;
 
 use crate::{
-    common::{NodeEvent, Spread},
+    common::{NodeEvent, Pacer},
     disk::{self, space},
     handle::Handle,
 };
@@ -30,7 +30,7 @@ pub(super) fn snapshot(handle: &Handle, message: Message) {
     tasks.spawn_blocking(move || {
         if let Err(error) = send(&handle, message) {
             tracing::warn!("remote-peer-id" = %to, %error, "failed to send database snapshot");
-            handle.node_inbox().push_always(NodeEvent::SnapshotStatus { to, delivered: false });
+            handle.node_inbox.push_always(NodeEvent::SnapshotStatus { to, delivered: false });
         }
     });
 }
@@ -40,8 +40,8 @@ pub(super) fn snapshot(handle: &Handle, message: Message) {
 fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let flush = || disk::flush(handle.store());
     let outgoing = Outgoing::open(&**handle.store().backend(), handle.cluster(), flush)?;
-    let mut spread = Spread::at_rate(PLAN_RATE);
-    let image = outgoing.image(&mut |bytes| spread.pass(handle.progress().stopping(), bytes))?;
+    let mut pacer = Pacer::at_rate(PLAN_RATE);
+    let image = outgoing.image(&mut |bytes| pacer.pass(handle.progress().stopping(), bytes))?;
     message.snapshot = Some(outgoing.snapshot().clone());
     let Some(transport) = handle.status().network().transport() else {
         return Err(io::ErrorKind::NotConnected.into());
@@ -49,9 +49,9 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let (body, feed) = body();
     transport.send_snapshot(message, image.bytes(), body);
     // If the receiver disconnects, the feed fails, and the transport reports that to Raft.
-    let mut spread = Spread::over(image.bytes());
+    let mut pacer = Pacer::over(image.bytes());
     let mut send = |chunk: Bytes| {
-        spread.pass(handle.progress().stopping(), chunk.len());
+        pacer.pass(handle.progress().stopping(), chunk.len());
         if space::keeper::pins_too_much(handle.store(), outgoing.view()) {
             return Err(io::Error::other(TOO_SLOW));
         }

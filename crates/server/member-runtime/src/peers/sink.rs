@@ -24,7 +24,7 @@ pub(super) fn size_of_message(message: &Message) -> usize {
 impl MemberSink {
     /// Rejects a snapshot message whose database file has not been received.
     fn admit(&self, message: &Message) -> bool {
-        let missing = received::missing(&**self.0.fs(), self.0.snap_dir(), message);
+        let missing = received::missing(&*self.0.fs, self.0.snap_dir(), message);
         if let Some(index) = missing {
             tracing::warn!(
                 "snapshot-index" = index.0,
@@ -79,21 +79,21 @@ impl Sink for MemberSink {
         }
         let bytes = messages.iter().map(size_of_message).sum();
         self.0.progress().add_peer_bytes(bytes);
-        self.0.node_inbox().handle_or_push(NodeEvent::Messages { messages, bytes });
+        self.0.node_inbox.handle_or_push(NodeEvent::Messages { messages, bytes });
         dropped
     }
 
     fn unreachable(&self, id: MemberId) {
         self.0.observers().v2_stats().failed(id);
-        self.0.node_inbox().push_always(NodeEvent::Unreachable(id));
+        self.0.node_inbox.push_always(NodeEvent::Unreachable(id));
     }
 
     fn snapshot_status(&self, id: MemberId, ok: bool) {
-        self.0.node_inbox().push_always(NodeEvent::SnapshotStatus { to: id, delivered: ok });
+        self.0.node_inbox.push_always(NodeEvent::SnapshotStatus { to: id, delivered: ok });
     }
 
     fn removed(&self, peer: MemberId) {
-        self.0.node_inbox().push_always(NodeEvent::Removed(Some(peer)));
+        self.0.node_inbox.push_always(NodeEvent::Removed(Some(peer)));
     }
 
     fn is_founding(&self) -> bool {
@@ -111,7 +111,7 @@ impl Sink for MemberSink {
         _from: MemberId,
         index: RaftIndex,
     ) -> io::Result<Box<dyn SnapshotReceiver>> {
-        let receiver = Receiver::create(self.0.fs(), self.0.snap_dir(), index)?;
+        let receiver = Receiver::create(&self.0.fs, self.0.snap_dir(), index)?;
         Ok(Box::new(Timed { receiver, began: Instant::now(), handle: self.0.clone() }))
     }
 }

@@ -23,7 +23,7 @@ pub struct Setup {
     listed: Vec<Member>,
     data_dir: String,
     wal_dir: String,
-    serves_v2: bool,
+    pub(crate) serves_v2: bool,
     shared: Vec<(&'static str, String)>,
     audit_log_risk: Option<String>,
 }
@@ -82,11 +82,6 @@ impl Setup {
     /// Returns why the audit log would not outlast the member's container or machine.
     pub fn audit_log_risk(&self) -> Option<&str> {
         self.audit_log_risk.as_deref()
-    }
-
-    /// Returns `--enable-v2`.
-    pub(crate) fn serves_v2(&self) -> bool {
-        self.serves_v2
     }
 
     /// Returns the advertised and the stored peer URLs of member `own`, if they differ.

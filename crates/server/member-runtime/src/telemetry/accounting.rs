@@ -41,6 +41,6 @@ impl Observers {
         if let Response::LeaseGrant(it) = response {
             calls::note(|call| self.usage().granted(call.client().name(), LeaseId(it.id)));
         }
-        self.audit().answered(response);
+        self.audit().responded(response);
     }
 }

@@ -92,7 +92,7 @@ impl ApplyLoop {
 
     /// Applies entries that were committed together.
     pub(crate) fn apply_batch(&mut self, handle: &Handle, entries: &[Entry]) {
-        if handle.store().room().take_snapshot_request() {
+        if handle.store().disks.take_snapshot_request() {
             self.applier.request_snapshot();
         }
         self.applier.run(entries, &mut MemberHooks::new(handle, &self.outputs));
@@ -186,7 +186,7 @@ impl ApplyHooks for MemberHooks<'_> {
         match effect {
             Effect::Compact { .. } => self.outputs.storage.push_always(StorageEvent::Compact),
             Effect::ConfChange(change) => {
-                handle.node_inbox().push_always(NodeEvent::ConfChange { change })
+                handle.node_inbox.push_always(NodeEvent::ConfChange { change })
             }
             Effect::LeaderElected { term } => {
                 promote_lessor(handle, term);
@@ -221,7 +221,7 @@ impl ApplyHooks for MemberHooks<'_> {
 
     fn set_applied(&mut self, index: RaftIndex) {
         self.handle.progress().set_applied(index);
-        let (inbox, event) = (self.handle.node_inbox(), NodeEvent::Applied { index });
+        let (inbox, event) = (&self.handle.node_inbox, NodeEvent::Applied { index });
         // Without a leader, this may be what allows a single member to campaign.
         match self.handle.progress().leader().0 {
             0 => inbox.push_always(event),
@@ -231,8 +231,8 @@ impl ApplyHooks for MemberHooks<'_> {
 
     fn notify_watchers(&mut self, changes: Vec<Changes>) {
         let handle = self.handle;
-        let (backlog, inbox) = (handle.watch_backlog(), handle.watch());
-        if !backlog.try_deliver(inbox, &changes, handle.shared().store(), handle.watch_stats()) {
+        let (backlog, inbox) = (&handle.watch_backlog, handle.watch());
+        if !backlog.try_deliver(inbox, &changes, handle.shared().store(), &handle.watch_stats) {
             backlog.hand_over(inbox, changes, handle.limits().watch_backlog_bytes_max);
         }
     }
@@ -248,7 +248,7 @@ impl ApplyHooks for MemberHooks<'_> {
         let began = Instant::now();
         let snapshot = member_core::snapshots::cut(self.handle.shared(), at);
         self.handle.observers().metrics().snapshots.marshal.observe(began.elapsed().as_secs_f64());
-        self.handle.node_inbox().push_quietly(NodeEvent::SnapshotCreated(snapshot));
+        self.handle.node_inbox.push_quietly(NodeEvent::SnapshotCreated(snapshot));
         storage_loop::request_commit(self.handle, &self.outputs.storage, Urgency::Prompt);
     }
 

@@ -51,7 +51,7 @@ pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
             tracing::info!(revision, added, removed, "restored the index from its checkpoint");
         }
     }
-    let dir = dir(handle.fs(), handle.snap_dir(), handle.limits().cpus);
+    let dir = dir(&handle.fs, handle.snap_dir(), handle.limits().cpus);
     let mut checkpointer = Checkpointer::new(store, dir, CheckpointRules::default());
     let mut pause = Duration::ZERO;
     while ended.recv_timeout(pause) == Err(mpsc::RecvTimeoutError::Timeout) {

@@ -19,7 +19,7 @@ use repair::export::reversible::{Facts, Member, Mirror, Step};
 
 use super::snapshots;
 use crate::{
-    common::{NodeEvent, Spread},
+    common::{NodeEvent, Pacer},
     disk,
 };
 use crate::{
@@ -104,10 +104,10 @@ fn facts(handle: &Handle) -> Facts {
     Facts {
         applied: handle.progress().applied(),
         release,
-        uses_v2: has_v2_keys || handle.oversight().setup().serves_v2(),
+        uses_v2: has_v2_keys || handle.oversight().setup().serves_v2,
         size: handle.progress().db_counted(),
         free_bytes: disk_room(handle.snap_dir()).unwrap_or(u64::MAX),
-        is_disk_low: handle.store().room().is_wal_disk_low(),
+        is_disk_low: handle.store().disks.is_wal_disk_low(),
         is_disk_full: keeper::trouble(handle.store()).is_some(),
         now_ms: handle.status().clock().now_ms(),
     }
@@ -130,12 +130,12 @@ fn report(handle: &Handle, mirror: &Mirror, facts: Facts, is_renewed: bool) {
 
 struct Host<'a> {
     handle: &'a Handle,
-    spread: Option<Spread>,
+    pacer: Option<Pacer>,
 }
 
 impl Host<'_> {
     fn new(handle: &Handle) -> Host<'_> {
-        Host { handle, spread: None }
+        Host { handle, pacer: None }
     }
 }
 
@@ -144,7 +144,7 @@ impl Member for Host<'_> {
         let is_released = matches!(recording, Recording::All);
         self.handle.store().reversible().is_released.store(is_released, Ordering::SeqCst);
         // Backend commits are reported through the same queue.
-        self.handle.node_inbox().push_quietly(NodeEvent::Recording(recording));
+        self.handle.node_inbox.push_quietly(NodeEvent::Recording(recording));
     }
 
     fn flush(&mut self) {
@@ -161,7 +161,7 @@ impl Member for Host<'_> {
         if keeper::pins_too_much(store, view) || keeper::trouble(store).is_some() {
             return Err(io::Error::other("writes need the disk space that the renewal takes"));
         }
-        self.spread.get_or_insert_with(|| Spread::over(total)).pass(false, bytes as usize);
+        self.pacer.get_or_insert_with(|| Pacer::over(total)).pass(false, bytes as usize);
         Ok(())
     }
 

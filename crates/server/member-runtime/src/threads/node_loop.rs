@@ -70,9 +70,9 @@ impl NodeLoop {
         let mut next_tick = Instant::now() + self.tick;
         let mut deadline = next_tick;
         let shared = Arc::new(SharedNode::new(handle.clone(), self));
-        handle.node_inbox().set_stand_in(Arc::<SharedNode>::downgrade(&shared));
+        handle.node_inbox.set_stand_in(Arc::<SharedNode>::downgrade(&shared));
         loop {
-            handle.node_inbox().drain_many(Some(deadline), Self::gather(handle), &mut batch);
+            handle.node_inbox.drain_many(Some(deadline), Self::gather(handle), &mut batch);
             let mut slot = shared.node.lock();
             if executor::must_halt() {
                 // A stand-in may have failed in the middle of a step.
@@ -118,7 +118,7 @@ impl NodeLoop {
         self.warn_of_late_heartbeats(handle, now);
         let (status, store) = (handle.status(), handle.store());
         let is_serving = status.progress().is_ready() && !status.progress().stopping();
-        let works = is_serving && store.room().is_usable() && store.damaged().reason().is_none();
+        let works = is_serving && store.disks.is_usable() && store.damaged().reason().is_none();
         self.consensus.set_health(works, |member| status.active_since(member).is_some());
         match self.consensus.tick(now_ms) {
             Ticked::Passed => {}
@@ -339,7 +339,7 @@ pub(super) fn announce_removal(handle: &Handle) {
         "this member was removed from the cluster; it exits once a remaining voter has confirmed \
          the removal, or after 600 heartbeat intervals"
     );
-    handle.node_inbox().push_always(NodeEvent::Removed(None));
+    handle.node_inbox.push_always(NodeEvent::Removed(None));
 }
 
 fn leader_changed(handle: &Handle, leader: MemberId) {

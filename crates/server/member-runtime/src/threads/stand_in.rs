@@ -48,7 +48,7 @@ impl StandIn<NodeEvent> for SharedNode {
     }
 
     fn try_handle(&self, event: NodeEvent) -> Result<(), NodeEvent> {
-        let inbox = self.handle.node_inbox();
+        let inbox = &self.handle.node_inbox;
         let mut is_paced = false;
         let is_allowed = |node: &NodeLoop| node.consensus.is_threaded_for_peers();
         take_turn(inbox, &self.node, event, is_allowed, |node, events| {

@@ -24,7 +24,7 @@ use crate::{
     telemetry::metrics::Compactions,
 };
 use crate::{
-    common::{NodeEvent, Spread},
+    common::{NodeEvent, Pacer},
     disk::{flush, measure, parts, refresh_size},
 };
 
@@ -136,7 +136,7 @@ fn compaction_step(handle: &Handle, pace: &mut Pace) -> Option<Instant> {
         *handle.observers().metrics().compaction_began.lock() = None;
         let took = first.elapsed();
         handle.observers().metrics().compactions.total.observe(took.as_secs_f64() * 1000.0);
-        handle.store().compactions().finish(revision);
+        handle.store().compactions.finish(revision);
         tracing::info!(
             "compact-revision" = revision,
             took = %config::GoDuration::from(took),
@@ -176,13 +176,13 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
         fatal(&format!("failed to read the snapshot {}", path.display()), error)
     };
     let comparing = crate::peers::RECEIVED_FILES.lock();
-    let db = received::open(&**handle.fs(), &path).unwrap_or_else(|error| broken(&error));
+    let db = received::open(&*handle.fs, &path).unwrap_or_else(|error| broken(&error));
     drop(comparing);
     let bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
-    let mut spread = Spread::over(bytes);
+    let mut pacer = Pacer::over(bytes);
     let imported = backend::image::import(&db).inspect(|op| {
-        handle.store().room().store_pulse().beat();
-        spread.pass(handle.progress().stopping(), op.as_ref().map_or(0, Op::bytes));
+        handle.store().disks.store_pulse.beat();
+        pacer.pass(handle.progress().stopping(), op.as_ref().map_or(0, Op::bytes));
     });
     let store = handle.shared().store();
     // The window is discarded along with its scheduled flush, so later writes must schedule a new one.
@@ -190,7 +190,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     let replaced = parts(handle.store()).install(at, imported, v2);
     let replaced = replaced.unwrap_or_else(|error| broken(&error));
     if replaced.unfinished_compaction.is_none() {
-        handle.store().compactions().finish(store.compact_revision());
+        handle.store().compactions.finish(store.compact_revision());
     }
     if !handle.store().reversible().is_holding() {
         snapshots::remove_covered(handle.snap_dir(), index);
@@ -198,7 +198,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     handle.store().damaged().forget();
     measure(handle.store(), true);
     let event = NodeEvent::Flushed { index, term };
-    handle.node_inbox().push_quietly(event);
+    handle.node_inbox.push_quietly(event);
     tracing::info!(
         "snapshot-index" = index.0,
         revision = store.revision(),

@@ -45,9 +45,9 @@ pub(crate) fn run(handle: &Handle, thread: WorkerThread<WalLoop, WalJob<RestoreS
             let event = NodeEvent::Persisted { ready };
             let is_light = handle.progress().unsynced() <= STAND_IN_BACKLOG_BYTES;
             if executor::Shortcut::StandIn.forced().unwrap_or(is_light) {
-                handle.node_inbox().handle_or_push(event);
+                handle.node_inbox.handle_or_push(event);
             } else {
-                handle.node_inbox().push_always(event);
+                handle.node_inbox.push_always(event);
             }
         });
     });
@@ -57,7 +57,7 @@ impl WalLoop {
     pub(crate) fn new(handle: &Handle, wal: Wal) -> WalLoop {
         let keep =
             Keep { segments: handle.limits().wals_max, snapshots: handle.limits().snapshots_max };
-        let writer = WalWriter::new(wal, handle.fs().clone(), handle.snap_dir().to_owned(), keep);
+        let writer = WalWriter::new(wal, handle.fs.clone(), handle.snap_dir().to_owned(), keep);
         WalLoop { writer, segment_began_at: 0, segments_cut: 0, awaits_snapshot: false }
     }
 
@@ -99,7 +99,7 @@ impl WalLoop {
         let writer = &mut self.writer;
         let syncs = writer.stats().syncs;
         let began = Instant::now();
-        let done = handle.store().room().log_pulse().during(|| writer.step(jobs));
+        let done = handle.store().disks.log_pulse.during(|| writer.step(jobs));
         let done = done.unwrap_or_else(|failed| fatal(failed.what, &failed.error));
         let elapsed = began.elapsed();
         let took = elapsed.as_secs_f64();
@@ -126,15 +126,15 @@ impl WalLoop {
 
     /// Keeps the WAL small while its disk is low on space.
     fn follow_free_space(&mut self, handle: &Handle) {
-        let room = handle.store().room();
-        let is_low = room.is_wal_disk_low();
+        let disks = &handle.store().disks;
+        let is_low = disks.is_wal_disk_low();
         if is_low != self.writer.is_shrunk() {
             let size =
                 if is_low { SMALL_SEGMENT_BYTES } else { wal::Options::default().segment_bytes };
-            let purged = room.log_pulse().during(|| self.writer.shrink(is_low, size));
+            let purged = disks.log_pulse.during(|| self.writer.shrink(is_low, size));
             let purged = purged.unwrap_or_else(|failed| fatal(failed.what, &failed.error));
             tracing::info!(
-                "free-bytes" = room.log_room(),
+                "free-bytes" = disks.wal_free(),
                 "segment-bytes" = size,
                 "purged-segments" = purged.segments,
                 error = purged.error.map(|error| error.to_string()),
@@ -143,7 +143,7 @@ impl WalLoop {
         }
         if self.writer.needs_snapshot() && !self.awaits_snapshot {
             self.awaits_snapshot = true;
-            room.request_snapshot();
+            disks.request_snapshot();
         }
     }
 
@@ -173,7 +173,7 @@ fn prepare_segment(writer: &mut WalWriter<RestoreSignal>, handle: &Handle) {
     let handle = handle.clone();
     let work = move || {
         match preparation.run() {
-            Ok(segment) => handle.node_inbox().push_always(NodeEvent::Prepared(segment)),
+            Ok(segment) => handle.node_inbox.push_always(NodeEvent::Prepared(segment)),
             // The write that fills the current segment will create the next one itself, or fail.
             Err(error) => tracing::warn!(%error, "failed to prepare the next WAL segment"),
         }

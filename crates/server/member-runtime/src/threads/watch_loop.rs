@@ -58,12 +58,12 @@ pub(crate) fn run(handle: &Handle) {
     struct Close<'a>(&'a Handle);
     impl Drop for Close<'_> {
         fn drop(&mut self) {
-            *self.0.watch_backlog().lock() = None;
+            *self.0.watch_backlog.lock() = None;
         }
     }
 
     handle
-        .watch_backlog()
+        .watch_backlog
         .open(handle.shared().store().revision(), handle.limits().client_memory_bytes);
     let _close = Close(handle);
     let mut timers =
@@ -71,7 +71,7 @@ pub(crate) fn run(handle: &Handle) {
     let (mut batch, mut deadline) = (Vec::new(), None);
     loop {
         handle.watch().drain(deadline, &mut batch);
-        let mut watchers = handle.watch_backlog().lock();
+        let mut watchers = handle.watch_backlog.lock();
         let Watchers { hub, outlets } = watchers.as_mut().expect("the hub was created above");
         let mut watch = WatchLoop { handle, hub, outlets, timers: &mut timers };
         for command in batch.drain(..) {
@@ -85,7 +85,7 @@ pub(crate) fn run(handle: &Handle) {
         watch.retry_starved(now);
         let has_more = watch.hub.needs_sync() && watch.sync(&history(handle));
         deadline = if has_more { Some(now) } else { watch.next_deadline() };
-        *handle.watch_stats().lock() = Some(watch.hub.stats());
+        *handle.watch_stats.lock() = Some(watch.hub.stats());
     }
 }
 
@@ -136,11 +136,11 @@ impl WatchLoop<'_> {
         let history = history(self.handle);
         match command {
             WatchCommand::Changed(changes) => {
-                self.handle.watch_backlog().taken(&changes);
+                self.handle.watch_backlog.taken(&changes);
                 self.hub.notify(&changes, &history, self.outlets);
             }
             WatchCommand::Lagged => {
-                self.handle.watch_backlog().caught_up();
+                self.handle.watch_backlog.caught_up();
                 self.hub.lagged(history.revision());
             }
             WatchCommand::Open(stream, outlet) => {

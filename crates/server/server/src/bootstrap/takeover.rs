@@ -510,7 +510,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forced_new_cluster_is_told_apart_from_an_addition_and_a_promotion() {
+    fn a_forced_new_cluster_is_distinguished_from_an_addition_and_a_promotion() {
         let readds = |node_id| {
             let data = ConfChange { node_id, ..ConfChange::default() }.encode_to_vec().into();
             let entry =

@@ -11,7 +11,7 @@ use std::{
 
 use vfs::{File, Fs, OpenMode, os::OsFs};
 
-use super::*;
+use super::{put_request, *};
 
 /// The real file system, except that writes and syncs can be made to stall.
 struct StallingFs {
@@ -119,8 +119,7 @@ async fn a_leader_with_a_stalled_disk_is_replaced() {
     switches[stuck - 1].store(true, Ordering::SeqCst);
     let others: Vec<usize> = rig.numbers().into_iter().filter(|n| *n != stuck).collect();
     // A write makes the stall visible. This member cannot complete it.
-    let put = PutRequest { key: "k".into(), value: "v".into(), ..PutRequest::default() };
-    let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
+    let request = put_request("k", "v");
     let handle = rig.handle(stuck).clone();
     let lost = tokio::spawn(async move { handle.proposer().propose(request).await });
     eventually("another member leads", || {

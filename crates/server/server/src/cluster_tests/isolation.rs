@@ -1,22 +1,22 @@
 //! Tests of the memory budget and the fair queues, through the client port.
 
 use api::etcdserverpb::{
-    RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse, watch_request::RequestUnion,
+    WatchCreateRequest, WatchRequest, WatchResponse, watch_request::RequestUnion,
 };
-use client::{client::Client, config::Config as ClientConfig, endpoint::Endpoint};
+use client::client::Client;
 use http_stack::framing::Decoder;
+use member_runtime::telemetry::metrics::exposition;
 use prost::Message as _;
 use tokio::time::timeout;
 
-use super::{lists::stalled, *};
+use super::{
+    requests::{all, stalled},
+    *,
+};
 
 const BUDGET: u64 = 16 << 20;
 const KEYS: usize = 40;
 const VALUE_BYTES: usize = 100 << 10;
-
-fn all() -> RangeRequest {
-    RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
-}
 
 /// Starts a member whose keys take a quarter of its budget.
 async fn member() -> (Rig, Client) {
@@ -27,13 +27,12 @@ async fn member() -> (Rig, Client) {
     for number in 0..KEYS {
         rig.put(1, &format!("k{number}"), &"v".repeat(VALUE_BYTES)).await;
     }
-    let endpoint = Endpoint::parse(&rig.client_url(1));
-    let client = Client::new(ClientConfig::new(vec![endpoint])).await.unwrap();
+    let client = rig.client(1).await;
     (rig, client)
 }
 
 fn metric(rig: &Rig, name: &str) -> u64 {
-    let text = member_runtime::telemetry::metrics::exposition::text(&rig.handle(1).into());
+    let text = exposition::text(rig.handle(1));
     let text = String::from_utf8(text).unwrap();
     text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
 }

@@ -1,55 +1,28 @@
 //! Tests of large range responses, including those that clients do not read.
 
 use api::etcdserverpb::RangeRequest;
-use bytes::{BufMut as _, Bytes, BytesMut};
-use client::{client::Client, config::Config as ClientConfig, endpoint::Endpoint};
-use prost::Message;
+use bytes::Bytes;
 use tokio::time::timeout;
 
-use super::*;
+use super::{
+    requests::{all, stalled},
+    *,
+};
 
 const KEYS: usize = 300;
 const VALUE_BYTES: usize = 16 << 10;
 /// The number of stalled lists, which together cost more than the window of one reader thread.
 const STALLED: usize = 8;
 
-fn all() -> RangeRequest {
-    RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
-}
-
-/// Calls a method on a new connection, and returns once the response headers arrive. The server can
-/// send only the first flow-control window until the caller reads the body.
-pub(super) async fn stalled(
-    port: u16,
-    method: &str,
-    message: &impl Message,
-) -> http::Response<h2::RecvStream> {
-    let socket = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-    let (mut sender, connection) = h2::client::handshake(socket).await.unwrap();
-    tokio::spawn(connection);
-    let request = http::Request::post(format!("http://127.0.0.1:{port}/etcdserverpb.{method}"));
-    let request = request.header("content-type", "application/grpc").body(()).unwrap();
-    let (response, mut body) = sender.send_request(request, false).unwrap();
-    let message = message.encode_to_vec();
-    let mut framed = BytesMut::new();
-    framed.put_u8(0);
-    framed.put_u32(u32::try_from(message.len()).unwrap());
-    framed.put_slice(&message);
-    body.send_data(framed.freeze(), true).unwrap();
-    response.await.unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_that_do_not_read_their_lists_do_not_block_others() {
-    let mut rig = Rig::serving(1);
-    rig.start_all().await;
+    let rig = Rig::started_serving(1).await;
     rig.leader().await;
     let value = "v".repeat(VALUE_BYTES);
     for number in 0..KEYS {
         rig.put(1, &format!("k{number}"), &value).await;
     }
-    let endpoint = Endpoint::parse(&rig.client_url(1));
-    let client = Client::new(ClientConfig::new(vec![endpoint])).await.unwrap();
+    let client = rig.client(1).await;
     let port = rig.client_ports[0];
     let mut responses = Vec::new();
     for _ in 0..STALLED {
@@ -80,14 +53,12 @@ async fn clients_that_do_not_read_their_lists_do_not_block_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_streamed_alone_while_values_change_are_those_of_one_revision() {
-    let mut rig = Rig::serving(1);
-    rig.start_all().await;
+    let rig = Rig::started_serving(1).await;
     rig.leader().await;
     for number in 0..KEYS {
         rig.put(1, &format!("k{number}"), "before").await;
     }
-    let endpoint = Endpoint::parse(&rig.client_url(1));
-    let client = Client::new(ClientConfig::new(vec![endpoint])).await.unwrap();
+    let client = rig.client(1).await;
     let writer = client.clone();
     let writing = tokio::spawn(async move {
         for number in 0.. {
@@ -116,8 +87,7 @@ async fn keys_streamed_alone_while_values_change_are_those_of_one_revision() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_list_of_compressed_plain_and_recent_values_is_what_one_read_returns() {
-    let mut rig = Rig::serving(1);
-    rig.start_all().await;
+    let mut rig = Rig::started_serving(1).await;
     rig.leader().await;
     // Every third value is too short to be compressed.
     let value = |number: usize| number.to_string().repeat([2000, 10, 700][number % 3]);
@@ -136,8 +106,7 @@ async fn a_list_of_compressed_plain_and_recent_values_is_what_one_read_returns()
     let mut cursor = store.cursor(&(&all()).into(), &mut meter).unwrap().unwrap();
     let page = cursor.read(&store, usize::MAX, &mut meter).unwrap();
     assert!(page.iter().any(|value| matches!(value, mvcc::Value::Compressed(_))));
-    let endpoint = Endpoint::parse(&rig.client_url(1));
-    let client = Client::new(ClientConfig::new(vec![endpoint])).await.unwrap();
+    let client = rig.client(1).await;
     // The targets are the key, the mod revision and the value, and the order 2 is descending.
     for (sort_target, sort_order) in [(0, 0), (0, 2), (3, 2), (4, 2)] {
         let request = RangeRequest { sort_target, sort_order, ..all() };

@@ -4,9 +4,9 @@
 //! request time out. The rig advances the members' timers to get the first leader. A test of real
 //! timeouts uses [`SHORT_ELECTION`], and must then allow for a change of leader at any time.
 
-mod asked;
-mod corrupt;
-mod damaged;
+mod cluster_api;
+mod corrupt_rows;
+mod corruption_checks;
 mod disk;
 mod failures;
 mod isolation;
@@ -15,6 +15,7 @@ mod logins;
 mod membership;
 mod races;
 mod renewals;
+mod requests;
 mod responses;
 mod snapshots;
 mod start;
@@ -97,6 +98,12 @@ async fn retry<T, F: Future<Output = Result<T, member_runtime::common::Failure>>
     done.unwrap_or_else(|_| panic!("timed out trying to {what}"))
 }
 
+fn put_request(key: &str, value: &str) -> InternalRaftRequest {
+    let (key, value) = (key.to_owned().into(), value.to_owned().into());
+    let put = Some(PutRequest { key, value, ..PutRequest::default() });
+    InternalRaftRequest { put, ..InternalRaftRequest::default() }
+}
+
 impl Drop for Rig {
     /// Keeps the files of members that a failed test leaves running, because deleting them would
     /// abort the process.
@@ -145,6 +152,13 @@ impl Rig {
     /// Starts a new cluster of `size` members.
     async fn started(size: usize) -> Rig {
         let mut rig = Rig::new(size);
+        rig.start_all().await;
+        rig
+    }
+
+    /// Starts a new cluster of `size` members that serve clients.
+    async fn started_serving(size: usize) -> Rig {
+        let mut rig = Rig::serving(size);
         rig.start_all().await;
         rig
     }
@@ -242,6 +256,13 @@ impl Rig {
         self.try_start(number, self.settings(number)).await.unwrap();
     }
 
+    /// Starts a member of the new cluster with changed settings.
+    async fn start_with(&mut self, number: usize, change: impl FnOnce(&mut Settings)) {
+        let mut settings = self.settings(number);
+        change(&mut settings);
+        self.try_start(number, settings).await.unwrap();
+    }
+
     async fn try_start(&mut self, number: usize, settings: Settings) -> anyhow::Result<()> {
         assert!(self.members[number - 1].is_none(), "member {number} runs already");
         let peer = listen::bind_peers(&settings.config, &settings.security).await?;
@@ -250,7 +271,7 @@ impl Rig {
             false => listen::bind_clients(&settings.config, &settings.security).await?,
         };
         let member = Member::start(&settings, &peer).await?;
-        let handle = member.handle();
+        let handle = member.handle.clone();
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
             let cores = std::sync::Arc::new(executor::Cores::start(2).unwrap());
@@ -342,12 +363,7 @@ impl Rig {
 
     /// Puts a key through a member, and retries until that succeeds.
     async fn put(&self, number: usize, key: &str, value: &str) {
-        let put = PutRequest {
-            key: key.to_owned().into(),
-            value: value.to_owned().into(),
-            ..PutRequest::default()
-        };
-        let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
+        let request = put_request(key, value);
         retry("put a key", || self.handle(number).proposer().propose(request.clone())).await;
     }
 

@@ -129,9 +129,7 @@ async fn a_renewal_waits_for_a_checkpoint_that_is_not_applied_yet() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_downgrade_reaches_its_target_although_the_version_rose_after_its_check() {
     let mut rig = Rig::new(1);
-    let mut settings = rig.settings(1);
-    settings.monitors.version_check = Duration::from_millis(50);
-    rig.try_start(1, settings).await.unwrap();
+    rig.start_with(1, |it| it.monitors.version_check = Duration::from_millis(50)).await;
     rig.wait_ready().await;
     let handle = rig.handle(1);
     wait_for_version(handle, "3.7").await;

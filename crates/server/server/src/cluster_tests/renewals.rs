@@ -1,26 +1,17 @@
 //! Tests of keep-alive streams with many renewals.
 
 use api::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse};
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use http::Method;
 use prost::Message as _;
 use tokio::task::JoinSet;
 
-use super::*;
+use super::{requests::framed, *};
 use member_runtime::peers::client::lease::RENEWALS;
 
 /// More renewals than the server reads ahead from a stream.
 const BURST: usize = 70_000;
 const GRANTED: i64 = 5;
-
-fn framed(id: i64) -> Bytes {
-    let message = LeaseKeepAliveRequest { id }.encode_to_vec();
-    let mut framed = BytesMut::new();
-    framed.put_u8(0);
-    framed.put_u32(u32::try_from(message.len()).unwrap());
-    framed.put_slice(&message);
-    framed.freeze()
-}
 
 /// Sends one renewal per frame without reading any response, as etcd's client may, and then returns
 /// the responses.
@@ -37,7 +28,7 @@ async fn burst(port: u16, ids: &[i64]) -> Vec<LeaseKeepAliveResponse> {
     let request = http::Request::post(url).header("content-type", "application/grpc");
     let (response, mut requests) = sender.send_request(request.body(()).unwrap(), false).unwrap();
     for id in ids {
-        requests.send_data(framed(*id), false).unwrap();
+        requests.send_data(framed(&LeaseKeepAliveRequest { id: *id }), false).unwrap();
     }
     requests.send_data(Bytes::new(), true).unwrap();
     let mut body = response.await.unwrap().into_body();
@@ -62,8 +53,7 @@ async fn burst(port: u16, ids: &[i64]) -> Vec<LeaseKeepAliveResponse> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bursts_of_renewals_get_ordered_responses_from_any_member() {
-    let mut rig = Rig::serving(3);
-    rig.start_all().await;
+    let rig = Rig::started_serving(3).await;
     let (leader, follower) = (rig.leader().await, rig.follower().await);
     for id in 1..=GRANTED {
         let grant = LeaseGrantRequest { id, ttl: 600 + id };
@@ -84,8 +74,7 @@ async fn bursts_of_renewals_get_ordered_responses_from_any_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_whose_renewals_are_batched_get_their_own_responses() {
-    let mut rig = Rig::serving(3);
-    rig.start_all().await;
+    let rig = Rig::started_serving(3).await;
     let port = rig.client_ports[rig.follower().await - 1];
     let client = rig.client(1).await;
     let mut streams = JoinSet::new();

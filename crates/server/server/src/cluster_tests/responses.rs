@@ -20,7 +20,10 @@ use tokio_tungstenite::{
     tungstenite::{Message, protocol::Role},
 };
 
-use super::{lists::stalled, *};
+use super::{
+    requests::{all, stalled},
+    *,
+};
 
 /// All values together are more than the three quarters of the budget that one client can get.
 const BUDGET: u64 = 16 << 20;
@@ -28,10 +31,6 @@ const KEYS: usize = 65;
 const VALUE_BYTES: usize = 200 << 10;
 /// `all()` as JSON.
 const ALL: &str = r#"{"key":"aw==","range_end":"bA=="}"#;
-
-fn all() -> RangeRequest {
-    RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
-}
 
 /// Starts a member whose values are only in the backend.
 async fn member() -> (Rig, Client) {
@@ -215,7 +214,7 @@ async fn a_failed_response_never_looks_complete_or_invites_repeating_a_write() {
     let gzip = ask_with_gzip(&rig, all()).await;
     let (status, json) = post(&rig, "range", ALL).await;
     // This is the value of the last key, `k64`, which none of these responses has reached.
-    rig.damage(1, b"QZ64XJ");
+    rig.corrupt_after(1, b"QZ64XJ");
     assert_applied(&rig, "put", r#"{"key":"azY0","prev_kv":true}"#).await;
     assert!(finish(plain).await.is_none() && finish(gzip).await.is_none());
     let json = body_of(json).await;

@@ -43,9 +43,7 @@ async fn fill(rig: &Rig, leader: usize) {
 /// Starts a member that will get a snapshot. If that contains the member's first proposal, the proposal
 /// has to time out before the member is ready.
 async fn start_behind(rig: &mut Rig, number: usize) {
-    let mut settings = rig.settings(number);
-    settings.limits.request_timeout = Duration::from_secs(2);
-    rig.try_start(number, settings).await.unwrap();
+    rig.start_with(number, |it| it.limits.request_timeout = Duration::from_secs(2)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 
 use super::*;
 
-use member_runtime::disk;
+use member_runtime::{disk, operations::members, telemetry::metrics::exposition};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_members_become_one_cluster() {
@@ -24,9 +24,7 @@ async fn three_members_become_one_cluster() {
     let transport = || rig.handle(follower).status().network().transport().unwrap();
     let connected = || transport().active_peers() == 2;
     eventually("the follower is connected to both other members", connected).await;
-    let series = String::from_utf8(member_runtime::telemetry::metrics::exposition::text(
-        &rig.handle(follower).into(),
-    ));
+    let series = String::from_utf8(exposition::text(rig.handle(follower)));
     let series = series.unwrap();
     for name in [
         "etcd_server_heartbeat_send_failures_total",
@@ -103,16 +101,21 @@ async fn an_interrupted_first_start_continues() {
     rig.end().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_join_continues() {
+/// Starts member 1 with one key, and adds member 2 as a learner that has only an empty WAL.
+async fn with_interrupted_join() -> Rig {
     let mut rig = Rig::new(2);
     rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
-    let learner =
-        member_runtime::operations::members::new_member(&[rig.peer_url(2)], true).unwrap();
-    member_runtime::operations::members::add(&rig.handle(1).into(), &learner).await.unwrap();
+    let learner = members::new_member(&[rig.peer_url(2)], true).unwrap();
+    members::add(&rig.handle(1).into(), &learner).await.unwrap();
     leave_empty_log(&rig, 2, learner.id, rig.handle(1).cluster());
+    rig
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_join_continues() {
+    let mut rig = with_interrupted_join().await;
     // The member's identity comes from the WAL, even if the flags have changed.
     rig.try_start(2, rig.settings_of(2, [1, 2], "new")).await.unwrap();
     eventually("the learner has the key", || rig.value(2, "a").is_some()).await;
@@ -171,14 +174,7 @@ async fn force_new_cluster_leaves_one_member() {
 /// Self-healing leaves such a WAL, in a process that may once have been started with the flag.
 #[tokio::test(flavor = "multi_thread")]
 async fn force_does_not_split_off_a_member_with_an_empty_wal() {
-    let mut rig = Rig::new(2);
-    rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
-    rig.wait_ready().await;
-    rig.put(1, "a", "1").await;
-    let learner =
-        member_runtime::operations::members::new_member(&[rig.peer_url(2)], true).unwrap();
-    member_runtime::operations::members::add(&rig.handle(1).into(), &learner).await.unwrap();
-    leave_empty_log(&rig, 2, learner.id, rig.handle(1).cluster());
+    let mut rig = with_interrupted_join().await;
     rig.config.set("force-new-cluster", true).unwrap();
     rig.try_start(2, rig.settings_of(2, [1, 2], "existing")).await.unwrap();
     eventually("the learner has the key", || rig.value(2, "a").is_some()).await;
@@ -190,9 +186,7 @@ async fn force_does_not_split_off_a_member_with_an_empty_wal() {
 async fn the_first_write_is_never_stored_without_the_storage_version() {
     let mut rig = Rig::new(1);
     rig.config.set("backend-batch-interval", "1h").unwrap();
-    let mut settings = rig.settings(1);
-    settings.monitors.version_check = Duration::from_secs(3600);
-    rig.try_start(1, settings).await.unwrap();
+    rig.start_with(1, |it| it.monitors.version_check = Duration::from_secs(3600)).await;
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
     disk::flush(rig.handle(1).store());
@@ -205,9 +199,7 @@ async fn the_first_write_is_never_stored_without_the_storage_version() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sizes_include_writes_that_wait_for_their_commit() {
     let mut rig = Rig::new(1);
-    let mut settings = rig.settings(1);
-    settings.limits.commits.lazy_interval = Duration::from_secs(3600);
-    rig.try_start(1, settings).await.unwrap();
+    rig.start_with(1, |it| it.limits.commits.lazy_interval = Duration::from_secs(3600)).await;
     rig.wait_ready().await;
     let handle = rig.handle(1).clone();
     let flush = || disk::flush(handle.store());

@@ -7,20 +7,18 @@ use member_runtime::telemetry::trace::collector::{Collector, Seen};
 use prost::Message;
 use tonic::body::Body;
 
-use super::*;
+use super::{requests::framed, *};
 use member_runtime::admission::calls::{Clients, Ends};
 
 use crate::http::grpc::Grpc;
 
 /// Makes a unary call and reads its whole response.
 async fn call(grpc: &Grpc, path: &str, message: &impl Message, traceparent: Option<&str>) {
-    let message = message.encode_to_vec();
-    let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
     let mut request = Request::post(path).header("content-type", "application/grpc");
     if let Some(parent) = traceparent {
         request = request.header("traceparent", parent);
     }
-    let request = request.body(Body::new(Full::new(framed.into()))).unwrap();
+    let request = request.body(Body::new(Full::new(framed(message)))).unwrap();
     let local = Some("127.0.0.1:2379".parse().unwrap());
     let connection =
         std::sync::Arc::new(Clients::default()).connect(Ends { remote: None, local }, None);

@@ -37,13 +37,13 @@ pub(crate) async fn watch(handle: Handle, remedy: String) {
     while handle.progress().runs_after(executor::next_tick(INTERVAL)).await {
         forget_compacted(&handle, &mut known).await;
         let mut found = handle.store().backend().take_damage();
-        found.retain(|damage| known.insert(damage.clone()));
+        found.retain(|row| known.insert(row.clone()));
         if found.is_empty() {
             continue;
         }
         let first = handle.store().damaged().add(found.len());
-        for damage in &found {
-            log_row(&handle, damage, &remedy);
+        for row in &found {
+            log_row(&handle, row, &remedy);
         }
         if first && handle.status().leads() {
             tracing::warn!("transferring leadership because the backend is corrupt");
@@ -73,26 +73,26 @@ async fn forget_compacted(handle: &Handle, known: &mut BTreeSet<Damage>) {
     }
 }
 
-fn log_row(handle: &Handle, damage: &Damage, remedy: &str) {
-    let key = user_key(handle, damage);
+fn log_row(handle: &Handle, row: &Damage, remedy: &str) {
+    let key = user_key(handle, row);
     tracing::error!(
         "local-member-id" = %handle.member(),
-        row = %damage,
+        %row,
         key = key.as_deref().unwrap_or("unknown"),
         "a row in the backend is corrupt and will not be served; {remedy}"
     );
 }
 
 /// Returns the user key of a row in the `key` bucket, which the `revision` bucket also records.
-fn user_key(handle: &Handle, damage: &Damage) -> Option<String> {
-    if damage.bucket != Bucket::Key {
+fn user_key(handle: &Handle, row: &Damage) -> Option<String> {
+    if row.bucket != Bucket::Key {
         return None;
     }
-    let of = damage.revision()?;
+    let of = row.revision()?;
     let view = handle.store().backend().read().ok()?;
-    let put = RevisionKey::new(of, damage.key.len() == backend::schema::key::TOMBSTONE_BYTES);
-    let row = view.get(Bucket::Revision, &put).ok()??;
-    Some(revision::decode(&row)?.key.escape_ascii().to_string())
+    let put = RevisionKey::new(of, row.key.len() == backend::schema::key::TOMBSTONE_BYTES);
+    let value = view.get(Bucket::Revision, &put).ok()??;
+    Some(revision::decode(&value)?.key.escape_ascii().to_string())
 }
 
 /// Scrubs the backend once each `period`, continuing where an earlier process stopped.

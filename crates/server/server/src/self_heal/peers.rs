@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::ids::ClusterId;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use member_runtime::peers::client::{self, Ask, PeerClient};
+use member_runtime::peers::client::{Ask, PeerClient, PeerResponse};
 use rafthttp::headers;
 use repair::{
     healing::{Answer, Request},
@@ -32,7 +32,7 @@ pub(super) enum Reply {
     Silent,
 }
 
-async fn send(client: &PeerClient, ask: Ask<'_>) -> Option<client::Answer> {
+async fn send(client: &PeerClient, ask: Ask<'_>) -> Option<PeerResponse> {
     client.ask(Ask { answer_max: standing::ANSWER_BYTES_MAX, ..ask }).await.ok()
 }
 
@@ -54,7 +54,7 @@ pub(super) async fn ask(
     let limit = REPORT_LIMIT + quorum.unwrap_or_default();
     let asked: Vec<_> =
         urls.iter().map(|url| send(client, Ask::new(Method::GET, url, &path, limit))).collect();
-    let read = |response: Option<client::Answer>| match response {
+    let read = |response: Option<PeerResponse>| match response {
         Some(response) if response.status == StatusCode::NOT_FOUND => Reply::Unsupported,
         Some(response) => {
             serde_json::from_slice(&response.body).map_or(Reply::Silent, Reply::Report)
@@ -134,7 +134,7 @@ pub(super) async fn request(
     while let Some(response) = asked.next().await {
         let Some(response) = response else { continue };
         match (response.status, serde_json::from_slice(&response.body)) {
-            (StatusCode::OK, Ok(answer)) => return Decision::Leader(answer),
+            (StatusCode::OK, Ok(decision)) => return Decision::Leader(decision),
             (status, _) => is_removed |= status == StatusCode::ACCEPTED,
         }
     }

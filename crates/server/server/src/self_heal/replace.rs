@@ -120,7 +120,7 @@ impl Applicant<'_> {
         match peers::request(self.client, &self.others, self.path, &request).await {
             Decision::Leader(Answer::Wait(why)) => Err(Outcome::Wait(why)),
             Decision::Leader(Answer::Gone) => Err(Outcome::Gone),
-            Decision::Leader(answer) => Ok(answer),
+            Decision::Leader(decision) => Ok(decision),
             Decision::NoLeader { is_removed: true } => Err(Outcome::Interrupted),
             Decision::NoLeader { .. } => Err(Outcome::Wait(peers::NO_LEADER.to_owned())),
         }

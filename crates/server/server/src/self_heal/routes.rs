@@ -159,7 +159,7 @@ async fn replace(
         return Ok(go_error(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));
     }
     match lead(handle, local, &request, rejoins).await {
-        Ok(answer) => Ok(json(StatusCode::OK, &answer)),
+        Ok(decision) => Ok(json(StatusCode::OK, &decision)),
         // Any member can tell a removed one that it cannot return to its old ID.
         Err(_) if !rejoins && handle.shared().membership().is_removed(MemberId(request.member)) => {
             Ok(json(StatusCode::ACCEPTED, &Answer::GoOn))
@@ -199,7 +199,7 @@ async fn lead(
         false => healing::next_step(&view, request),
     };
     match step {
-        Step::Answer(answer) => return Ok(answer),
+        Step::Answer(decision) => return Ok(decision),
         Step::Propose(_) if request.dry_run => {}
         Step::Propose(change) => {
             tracing::info!(

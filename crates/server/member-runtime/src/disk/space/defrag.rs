@@ -52,11 +52,11 @@ impl Automatic {
 pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Failure> {
     let (sender, result) = oneshot::channel();
     {
-        let mut requests = handle.room().requests.lock();
+        let mut requests = handle.disks.requests.lock();
         requests.retain(|(_, waiting)| !waiting.is_closed());
         requests.push((handle.status().shared().store().compact_revision(), sender));
     }
-    handle.room().requested.notify_one();
+    handle.disks.requested.notify_one();
     tokio::select! {
         result = result => result.unwrap_or_else(|_| Err(Error::Stopped.into())),
         () = handle.status().progress().wait_stopping() => Err(Error::Stopped.into()),
@@ -72,7 +72,7 @@ pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Fai
 /// or if the backend would soon take those bytes again.
 pub fn gain(handle: &StoreHandle) -> u64 {
     let (allocated, in_use) = handle.status().progress().db_size();
-    let fits = handle.room().store_free.load(Ordering::Relaxed)
+    let fits = handle.disks.store_free.load(Ordering::Relaxed)
         >= in_use + spare(handle, REQUESTED_SPARE_BYTES);
     let gain = allocated.saturating_sub(in_use);
     if fits && gain >= 2 * COMMIT_BYTES { gain } else { 0 }
@@ -94,7 +94,7 @@ pub async fn run(handle: Handle, automatic: Automatic) {
     while !handle.progress().stopping() {
         let (allocated, in_use) = handle.progress().db_size();
         let size = Size { allocated, in_use, ..Size::default() };
-        let is_requested = !handle.store().room().requests.lock().is_empty();
+        let is_requested = !handle.store().disks.requests.lock().is_empty();
         let spare = |usual| spare(handle.store(), usual);
         if is_requested {
             defragment(&handle, "request", spare(REQUESTED_SPARE_BYTES)).await;
@@ -103,7 +103,7 @@ pub async fn run(handle: Handle, automatic: Automatic) {
         }
         tokio::select! {
             () = executor::next_tick(CHECK_INTERVAL) => {}
-            () = handle.store().room().requested.notified() => {}
+            () = handle.store().disks.requested.notified() => {}
             () = handle.progress().wait_stopping() => {}
         }
     }
@@ -113,17 +113,17 @@ pub async fn run(handle: Handle, automatic: Automatic) {
 async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     // Revisions that are about to be removed are not copied. The oldest request waits only for the
     // compactions that came before it.
-    let oldest = handle.store().room().requests.lock().iter().map(|(revision, _)| *revision).min();
+    let oldest = handle.store().disks.requests.lock().iter().map(|(revision, _)| *revision).min();
     let awaited = oldest.unwrap_or_else(|| handle.shared().store().compact_revision());
-    while tokio::time::timeout(CHECK_INTERVAL, handle.store().compactions().wait(awaited))
+    while tokio::time::timeout(CHECK_INTERVAL, handle.store().compactions.wait(awaited))
         .await
         .is_err()
     {
-        if handle.store().room().is_disk_full() || handle.progress().stopping() {
+        if handle.store().disks.is_disk_full() || handle.progress().stopping() {
             break;
         }
     }
-    let compacted = awaited.max(handle.store().compactions().finished());
+    let compacted = awaited.max(handle.store().compactions.finished());
     keeper::count(handle.store(), || false).await;
     let (allocated, in_use) = handle.progress().db_size();
     tracing::info!(
@@ -151,7 +151,7 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
         Err(failure) => tracing::warn!(error = %failure.message(), "failed to defragment"),
     }
     // A request that arrived after a later compaction stays queued for the next defragmentation.
-    let mut requests = handle.store().room().requests.lock();
+    let mut requests = handle.store().disks.requests.lock();
     for (_, waiting) in requests.extract_if(.., |(revision, _)| *revision <= compacted) {
         let _client_left = waiting.send(outcome.clone());
     }
@@ -202,8 +202,8 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
 }
 
 fn check_free_space(handle: &Handle, needed: u64) -> Result<(), Failure> {
-    let free = handle.store().room().store_free.load(Ordering::Relaxed);
-    if free >= needed && !handle.store().room().is_disk_full() {
+    let free = handle.store().disks.store_free.load(Ordering::Relaxed);
+    if free >= needed && !handle.store().disks.is_disk_full() {
         return Ok(());
     }
     let message = format!(

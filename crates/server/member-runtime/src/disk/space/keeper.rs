@@ -35,9 +35,9 @@ fn space(handle: &StoreHandle) -> Space {
         allocated,
         in_use,
         counted: handle.status().progress().db_counted(),
-        room: handle.status().progress().db_room(),
-        log_room: handle.room().log_room(),
-        wal_headroom: handle.room().wal_headroom,
+        backend_free: handle.status().progress().db_room(),
+        wal_free: handle.disks.wal_free(),
+        wal_headroom: handle.disks.wal_headroom,
         waiting: (handle.window().pending_bytes() + handle.status().progress().unsynced()) as u64,
     }
 }
@@ -53,7 +53,7 @@ impl StoreHandle {
     /// Rejects a write that does not fit. Like etcd, callers check this before anything else. Exceeding
     /// the quota raises the NOSPACE alarm. A full disk affects only this member, until there is space.
     pub async fn check_quota(&self, cost: u64) -> Result<(), Failure> {
-        if self.room().count_write(cost) {
+        if self.disks.count_write(cost) {
             Box::pin(measure_in_background(self)).await;
         }
         if cost == 0 || space(self).lacks(cost).is_none() {
@@ -66,7 +66,7 @@ impl StoreHandle {
 
 /// Measures on another thread, because the disk may stall. A stall then blocks only one such thread.
 async fn measure_in_background(handle: &StoreHandle) {
-    if handle.room().volumes.is_locked() {
+    if handle.disks.volumes.is_locked() {
         return;
     }
     let handle = handle.clone();
@@ -97,15 +97,15 @@ async fn recheck(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
 pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
     // The time in the queue counts, so that the callers do not wait for a compaction one after another.
     let deadline = tokio::time::Instant::now() + PATIENCE;
-    let _one_counts = handle.room().counting.lock().await;
+    let _one_counts = handle.disks.counting.lock().await;
     if known() {
         return;
     }
     if let Some(revision) = handle.status().shared().store().compacting() {
-        let _in_time = tokio::time::timeout_at(deadline, handle.compactions().wait(revision)).await;
+        let _in_time = tokio::time::timeout_at(deadline, handle.compactions.wait(revision)).await;
     }
     let counting = handle.clone();
-    let work = executor::blocking(move || match counting.room().is_disk_full() {
+    let work = executor::blocking(move || match counting.disks.is_disk_full() {
         // A commit would wait for space, so only the current size is measured.
         true => disk::refresh_size(&counting),
         false => disk::flush(&counting),
@@ -120,9 +120,9 @@ pub(crate) fn while_full<T>(
     commit: impl Fn() -> Result<T, backend::Error>,
 ) -> Result<T, backend::Error> {
     loop {
-        let done = handle.room().store_pulse.during(&commit);
+        let done = handle.disks.store_pulse.during(&commit);
         let is_full = matches!(done, Err(backend::Error::Full(_)));
-        handle.room().disk_full.store(is_full, Ordering::Relaxed);
+        handle.disks.disk_full.store(is_full, Ordering::Relaxed);
         let may_wait = !handle.status().progress().stopping()
             && handle.window().pending_bytes() <= handle.status().limits().window_bytes_max;
         if !is_full || !may_wait {
@@ -138,8 +138,8 @@ pub(crate) fn while_full<T>(
 /// during a commit it would lack the revisions that are being written.
 pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), backend::Error> {
     // Held throughout: an older measurement must not take the place of a newer one.
-    let mut volumes = handle.room().volumes.lock();
-    let (store, log) = volumes.measure(handle.room().is_disk_full());
+    let mut volumes = handle.disks.volumes.lock();
+    let (store, log) = volumes.measure(handle.disks.is_disk_full());
     let size = handle.backend().size()?;
     if rows_changed {
         handle.status().progress().set_db_logical(size.logical, handle.window().taken_growth());
@@ -148,9 +148,9 @@ pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), ba
         .status()
         .progress()
         .set_db_size(backend::Size { room: size.room.min(store.for_puts), ..size });
-    handle.room().store_free.store(store.total, Ordering::Relaxed);
-    handle.room().log_room.store(log.for_puts, Ordering::Relaxed);
-    handle.room().rejects_puts.store(space(handle).lacks_disk(0), Ordering::Relaxed);
+    handle.disks.store_free.store(store.total, Ordering::Relaxed);
+    handle.disks.wal_free.store(log.for_puts, Ordering::Relaxed);
+    handle.disks.rejects_puts.store(space(handle).lacks_disk(0), Ordering::Relaxed);
     for (of, free) in [("store", store), ("log", log)] {
         let bytes = i64::try_from(free.for_puts).unwrap_or(i64::MAX);
         handle.observers().metrics().store.free.with_label_values(&[of]).set(bytes);
@@ -161,17 +161,17 @@ pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), ba
 /// Returns a message if the disk is too full for a request of the largest size.
 pub fn trouble(handle: &StoreHandle) -> Option<String> {
     let is_short = space(handle).lacks_disk(handle.status().limits().request_bytes_max as u64);
-    (is_short || handle.room().is_disk_full()).then(|| FULL.to_owned())
+    (is_short || handle.disks.is_disk_full()).then(|| FULL.to_owned())
 }
 
 fn warn(handle: &StoreHandle) {
-    let mut warned = handle.room().warned.lock();
+    let mut warned = handle.disks.warned.lock();
     if warned.is_none_or(|last| last.elapsed() > WARNING_PAUSE) {
         *warned = Some(Instant::now());
         let (allocated, in_use) = handle.status().progress().db_size();
         tracing::error!(
             "left-bytes" = handle.status().progress().db_room(),
-            "left-for-log-bytes" = handle.room().log_room(),
+            "left-for-log-bytes" = handle.disks.wal_free(),
             "current-db-size-bytes" = allocated,
             "current-db-size-in-use-bytes" = in_use,
             "{FULL}"

@@ -59,7 +59,7 @@ const PINNED_BYTES_MIN: u64 = 8 << 20;
 type Request = (i64, oneshot::Sender<Result<(), Failure>>);
 
 /// State shared by the writes that check for free space.
-pub struct Room {
+pub struct Disks {
     /// Held while measuring, so that concurrent writes share one measurement.
     counting: tokio::sync::Mutex<()>,
     /// Whether a commit is waiting for free disk space.
@@ -77,20 +77,20 @@ pub struct Room {
     /// The free bytes on the backend's disk, including the reserve.
     store_free: AtomicU64,
     /// The bytes by which puts may grow the WAL.
-    log_room: AtomicU64,
+    wal_free: AtomicU64,
     /// The total cost of all writes that have been checked.
     checked_bytes: AtomicU64,
-    log_pulse: Pulse,
-    store_pulse: Pulse,
+    pub(crate) log_pulse: Pulse,
+    pub(crate) store_pulse: Pulse,
     requests: Mutex<Vec<Request>>,
     requested: Notify,
 }
 
-impl Room {
+impl Disks {
     /// Creates the state for a member with its backend and WAL in these directories.
-    pub(crate) fn new(store: &Path, log: &Path) -> Room {
+    pub(crate) fn new(store: &Path, log: &Path) -> Disks {
         let volumes = Volumes::new(store, log);
-        Room {
+        Disks {
             rejects_puts: AtomicBool::new(false),
             snapshot_request: AtomicBool::new(false),
             stalled_seconds: AtomicU64::new(0),
@@ -100,7 +100,7 @@ impl Room {
             warned: Mutex::default(),
             volumes: Mutex::new(volumes),
             store_free: AtomicU64::new(u64::MAX),
-            log_room: AtomicU64::new(u64::MAX),
+            wal_free: AtomicU64::new(u64::MAX),
             checked_bytes: AtomicU64::new(0),
             log_pulse: Pulse::default(),
             store_pulse: Pulse::default(),
@@ -109,13 +109,13 @@ impl Room {
         }
     }
 
-    pub(crate) fn log_room(&self) -> u64 {
-        self.log_room.load(Ordering::Relaxed)
+    pub(crate) fn wal_free(&self) -> u64 {
+        self.wal_free.load(Ordering::Relaxed)
     }
 
     /// Returns whether the WAL must be kept small.
     pub(crate) fn is_wal_disk_low(&self) -> bool {
-        self.log_room() <= WAL_DISK_LOW_BYTES
+        self.wal_free() <= WAL_DISK_LOW_BYTES
     }
 
     /// Asks the apply thread for a Raft snapshot.
@@ -133,14 +133,6 @@ impl Room {
     pub(crate) fn is_usable(&self) -> bool {
         let is_full = self.rejects_puts.load(Ordering::Relaxed) || self.is_disk_full();
         !is_full && self.stalled_seconds.load(Ordering::Relaxed) == 0
-    }
-
-    pub(crate) fn log_pulse(&self) -> &Pulse {
-        &self.log_pulse
-    }
-
-    pub(crate) fn store_pulse(&self) -> &Pulse {
-        &self.store_pulse
     }
 
     /// Counts a write, and returns whether it must measure the disks.
@@ -170,10 +162,10 @@ struct Space {
     /// The size that counts against the quota.
     counted: u64,
     /// The bytes by which the backend file can grow.
-    room: u64,
+    backend_free: u64,
     /// The bytes by which the WAL can grow.
-    log_room: u64,
-    /// The part of `room` that the backend must leave to the WAL.
+    wal_free: u64,
+    /// The part of `backend_free` that the backend must leave to the WAL.
     wal_headroom: u64,
     /// The size of the changes that wait for a WAL sync or for the next commit.
     waiting: u64,
@@ -191,14 +183,15 @@ impl Space {
     fn lacks_disk(&self, cost: u64) -> bool {
         let needed = cost + 2 * self.waiting + COMMIT_BYTES;
         // The backend can use the free pages of its file, but the WAL cannot.
-        let capacity = self.allocated.saturating_add(self.room.saturating_sub(self.wal_headroom));
-        self.in_use + needed > capacity || needed > self.log_room
+        let capacity =
+            self.allocated.saturating_add(self.backend_free.saturating_sub(self.wal_headroom));
+        self.in_use + needed > capacity || needed > self.wal_free
     }
 
     /// Returns whether a read transaction that pins this many bytes must be aborted.
     fn pins_too_much(&self, pinned: u64) -> bool {
         let most = self.quota.bytes().unwrap_or(PINNED_BYTES_WITHOUT_QUOTA.max(self.in_use));
-        pinned > most || pinned > PINNED_BYTES_MIN && self.room < DISK_SHORT_BYTES
+        pinned > most || pinned > PINNED_BYTES_MIN && self.backend_free < DISK_SHORT_BYTES
     }
 }
 
@@ -208,16 +201,16 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn space(quota: i64, [allocated, in_use, room, waiting]: [u64; 4]) -> Space {
-        let [allocated, in_use, room, waiting] =
-            [allocated, in_use, room, waiting].map(|size| size * MIB);
+    fn space(quota: i64, [allocated, in_use, backend_free, waiting]: [u64; 4]) -> Space {
+        let [allocated, in_use, backend_free, waiting] =
+            [allocated, in_use, backend_free, waiting].map(|size| size * MIB);
         Space {
             quota: apply::Quota::new(quota),
             allocated,
             in_use,
             counted: in_use,
-            room,
-            log_room: u64::MAX,
+            backend_free,
+            wal_free: u64::MAX,
             wal_headroom: 0,
             waiting,
         }
@@ -232,7 +225,7 @@ mod tests {
         // The file has free pages.
         assert_eq!(space(quota, [80, 50, 0, 0]).lacks(MIB), None);
         assert_eq!(space(quota, [80, 50, 0, 15]).lacks(MIB), Some(Shortage::Disk));
-        let log_is_full = Space { log_room: 8 * MIB, ..space(quota, [80, 50, 1000, 0]) };
+        let log_is_full = Space { wal_free: 8 * MIB, ..space(quota, [80, 50, 1000, 0]) };
         assert_eq!(log_is_full.lacks(MIB), Some(Shortage::Disk));
         assert_eq!(space(-1, [80, 50, u64::MAX / MIB, 0]).lacks(u64::MAX / 2), None);
     }
@@ -240,7 +233,7 @@ mod tests {
     #[test]
     fn a_backend_that_has_stopped_growing_leaves_the_wal_a_segment_and_reuses_its_pages() {
         let on_one_disk = |in_use, free| Space {
-            log_room: free * MIB,
+            wal_free: free * MIB,
             wal_headroom: WAL_HEADROOM_BYTES,
             ..space(-1, [3000, in_use, free, 0])
         };

@@ -21,7 +21,7 @@ const STORE: &str = "store";
 pub(crate) fn run(handle: &Handle, limit: Duration, ended: &Receiver<()>) {
     let limit = limit.as_secs_f64().ceil() as u64;
     let pulses =
-        [(LOG, handle.store().room().log_pulse()), (STORE, handle.store().room().store_pulse())];
+        [(LOG, &handle.store().disks.log_pulse), (STORE, &handle.store().disks.store_pulse)];
     let mut watches = pulses.map(|(of, pulse)| {
         (
             of,
@@ -39,7 +39,7 @@ pub(crate) fn run(handle: &Handle, limit: Duration, ended: &Receiver<()>) {
             }
         }
         let longest = watches.iter().map(|(_, _, stall, _)| stall.seconds()).max().unwrap_or(0);
-        handle.store().room().stalled_seconds.store(longest, Ordering::Relaxed);
+        handle.store().disks.stalled_seconds.store(longest, Ordering::Relaxed);
     }
 }
 
@@ -73,5 +73,5 @@ pub fn troubles(handle: &StoreHandle) -> impl Iterator<Item = String> {
 
 /// Returns how long the oldest disk write has been pending, in whole seconds.
 pub fn longest(handle: &StoreHandle) -> Duration {
-    Duration::from_secs(handle.room().stalled_seconds.load(Ordering::Relaxed))
+    Duration::from_secs(handle.disks.stalled_seconds.load(Ordering::Relaxed))
 }

@@ -50,12 +50,12 @@ impl From<&Handle> for Leases {
     fn from(handle: &Handle) -> Leases {
         Leases {
             status: handle.status().clone(),
-            forwards: handle.forwards().clone(),
+            forwards: handle.forwards.clone(),
             observers: handle.observers().clone(),
             peers: handle.peers().clone(),
             proposer: handle.proposer().clone(),
             reader: handle.reader().clone(),
-            renewals: handle.renewals().clone(),
+            renewals: handle.renewals.clone(),
             tasks: handle.tasks().clone(),
         }
     }
@@ -66,22 +66,22 @@ const RETRY: Duration = Duration::from_millis(50);
 
 /// Why this member could not renew a lease or report its remaining time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unanswered {
+pub enum LeaseFailure {
     NotFound,
     /// This member is not the primary lessor, so the request must go to another one.
     NotPrimary,
     Failed(Failure),
 }
 
-impl From<NotPrimary> for Unanswered {
-    fn from(_: NotPrimary) -> Unanswered {
-        Unanswered::NotPrimary
+impl From<NotPrimary> for LeaseFailure {
+    fn from(_: NotPrimary) -> LeaseFailure {
+        LeaseFailure::NotPrimary
     }
 }
 
-impl From<Failure> for Unanswered {
-    fn from(failure: Failure) -> Unanswered {
-        Unanswered::Failed(failure)
+impl From<Failure> for LeaseFailure {
+    fn from(failure: Failure) -> LeaseFailure {
+        LeaseFailure::Failed(failure)
     }
 }
 
@@ -100,10 +100,10 @@ pub async fn time_to_live(
         ports.status.catch_up().await?;
         return match time_to_live_here(ports, request).await {
             Ok(found) => Ok(found),
-            Err(Unanswered::NotFound) => Ok(unknown),
+            Err(LeaseFailure::NotFound) => Ok(unknown),
             // The leader has changed. Clients know how to handle this error.
-            Err(Unanswered::NotPrimary) => Err(Error::LeaderChanged.into()),
-            Err(Unanswered::Failed(failure)) => Err(failure),
+            Err(LeaseFailure::NotPrimary) => Err(Error::LeaderChanged.into()),
+            Err(LeaseFailure::Failed(failure)) => Err(failure),
         };
     }
     let deadline = Instant::now() + ports.status.limits().request_timeout;
@@ -112,8 +112,8 @@ pub async fn time_to_live(
         if leader.id == ports.status.member() {
             match time_to_live_here(ports, request).await {
                 Ok(found) => return Ok(found),
-                Err(Unanswered::NotFound) => return Ok(unknown),
-                Err(Unanswered::NotPrimary | Unanswered::Failed(_)) => {}
+                Err(LeaseFailure::NotFound) => return Ok(unknown),
+                Err(LeaseFailure::NotPrimary | LeaseFailure::Failed(_)) => {}
             }
         } else {
             for url in &leader.peer_urls {
@@ -136,12 +136,12 @@ pub async fn time_to_live(
 pub async fn time_to_live_here(
     ports: &Leases,
     request: LeaseTimeToLiveRequest,
-) -> Result<LeaseTimeToLiveResponse, Unanswered> {
+) -> Result<LeaseTimeToLiveResponse, LeaseFailure> {
     match time_left_of(ports, request) {
-        Err(Unanswered::NotFound) if ports.reader.is_confirmed_leader().await => {
+        Err(LeaseFailure::NotFound) if ports.reader.is_confirmed_leader().await => {
             time_left_of(ports, request)
         }
-        Err(Unanswered::NotFound) => Err(Unanswered::NotPrimary),
+        Err(LeaseFailure::NotFound) => Err(LeaseFailure::NotPrimary),
         known => known,
     }
 }
@@ -149,12 +149,12 @@ pub async fn time_to_live_here(
 fn time_left_of(
     ports: &Leases,
     request: LeaseTimeToLiveRequest,
-) -> Result<LeaseTimeToLiveResponse, Unanswered> {
+) -> Result<LeaseTimeToLiveResponse, LeaseFailure> {
     let id = LeaseId(request.id);
     let now = ports.status.clock().now_ms();
     let lessor = ports.status.shared().lessor().lock();
-    let found = lessor.time_to_live(id, now).ok_or(Unanswered::NotFound)?;
-    let ttl = found.remaining_ttl.ok_or(Unanswered::NotPrimary)?;
+    let found = lessor.time_to_live(id, now).ok_or(LeaseFailure::NotFound)?;
+    let ttl = found.remaining_ttl.ok_or(LeaseFailure::NotPrimary)?;
     let keys = if request.keys { lessor.keys(id).unwrap_or_default() } else { Vec::new() };
     let granted_ttl = found.granted_ttl;
     Ok(LeaseTimeToLiveResponse { header: None, id: request.id, ttl, granted_ttl, keys })

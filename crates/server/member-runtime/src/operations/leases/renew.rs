@@ -9,7 +9,7 @@ use api::{
 use member_core::renewals::Proof;
 use tokio::time::{Instant, sleep};
 
-use super::{Leases, RETRY, Renewed, Unanswered, forward, not_primary};
+use super::{LeaseFailure, Leases, RETRY, Renewed, forward, not_primary};
 use crate::common::Failure;
 
 /// The number of leases that are renewed before the task yields.
@@ -33,8 +33,8 @@ pub async fn renew(
         }
         match renew_here(ports, permitted(ids, &permit)?).await {
             Ok(renewed) => return Ok(renewed),
-            Err(Unanswered::Failed(failure)) => return Err(failure),
-            Err(Unanswered::NotPrimary | Unanswered::NotFound) => {}
+            Err(LeaseFailure::Failed(failure)) => return Err(failure),
+            Err(LeaseFailure::NotPrimary | LeaseFailure::NotFound) => {}
         }
     }
     let deadline = Instant::now() + ports.status.limits().request_timeout;
@@ -84,16 +84,16 @@ fn count(ports: &Leases, renewed: &[Renewed]) {
 }
 
 /// Renews one lease locally, if this member is the primary lessor, and returns its TTL.
-pub async fn renew_one_here(ports: &Leases, id: LeaseId) -> Result<i64, Unanswered> {
+pub async fn renew_one_here(ports: &Leases, id: LeaseId) -> Result<i64, LeaseFailure> {
     loop {
         match renew_here(ports, &[id]).await?[..] {
             [Renewed::Alive(ttl)] => return Ok(ttl),
-            [Renewed::Gone] => return Err(Unanswered::NotFound),
+            [Renewed::Gone] => return Err(LeaseFailure::NotFound),
             _ => {}
         }
         tokio::select! {
             () = sleep(RETRY) => {}
-            () = ports.status.progress().wait_stopping() => return Err(Unanswered::NotPrimary),
+            () = ports.status.progress().wait_stopping() => return Err(LeaseFailure::NotPrimary),
         }
     }
 }
@@ -116,7 +116,7 @@ fn permitted(
 
 /// Renews leases locally and returns the result for each. Fails unless this member is the primary
 /// lessor. The caller must have waited until the committed entries are applied.
-pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>, Unanswered> {
+pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>, LeaseFailure> {
     let (renewals, shared, clock) = (&ports.renewals, ports.status.shared(), &ports.status.clock());
     let mut all = Vec::with_capacity(ids.len());
     for step in ids.chunks(STEP) {
@@ -135,7 +135,7 @@ pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>,
     let asked_ms = clock.now_ms();
     if renewals.proof(&all, asked_ms) == Proof::Quorum {
         if !ports.reader.is_confirmed_leader().await {
-            return Err(Unanswered::NotPrimary);
+            return Err(LeaseFailure::NotPrimary);
         }
         renewals.confirm(shared, ids, (asked_ms, clock.now_ms()), &mut all);
     }

@@ -8,7 +8,7 @@ use http::Method;
 use membership::{Member, Version};
 use serde::Deserialize;
 
-use super::{Answer, Ask, CLUSTER_ID, PeerClient, PeerError};
+use super::{Ask, CLUSTER_ID, PeerClient, PeerError, PeerResponse};
 use crate::peers::versions;
 
 /// The response of `/version`.
@@ -26,7 +26,7 @@ pub struct Versions {
 }
 
 impl PeerClient {
-    async fn get(&self, url: &str, path: &str, limit: Duration) -> Result<Answer, PeerError> {
+    async fn get(&self, url: &str, path: &str, limit: Duration) -> Result<PeerResponse, PeerError> {
         self.ask(Ask::new(Method::GET, url, path, limit)).await
     }
 
@@ -121,7 +121,7 @@ impl PeerClient {
 }
 
 /// Parses a response of `/members`. An empty list is invalid.
-fn read_members(response: &Answer) -> Option<(ClusterId, Vec<Member>)> {
+fn read_members(response: &PeerResponse) -> Option<(ClusterId, Vec<Member>)> {
     let id = response.headers.get(CLUSTER_ID)?.to_str().ok()?;
     let id = ClusterId(u64::from_str_radix(id, 16).ok()?);
     let members = membership::members_from_json(&response.body).ok()?;

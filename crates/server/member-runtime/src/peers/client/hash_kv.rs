@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use super::{Ask, CLUSTER_ID, PeerClient};
 
-const ANSWER_MAX: usize = 64 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 /// The request, in the form that Go's JSON encoder produces.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct HashRequest {
 /// The response, in the form that Go's JSON encoder produces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct HashAnswer {
+pub struct HashResponse {
     /// Only the revision is filled in.
     pub header: HashHeader,
     #[serde(skip_serializing_if = "is_zero")]
@@ -66,7 +66,7 @@ pub enum HashError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerHash {
     pub id: MemberId,
-    pub answer: Result<HashAnswer, HashError>,
+    pub response: Result<HashResponse, HashError>,
 }
 
 impl PeerClient {
@@ -78,10 +78,10 @@ impl PeerClient {
         revision: i64,
         limit: Duration,
     ) -> PeerHash {
-        let mut answer = Err(HashError::Unknown("no peer URLs".into()));
+        let mut response = Err(HashError::Unknown("no peer URLs".into()));
         for url in &member.peer_urls {
-            answer = self.hash_kv_at(cluster, url, revision, limit).await;
-            match &answer {
+            response = self.hash_kv_at(cluster, url, revision, limit).await;
+            match &response {
                 Ok(_) => break,
                 Err(error) => tracing::warn!(
                     "requested-revision" = revision,
@@ -91,7 +91,7 @@ impl PeerClient {
                 ),
             }
         }
-        PeerHash { id: member.id, answer }
+        PeerHash { id: member.id, response }
     }
 
     async fn hash_kv_at(
@@ -100,20 +100,21 @@ impl PeerClient {
         url: &str,
         revision: i64,
         limit: Duration,
-    ) -> Result<HashAnswer, HashError> {
+    ) -> Result<HashResponse, HashError> {
         let body = serde_json::to_vec(&HashRequest { revision }).expect("numbers always serialize");
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let id = HeaderValue::from_str(&cluster.to_string()).expect("hex digits are a value");
         headers.insert(CLUSTER_ID, id);
         let ask = Ask::new(Method::GET, url, "/members/hashkv", limit);
-        let ask = Ask { headers, body: Bytes::from(body), answer_max: ANSWER_MAX, ..ask };
-        let answer = self.ask(ask).await.map_err(|error| HashError::Unknown(error.to_string()))?;
-        read(answer.status, &answer.text())
+        let ask = Ask { headers, body: Bytes::from(body), answer_max: RESPONSE_BYTES_MAX, ..ask };
+        let response =
+            self.ask(ask).await.map_err(|error| HashError::Unknown(error.to_string()))?;
+        read(response.status, &response.text())
     }
 }
 
-fn read(status: StatusCode, body: &str) -> Result<HashAnswer, HashError> {
+fn read(status: StatusCode, body: &str) -> Result<HashResponse, HashError> {
     match status {
         StatusCode::OK => serde_json::from_str(body)
             .map_err(|error| HashError::Unknown(format!("failed to decode the response: {error}"))),
@@ -138,15 +139,15 @@ mod tests {
 
     #[test]
     fn messages_use_the_json_of_etcd() {
-        let answer = HashAnswer {
+        let response = HashResponse {
             header: HashHeader { revision: 5 },
             hash: 7,
             compact_revision: -1,
             hash_revision: 5,
         };
         let json = r#"{"header":{"revision":5},"hash":7,"compact_revision":-1,"hash_revision":5}"#;
-        assert_eq!(serde_json::to_string(&answer).unwrap(), json);
-        assert_eq!(read(StatusCode::OK, json), Ok(answer));
+        assert_eq!(serde_json::to_string(&response).unwrap(), json);
+        assert_eq!(read(StatusCode::OK, json), Ok(response));
         // etcd 3.5 has no hash_revision, and fills the header.
         let old = r#"{"header":{"cluster_id":1,"revision":5},"hash":7,"compact_revision":3}"#;
         assert_eq!(read(StatusCode::OK, old).unwrap().compact_revision, 3);

@@ -15,10 +15,10 @@ use member_core::renewals::Renewed;
 use prost::Message;
 use thiserror::Error;
 
-use super::{Answer, Ask, PeerClient, PeerError};
+use super::{Ask, PeerClient, PeerError, PeerResponse};
 
 /// The response limit is high because a lease may have many keys.
-const ANSWER_MAX: usize = 100 << 20;
+const RESPONSE_BYTES_MAX: usize = 100 << 20;
 /// The path for batched renewals, which etcd does not serve.
 pub const RENEWALS: &str = "/oxetcd/leases";
 /// The most leases in one batch. Even with the longest IDs, they fit into the peer's request size
@@ -133,11 +133,11 @@ impl PeerClient {
         path: &str,
         request: &impl Message,
         limit: Duration,
-    ) -> Result<Answer, LeaseError> {
+    ) -> Result<PeerResponse, LeaseError> {
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/protobuf"));
         let (method, body) = (Method::POST, request.encode_to_vec().into());
-        let answer_max = ANSWER_MAX;
+        let answer_max = RESPONSE_BYTES_MAX;
         let response =
             self.ask(Ask { method, url, path, headers, body, limit, answer_max }).await?;
         match response.status {
@@ -148,7 +148,7 @@ impl PeerClient {
     }
 }
 
-fn decode<M: Message + Default>(response: &Answer) -> Result<M, LeaseError> {
+fn decode<M: Message + Default>(response: &PeerResponse) -> Result<M, LeaseError> {
     M::decode(response.body.clone()).map_err(|error| {
         LeaseError::Retry(format!("lease: failed to decode the response: {error}"))
     })

@@ -57,13 +57,13 @@ impl<'a> Ask<'a> {
 }
 
 /// A member's HTTP response.
-pub struct Answer {
+pub struct PeerResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub body: Bytes,
 }
 
-impl Answer {
+impl PeerResponse {
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
@@ -90,12 +90,12 @@ impl PeerClient {
         PeerClient { dial, tasks, pool: Pool::default() }
     }
 
-    pub async fn ask(&self, ask: Ask<'_>) -> Result<Answer, PeerError> {
+    pub async fn ask(&self, ask: Ask<'_>) -> Result<PeerResponse, PeerError> {
         let limit = ask.limit;
         timeout(limit, self.exchange(ask)).await.unwrap_or(Err(PeerError::Deadline))
     }
 
-    async fn exchange(&self, ask: Ask<'_>) -> Result<Answer, PeerError> {
+    async fn exchange(&self, ask: Ask<'_>) -> Result<PeerResponse, PeerError> {
         let url: PeerUrl = ask.url.parse()?;
         let answer_max = ask.answer_max;
         let (response, busy) = self.pool.send(&url, request(&url, ask)?, self.open(&url)).await?;
@@ -106,7 +106,7 @@ impl PeerClient {
                 BodyError::TooLong(max) => PeerError::TooLong(max),
             })?;
         busy.release();
-        Ok(Answer { status: head.status, headers: head.headers, body })
+        Ok(PeerResponse { status: head.status, headers: head.headers, body })
     }
 
     /// Opens a connection whose socket and task belong to `tasks` rather than to the caller's

@@ -6,7 +6,7 @@ use api::{error::Error, ids::MemberId};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use membership::Member;
 
-use super::{Answer, Ask, PeerClient};
+use super::{Ask, PeerClient, PeerResponse};
 use crate::common::Failure;
 
 /// The peer route at which an oxetcd leader reports whether the learner whose ID follows has caught up.
@@ -64,7 +64,7 @@ impl PeerClient {
 }
 
 /// Decodes the leader's response. Several errors share a status, and differ only in their text.
-fn read(response: &Answer) -> Promotion {
+fn read(response: &PeerResponse) -> Promotion {
     let refused = |error: Error| Promotion::Refused(error.into());
     let text = response.text();
     match response.status {
@@ -98,7 +98,7 @@ mod tests {
     fn read_text(status: u16, body: &str) -> Promotion {
         let status = StatusCode::from_u16(status).unwrap();
         let body = bytes::Bytes::copy_from_slice(body.as_bytes());
-        read(&Answer { status, headers: HeaderMap::new(), body })
+        read(&PeerResponse { status, headers: HeaderMap::new(), body })
     }
 
     #[test]

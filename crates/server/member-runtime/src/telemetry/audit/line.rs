@@ -5,7 +5,7 @@ use std::{cell::RefCell, fmt::Write as _, net::SocketAddr, time::Duration};
 use go_text::{json, quote::escape, time::rfc3339};
 use tonic::Code;
 
-use super::{strangers::Kind, writer::Gap};
+use super::{anonymous::Kind, writer::Gap};
 use crate::{
     admission::calls::{Details, KeyUse},
     common::clock::unix_ns,

@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use tonic::Code;
 
 use super::{
+    anonymous::Anonymous,
     filter::{self, Filter},
     line::{self, Line},
     restart::{self, Note},
-    strangers::Strangers,
     writer::{self, Gap, Queue},
 };
 use crate::{common::clock::Clock, status::MemberStatus};
@@ -39,7 +39,7 @@ pub(super) struct Log {
     note: Note,
     status: Weak<MemberStatus>,
     clock: Clock,
-    strangers: Arc<Mutex<Strangers>>,
+    anonymous: Arc<Mutex<Anonymous>>,
 }
 
 impl Log {
@@ -70,15 +70,15 @@ impl Log {
             note,
             status: Arc::downgrade(status),
             clock: Clock::start(),
-            strangers: Arc::default(),
+            anonymous: Arc::default(),
         };
-        let (queue, strangers) = (log.queue.clone(), log.strangers.clone());
+        let (queue, anonymous) = (log.queue.clone(), log.anonymous.clone());
         let (member, clock) = (member.to_owned(), log.clock);
         executor::spawn_thread("audit", move || {
             queue.run(
                 |lines| writer::write_file(&mut file, lines),
                 |gap| line::of_gap(&member, gap),
-                || push_counts(&queue, &member, &strangers, clock.now_ms()),
+                || push_counts(&queue, &member, &anonymous, clock.now_ms()),
             );
         })
         .context("failed to start the thread of the audit log")?;
@@ -89,7 +89,7 @@ impl Log {
 
     /// Writes the queued records, and leaves a note of those that could not be written.
     pub(super) fn close(&self) {
-        push_counts(&self.queue, &self.member, &self.strangers, u64::MAX);
+        push_counts(&self.queue, &self.member, &self.anonymous, u64::MAX);
         let lost = self.queue.close(PATIENCE);
         if lost.records > 0 {
             let records = lost.records;
@@ -118,11 +118,11 @@ impl Log {
             || name == "Watch"
             || DIAGNOSTIC.contains(&name)
             || PROPOSING.contains(&name) && !line.details.is_proposed;
-        let is_limited = self.is_of_stranger(line);
+        let is_limited = self.is_anonymous(line);
         let kind = [line.client, line.method, client::error::code_name(line.code)];
         TEXT.with_borrow_mut(|text| {
             line.write(text, &self.member, |text| {
-                if !is_limited || self.strangers.lock().admit(kind, text.len(), self.clock.now_ms())
+                if !is_limited || self.anonymous.lock().admit(kind, text.len(), self.clock.now_ms())
                 {
                     self.queue.push(text, may_drop);
                 }
@@ -133,7 +133,7 @@ impl Log {
 
     /// Returns whether authentication is enabled, the client is not a known user, and the call has neither
     /// changed a key nor logged in. The v2 API has its own users, so its successful writes always count.
-    fn is_of_stranger(&self, line: &Line<'_>) -> bool {
+    fn is_anonymous(&self, line: &Line<'_>) -> bool {
         let name = filter::name_of(line.method);
         let has_changed = line.details.deleted > 0
             || line.details.revision != 0 && line.keys.iter().any(|used| used.op == "put");
@@ -158,8 +158,8 @@ impl Drop for Log {
 }
 
 /// Queues the counts of the calls without a record of their own, if they are due at `now_ms`.
-fn push_counts(queue: &Queue, member: &str, strangers: &Mutex<Strangers>, now_ms: u64) {
-    let counts = strangers.lock().take_counts(now_ms);
+fn push_counts(queue: &Queue, member: &str, anonymous: &Mutex<Anonymous>, now_ms: u64) {
+    let counts = anonymous.lock().take_counts(now_ms);
     for (kind, count) in counts {
         queue.push(&line::of_count(member, &kind, count), true);
     }

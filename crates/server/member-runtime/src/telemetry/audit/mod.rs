@@ -4,12 +4,12 @@
 //! No request is ever formatted as a whole. A line is built from [`Details`], which cannot hold a
 //! value, a password or a token, and from error texts that are constants.
 
+mod anonymous;
 mod filter;
 mod line;
 mod log;
 mod restart;
 mod results;
-mod strangers;
 pub(crate) mod subjects;
 mod writer;
 mod writes;

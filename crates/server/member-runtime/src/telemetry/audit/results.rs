@@ -65,7 +65,7 @@ impl Audit {
     }
 
     /// Adds the result of a proposal to the record of the current call.
-    pub(crate) fn answered(&self, response: &Response) {
+    pub(crate) fn responded(&self, response: &Response) {
         let revision = |header: Option<ResponseHeader>| header.map_or(0, |header| header.revision);
         self.note(|details| {
             let (header, deleted) = match response {

@@ -45,7 +45,7 @@ fn refresh_gauges(handle: &Handle) {
     gauges.keys.set(store.stats().keys as i64);
     gauges.revision.set(store.revision());
     gauges.compact_revision.set(store.compact_revision());
-    if let Some(watch) = *handle.watch_stats().lock() {
+    if let Some(watch) = *handle.watch_stats.lock() {
         gauges.watchers.set(watch.watchers as i64);
         gauges.watch_streams.set(watch.streams as i64);
         gauges.slow_watchers.set(watch.slow_watchers as i64);
@@ -67,7 +67,7 @@ fn refresh_state(handle: &Handle, metrics: &Metrics) {
     let streams = handle.limits().snapshot_streams_max;
     let reading = streams.saturating_sub(handle.store().snapshots().available_permits());
     metrics.store.readers.set(reading as i64);
-    if let Some(watch) = *handle.watch_stats().lock() {
+    if let Some(watch) = *handle.watch_stats.lock() {
         let pending = watch.delivered_events.saturating_sub(metrics.events_taken.get());
         metrics.sends.pending.set(pending as i64);
     }

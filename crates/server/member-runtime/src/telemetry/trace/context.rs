@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_traceparent_is_read_as_the_recommendation_says() {
+    fn traceparent_is_parsed_as_specified() {
         let good = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
         let parent = read(good).unwrap();
         assert_eq!((parent.trace[0], parent.trace[15]), (0x0a, 0x9c));

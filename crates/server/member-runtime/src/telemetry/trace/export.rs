@@ -19,7 +19,7 @@ use tokio::{
 use crate::telemetry::trace::{
     Scope, attributes,
     otlp::{Export, InstrumentationScope, Resource, ResourceSpans, ScopeSpans, Span},
-    refusal::{Refused, check_response},
+    retry::{ExportError, check_response},
 };
 
 /// The longest time for which spans are batched.
@@ -102,16 +102,16 @@ impl Collector {
         let end = Instant::now() + GIVE_UP;
         let mut pause = PAUSE;
         loop {
-            let refused = match timeout(ATTEMPT_TIMEOUT, self.send(batch)).await {
+            let failure = match timeout(ATTEMPT_TIMEOUT, self.send(batch)).await {
                 Ok(Ok(())) => return,
-                Ok(Err(refused)) => refused,
-                Err(_) => Refused::unreachable(anyhow::anyhow!(
+                Ok(Err(failure)) => failure,
+                Err(_) => ExportError::unreachable(anyhow::anyhow!(
                     "the trace collector did not respond within {ATTEMPT_TIMEOUT:?}"
                 )),
             };
-            let wait = refused.retry_after.map(|least| pause.max(least));
+            let wait = failure.retry_after.map(|least| pause.max(least));
             let Some(wait) = wait.filter(|wait| Instant::now() + *wait <= end) else {
-                let (error, address) = (format!("{:#}", refused.error), &self.to.address);
+                let (error, address) = (format!("{:#}", failure.error), &self.to.address);
                 tracing::warn!(address, error, spans = batch.len(), "failed to export traces");
                 return;
             };
@@ -121,9 +121,9 @@ impl Collector {
         }
     }
 
-    async fn send(&mut self, batch: &[(Scope, Span)]) -> Result<(), Refused> {
+    async fn send(&mut self, batch: &[(Scope, Span)]) -> Result<(), ExportError> {
         let response = self.exchange(batch).await;
-        let (status, trailers) = response.map_err(Refused::unreachable)?;
+        let (status, trailers) = response.map_err(ExportError::unreachable)?;
         check_response(status, &trailers)
     }
 

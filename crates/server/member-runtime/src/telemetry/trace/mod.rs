@@ -12,7 +12,7 @@ pub mod collector;
 mod context;
 mod export;
 mod otlp;
-mod refusal;
+mod retry;
 
 use std::sync::Arc;
 

@@ -3,9 +3,9 @@
 //!
 //! The rules are in `member_runtime::peers::versions`. `monitor` queries the members and proposes
 //! changes, `downgrade` implements the RPC, `storage` records the storage version in the backend,
-//! and `departure` exports the data directory for the older release.
+//! and `export` exports the data directory for the older release.
 
-pub(crate) mod departure;
 pub(crate) mod downgrade;
+pub(crate) mod export;
 pub(crate) mod monitor;
 pub(crate) mod storage;

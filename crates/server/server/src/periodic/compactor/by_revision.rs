@@ -3,7 +3,7 @@
 pub(super) const INTERVAL_MS: u64 = 5 * 60 * 1000;
 
 pub(crate) struct ByRevision {
-    retention: i64,
+    pub(super) retention: i64,
     /// The last compacted revision, or 0.
     last: i64,
 }
@@ -11,10 +11,6 @@ pub(crate) struct ByRevision {
 impl ByRevision {
     pub(super) fn new(retention: i64) -> ByRevision {
         ByRevision { retention, last: 0 }
-    }
-
-    pub(super) fn retention(&self) -> i64 {
-        self.retention
     }
 
     /// Returns the revision to compact at when the key space is at `revision`.

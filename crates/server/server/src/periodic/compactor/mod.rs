@@ -49,12 +49,12 @@ impl Compactor {
         match self {
             Compactor::Periodic(periodic) => tracing::info!(
                 revision,
-                "compact-period" = %duration(periodic.period_ms()),
+                "compact-period" = %duration(periodic.period_ms),
                 "starting auto periodic compaction"
             ),
             Compactor::ByRevision(by_revision) => tracing::info!(
                 revision,
-                "revision-compaction-retention" = by_revision.retention(),
+                "revision-compaction-retention" = by_revision.retention,
                 "starting auto revision compaction"
             ),
         }
@@ -65,13 +65,13 @@ impl Compactor {
         match self {
             Compactor::Periodic(periodic) => tracing::info!(
                 revision,
-                "compact-period" = %duration(periodic.period_ms()),
+                "compact-period" = %duration(periodic.period_ms),
                 %took,
                 "completed auto periodic compaction"
             ),
             Compactor::ByRevision(by_revision) => tracing::info!(
                 revision,
-                "revision-compaction-retention" = by_revision.retention(),
+                "revision-compaction-retention" = by_revision.retention,
                 %took,
                 "completed auto revision compaction"
             ),
@@ -82,14 +82,14 @@ impl Compactor {
         match self {
             Compactor::Periodic(periodic) => tracing::warn!(
                 revision,
-                "compact-period" = %duration(periodic.period_ms()),
-                "retry-interval" = %duration(periodic.sample_ms()),
+                "compact-period" = %duration(periodic.period_ms),
+                "retry-interval" = %duration(periodic.sample_ms),
                 error,
                 "failed auto periodic compaction"
             ),
             Compactor::ByRevision(by_revision) => tracing::warn!(
                 revision,
-                "revision-compaction-retention" = by_revision.retention(),
+                "revision-compaction-retention" = by_revision.retention,
                 "retry-interval" = %duration(by_revision::INTERVAL_MS),
                 error,
                 "failed auto revision compaction"
@@ -174,8 +174,8 @@ mod tests {
         assert!(Compactor::new(Retention::Periodic(GoDuration::ZERO)).is_none());
         assert!(Compactor::new(Retention::Revisions(0)).is_none());
         let periodic = Compactor::new(Retention::Periodic(GoDuration::from_secs(3600)));
-        assert!(matches!(periodic, Some(Compactor::Periodic(p)) if p.period_ms() == 3_600_000));
+        assert!(matches!(periodic, Some(Compactor::Periodic(p)) if p.period_ms == 3_600_000));
         let by_revision = Compactor::new(Retention::Revisions(1000));
-        assert!(matches!(by_revision, Some(Compactor::ByRevision(r)) if r.retention() == 1000));
+        assert!(matches!(by_revision, Some(Compactor::ByRevision(r)) if r.retention == 1000));
     }
 }

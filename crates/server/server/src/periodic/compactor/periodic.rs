@@ -9,8 +9,8 @@ const INTERVAL_MAX_MS: u64 = 60 * 60 * 1000;
 const SAMPLES: u64 = 10;
 
 pub(crate) struct Periodic {
-    period_ms: u64,
-    sample_ms: u64,
+    pub(super) period_ms: u64,
+    pub(super) sample_ms: u64,
     /// Time between two compactions, after the first.
     interval_ms: u64,
     /// The time to wait before the next compaction. For the first one, it is the whole period.
@@ -39,14 +39,6 @@ impl Periodic {
             samples: VecDeque::new(),
             samples_max,
         }
-    }
-
-    pub(super) fn period_ms(&self) -> u64 {
-        self.period_ms
-    }
-
-    pub(super) fn sample_ms(&self) -> u64 {
-        self.sample_ms
     }
 
     /// Adds a sample, and returns the milliseconds until the next one.

@@ -1,5 +1,5 @@
 //! Detects members whose data differs (`docs/internals/spec/raft-server.md`, section 13). This
-//! module collects hashes and raises alarms, and `judge` compares the hashes.
+//! module collects hashes and raises alarms, and `compare` compares the hashes.
 //!
 //! There are three checks:
 //! - A member with data compares itself with its peers before it serves.
@@ -7,7 +7,7 @@
 //! - The leader periodically compares the hashes that all members computed during recent
 //!   compactions.
 
-mod judge;
+mod compare;
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep},
 };
 
-use judge::{Compared, Own};
+use compare::{Compared, Own};
 use member_runtime::{
     common::Failure, handle::Handle, peers::client::hash_kv::PeerHash, status::MemberStatus,
 };
@@ -42,7 +42,7 @@ pub(crate) async fn check_initially(handle: &Handle) -> anyhow::Result<()> {
         Err(failure) => anyhow::bail!("{own} failed to fetch hash ({})", failure.message()),
     };
     let peers = peer_hashes(handle, hash.revision).await;
-    let different = judge::different(hash, &peers);
+    let different = compare::different(hash, &peers);
     for peer in &different {
         tracing::warn!(
             "local-member-id" = %own,
@@ -85,11 +85,11 @@ async fn check_now(handle: &Handle) -> Result<(), Failure> {
     let second = own_hash(handle, 0).await?;
     let revision = handle.shared().store().revision();
     let own = Own { id: handle.member(), first, second, revision };
-    if let Some(corrupt) = judge::now(&own, &peers) {
+    if let Some(corrupt) = compare::now(&own, &peers) {
         tracing::warn!("member-id" = %corrupt, "found hash mismatch");
         raise(handle, corrupt);
     }
-    let checked = peers.iter().filter(|peer| peer.answer.is_ok()).count();
+    let checked = peers.iter().filter(|peer| peer.response.is_ok()).count();
     tracing::info!("number-of-peers-checked" = checked, "finished peer corruption check");
     Ok(())
 }
@@ -118,7 +118,7 @@ async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
         if peers.is_empty() {
             continue;
         }
-        match judge::compaction(handle.member(), hash, &peers) {
+        match compare::compaction(handle.member(), hash, &peers) {
             Compared::Equal { all: true } => {
                 *checked = hash.revision;
                 break;

@@ -14,20 +14,20 @@ const RETRYABLE: [u32; 6] = [1, 4, 10, 11, 14, 15];
 
 /// A failed export.
 #[derive(Debug)]
-pub(crate) struct Refused {
+pub(crate) struct ExportError {
     pub(crate) error: anyhow::Error,
     /// The minimum delay before a retry, or `None` if the error is permanent.
     pub(crate) retry_after: Option<Duration>,
 }
 
-impl Refused {
+impl ExportError {
     /// The collector could not be reached, or did not respond.
-    pub(crate) fn unreachable(error: anyhow::Error) -> Refused {
-        Refused { error, retry_after: Some(Duration::ZERO) }
+    pub(crate) fn unreachable(error: anyhow::Error) -> ExportError {
+        ExportError { error, retry_after: Some(Duration::ZERO) }
     }
 }
 
-pub(crate) fn check_response(http: StatusCode, trailers: &HeaderMap) -> Result<(), Refused> {
+pub(crate) fn check_response(http: StatusCode, trailers: &HeaderMap) -> Result<(), ExportError> {
     let text = |name: &str| trailers.get(name).and_then(|value| value.to_str().ok());
     let status = text("grpc-status").and_then(|status| status.parse::<u32>().ok());
     if status == Some(0) {
@@ -48,7 +48,7 @@ pub(crate) fn check_response(http: StatusCode, trailers: &HeaderMap) -> Result<(
     let status = status.map_or_else(|| "none".to_owned(), |status| status.to_string());
     let message = text("grpc-message").unwrap_or_default();
     let error = anyhow::anyhow!("HTTP {http}, gRPC status {status}: {message}");
-    Err(Refused { error, retry_after })
+    Err(ExportError { error, retry_after })
 }
 
 /// The delay in `google.rpc.RetryInfo`, if the details of a status have one.

@@ -38,14 +38,14 @@ pub(super) type Kind = [String; 3];
 
 /// The allowances, and the counts of the calls beyond them.
 #[derive(Default)]
-pub(super) struct Strangers {
+pub(super) struct Anonymous {
     all_full_at_ms: u64,
     full_at_ms: HashMap<Arc<str>, u64>,
     counts: Vec<(Kind, u64)>,
     counted_since_ms: u64,
 }
 
-impl Strangers {
+impl Anonymous {
     /// Returns whether a record of this size may be written. Otherwise it counts the call.
     pub(super) fn admit(&mut self, kind: [&str; 3], bytes: usize, now_ms: u64) -> bool {
         let is_tracked =
@@ -86,13 +86,13 @@ mod tests {
 
     #[test]
     fn a_flood_from_many_addresses_adds_little_in_a_day_and_every_call_is_accounted_for() {
-        let (mut strangers, mut bytes, mut calls) = (Strangers::default(), 0, 0);
+        let (mut anonymous, mut bytes, mut calls) = (Anonymous::default(), 0, 0);
         for second in 0..=86_400 {
             let (client, now_ms) = (format!("addr:{second}"), second * 1000);
-            if strangers.admit([&client, "KV/Put", "Unauthenticated"], 200, now_ms) {
+            if anonymous.admit([&client, "KV/Put", "Unauthenticated"], 200, now_ms) {
                 (bytes, calls) = (bytes + 200, calls + 1);
             }
-            let counts = strangers.take_counts(if second == 86_400 { u64::MAX } else { now_ms });
+            let counts = anonymous.take_counts(if second == 86_400 { u64::MAX } else { now_ms });
             bytes += 200 * counts.len();
             calls += counts.iter().map(|(_, count)| count).sum::<u64>();
         }
@@ -101,8 +101,8 @@ mod tests {
 
     #[test]
     fn one_client_cannot_use_up_the_allowance_of_another() {
-        let mut strangers = Strangers::default();
-        let mut admit = |client| strangers.admit([client, "KV/Put", "OK"], 1024, 0);
+        let mut anonymous = Anonymous::default();
+        let mut admit = |client| anonymous.admit([client, "KV/Put", "OK"], 1024, 0);
         assert_eq!((0..1000).filter(|_| admit("addr:a")).count(), 64);
         assert!(admit("addr:b"));
     }

@@ -15,7 +15,7 @@ use crate::{periodic::cluster_version::storage, services::maintenance};
 
 impl Rig {
     /// Flips a bit after each occurrence of `text` in the backend file.
-    pub(super) fn damage(&self, number: usize, text: &[u8]) {
+    pub(super) fn corrupt_after(&self, number: usize, text: &[u8]) {
         let path = self.data_dir(number).join("member/snap/oxetcd/data.mdb");
         let bytes = std::fs::read(&path).unwrap();
         let file = std::fs::File::options().write(true).open(&path).unwrap();
@@ -31,9 +31,7 @@ impl Rig {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupt_row_fails_its_readers_and_not_the_member() {
     let mut rig = Rig::new(1);
-    let mut settings = rig.settings(1);
-    settings.monitors.version_check = Duration::from_millis(50);
-    rig.try_start(1, settings).await.unwrap();
+    rig.start_with(1, |it| it.monitors.version_check = Duration::from_millis(50)).await;
     rig.wait_ready().await;
     let handle = rig.handle(1).clone();
     let recorded =
@@ -41,7 +39,7 @@ async fn a_corrupt_row_fails_its_readers_and_not_the_member() {
     eventually("the store has its version", recorded).await;
     rig.put(1, "k", "1").await;
     disk::flush(handle.store());
-    rig.damage(1, b"storageVersion");
+    rig.corrupt_after(1, b"storageVersion");
 
     let caller = member_runtime::auth::Caller::default();
     let corrupt = Error::Corrupt.message();

@@ -9,51 +9,13 @@ use api::{
         downgrade_request::DowngradeAction,
     },
 };
-use client::{
-    client::Client, config::Config as ClientConfig, endpoint::Endpoint, error::Error as ClientError,
-};
-use http::{HeaderMap, Method};
+use client::error::Error as ClientError;
+use http::Method;
 
 use super::*;
-use member_runtime::{
-    common::Failure,
-    operations::members,
-    peers::client::{Answer, Ask},
-};
+use member_runtime::{common::Failure, operations::members};
 
 use crate::{bootstrap, periodic::cluster_version::storage};
-
-impl Rig {
-    pub(super) async fn client(&self, number: usize) -> Client {
-        let endpoint = Endpoint::parse(&self.client_url(number));
-        Client::new(ClientConfig::new(vec![endpoint])).await.unwrap()
-    }
-
-    fn member_id(&self, number: usize) -> u64 {
-        self.handle(number).member().0
-    }
-
-    /// Sends a request to the peer listener of a member.
-    pub(super) async fn ask(
-        &self,
-        number: usize,
-        method: Method,
-        path: &str,
-        body: &[u8],
-    ) -> Answer {
-        let url = self.peer_url(number);
-        let ask = Ask {
-            method,
-            url: &url,
-            path,
-            headers: HeaderMap::new(),
-            body: bytes::Bytes::copy_from_slice(body),
-            limit: PATIENCE,
-            answer_max: 1 << 20,
-        };
-        self.handle(number).peers().ask(ask).await.unwrap()
-    }
-}
 
 #[track_caller]
 fn refused<T: std::fmt::Debug>(response: Result<T, ClientError>, expected: Error) {
@@ -81,8 +43,7 @@ async fn refused_through_raft<T: std::fmt::Debug, F: Future<Output = Result<T, C
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_are_kept_alive_through_any_member() {
-    let mut rig = Rig::serving(3);
-    rig.start_all().await;
+    let rig = Rig::started_serving(3).await;
     let granted = rig.client(1).await.lease_grant(LeaseGrantRequest { id: 77, ttl: 600 }).await;
     assert_eq!(granted.unwrap().ttl, 600);
     for number in 1..=3 {
@@ -93,7 +54,7 @@ async fn leases_are_kept_alive_through_any_member() {
         let request = LeaseTimeToLiveRequest { id: 77, keys: true };
         let left = client.lease_time_to_live(request).await.unwrap();
         assert_eq!((left.id, left.granted_ttl), (77, 600), "through member {number}");
-        assert_eq!(left.header.unwrap().member_id, rig.member_id(number));
+        assert_eq!(left.header.unwrap().member_id, rig.handle(number).member().0);
         let unknown = LeaseTimeToLiveRequest { id: 78, keys: false };
         let left = client.lease_time_to_live(unknown).await.unwrap();
         assert_eq!((left.ttl, left.granted_ttl), (-1, 0), "through member {number}");
@@ -103,8 +64,7 @@ async fn leases_are_kept_alive_through_any_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_isolated_leader_does_not_report_a_lease_as_missing() {
-    let mut rig = Rig::serving(3);
-    rig.start_all().await;
+    let rig = Rig::started_serving(3).await;
     let old = rig.leader().await;
     rig.isolate(old);
     // The other members may have granted this lease, and no quorum confirms this leader.
@@ -122,8 +82,7 @@ async fn an_isolated_leader_does_not_report_a_lease_as_missing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_of_members_are_refused_for_etcds_reasons() {
-    let mut rig = Rig::serving(3);
-    rig.start_all().await;
+    let mut rig = Rig::started_serving(3).await;
     let stopped = rig.follower().await;
     let stopped_id = rig.handle(stopped).member();
     rig.stop(stopped).await;
@@ -140,7 +99,7 @@ async fn changes_of_members_are_refused_for_etcds_reasons() {
         refused(add("http://127.0.0.1:1", false).await, Error::UnhealthyCluster);
         refused(add("http://127.0.0.1:1", true).await, Error::UnhealthyCluster);
         refused(add("127.0.0.1:1", true).await, Error::MemberBadUrls);
-        let id = rig.member_id(follower);
+        let id = rig.handle(follower).member().0;
         refused(client.member_remove(MemberRemoveRequest { id }).await, Error::UnhealthyCluster);
         let unknown = || client.member_remove(MemberRemoveRequest { id: 99 });
         refused_through_raft(unknown, Error::MemberNotFound).await;
@@ -210,10 +169,9 @@ async fn a_learner_serves_few_requests_until_it_is_promoted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn move_leader_transfers_leadership_to_the_target() {
-    let mut rig = Rig::serving(3);
-    rig.start_all().await;
+    let rig = Rig::started_serving(3).await;
     let (leader, follower) = (rig.leader().await, rig.follower().await);
-    let target_id = rig.member_id(follower);
+    let target_id = rig.handle(follower).member().0;
     let ask = |number, target_id| {
         let client = rig.client(number);
         async move { client.await.move_leader(MoveLeaderRequest { target_id }).await }
@@ -256,9 +214,7 @@ async fn streams_that_need_a_leader_end_without_one() {
 async fn a_downgrade_lowers_the_version_until_it_is_cancelled() {
     let mut rig = Rig::serving(2);
     for number in [1, 2] {
-        let mut settings = rig.settings(number);
-        settings.monitors.version_check = Duration::from_millis(50);
-        rig.try_start(number, settings).await.unwrap();
+        rig.start_with(number, |it| it.monitors.version_check = Duration::from_millis(50)).await;
     }
     rig.wait_ready().await;
     let versions = |number: usize| {
@@ -317,7 +273,7 @@ async fn peer_routes_respond_as_in_etcd() {
     let mut rig = Rig::new(1);
     rig.start_all().await;
     let (get, post) = (Method::GET, Method::POST);
-    let own = format!("/members/promote/{}", rig.member_id(1));
+    let own = format!("/members/promote/{}", rig.handle(1).member().0);
     let cases: &[(&Method, &str, &[u8], u16, &str)] = &[
         (&post, "/members", b"", 405, "Method Not Allowed\n"),
         (&get, "/members/", b"", 404, "404 page not found\n"),

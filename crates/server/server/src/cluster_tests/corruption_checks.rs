@@ -6,7 +6,7 @@ use backend::{Backend, Bucket, Op, engine::LmdbBackend};
 use bytes::Bytes;
 use prost::Message;
 
-use super::*;
+use super::{put_request, *};
 use crate::periodic::corruption;
 
 impl Rig {
@@ -65,8 +65,7 @@ async fn the_leader_finds_a_follower_that_differs() {
         rig.numbers().iter().all(|number| rig.corrupt_members(*number) == [id])
     })
     .await;
-    let put = PutRequest { key: "b".into(), ..PutRequest::default() };
-    let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
+    let request = put_request("b", "");
     let failure = rig.handle(others[0]).proposer().propose(request).await.unwrap_err();
     assert_eq!(failure, api::error::Error::Corrupt.into());
     rig.end().await;

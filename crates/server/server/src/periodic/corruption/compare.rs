@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use api::ids::MemberId;
 use mvcc::HashKv;
 
-use member_runtime::peers::client::hash_kv::{HashAnswer, PeerHash};
+use member_runtime::peers::client::hash_kv::{HashResponse, PeerHash};
 
 /// The leader's own hashes in a periodic check.
 #[derive(Clone, Copy, Debug)]
@@ -30,10 +30,10 @@ pub(super) enum Compared {
 
 /// Returns the peers whose hash differs although their compact revision is the same.
 pub(super) fn different(own: HashKv, peers: &[PeerHash]) -> Vec<MemberId> {
-    let is_different = |answer: &HashAnswer| {
-        answer.hash != own.hash && answer.compact_revision == own.compact_revision
+    let is_different = |response: &HashResponse| {
+        response.hash != own.hash && response.compact_revision == own.compact_revision
     };
-    responses(peers).filter(|(_, answer)| is_different(answer)).map(|(id, _)| id).collect()
+    responses(peers).filter(|(_, response)| is_different(response)).map(|(id, _)| id).collect()
 }
 
 /// Returns the first inconsistent member, checking the leader before its peers. After a
@@ -45,12 +45,12 @@ pub(super) fn now(own: &Own, peers: &[PeerHash]) -> Option<MemberId> {
     if same && first.hash != second.hash {
         return Some(own.id);
     }
-    let is_wrong = |answer: &HashAnswer| {
-        answer.header.revision > own.revision
-            || answer.compact_revision > second.compact_revision
-            || (answer.compact_revision == first.compact_revision && answer.hash != first.hash)
+    let is_wrong = |response: &HashResponse| {
+        response.header.revision > own.revision
+            || response.compact_revision > second.compact_revision
+            || (response.compact_revision == first.compact_revision && response.hash != first.hash)
     };
-    responses(peers).find(|(_, answer)| is_wrong(answer)).map(|(id, _)| id)
+    responses(peers).find(|(_, response)| is_wrong(response)).map(|(id, _)| id)
 }
 
 /// Compares the leader's hash of a compaction with those of its peers. Peers with another compact
@@ -58,10 +58,10 @@ pub(super) fn now(own: &Own, peers: &[PeerHash]) -> Option<MemberId> {
 pub(super) fn compaction(leader: MemberId, own: HashKv, peers: &[PeerHash]) -> Compared {
     let mut by_hash = BTreeMap::from([(own.hash, vec![leader])]);
     let mut compared = 0;
-    for (id, answer) in responses(peers) {
-        if answer.compact_revision == own.compact_revision {
+    for (id, response) in responses(peers) {
+        if response.compact_revision == own.compact_revision {
             compared += 1;
-            by_hash.entry(answer.hash).or_default().push(id);
+            by_hash.entry(response.hash).or_default().push(id);
         }
     }
     if by_hash.len() == 1 {
@@ -80,8 +80,8 @@ pub(super) fn compaction(leader: MemberId, own: HashKv, peers: &[PeerHash]) -> C
     Compared::Different { corrupt }
 }
 
-fn responses(peers: &[PeerHash]) -> impl Iterator<Item = (MemberId, &HashAnswer)> {
-    peers.iter().filter_map(|peer| Some((peer.id, peer.answer.as_ref().ok()?)))
+fn responses(peers: &[PeerHash]) -> impl Iterator<Item = (MemberId, &HashResponse)> {
+    peers.iter().filter_map(|peer| Some((peer.id, peer.response.as_ref().ok()?)))
 }
 
 #[cfg(test)]
@@ -98,12 +98,12 @@ mod tests {
     /// Returns the response of a member at revision 10.
     fn peer(id: u64, hash: u32, compact_revision: i64) -> PeerHash {
         let header = HashHeader { revision: 10 };
-        let answer = HashAnswer { header, hash, compact_revision, hash_revision: 10 };
-        PeerHash { id: MemberId(id), answer: Ok(answer) }
+        let response = HashResponse { header, hash, compact_revision, hash_revision: 10 };
+        PeerHash { id: MemberId(id), response: Ok(response) }
     }
 
     fn absent(id: u64) -> PeerHash {
-        PeerHash { id: MemberId(id), answer: Err(HashError::Future) }
+        PeerHash { id: MemberId(id), response: Err(HashError::Future) }
     }
 
     #[test]
@@ -129,25 +129,25 @@ mod tests {
         assert_eq!(now(&equal, &[peer(2, 8, 2)]), None);
         assert_eq!(now(&equal, &[peer(2, 7, 4)]), Some(MemberId(2)));
         let mut ahead = peer(2, 7, 3);
-        ahead.answer.as_mut().unwrap().header.revision = 13;
+        ahead.response.as_mut().unwrap().header.revision = 13;
         assert_eq!(now(&equal, &[ahead]), Some(MemberId(2)));
     }
 
     #[test]
     fn compactions_are_judged_by_the_majority() {
-        let judge = |peers: &[PeerHash]| compaction(LEADER, own(7, 3), peers);
-        assert_eq!(judge(&[peer(2, 7, 3), peer(3, 7, 3)]), Compared::Equal { all: true });
-        assert_eq!(judge(&[peer(2, 7, 3), absent(3)]), Compared::Equal { all: false });
-        assert_eq!(judge(&[peer(2, 7, 3), peer(3, 8, 2)]), Compared::Equal { all: false });
+        let compare = |peers: &[PeerHash]| compaction(LEADER, own(7, 3), peers);
+        assert_eq!(compare(&[peer(2, 7, 3), peer(3, 7, 3)]), Compared::Equal { all: true });
+        assert_eq!(compare(&[peer(2, 7, 3), absent(3)]), Compared::Equal { all: false });
+        assert_eq!(compare(&[peer(2, 7, 3), peer(3, 8, 2)]), Compared::Equal { all: false });
         let corrupt = |ids: &[u64]| Compared::Different {
             corrupt: ids.iter().map(|id| MemberId(*id)).collect(),
         };
-        assert_eq!(judge(&[peer(2, 7, 3), peer(3, 8, 3)]), corrupt(&[3]));
-        assert_eq!(judge(&[peer(2, 8, 3), peer(3, 8, 3)]), corrupt(&[1]));
-        assert_eq!(judge(&[peer(2, 8, 3), peer(3, 9, 3)]), corrupt(&[0]));
+        assert_eq!(compare(&[peer(2, 7, 3), peer(3, 8, 3)]), corrupt(&[3]));
+        assert_eq!(compare(&[peer(2, 8, 3), peer(3, 8, 3)]), corrupt(&[1]));
+        assert_eq!(compare(&[peer(2, 8, 3), peer(3, 9, 3)]), corrupt(&[0]));
         // The majority is counted among all members, including skipped ones.
-        assert_eq!(judge(&[peer(2, 8, 3), absent(3)]), corrupt(&[0]));
+        assert_eq!(compare(&[peer(2, 8, 3), absent(3)]), corrupt(&[0]));
         let five = [peer(2, 7, 3), peer(3, 7, 3), peer(4, 9, 3), peer(5, 8, 3)];
-        assert_eq!(judge(&five), corrupt(&[5, 4]));
+        assert_eq!(compare(&five), corrupt(&[5, 4]));
     }
 }

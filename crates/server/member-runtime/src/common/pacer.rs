@@ -12,22 +12,22 @@ const STRETCH_MAX: Duration = Duration::from_secs(20);
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 
 /// The rate limiter of one job.
-pub(crate) struct Spread {
+pub(crate) struct Pacer {
     /// In bytes per second.
     rate: f64,
     began: Instant,
     done: u64,
 }
 
-impl Spread {
+impl Pacer {
     /// Paces a job of `total` bytes that starts now.
-    pub(crate) fn over(total: u64) -> Spread {
+    pub(crate) fn over(total: u64) -> Pacer {
         let needed = total as f64 / STRETCH_MAX.as_secs_f64();
-        Spread::at_rate(needed.max(RATE_MIN as f64))
+        Pacer::at_rate(needed.max(RATE_MIN as f64))
     }
 
-    pub(crate) fn at_rate(rate: f64) -> Spread {
-        Spread { rate, began: Instant::now(), done: 0 }
+    pub(crate) fn at_rate(rate: f64) -> Pacer {
+        Pacer { rate, began: Instant::now(), done: 0 }
     }
 
     /// Counts `bytes` as done, and sleeps until the next piece is due, unless the member is
@@ -57,20 +57,20 @@ mod tests {
 
     #[test]
     fn work_is_paced_and_does_not_catch_up_after_a_delay() {
-        let mut spread = Spread::over(100 << 20);
-        let start = spread.began;
-        spread.done = 6 << 20;
-        assert_eq!(spread.ahead(start), Duration::from_millis(500));
-        assert_eq!(spread.ahead(start + Duration::from_millis(400)), Duration::from_millis(100));
-        assert_eq!(spread.ahead(start + Duration::from_millis(700)), Duration::ZERO);
-        spread.done = 12 << 20;
-        assert_eq!(spread.ahead(start + Duration::from_millis(700)), Duration::from_millis(500));
+        let mut pacer = Pacer::over(100 << 20);
+        let start = pacer.began;
+        pacer.done = 6 << 20;
+        assert_eq!(pacer.ahead(start), Duration::from_millis(500));
+        assert_eq!(pacer.ahead(start + Duration::from_millis(400)), Duration::from_millis(100));
+        assert_eq!(pacer.ahead(start + Duration::from_millis(700)), Duration::ZERO);
+        pacer.done = 12 << 20;
+        assert_eq!(pacer.ahead(start + Duration::from_millis(700)), Duration::from_millis(500));
     }
 
     #[test]
     fn a_large_job_takes_at_most_the_maximum_time() {
-        let mut spread = Spread::over(100 << 30);
-        spread.done = 100 << 30;
-        assert!(spread.ahead(spread.began) <= STRETCH_MAX);
+        let mut pacer = Pacer::over(100 << 30);
+        pacer.done = 100 << 30;
+        assert!(pacer.ahead(pacer.began) <= STRETCH_MAX);
     }
 }
