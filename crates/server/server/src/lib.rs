@@ -8,7 +8,7 @@
 
 mod bootstrap;
 mod config_warnings;
-pub mod console;
+mod console;
 mod discovery;
 pub mod embedded;
 mod http;

@@ -31,16 +31,16 @@ const HEAD_BYTES_MAX: usize = 128 << 10;
 
 /// The console of one member. Clones share their sessions.
 #[derive(Clone)]
-pub struct Console(Arc<State>);
+pub(crate) struct Console(Arc<State>);
 
 impl Console {
     /// Creates the console. [`Console::run`] must run for as long as it serves.
-    pub fn new(handle: &Handle, config: &Config, reporter: Reporter) -> Console {
+    pub(crate) fn new(handle: &Handle, config: &Config, reporter: Reporter) -> Console {
         Console(Arc::new(State::new(handle, config, reporter)))
     }
 
     /// Samples the metrics for the charts and maintains the sessions. It never returns.
-    pub async fn run(&self, handle: &Handle) {
+    pub(crate) async fn run(&self, handle: &Handle) {
         let state = &self.0;
         let mut ticks = interval(STEP);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -60,7 +60,7 @@ impl Console {
     }
 
     /// Serves one connection until it closes.
-    pub async fn serve(&self, stream: tls::Stream, identity: &tls::PeerIdentity) {
+    pub(crate) async fn serve(&self, stream: tls::Stream, identity: &tls::PeerIdentity) {
         let link = Link {
             ends: Ends { remote: identity.remote, local: stream.socket().local_address() },
             is_tls: identity.is_tls,

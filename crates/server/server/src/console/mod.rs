@@ -22,7 +22,7 @@ mod sessions;
 mod state;
 mod viewer;
 
-pub use connection::Console;
+pub(crate) use connection::Console;
 pub(crate) use listeners::spawn;
 pub(crate) use report::reporter;
-pub use report::{PEER_PATH, Reporter};
+pub(crate) use report::{PEER_PATH, Reporter};

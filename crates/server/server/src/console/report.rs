@@ -24,7 +24,7 @@ use tonic::{Status, body::Body, metadata::MetadataMap};
 use crate::services::{backup, operations};
 
 /// The path of report requests on the peer URLs.
-pub const PEER_PATH: &str = "/oxetcd/console";
+pub(crate) const PEER_PATH: &str = "/oxetcd/console";
 /// How long a member waits for a quorum to confirm a read.
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(1500);
 const REQUEST_BYTES_MAX: usize = 8 << 10;
@@ -96,7 +96,7 @@ pub(crate) struct Period {
 
 /// Builds this member's reports.
 #[derive(Clone)]
-pub struct Reporter {
+pub(crate) struct Reporter {
     handle: Handle,
     usage: Reports,
     /// Whether clients need a certificate, which restricts access even if authentication is
@@ -119,7 +119,11 @@ impl Reporter {
 
     /// Responds to a request for [`PEER_PATH`]. `is_verified` is true if the sender presented a
     /// member's certificate.
-    pub async fn respond(&self, is_verified: bool, request: Request<Incoming>) -> Response<Body> {
+    pub(crate) async fn respond(
+        &self,
+        is_verified: bool,
+        request: Request<Incoming>,
+    ) -> Response<Body> {
         let (head, body) = request.into_parts();
         let limit = self.handle.status().limits().request_timeout;
         let body = timeout(limit, Limited::new(body, REQUEST_BYTES_MAX).collect())
