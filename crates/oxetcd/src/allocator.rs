@@ -1,12 +1,12 @@
-//! The allocator: mimalloc, without huge pages, which a small server would hold and not use.
+//! The global allocator: mimalloc, without huge pages, which a small server would hold but not use.
 //!
-//! Most of what a request takes is let go of by another thread than the one that took it; this one is
-//! made for that, and saves an eighth of the server's time.
+//! Most of a request's memory is freed by a different thread than the one that allocated it.
+//! mimalloc is designed for that, and saves an eighth of the server's CPU time.
 //!
-//! Invariants: every block is counted by the bytes that were asked for ([`in_use`]), when it is taken
-//! and when it is let go of, one that could not be had too, which ends the process.
-//! What is asked for with a usual alignment does not go the way of aligned memory, which
-//! takes more than asked and misses the free lists of all sizes that are no powers of two.
+//! Every block is counted by its requested size ([`in_use`]) when it is allocated and when it is
+//! freed. A failed allocation is counted too, because it aborts the process. Ordinary alignments
+//! avoid mimalloc's aligned functions, which over-allocate and miss the free lists of all sizes
+//! that are not powers of two.
 
 mod in_use;
 
@@ -16,7 +16,7 @@ use libmimalloc_sys as mi;
 
 pub(crate) use in_use::bytes as in_use;
 
-/// Every block at least this long is aligned to this.
+/// mimalloc aligns every block of at least this size to this many bytes.
 const ALIGN_MAX: usize = 16;
 
 /// `mi_option_purge_delay`: the milliseconds for which free pages are retained.
@@ -29,14 +29,14 @@ unsafe extern "C" {
     fn malloc_trim(pad: usize) -> std::ffi::c_int;
 }
 
-/// See the module.
 pub(crate) struct Allocator;
 
-/// Returns what is free to the kernel, as far as it is not another thread's.
+/// Returns free memory to the kernel, except for memory that other threads own.
 pub(crate) fn give_back() {
-    // SAFETY: it changes free memory alone, that of this thread and what belongs to none.
+    // SAFETY: this touches only free memory that belongs to this thread or to no thread.
     unsafe { mi_collect(true) };
-    // LMDB takes the pages of its commits from the C library, which keeps them when they are freed.
+    // LMDB allocates the pages of its commits from the C library, which retains them after they are
+    // freed.
     #[cfg(target_env = "gnu")]
     // SAFETY: it releases free memory only, under the C library's own locks.
     let _released = unsafe { malloc_trim(0) };
@@ -49,20 +49,22 @@ pub(crate) fn retain_for(millis: u16) {
     unsafe { mi_option_set_default(PURGE_DELAY, millis.into()) };
 }
 
-/// Whether a block of this size is aligned without asking. Shorter ones are aligned to 8 or to what
-/// their size is a multiple of.
+/// Returns whether mimalloc gives a block of this size the alignment by default. Blocks below
+/// [`ALIGN_MAX`] are aligned to 8 bytes, or to the largest power of two that divides their size.
 fn is_usual(size: usize, align: usize) -> bool {
     align <= ALIGN_MAX && align <= size
 }
 
-// SAFETY: blocks come from mimalloc, which gives none twice, and go back there by the same pointer,
-// whichever way they were taken. It aligns blocks of 16 bytes or more to 16, shorter ones as any
-// object that fits needs it; everything else is asked for with its alignment.
+// SAFETY: blocks must be unique, and aligned as the layout requires. mimalloc never returns a live
+// block twice, and frees every block by its pointer, however it was allocated. It aligns blocks of
+// 16 bytes or more to 16, and smaller ones for any object that fits. All other layouts use its
+// aligned functions.
 unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let (size, align) = (layout.size(), layout.align());
         in_use::count(size as isize);
-        // SAFETY: any size and any power of two may be asked for; null says that there is no memory.
+        // SAFETY: mimalloc accepts any size and any alignment that is a power of two, which
+        // `Layout` guarantees. It returns null if it is out of memory.
         unsafe {
             match is_usual(size, align) {
                 true => mi::mi_malloc(size).cast(),
@@ -74,7 +76,7 @@ unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         let (size, align) = (layout.size(), layout.align());
         in_use::count(size as isize);
-        // SAFETY: as above.
+        // SAFETY: as in `alloc`, `Layout` guarantees that the alignment is a power of two.
         unsafe {
             match is_usual(size, align) {
                 true => mi::mi_zalloc(size).cast(),
@@ -85,14 +87,16 @@ unsafe impl GlobalAlloc for Allocator {
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         in_use::count(-(layout.size() as isize));
-        // SAFETY: the caller's block is from here and is not used any more.
+        // SAFETY: the caller guarantees that the block came from this allocator and is no longer
+        // used.
         unsafe { mi::mi_free(block.cast()) }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         let align = layout.align();
         in_use::count(size as isize - layout.size() as isize);
-        // SAFETY: the caller's block is from here.
+        // SAFETY: the caller guarantees that the block came from this allocator, with this
+        // alignment.
         unsafe {
             match is_usual(size, align) {
                 true => mi::mi_realloc(block.cast(), size).cast(),
@@ -116,7 +120,7 @@ mod tests {
             for size in [1, 7, 8, 9, 15, 16, 17, 24, 40, 48, 100, 1000, 1025, 1272, 5000, 70_000] {
                 let layout = Layout::from_size_align(size, align).unwrap();
                 let longer = Layout::from_size_align(3 * size, align).unwrap();
-                // SAFETY: no size is 0, and blocks go back with the layouts they have.
+                // SAFETY: no size is 0, and each block is freed once, with the layout that it has.
                 unsafe {
                     let zeroed = Allocator.alloc_zeroed(layout);
                     let blocks = [(); 20].map(|()| Allocator.alloc(layout));

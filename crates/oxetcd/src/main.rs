@@ -1,9 +1,9 @@
-//! The multi-call binary: server, command-line tools and load generator in one file.
+//! The multi-call binary, which contains the server, the command-line tools and the load generator.
 //!
-//! The name it is called by decides (`etcd`, `etcdctl`, `etcdutl`, `sh`); called by its own name, the
-//! first argument does (`server`, `ctl`, `utl`, `bench`, `sh`). Anything else is the server's: `oxetcd
-//! --data-dir x` is `etcd --data-dir x`. The server's first argument may name a proxy instead
-//! (`gateway`, `grpc-proxy`).
+//! The name that it is called by selects the program (`etcd`, `etcdctl`, `etcdutl`, `sh`). Under
+//! any other name, the first argument does (`server`, `ctl`, `utl`, `bench`, `sh`). The default is
+//! the server, so `oxetcd --data-dir x` equals `etcd --data-dir x`. The server's first argument may
+//! select a proxy instead (`gateway`, `grpc-proxy`).
 
 mod allocator;
 mod overview;
@@ -15,7 +15,7 @@ use std::{ffi::OsString, path::Path, process::ExitCode};
 #[global_allocator]
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
-/// What this process is.
+/// The program to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
     Server,
@@ -24,7 +24,7 @@ enum Role {
     Bench,
     Proxy,
     Sh,
-    /// The server, for want of a name or a word that says which program is meant.
+    /// The server, because neither the name nor the first argument selects a program.
     Unnamed,
 }
 
@@ -50,12 +50,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// Arguments with the program's name in front, as a tool expects its own.
+/// Prepends the program name, which each tool expects as its first argument.
 fn named(name: &str, args: Vec<OsString>) -> Vec<OsString> {
     std::iter::once(OsString::from(name)).chain(args).collect()
 }
 
-/// The role, and the arguments that are left for it.
+/// Selects the program, and returns it with the remaining arguments.
 fn role(mut args: Vec<OsString>) -> (Role, Vec<OsString>) {
     let program = if args.is_empty() { OsString::new() } else { args.remove(0) };
     let name = Path::new(&program).file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -87,7 +87,6 @@ fn role(mut args: Vec<OsString>) -> (Role, Vec<OsString>) {
     }
 }
 
-/// What `etcd` is with these arguments.
 fn server_or_proxy(args: &[OsString]) -> Role {
     match args.first().and_then(|word| word.to_str()) {
         Some(word) if proxy::is_command(word) => Role::Proxy,

@@ -1,4 +1,4 @@
-//! The first screen of `oxetcd --help`: the programs in this one file.
+//! The start of `oxetcd --help`, which lists the programs in the binary.
 
 use std::ffi::OsString;
 
@@ -17,8 +17,8 @@ Run any command with --help for details. If the binary is copied or linked under
 etcdctl, etcdutl or sh, it behaves as that program.
 ";
 
-/// Prints the overview if the arguments ask for help, or begin with a word that names no program.
-/// Returns whether they ask for nothing more; `--help` goes on with the flags of the server.
+/// Prints the overview if the first argument asks for help or is an unknown command. Returns
+/// whether the process should then exit. After `--help`, the server still prints its flags.
 pub(crate) fn answer(args: &[OsString]) -> bool {
     let first = args.first().and_then(|word| word.to_str()).unwrap_or_default();
     match first {

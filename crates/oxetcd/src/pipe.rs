@@ -1,13 +1,15 @@
-//! What becomes of a tool whose output nobody reads any more, as behind `| head -1`.
+//! Handles a closed standard output, as in `etcdctl get ... | head -1`.
 
 use std::{panic, process};
 
-/// What a shell reports of a process that SIGPIPE ended.
+/// The exit code that a shell reports for a process killed by SIGPIPE.
 const BROKEN_PIPE: i32 = 141;
 
-/// Ends the process quietly where `println!` and its like panic over a closed pipe.
+/// Installs a panic hook that exits silently when `println!` or a similar macro fails on a closed
+/// pipe.
 ///
-/// Taking the default action of SIGPIPE instead would end the process for connections, too.
+/// The default action of SIGPIPE is not an option, because a closed connection would then kill the
+/// process too.
 pub(crate) fn end_quietly_when_closed() {
     let others = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {

@@ -1,10 +1,10 @@
-//! The look-up of host names in a binary that holds its own glibc.
+//! Configures host name resolution for a binary that links glibc statically.
 //!
-//! Such a binary would load the modules that the host's `nsswitch.conf` names (`myhostname`,
-//! `resolve`, `mdns`). They are built for the host's glibc, and can crash with another one.
+//! By default, it would load the modules named in the host's `nsswitch.conf` (`myhostname`,
+//! `resolve`, `mdns`). They are built for the host's glibc, and can crash with a different one.
 
-/// Limits a static binary to `/etc/hosts` and DNS, which glibc has built in since 2.34. The static
-/// binaries of etcd ask the same two.
+/// Limits a static binary to `/etc/hosts` and DNS, which are built into glibc since 2.34. etcd's
+/// static binaries use the same two sources.
 pub(crate) fn keep_to_built_in() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if cfg!(target_feature = "crt-static") {
@@ -13,7 +13,7 @@ pub(crate) fn keep_to_built_in() {
         unsafe extern "C" {
             fn __nss_configure_lookup(database: *const c_char, services: *const c_char) -> c_int;
         }
-        // SAFETY: both texts end with a zero byte, and no other thread runs yet.
+        // SAFETY: both strings are NUL-terminated, and no other thread is running yet.
         unsafe { __nss_configure_lookup(c"hosts".as_ptr(), c"files dns".as_ptr()) };
     }
 }

@@ -1,4 +1,4 @@
-//! The binary as a user calls it.
+//! Tests the command line of the binary: help, versions, exit codes and the choice of program.
 
 use std::{os::unix::process::CommandExt as _, process::Output};
 
@@ -93,7 +93,7 @@ fn utl_is_in_the_binary() {
     assert_eq!(text(&output.stderr), "Error: snapshot status requires exactly one argument\n");
 }
 
-/// Runs a verb of the load generator that starts this binary as its server.
+/// Runs a command of the load generator, with this binary as its server.
 fn bench(line: &str) -> Output {
     let dir = env!("CARGO_TARGET_TMPDIR");
     let mut words = vec!["bench"];

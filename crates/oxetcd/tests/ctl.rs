@@ -1,4 +1,4 @@
-//! The binary as etcdctl against the binary as a server: what a script sees.
+//! Tests the output and exit codes of etcdctl against a running member.
 
 use std::{
     io::{BufRead, BufReader},
@@ -10,10 +10,10 @@ use cluster::process::{self, PATIENT_ETCDCTL};
 
 use crate::process::{Process, oxetcd, poll};
 
-/// A member, and the tool pointed at it.
+/// A single member, and etcdctl configured to connect to it.
 struct Cluster(Process);
 
-/// What a user sees.
+/// The outputs and the exit code of a command.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
     stdout: String,
@@ -60,7 +60,7 @@ impl Cluster {
         assert_eq!(seen.code, Some(0), "{line}");
     }
 
-    /// A failure: exit code and last line of standard error.
+    /// Checks the exit code and the last line of standard error of a failing command.
     #[track_caller]
     fn check_failure(&self, line: &str, code: i32, message: &str) {
         let seen = self.run(line);
@@ -136,7 +136,7 @@ fn leases_locks_and_watches() {
     let mut lines = BufReader::new(watch.take_stdout().unwrap()).lines();
     let mut next = || lines.next().unwrap().unwrap();
     let mut count = 0;
-    // Until the watch is made, changes pass it by.
+    // The watch misses changes until it has been created, so keep writing.
     let first = std::thread::scope(|scope| {
         let first = scope.spawn(&mut next);
         while !first.is_finished() {
@@ -157,7 +157,7 @@ fn leases_locks_and_watches() {
     assert_eq!(next(), "\"\"", "the command saw the value in quotes");
 }
 
-/// Asks again and again, until the answer is this one.
+/// Repeats a command until it prints `stdout`.
 #[track_caller]
 fn await_answer(cluster: &Cluster, line: &str, stdout: &str) {
     poll(|| {
@@ -169,7 +169,7 @@ fn await_answer(cluster: &Cluster, line: &str, stdout: &str) {
 #[test]
 fn a_mirror_copies_what_is_there_and_follows_changes() {
     let (from, to) = (Cluster::start(), Cluster::start());
-    // More keys than are read at once.
+    // The mirror needs several pages to read these keys.
     for group in 10..21 {
         let puts: String = (0..100).map(|at| format!("put m/{group}{at:02} v{at}\n")).collect();
         assert_eq!(from.run_with("txn", &format!("\n{puts}\n\n")).code, Some(0));
@@ -180,7 +180,7 @@ fn a_mirror_copies_what_is_there_and_follows_changes() {
     let mut mirror = from.spawn(&line);
     await_answer(&to, "get n/2099", "n/2099\nv99\n");
 
-    // A transaction stays one; a change of a key that is not mirrored leaves nothing.
+    // A transaction is mirrored atomically, without its changes outside the prefix.
     let ops = "\nput m/a 1\nput m/b 2\nput other 2\ndel m/2099\n\n\n";
     assert_eq!(from.run_with("txn", ops).code, Some(0));
     await_answer(&to, "get n/b", "n/b\n2\n");
@@ -203,7 +203,7 @@ fn a_mirror_copies_what_is_there_and_follows_changes() {
     assert_eq!(there.lines().filter(|line| !line.is_empty()).collect::<Vec<_>>(), expected);
     assert_eq!(mirror.status().unwrap(), None, "a mirror goes on");
 
-    // From a revision on: nothing of before, and the prefix is dropped without --dest-prefix.
+    // With --rev, earlier keys are not copied. Without --dest-prefix, the prefix is removed.
     to.check("del n/ --prefix", "1100\n");
     let line = format!("make-mirror --prefix m/ --rev 14 127.0.0.1:{}", to.0.port());
     let _from_then = from.spawn(&line);
@@ -258,7 +258,7 @@ fn a_snapshot_goes_into_what_is_no_file() {
         let status = cluster.run("snapshot status {TMP}/copy -w json");
         assert!(status.stdout.contains("\"totalKey\":1,"), "{status:?}");
     };
-    // As /dev/stdout is.
+    // This link has the same target as /dev/stdout.
     let link = folder.join("stdout");
     std::os::unix::fs::symlink("/proc/self/fd/1", &link).unwrap();
     for target in ["-", "{TMP}/stdout"] {
@@ -297,7 +297,7 @@ fn commands_are_understood_as_runbooks_write_them() {
     assert_eq!((seen.stderr.trim_end(), seen.code), (told, Some(128)));
     let seen = cluster.run("member list write out=table");
     assert!(seen.stderr.contains("did you mean --write-out=table?"), "{}", seen.stderr);
-    // As the documentation of Kubernetes restores.
+    // The Kubernetes documentation puts the flag before the command.
     assert_eq!(cluster.run("snapshot save {TMP}/s.db").code, Some(0));
     let folder = cluster.0.dir.path();
     let mut restore = oxetcd();
@@ -364,13 +364,13 @@ fn the_environment_sets_flags() {
         (String::from_utf8(output.stdout).unwrap(), stderr, output.status.code())
     };
     assert_eq!(run("get a", "ETCDCTL_HEX", "true").0, "\\x61\n\\x31\n");
-    // Runbooks set it, and read both outputs.
+    // Runbooks set this variable, and parse both outputs.
     let (stdout, stderr, _) = run("get a", "ETCDCTL_API", "3");
     assert_eq!((stdout.as_str(), stderr.as_str()), ("a\n1\n", ""));
     let (stdout, stderr, _) = run("get a", "ETCDCTL_NOPE", "3");
     assert_eq!(stdout, "a\n1\n");
     assert!(stderr.contains("\"environment-variable\":\"ETCDCTL_NOPE\""), "{stderr}");
-    // A value that its flag refuses is told; quotes around a good one say nothing.
+    // An invalid value causes a warning. Quotes around a valid value do not.
     let (stdout, stderr, _) = run("get a", "ETCDCTL_COMMAND_TIMEOUT", "10");
     assert_eq!(stdout, "a\n1\n");
     assert!(stderr.contains("missing unit in duration"), "{stderr}");

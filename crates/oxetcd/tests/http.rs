@@ -1,4 +1,5 @@
-//! A running member as load balancers, probes and Prometheus see it; and how it ends.
+//! Tests the HTTP endpoints that load balancers, probes and Prometheus use, the startup log, and
+//! shutdown.
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
@@ -6,7 +7,7 @@ use cluster::process::stopped_gracefully;
 
 use crate::process::{Process, ask, get, lone_member, poll, run};
 
-/// Addresses of a member that ends before it serves.
+/// Client URLs for a member that exits before it serves.
 const NO_CLIENTS: [&str; 2] =
     ["--listen-client-urls=http://127.0.0.1:0", "--advertise-client-urls=http://127.0.0.1:0"];
 
@@ -45,7 +46,7 @@ fn an_idle_member_on_many_cpus_starts_few_threads() {
 fn version_options_and_unknown_paths() {
     let member = Process::member(&[]);
     let expected = r#"{"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"}"#;
-    // The leader decides the cluster's version, and each member follows with that of its storage.
+    // The leader sets the cluster version first, and the member then updates its storage version.
     poll(|| {
         let (code, body) = member.get("/version");
         assert_eq!(code, 200);
@@ -81,7 +82,7 @@ fn metrics_move() {
 
 #[test]
 fn the_log_says_what_it_runs_with_and_who_leads() {
-    // Whose directory the log has is nobody's business, other than that of the data.
+    // Only the permissions of the data directory are checked, not those of the WAL's parent.
     let shared = tempfile::tempdir().unwrap();
     fs::set_permissions(shared.path(), fs::Permissions::from_mode(0o755)).unwrap();
     let wal = format!("--wal-dir={}/wal", shared.path().display());

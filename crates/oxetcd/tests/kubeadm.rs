@@ -1,5 +1,5 @@
-//! The flags of kubeadm's manifest, as `packaging/kubeadm-etcd.yaml` has them: with nothing replaced but
-//! addresses, ports and the folders of files, they start a member whose probes are answered.
+//! Starts a member with the flags of `packaging/kubeadm-etcd.yaml`, and checks its probes. Only
+//! addresses, ports and directories are replaced.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::process::{Process, ask, poll, testdata};
 
 const MANIFEST: &str = include_str!("../../../packaging/kubeadm-etcd.yaml");
 
-/// Certificates for client and peer under the names that kubeadm gives them.
+/// Copies client and peer certificates to the file names that kubeadm uses.
 fn certificates(folder: &Path) {
     for (from, to) in [
         ("kubeadm-server.crt", "server.crt"),
@@ -55,13 +55,13 @@ fn the_flags_of_the_manifest_start_a_member_whose_probes_are_answered() {
     let port = member.ports[2];
     let is_well = |path: &str| ask(port, "GET", path).is_ok_and(|answer| answer.code == 200);
 
-    // The probes as the manifest has them: startup and readiness, then liveness.
+    // The manifest uses /readyz for the startup and readiness probes, and /livez for liveness.
     poll(|| {
         assert!(member.child.status().unwrap().is_none(), "it exited: {}", member.log());
         if is_well("/readyz") { Ok(()) } else { Err(format!("not ready: {}", member.log())) }
     });
     assert!(is_well("/livez"));
-    // A probe that came before there was a leader is told of, as by etcd, and is no fault.
+    // As in etcd, a probe that arrives before there is a leader is logged as an error.
     let log = member.log();
     let mut errors = log.lines().filter(|line| line.contains("\"level\":\"error\""));
     assert!(errors.all(|line| line.contains("\"msg\":\"Health check error\"")), "{log}");

@@ -1,4 +1,4 @@
-//! The binary as users, clients, scripts and supervisors meet it.
+//! Tests that run the `oxetcd` binary in the way that users, clients, scripts and supervisors do.
 
 mod advice;
 mod cli;

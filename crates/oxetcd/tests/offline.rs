@@ -1,4 +1,5 @@
-//! Commands on a stopped member's files: they include the tail of its WAL, or say that they cannot.
+//! Commands on a stopped member's files must include the tail of its WAL, or report that they
+//! cannot.
 
 use std::{
     fs,
@@ -15,7 +16,7 @@ use crate::process::Process;
 const BACKEND: &str = "data/member/snap/oxetcd/data.mdb";
 const SEGMENT: &str = "0000000000000000-0000000000000000.wal";
 
-/// Runs a tool in the member's directory, and returns all that it prints.
+/// Runs a tool in the member's directory, checks whether it succeeds, and returns its output.
 #[track_caller]
 fn run(member: &Process, line: &str, succeeds: bool) -> String {
     let output = member.tool(line).output().unwrap();

@@ -1,5 +1,5 @@
-//! Processes of the binary that listen: each has free ports and a folder of its own with its log, and ends
-//! with the test that started it.
+//! Runs members and proxies for the tests. Each gets free ports and a temporary directory with its
+//! log, and is killed when its test finishes.
 
 use std::{
     fs::File,
@@ -13,22 +13,22 @@ use std::{
 use cluster::process::{self, PATIENCE, PATIENT_ETCDCTL, Signal};
 use tempfile::TempDir;
 
-/// What a member logs when it serves.
+/// The message that a member logs when it is ready.
 const SERVES: &str = "ready to serve client requests";
 
-/// Reserves ports of loopback.
+/// Reserves loopback ports.
 pub(crate) fn free_ports<const N: usize>() -> [u16; N] {
     std::array::from_fn(|_| test_ports::reserve().unwrap().port())
 }
 
-/// A file of `crates/net/tls/testdata`.
+/// Returns the path of a file in `crates/net/tls/testdata`.
 pub(crate) fn testdata(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../net/tls/testdata").join(name);
     path.display().to_string()
 }
 
-/// Arguments of a member without others, its data below the folder that it runs in, with no address for
-/// clients yet.
+/// Returns the arguments of a single-member cluster, without client URLs. The data directory is
+/// `data` in the working directory.
 pub(crate) fn lone_member(extra: &[&str]) -> Vec<String> {
     let [peer] = free_ports();
     let mut arguments = vec!["server".to_owned(), "--data-dir=data".to_owned()];
@@ -74,19 +74,19 @@ pub(crate) fn await_text(read: impl Fn() -> String, is_expected: impl Fn(&str) -
     })
 }
 
-/// A process that listens.
+/// A running member or proxy.
 pub(crate) struct Process {
     pub(crate) child: process::Process,
     pub(crate) ports: [u16; 3],
     pub(crate) dir: TempDir,
     arguments: Vec<String>,
-    /// What it logs when it serves.
+    /// The message that the process logs when it is ready.
     ready: &'static str,
 }
 
 impl Process {
-    /// Starts without waiting. In the arguments `{0}`, `{1}` and `{2}` stand for ports, `{dir}` for the
-    /// folder.
+    /// Starts the process without waiting for it. In the arguments, `{0}`, `{1}` and `{2}` are
+    /// replaced by its ports, and `{dir}` by its directory.
     pub(crate) fn begin(arguments: Vec<String>, ready: &'static str) -> Process {
         let (ports, dir) = (free_ports(), tempfile::tempdir().unwrap());
         let mut arguments = arguments;
@@ -100,19 +100,19 @@ impl Process {
         Process { child, ports, dir, arguments, ready }
     }
 
-    /// Starts and waits until it serves.
+    /// Starts the process and waits until it is ready.
     pub(crate) fn start(arguments: Vec<String>, ready: &'static str) -> Process {
         let process = Process::begin(arguments, ready);
         process.wait_for(ready);
         process
     }
 
-    /// A member without others, whose further arguments say where it listens for clients.
+    /// Starts a single member whose client URLs are given in `arguments`.
     pub(crate) fn listening(arguments: &[&str]) -> Process {
         Process::start(lone_member(arguments), SERVES)
     }
 
-    /// A member without others that serves clients at its first port.
+    /// Starts a single member that serves clients on its first port.
     pub(crate) fn member(extra: &[&str]) -> Process {
         let urls = [
             "--listen-client-urls=http://127.0.0.1:{0}",
@@ -121,12 +121,12 @@ impl Process {
         Process::listening(&[&urls, extra].concat())
     }
 
-    /// A cluster of two members. They do not sync, so that a slow disk causes no election.
+    /// Starts a cluster of two members. They do not sync, so that a slow disk causes no election.
     pub(crate) fn pair() -> [Process; 2] {
         Process::pair_with("http", &["--unsafe-no-fsync"])
     }
 
-    /// A cluster of two members whose URLs have this scheme, with further arguments.
+    /// Starts a cluster of two members with this URL scheme and additional arguments.
     pub(crate) fn pair_with(scheme: &str, extra: &[&str]) -> [Process; 2] {
         let peers = free_ports::<2>().map(|port| format!("{scheme}://127.0.0.1:{port}"));
         let members = [0, 1].map(|at| {
@@ -148,7 +148,7 @@ impl Process {
         members
     }
 
-    /// Ends it, if it runs, and starts it again.
+    /// Kills the process if it is running, starts it again, and waits until it is ready.
     pub(crate) fn restart(&mut self) {
         self.respawn(&[]);
         self.wait_for(self.ready);
@@ -162,7 +162,7 @@ impl Process {
         self.child = run(&arguments, self.dir.path(), "log");
     }
 
-    /// The port for clients.
+    /// Returns the client port.
     pub(crate) fn port(&self) -> u16 {
         self.ports[0]
     }
@@ -211,12 +211,11 @@ impl Process {
             .unwrap();
     }
 
-    /// Asks it for a path: status and body.
     pub(crate) fn get(&self, path: &str) -> (u16, String) {
         get(self.port(), path)
     }
 
-    /// Asks it to end; how it did.
+    /// Sends SIGTERM and returns the exit status.
     pub(crate) fn terminate(&mut self) -> ExitStatus {
         self.child.signal(Signal::TERM).unwrap();
         self.wait()
@@ -232,15 +231,14 @@ impl Process {
     }
 }
 
-/// An answer of HTTP.
 pub(crate) struct Answer {
     pub(crate) code: u16,
-    /// Status line and headers, in small letters.
+    /// The status line and the headers, in lower case.
     pub(crate) head: String,
     pub(crate) body: String,
 }
 
-/// Asks a listener without TLS; an error while nobody listens.
+/// Sends a request without TLS. Fails if nothing listens on the port.
 pub(crate) fn ask(port: u16, method: &str, path: &str) -> io::Result<Answer> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     write!(stream, "{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")?;
@@ -251,7 +249,7 @@ pub(crate) fn ask(port: u16, method: &str, path: &str) -> io::Result<Answer> {
     Ok(Answer { code, head: head.to_lowercase(), body: body.to_owned() })
 }
 
-/// Asks for a path: status and body.
+/// Sends a GET request, and returns the status and the body.
 pub(crate) fn get(port: u16, path: &str) -> (u16, String) {
     let answer = ask(port, "GET", path).unwrap();
     (answer.code, answer.body)

@@ -1,4 +1,4 @@
-//! `etcd gateway` and `etcd grpc-proxy` in front of a member, as clients meet them.
+//! Tests `etcd gateway` and `etcd grpc-proxy` in front of a member.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use cluster::process::PATIENCE;
 
 use crate::process::{Process, await_text, free_ports, get, oxetcd, poll, testdata};
 
-/// A gRPC proxy in front of an endpoint.
+/// Starts a gRPC proxy for an endpoint.
 fn proxy_of(endpoint: &str, extra: &[&str]) -> Process {
     let arguments = ["grpc-proxy", "start", "--endpoints", endpoint];
     let addresses = ["--listen-addr=127.0.0.1:{0}", "--advertise-client-url=127.0.0.1:{0}"];
@@ -29,7 +29,7 @@ async fn client_of(process: &Process) -> Client {
     Client::new(Config::new(vec![Endpoint::parse(&process.address())])).await.unwrap()
 }
 
-/// A client of user root, of which [`turn_authentication_on`] makes one.
+/// Returns a client that logs in as the root user that [`turn_authentication_on`] creates.
 async fn root_of(process: &Process) -> Client {
     let (name, password) = ("root".to_owned(), "pw".to_owned());
     let config = Config {
@@ -64,7 +64,7 @@ async fn value(client: &Client, key: &str, serializable: bool) -> String {
     String::from_utf8(kv.map(|kv| kv.value.to_vec()).unwrap_or_default()).unwrap()
 }
 
-/// Takes the events of these revisions, of which none may be missing or come twice.
+/// Receives the events of revisions `first..=last`, and checks that each arrives exactly once.
 async fn follow(watcher: &mut Watcher, first: i64, last: i64) {
     let mut next = first;
     while next <= last {
@@ -99,7 +99,7 @@ fn healthy(port: u16, path: &str) -> (u16, String) {
     })
 }
 
-/// Waits until a series has a value.
+/// Waits until the metrics at `path` contain `line`.
 #[track_caller]
 fn wait_for_series(port: u16, path: &str, line: &str) {
     await_text(|| get(port, path).1, |page| page.lines().any(|found| found == line));
@@ -177,7 +177,7 @@ async fn watchers_of_one_range_share_one_watch_of_the_member() {
         }
         assert_eq!(revisions, (first..=first + 50).collect::<Vec<_>>(), "watcher {number}");
     }
-    // The watches for the leader aside, the member sees one.
+    // Apart from the proxy's own watch for the leader, the member has a single watcher.
     client.put(put("w/51", "")).await.unwrap();
     wait_for_series(proxy.port(), "/proxy/metrics", "etcd_grpc_proxy_watchers_coalescing_total 9");
     drop(watchers);
@@ -196,7 +196,7 @@ async fn requested_progress_is_current_and_follows_all_events() {
     let request = WatchCreateRequest { start_revision: from_now, progress_notify: true, ..request };
     let mut bystander = client.watch(request).await;
     for _ in 0..20 {
-        // The last revision is of another key, so only the member can tell the proxy about it.
+        // The last revision changes another key, so the proxy has to ask the member for it.
         let mut revision = 0;
         for key in ["p", "p", "other"] {
             revision = direct.put(put(key, "v")).await.unwrap().header.unwrap().revision;
@@ -270,7 +270,7 @@ async fn a_client_that_does_not_read_delays_nobody_and_loses_nothing() {
         }
         member
     });
-    // More than any queue between the member and the slow client holds.
+    // The events exceed every queue between the member and the slow client.
     for watcher in [&mut fast, &mut slow] {
         follow(watcher, first, first + PUTS - 1).await;
     }
@@ -321,7 +321,8 @@ async fn streams_that_want_a_leader_end_without_one() {
     assert!(more.is_err(), "{more:?}");
 }
 
-/// The proxy itself has no user: it is refused what it asks to find out about the leader.
+/// The proxy has no credentials, so the member rejects the request with which it checks for a
+/// leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_that_begins_with_authentication_on_knows_the_leader() {
     let [one, other] = Process::pair();

@@ -1,5 +1,5 @@
-//! The offline repairs, with real processes. Each remedy that a command prints is run as printed. When the
-//! tests run as root, the data dirs belong to another user.
+//! Tests the offline repairs with real processes. Each remedy that a command prints is run as
+//! printed. When the tests run as root, the data directories belong to another user.
 
 #[path = "repair/interrupt.rs"]
 mod interrupt;

@@ -1,4 +1,4 @@
-//! Reversible data dirs, without etcd. The torture test swaps members with the real one.
+//! Tests reversible data directories without etcd. The torture test swaps members with a real etcd.
 
 use std::fs;
 

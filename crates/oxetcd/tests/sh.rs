@@ -18,7 +18,7 @@ fn sh(folder: &Path) -> Command {
     command
 }
 
-/// Runs a line: output, errors and exit code.
+/// Runs a command line, and returns its standard output, standard error and exit code.
 fn run(mut sh: Command, line: &str) -> (String, String, i32) {
     let output = sh.args(["-c", line, "name", "one", "t w o"]).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();

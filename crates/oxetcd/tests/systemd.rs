@@ -1,5 +1,5 @@
-//! What systemd and kubeadm expect of the binary: messages on the notify socket, the probes of a static
-//! pod on the metrics port, and an orderly end.
+//! Tests what systemd and kubeadm expect of the binary: messages on the notify socket, the probes
+//! of a static pod on the metrics port, and a graceful shutdown.
 
 use std::{os::unix::net::UnixDatagram, process::Stdio};
 
@@ -7,7 +7,7 @@ use cluster::process::{PATIENCE, Process, Signal, stopped_gracefully};
 
 use crate::process::{free_ports, get, lone_member, oxetcd};
 
-/// The next message that is not only a sign of life.
+/// Returns the next message that is not a watchdog ping, and counts the pings.
 fn next_news(socket: &UnixDatagram, signs_of_life: &mut u32) -> String {
     let mut buffer = [0; 512];
     loop {

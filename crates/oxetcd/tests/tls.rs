@@ -1,5 +1,4 @@
-//! A member with TLS as its operator and its clients meet it. Certificates are those of
-//! `crates/net/tls/testdata`.
+//! Tests a member with TLS, using the certificates in `crates/net/tls/testdata`.
 
 use std::{
     fs,
@@ -12,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::process::{Process, lone_member, oxetcd, testdata};
 
-/// A client that trusts the authorities and shows this certificate.
+/// Returns a connector that trusts the test CAs and presents the certificate `name`.
 fn client(name: Option<&str>) -> Connector {
     let file = |end: &str| name.map(|name| testdata(&format!("{name}.{end}")).into());
     let options = ClientOptions {
@@ -23,14 +22,14 @@ fn client(name: Option<&str>) -> Connector {
     Connector::new(options).unwrap()
 }
 
-/// Asks for a path on a connection and leaves it open; the status and the body.
+/// Sends a GET request and leaves the connection open. Returns the status and the body.
 async fn ask(stream: &mut Stream, path: &str) -> anyhow::Result<(u16, String)> {
     let exchange = Exchange::over(stream, "x", &format!("GET {path}"), &[], Some("")).await?;
     let answer = exchange.whole().await?;
     Ok((answer.status, answer.body))
 }
 
-/// Opens a connection and asks once.
+/// Sends a GET request on a new connection.
 async fn get(
     connector: &Connector,
     scheme: Scheme,
@@ -107,7 +106,7 @@ const HEALTHY: &str = r#"{"health":"true","reason":""}"#;
 #[tokio::test]
 async fn clients_need_a_certificate_that_is_not_revoked() {
     let crl = tempfile::NamedTempFile::new().unwrap();
-    // A list that has nobody on it yet.
+    // The revocation list is empty at first.
     fs::copy(testdata("nobody.crl"), crl.path()).unwrap();
     let member = Process::listening(&[
         "--listen-client-urls=https://127.0.0.1:{0}",
@@ -135,7 +134,7 @@ async fn clients_need_a_certificate_that_is_not_revoked() {
     }
     assert!(!member.log().contains("serving client traffic insecurely"));
 
-    // The list changes while the member runs: new connections are refused, old ones go on.
+    // After the list changes, new connections are refused, but existing ones continue.
     let mut old = good.connect(Scheme::Tls, "127.0.0.1", member.ports[0]).await.unwrap();
     assert_eq!(ask(&mut old, "/health").await.unwrap().0, 200);
     fs::copy(testdata("revoked.crl"), crl.path()).unwrap();
@@ -149,7 +148,7 @@ async fn clients_need_a_certificate_that_is_not_revoked() {
     assert_eq!(ask(&mut old, "/health").await.unwrap().0, 200);
 }
 
-/// GHSA-3wh4-j44w-pg92: HTTP on a listener of its own did not ask the list.
+/// GHSA-3wh4-j44w-pg92: a separate HTTP listener did not check the revocation list.
 #[tokio::test]
 async fn ghsa_3wh4_j44w_pg92_revocation_holds_where_http_has_its_own_listener() {
     let member = Process::listening(&[
@@ -171,7 +170,7 @@ async fn ghsa_3wh4_j44w_pg92_revocation_holds_where_http_has_its_own_listener() 
     assert!(settings_of(&revoked, Scheme::Tls, grpc).await.is_err());
 }
 
-/// The kind of the first frame that a server of gRPC sends: SETTINGS is 4.
+/// Starts HTTP/2, and returns the type of the server's first frame. SETTINGS is 4.
 async fn settings_of(connector: &Connector, scheme: Scheme, port: u16) -> std::io::Result<u8> {
     const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00";
     let opened = connector.connect(scheme, "127.0.0.1", port).await;
@@ -200,7 +199,7 @@ async fn one_port_serves_both_and_http_may_have_its_own() {
     assert!(answer.1.contains("3.7.1"), "{}", answer.1);
     let mut socket = connector.connect_unix(Scheme::Plain, &member.path("socket")).await.unwrap();
     assert_eq!(ask(&mut socket, "/health").await.unwrap(), (200, HEALTHY.to_owned()));
-    // What is left on the client URLs is gRPC, which is HTTP/2, with TLS and without.
+    // The client URLs then serve only gRPC over HTTP/2, with and without TLS.
     for scheme in [Scheme::Plain, Scheme::Tls] {
         assert!(get(&connector, scheme, both, "/health").await.is_err());
         assert_eq!(settings_of(&connector, scheme, both).await.unwrap(), 4);
@@ -210,8 +209,8 @@ async fn one_port_serves_both_and_http_may_have_its_own() {
     }
 }
 
-/// Sends so many pings at once; the number of answers, and the last that was said: before the end,
-/// where they are limited.
+/// Sends `count` pings at once. Returns the number of acknowledgements and the payload of the last
+/// frame. If pings are limited, it reads until the server closes the connection.
 async fn pings(stream: &mut Stream, count: usize, is_limited: bool) -> (usize, Vec<u8>) {
     let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     bytes.extend(b"\0\0\x08\x06\0\0\0\0\0payload.".repeat(count));
@@ -231,7 +230,8 @@ async fn pings(stream: &mut Stream, count: usize, is_limited: bool) -> (usize, V
     (answers, last)
 }
 
-/// etcd's gRPC server limits pings; behind TLS and beside other paths Go's HTTP server is in its place.
+/// etcd's gRPC server limits pings. On a TLS port that also serves HTTP, etcd uses Go's HTTP server
+/// instead, which does not.
 #[tokio::test]
 async fn pings_are_limited_but_where_https_has_other_paths_too() {
     let certificate = format!("--cert-file={}", testdata("ec-server.crt"));
@@ -297,7 +297,7 @@ fn wrong_certificates_stop_the_start() {
     assert!(log.contains("cipher suites cannot be configured when only TLS1.3 is enabled"));
 }
 
-/// A client of the API that shows this certificate, and perhaps logs in.
+/// Returns a client that presents this certificate, and logs in as root if it has a password.
 async fn user(port: u16, certificate: &str, password: Option<&str>) -> client::client::Client {
     let options = ClientOptions {
         trusted_ca_file: Some(testdata("bundle.crt").into()),
@@ -316,8 +316,8 @@ async fn user(port: u16, certificate: &str, password: Option<&str>) -> client::c
     client::client::Client::new(config).await.unwrap()
 }
 
-/// With `--client-cert-auth` the common name of a certificate is the user, unless a token says
-/// otherwise.
+/// With `--client-cert-auth`, the certificate's common name is the user, unless the request has a
+/// token.
 #[tokio::test]
 async fn certificates_name_users() {
     use api::{
@@ -336,7 +336,7 @@ async fn certificates_name_users() {
         "--client-cert-auth",
         "--bcrypt-cost=4",
     ]);
-    // The names in the two certificates.
+    // The first certificate's common name belongs to a user, and the second one's does not.
     let (known, unknown) = ("v1-client", "kubeadm-client");
     let port = member.ports[0];
     let admin = user(port, unknown, None).await;

@@ -1,5 +1,5 @@
-//! Data dirs that are left for etcd. Here oxetcd takes them over again; `cargo xtask interop way-back`
-//! gives them to the real etcd.
+//! Tests the export of data directories to etcd's format. Here oxetcd takes them over again,
+//! whereas `cargo xtask interop way-back` starts a real etcd on them.
 
 use cluster::process::stopped_gracefully;
 

@@ -1,4 +1,4 @@
-//! Takes the commands out of a message, and passes them to a shell unchanged.
+//! Extracts the commands that a message suggests, and runs them unchanged in a shell.
 
 use std::{os::unix::fs::symlink, path::PathBuf};
 

@@ -1,6 +1,6 @@
-//! The end of a cluster, and its return from the backup: clients write, leaders are killed, all data dirs
-//! are deleted, and a new cluster is made as the old one was at a second in the middle. What clients were
-//! told decides what must be there.
+//! A disaster recovery drill. Clients write while leaders are killed. Then all data directories are
+//! deleted, and the cluster is restored from its backup to a point in time in the middle of the
+//! run. The acknowledged writes determine which keys it must have.
 
 pub mod figures;
 pub mod moto;
@@ -27,56 +27,54 @@ use crate::{
     process::{Process, command, stdout_of},
 };
 
-/// A client waits so long for an answer.
+/// The request timeout of the clients.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// Keys of a page when everything is read.
+/// The page size for listing all keys.
 const PAGE: i64 = 5000;
-/// The time to live of the lease that must be there afterwards, in seconds.
+/// The TTL in seconds of the lease that must survive the restore.
 const TTL: i64 = 900;
-/// What a client began so long after the moment must not be there. The moment is marked by a thread that
-/// may be a little late.
+/// A write that began this long after the restore point must be absent. The thread that timestamps
+/// the backup can be slightly late.
 const SLACK_MS: u64 = 50;
 
-/// What happens to the cluster.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Where the backup goes, as `--backup-url` has it.
+    /// The value of `--backup-url`.
     pub url: String,
-    /// Clients that write, each one key after another.
+    /// The number of clients. Each writes one new key after another.
     pub clients: usize,
-    /// How long a client waits after each answer.
+    /// The pause after each write.
     pub pause: Duration,
-    /// Time between two of the events: a killed leader, the moment to return to, another killed leader, the
-    /// end.
+    /// The time between the steps of the drill: the first kill of a leader, the restore point, the
+    /// second kill, and the end of the writes.
     pub calm: Duration,
 }
 
-/// A write and when it was asked for and answered, in unix milliseconds.
+/// The times at which a write was sent and acknowledged, in Unix milliseconds.
 #[derive(Clone, Copy, Debug)]
 struct Write {
     began_ms: u64,
-    /// `None`: it failed, or there was no answer.
+    /// `None` if the write failed or timed out.
     answered_ms: Option<u64>,
 }
 
 type Writes = BTreeMap<String, Write>;
 
-/// What came of it.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
-    /// Writes that were answered by the end.
+    /// The number of acknowledged writes.
     pub answered: usize,
-    /// Writes that had been answered by the moment.
+    /// The number of writes that were acknowledged before the restore point.
     pub before: usize,
-    /// Of these, how many are not there.
+    /// How many of those are missing after the restore.
     pub missing: usize,
-    /// Writes that were begun after the moment and are there.
+    /// The number of restored writes that were sent after the restore point.
     pub extra: usize,
-    /// How long the last write was on its way to the bucket.
+    /// How long the last write took to reach the backup.
     pub lag: Duration,
-    /// How long it took to make the data dirs of all members.
+    /// How long it took to restore the data directories of all members.
     pub restore: Duration,
-    /// What `etcdutl` said of the last one.
+    /// The output of `etcdutl restore` for the last member.
     pub said: String,
 }
 
@@ -96,7 +94,7 @@ fn unix_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
-/// Runs a plan on a cluster whose members have `--backup-url`.
+/// Runs the drill on a cluster whose members have `--backup-url`.
 pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     until(async || is_shipped(cluster).await, READY_LIMIT).await.context("begin the backup")?;
     let lease = until(async || grant(cluster).await, READY_LIMIT).await?;
@@ -108,7 +106,7 @@ pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     tokio::time::sleep(plan.calm).await;
     kill_leader(cluster).await?;
     tokio::time::sleep(plan.calm).await;
-    // A whole second, as an operator would say it.
+    // An operator would specify a whole second.
     let moment_ms = (unix_ms() / 1000 + 1) * 1000;
     tokio::time::sleep(plan.calm).await;
     // Only the leader knows exactly when it appended an entry, and that is lost if it is killed first.
@@ -163,7 +161,7 @@ async fn grant(cluster: &Cluster) -> Result<i64> {
     Ok(lease)
 }
 
-/// Writes one key after another, at one member after another.
+/// Writes new keys until `stop` is set, and switches to the next member after each failure.
 async fn write(
     servers: Vec<Server>,
     client: usize,
@@ -196,12 +194,12 @@ async fn kill_leader(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_member(leader, Instant::now() + READY_LIMIT).await
 }
 
-/// Reads a series of the backup.
+/// Returns the value of the metric `oxetcd_backup_{name}`.
 async fn metric(server: &Server, name: &str) -> Result<i64> {
     http::metric(&server.address, &format!("oxetcd_backup_{name}")).await
 }
 
-/// Whether the member that ships has nothing left.
+/// Succeeds if the member that uploads the backup has no pending entries.
 async fn is_shipped(cluster: &Cluster) -> Result<()> {
     for server in cluster.servers() {
         if metric(&server, "is_shipping").await? == 1 {
@@ -224,7 +222,7 @@ async fn covers(cluster: &Cluster, moment_ms: u64) -> Result<()> {
     anyhow::bail!("the backup ends before the moment")
 }
 
-/// Makes the data dir of a member from the backup alone.
+/// Restores a member's data directory from the backup, and returns the command's output.
 fn restore(cluster: &mut Cluster, slot: usize, what: &[&str]) -> Result<String> {
     let initial_cluster = cluster.initial_cluster(&cluster.configured());
     let member = cluster.member(slot);
@@ -239,7 +237,8 @@ fn restore(cluster: &mut Cluster, slot: usize, what: &[&str]) -> Result<String> 
     )
 }
 
-/// All keys that clients wrote, read in pages of one revision as Kubernetes does, and that revision.
+/// Lists the clients' keys in pages at one revision, as Kubernetes does. Returns them with that
+/// revision.
 async fn everything(connection: &Connection) -> Result<(Vec<String>, i64)> {
     let mut revision = 0;
     let mut keys: Vec<String> = Vec::new();
@@ -287,8 +286,8 @@ async fn has_lease(connection: &Connection, id: i64) -> Result<()> {
     Ok(())
 }
 
-/// A client that remembers a revision of before must learn that it is gone. One that has listed anew sees
-/// what is written after its list.
+/// Checks that a watch from a revision before the restore is canceled as compacted, and that a
+/// watch after a new list sees the next write.
 async fn starts_anew(connection: &Connection, remembered: i64, listed: i64) -> Result<()> {
     let compacted = watch_after(connection, remembered).await?.compact_revision;
     ensure!(compacted > remembered, "compacted {compacted}, remembered {remembered}");
@@ -299,8 +298,8 @@ async fn starts_anew(connection: &Connection, remembered: i64, listed: i64) -> R
     Ok(())
 }
 
-/// Has a real etcd take over: the tools in its folder save a member's snapshot and restore it, and it must
-/// then list the same keys. Returns their number.
+/// Saves and restores a member's snapshot with etcd's own tools from the directory `tools`, and
+/// checks that a real etcd then lists the same keys. Returns the number of keys.
 pub async fn hand_to_etcd(cluster: &mut Cluster, tools: &Path) -> Result<usize> {
     let ours = everything(&cluster.connection(0)).await?;
     let file = cluster.directory.join("snapshot.db");
@@ -325,7 +324,8 @@ pub async fn hand_to_etcd(cluster: &mut Cluster, tools: &Path) -> Result<usize> 
     Ok(ours.0.len())
 }
 
-/// The first news of a watch that begins after a revision.
+/// Watches from `revision + 1`, and returns the first response that has events or reports a
+/// compaction.
 async fn watch_after(connection: &Connection, revision: i64) -> Result<pb::WatchResponse> {
     let create = pb::WatchCreateRequest {
         key: "k/".into(),

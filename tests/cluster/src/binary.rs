@@ -1,4 +1,4 @@
-//! Which executables members run.
+//! Locates the executables that members run: the oxetcd under test and a real etcd.
 
 use std::{
     path::{Path, PathBuf},
@@ -8,24 +8,21 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// Names the executable under test. Without it, [`current_build`] is tested.
+/// The variable with the path of the executable under test.
 const UNDER_TEST: &str = "OXETCD_BIN";
-/// Names a real etcd.
+/// The variable with the path of a real etcd.
 const REFERENCE: &str = "OXETCD_REFERENCE_ETCD";
 /// The real etcd that `cargo xtask peers etcd` fetches.
 const FETCHED_REFERENCE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/peers/3.5/bin/etcd");
 
-/// Whose program an executable is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Ours, under whatever name.
     Oxetcd,
-    /// A real etcd.
     Etcd,
 }
 
-/// An executable that can serve.
+/// A server executable, with the kind and version that it reports.
 #[derive(Clone, Debug)]
 pub struct Binary {
     path: PathBuf,
@@ -34,7 +31,7 @@ pub struct Binary {
 }
 
 impl Binary {
-    /// The executable under test: `OXETCD_BIN`, or else [`current_build`].
+    /// Returns the executable under test: `OXETCD_BIN`, or else [`current_build`].
     pub fn under_test() -> Result<Binary> {
         match std::env::var_os(UNDER_TEST) {
             Some(path) => Binary::at(Path::new(&path)),
@@ -42,8 +39,8 @@ impl Binary {
         }
     }
 
-    /// The real etcd: `OXETCD_REFERENCE_ETCD`, the one under `~/.cache/etcd-peers`, or else the one that
-    /// `cargo xtask peers etcd` fetches.
+    /// Returns the real etcd: `OXETCD_REFERENCE_ETCD`, or else the one that `cargo xtask peers
+    /// etcd` fetches.
     pub fn reference() -> Result<Binary> {
         if let Some(path) = std::env::var_os(REFERENCE) {
             return Binary::at(Path::new(&path));
@@ -56,7 +53,7 @@ impl Binary {
         Binary::at(path)
     }
 
-    /// By a word of a command line: `oxetcd`, `etcd` or a path.
+    /// Resolves a command-line argument: `oxetcd`, `etcd` or a path.
     pub fn named(name: &str) -> Result<Binary> {
         match name {
             "oxetcd" => Binary::under_test(),
@@ -65,7 +62,7 @@ impl Binary {
         }
     }
 
-    /// The executable at `path`; asks it for its version.
+    /// Runs the executable at `path` with `--version` to identify it.
     pub fn at(path: &Path) -> Result<Binary> {
         ensure!(path.is_file(), "no executable at {}: build it first: cargo build", path.display());
         let output = Command::new(path).arg("--version").output();
@@ -78,38 +75,35 @@ impl Binary {
         Ok(Binary { path: path.to_owned(), kind, version: version.trim().to_owned() })
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whose it is.
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// The etcd version that it says it is.
+    /// Returns the etcd version that the executable reports.
     pub fn version(&self) -> &str {
         &self.version
     }
 
-    /// Major and minor of that version.
+    /// Returns the major and minor version.
     pub fn release(&self) -> (u32, u32) {
         let mut parts = self.version.split('.').map(|part| part.parse().unwrap_or(0));
         (parts.next().unwrap_or(0), parts.next().unwrap_or(0))
     }
 
-    /// The flag that sets the period of watch progress notifications, which was renamed in 3.6.
+    /// Returns the flag for the interval of watch progress notifications, which was renamed in 3.6.
     pub fn progress_notify_flag(&self, period: &str) -> String {
         format!("--{}watch-progress-notify-interval={period}", self.experimental())
     }
 
-    /// What flags begin with that were experiments until 3.6.
+    /// Returns the prefix of the flags that were experimental before 3.6.
     fn experimental(&self) -> &'static str {
         if self.release() < (3, 6) { "experimental-" } else { "" }
     }
 
-    /// For reports.
     pub fn describe(&self) -> String {
         match self.kind {
             Kind::Oxetcd => format!("oxetcd ({})", self.version),
@@ -117,8 +111,8 @@ impl Binary {
         }
     }
 
-    /// Flags of a short log: a snapshot every `count` entries, `keep` entries before it kept for
-    /// slow followers.
+    /// Returns the flags for a short Raft log: a snapshot every `count` entries, with `keep`
+    /// earlier entries retained for slow followers.
     pub fn short_log_flags(&self, count: u64, keep: u64) -> Vec<String> {
         let prefix = self.experimental();
         vec![

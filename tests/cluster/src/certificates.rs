@@ -1,5 +1,4 @@
-//! Certificates of a cluster: an authority, what members show each other and clients, and what a
-//! client shows them.
+//! Generates the CAs and certificates of a cluster with mutual TLS.
 
 use std::path::{Path, PathBuf};
 
@@ -9,29 +8,27 @@ use rcgen::{
     KeyPair, KeyUsagePurpose,
 };
 
-/// Files in PEM, as the flags of members and clients name them.
+/// A directory of PEM files.
 #[derive(Clone, Debug)]
 pub struct Certificates {
     directory: PathBuf,
 }
 
-/// A certificate and its key.
+/// The paths of a certificate and its key.
 #[derive(Clone, Debug)]
 pub struct Pair {
-    /// The certificate.
     pub cert: PathBuf,
-    /// Its key.
     pub key: PathBuf,
 }
 
 impl Certificates {
-    /// Makes all files in a directory, for members at these addresses.
+    /// Creates all files in `directory`, valid for these IP addresses and for `localhost`.
     pub fn make(directory: &Path, addresses: &[String]) -> Result<Certificates> {
         std::fs::create_dir_all(directory)?;
         let made = Certificates { directory: directory.to_owned() };
         made.authority("client", &["server", "user"], addresses)?;
         made.authority("peer", &["peer"], addresses)?;
-        // One that no member trusts.
+        // No member trusts this CA.
         made.authority("stranger", &["stranger"], addresses)?;
         Ok(made)
     }
@@ -58,18 +55,18 @@ impl Certificates {
         Ok(())
     }
 
-    /// The certificate of the authority of this name: `client` or `peer`.
+    /// Returns the path of the certificate of the `client` or `peer` CA.
     pub fn ca(&self, name: &str) -> PathBuf {
         self.directory.join(format!("{name}-ca.crt"))
     }
 
-    /// What `server`, `peer`, `user` or `stranger` shows.
+    /// Returns the certificate of `server`, `peer`, `user` or `stranger`.
     pub fn pair(&self, holder: &str) -> Pair {
         let file = |end: &str| self.directory.join(format!("{holder}.{end}"));
         Pair { cert: file("crt"), key: file("key") }
     }
 
-    /// The flags of a member, as a unit file of systemd has them.
+    /// Returns the TLS flags of a member.
     pub fn flags(&self) -> Vec<String> {
         let (server, peer) = (self.pair("server"), self.pair("peer"));
         vec![
@@ -84,7 +81,8 @@ impl Certificates {
         ]
     }
 
-    /// Opens connections that trust the clients' authority and show what `holder` has, or nothing.
+    /// Returns a connector that trusts the client CA, and presents the certificate of `holder`, if
+    /// any.
     pub fn connector(&self, holder: Option<&str>) -> Result<tls::Connector> {
         let key_pair = holder.map(|holder| {
             let pair = self.pair(holder);

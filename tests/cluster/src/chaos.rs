@@ -1,12 +1,13 @@
-//! Faults at random while clients use a cluster, then peace, then judgement.
+//! The chaos test: injects random faults while clients use a cluster, then heals it and checks the
+//! recorded history.
 //!
-//! One loop makes all faults, so that it knows what is broken: at most one fault of processes and
-//! one of the network at a time, changes of membership between. A member's data is wiped only after
-//! a quorum answered that the member is removed; anything else would be the operator's fault, not
-//! the cluster's.
+//! A single loop injects all faults, so it knows what is broken. At most one process fault and one
+//! network fault are active at a time, with membership changes in between. A member's data is wiped
+//! only after a quorum has confirmed its removal, because wiping it earlier would be an operator
+//! error.
 //!
-//! A member on its own gets the faults that need no other; a second one joins and goes again, and while
-//! there are two they get all faults.
+//! A single-member cluster gets only the faults that need no peer. A second member repeatedly joins
+//! and leaves, and all faults apply while there are two.
 
 pub mod fault;
 mod few;
@@ -27,32 +28,29 @@ use crate::{
     load::{self, Clock, Load},
 };
 
-/// A run of chaos.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Voters.
+    /// The number of voters.
     pub members: usize,
-    /// What they run, round.
+    /// The executables, which are assigned to the slots round-robin.
     pub binaries: Vec<Binary>,
-    /// How long faults are made.
+    /// How long faults are injected.
     pub duration: Duration,
-    /// Decides faults and requests.
+    /// Determines the faults and requests.
     pub seed: u64,
-    /// Namespaces, so that the network can fail too.
+    /// Puts each member in a network namespace, which enables network faults.
     pub wired: bool,
-    /// A disk of its own for each member, so that disks can hang too.
+    /// Gives each member its own disk, which enables disk stalls.
     pub disks: bool,
-    /// A disk in memory for each member, so that power losses cost what was not synced.
+    /// Gives each member an in-memory disk that drops unsynced data on a power loss.
     pub power_loss: bool,
-    /// Mutual TLS for peers and clients.
+    /// Enables mutual TLS for peers and clients.
     pub tls: bool,
-    /// What clients do.
     pub load: load::Plan,
-    /// Further flags of members.
     pub flags: Vec<String>,
-    /// Where logs, data and, after a violation, the history are kept.
+    /// The directory for logs, data and, after a violation, the history.
     pub directory: Option<PathBuf>,
-    /// Prints each fault as it is made.
+    /// Prints each fault when it is injected.
     pub verbose: bool,
 }
 
@@ -73,7 +71,7 @@ impl Plan {
     }
 }
 
-/// Runs a plan from start to judgement.
+/// Runs the chaos test and checks its history.
 pub fn run(plan: &Plan) -> Result<Summary> {
     let of = plan.clone();
     let (mut summary, evidence) =

@@ -1,4 +1,6 @@
-//! A cluster of processes, with what an operator can do to it.
+//! A cluster of member processes, with the operations that tests perform on it.
+//!
+//! Each member occupies a numbered *slot*, which determines its addresses and its log file.
 
 mod member;
 mod membership;
@@ -30,49 +32,47 @@ use crate::{
 pub(crate) use self::member::NOBODY_TO_ASK;
 pub use self::{member::Member, patient::patiently, tool::Output};
 
-/// How long a cluster or a member may take until it serves; debug builds on a busy machine are
+/// How long a cluster or a member may take to become ready. Debug builds on a busy machine are
 /// slow.
 pub const READY_LIMIT: Duration = Duration::from_secs(60);
-/// How long one call of an operator may take: as long as a request in etcd.
+/// The timeout of administrative calls, which matches etcd's request timeout.
 const CALL_LIMIT: Duration = Duration::from_secs(8);
-/// Pause between two looks.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
-/// What a cluster is made of.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Members it starts with.
+    /// The number of founding members.
     pub members: usize,
-    /// Slots for members that are added later.
+    /// The number of slots for members that are added later.
     pub spare: usize,
-    /// What slot `i` runs: number `i`, counted round.
+    /// The executables, which are assigned to the slots round-robin.
     pub binaries: Vec<Binary>,
-    /// A namespace and a wire for each member, or loopback.
+    /// Puts each member in its own network namespace instead of on loopback.
     pub wired: bool,
-    /// Decides what a lossy wire drops.
+    /// Determines what lossy links and power losses drop.
     pub seed: u64,
-    /// A disk of its own for each member.
+    /// Gives each member its own [`Disk`].
     pub disks: bool,
-    /// A disk in memory for each member, which loses with the power what was not synced.
+    /// Gives each member its own [`Volatile`] disk.
     pub volatile: bool,
-    /// Certificates for peers and clients, both sides.
+    /// Enables mutual TLS for peers and clients.
     pub tls: bool,
-    /// A separate WAL directory for each member.
+    /// Gives each member a separate WAL directory.
     pub wal_dirs: bool,
     /// The user that members run as, instead of ours. It requires root.
     pub user: Option<u32>,
     /// The memory limit of each member, in bytes. It requires root and memory cgroups.
     pub memory_limit: Option<u64>,
-    /// Further flags of every member.
     pub flags: Vec<String>,
-    /// Keeps logs and data here; a temporary directory without.
+    /// The directory for logs and data. The default is a temporary one.
     pub directory: Option<PathBuf>,
-    /// What another release left, in the form of [`kept`]: members go on with that.
+    /// Starts the members on the data of an earlier release, in the format that [`kept`] reads.
     pub kept: Option<PathBuf>,
 }
 
 impl Options {
-    /// So many members that run `binary`, on loopback, with flags as etcd has them.
+    /// Returns the options for `members` members that run `binary` on loopback with default flags.
     pub fn of(binary: Binary, members: usize) -> Options {
         Options {
             members,
@@ -92,65 +92,59 @@ impl Options {
         }
     }
 
-    /// With this flag, as `--name=value`.
     pub fn flag(mut self, flag: &str) -> Options {
         self.flags.push(flag.to_owned());
         self
     }
 
-    /// With an election timeout that outlasts the stalls of a busy machine, for tests that keep their leader
-    /// or stop it in an orderly way. An election would fail requests that cannot be repeated.
+    /// Sets an election timeout that outlasts the stalls of a busy machine, for tests that keep
+    /// their leader or stop it gracefully. An election would fail requests that cannot be repeated.
     pub fn steady(self) -> Options {
         self.flag("--election-timeout=5000")
     }
 
-    /// With so many more slots.
     pub fn spare(mut self, spare: usize) -> Options {
         self.spare = spare;
         self
     }
 
-    /// With a disk of its own for each member.
     pub fn disks(mut self) -> Options {
         self.disks = true;
         self
     }
 
-    /// With a disk for each member that loses what was not synced.
     pub fn volatile(mut self) -> Options {
         self.volatile = true;
         self
     }
 
-    /// With mutual TLS for peers and clients.
     pub fn tls(mut self) -> Options {
         self.tls = true;
         self
     }
 
-    /// On a wire.
     pub fn wired(mut self) -> Options {
         self.wired = true;
         self
     }
 }
 
-/// A running cluster. Dropping it ends every process.
+/// A running cluster. Dropping it kills all of its processes.
 pub struct Cluster {
     members: Vec<Member>,
     pub network: Arc<Network>,
     certificates: Option<Certificates>,
-    /// How the operator connects.
+    /// The TLS connector of the test's own clients.
     connector: Option<tls::Connector>,
     /// The directory with the logs and data of the members.
     pub directory: PathBuf,
-    /// Held for its removal.
+    /// Removes the directory when it is dropped.
     _temporary: Option<TempDir>,
 }
 
 impl Cluster {
-    /// Starts a cluster, waits until it serves and runs `test` where it can be reached. When the
-    /// test fails, what the members wrote last goes to stderr.
+    /// Starts a cluster, waits until it serves, and runs `test` inside the cluster's network. If
+    /// the test fails, the end of each member's log is printed to standard error.
     pub fn with<T: Send>(
         options: Options,
         test: impl AsyncFnOnce(&mut Cluster) -> Result<T> + Send,
@@ -158,7 +152,7 @@ impl Cluster {
         Cluster::with_prepared(options, |_| {}, test)
     }
 
-    /// Does the same, and lets `prepare` adjust the members before they first start.
+    /// Like [`Cluster::with`], but lets `prepare` adjust the members before their first start.
     pub fn with_prepared<T: Send>(
         options: Options,
         prepare: impl FnOnce(&mut Cluster) + Send,
@@ -258,22 +252,21 @@ impl Cluster {
         self.wait_ready(5 * READY_LIMIT).await
     }
 
-    /// A member by its slot.
     pub fn member(&mut self, slot: usize) -> &mut Member {
         &mut self.members[slot]
     }
 
-    /// Slots that belong to the cluster, whether their processes run or not.
+    /// Returns the slots that belong to the cluster, whether or not their processes run.
     pub fn configured(&self) -> Vec<usize> {
         self.slots(|member| member.is_configured())
     }
 
-    /// Slots without a member.
+    /// Returns the slots without a member.
     pub fn spare(&self) -> Vec<usize> {
         self.slots(|member| !member.is_configured())
     }
 
-    /// Slots whose process runs and is not paused.
+    /// Returns the slots whose process is running and is not paused.
     pub fn running(&self) -> Vec<usize> {
         self.slots(|member| member.is_running())
     }
@@ -282,28 +275,26 @@ impl Cluster {
         (0..self.members.len()).filter(|&slot| which(&self.members[slot])).collect()
     }
 
-    /// The certificates, when it has TLS.
     pub fn certificates(&self) -> Option<&Certificates> {
         self.certificates.as_ref()
     }
 
-    /// Where every slot serves clients, spare ones included.
+    /// Returns the client endpoints of all slots, including the spare ones.
     pub fn servers(&self) -> Vec<Server> {
         (0..self.members.len()).map(|slot| self.server(slot)).collect()
     }
 
-    /// Where a slot serves clients.
     pub fn server(&self, slot: usize) -> Server {
         Server { address: self.network.client_endpoint(slot), tls: self.connector.clone() }
     }
 
-    /// Stubs for one member.
     pub fn connection(&self, slot: usize) -> Connection {
         Connection::to(&self.server(slot), CALL_LIMIT)
             .expect("an endpoint of a network is a valid one")
     }
 
-    /// The slot of the leader that most members with the newest term agree on, if any says so.
+    /// Returns the slot of the member that reports itself as the leader. If several do, the highest
+    /// term wins.
     pub async fn leader(&self) -> Option<usize> {
         let mut best: Option<(u64, usize)> = None;
         for slot in self.running() {
@@ -318,7 +309,7 @@ impl Cluster {
         best.map(|(_, slot)| slot)
     }
 
-    /// Waits until a running member says that it leads.
+    /// Waits until a running member reports that it is the leader.
     pub async fn wait_leader(&self, limit: Duration) -> Result<usize> {
         let deadline = Instant::now() + limit;
         while Instant::now() < deadline {
@@ -330,7 +321,7 @@ impl Cluster {
         bail!("no leader within {limit:?}")
     }
 
-    /// Waits until every running member answers a linearizable read.
+    /// Waits until every running member serves linearizable reads.
     pub async fn wait_ready(&mut self, limit: Duration) -> Result<()> {
         let deadline = Instant::now() + limit;
         for slot in self.running() {
@@ -350,7 +341,7 @@ impl Cluster {
             let read = connection.get("ready", false);
             match tokio::time::timeout(limit, read).await {
                 Ok(Ok(_)) => return Ok(()),
-                // A learner serves, but not this.
+                // A learner is ready, but rejects linearizable reads.
                 Ok(Err(status)) if status.message().contains("for learner") => return Ok(()),
                 Ok(Err(status)) => last = status.to_string(),
                 Err(_) => (last, limit) = ("no response".into(), CALL_LIMIT.min(limit * 2)),
@@ -361,14 +352,14 @@ impl Cluster {
         bail!("{name} does not serve in time: {last}\n{}", self.members[slot].log_tail(20))
     }
 
-    /// Ends a member as a crash would and starts it again.
+    /// Kills a member, starts it again, and waits until it serves.
     pub async fn restart(&mut self, slot: usize) -> Result<()> {
         self.members[slot].kill();
         self.members[slot].start()?;
         self.wait_member(slot, Instant::now() + READY_LIMIT).await
     }
 
-    /// Waits until all running members are at one revision with one `HashKV`; answers both.
+    /// Waits until all running members have the same revision and `HashKV`, and returns both.
     pub async fn wait_equal(&self, limit: Duration) -> Result<(i64, u32)> {
         let deadline = Instant::now() + limit;
         loop {
@@ -386,7 +377,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until all running members have one `HashKV` at a revision, though clients go on writing.
+    /// Waits until all running members have the same `HashKV` at `revision`. Clients may keep
+    /// writing.
     pub async fn wait_equal_at(&self, revision: i64, limit: Duration) -> Result<()> {
         let look = async || {
             let mut all = Vec::new();
@@ -401,7 +393,7 @@ impl Cluster {
         until(look, limit).await
     }
 
-    /// Revision, compacted revision and hash of every running member.
+    /// Returns the revision, the compacted revision and the hash of every running member.
     pub async fn hashes(&self) -> Result<Vec<(usize, (i64, i64, u32))>> {
         let mut all = Vec::new();
         for slot in self.running() {
@@ -439,17 +431,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Panics or ends that nobody asked for, of all members.
+    /// Returns the panics and unexpected exits of all members since the last call.
     pub fn crashes(&mut self) -> Vec<String> {
         self.members.iter_mut().filter_map(Member::crash).collect()
     }
 
-    /// How many processes ended because their disk was full or failed.
+    /// Returns how many processes have exited because their disk was full or failing.
     pub fn ended_for_disk(&self) -> usize {
         self.members.iter().map(|member| member.ended_for_disk).sum()
     }
 
-    /// The ends of all logs, to stderr.
+    /// Prints the end of each member's log to standard error.
     pub fn print_logs(&self) {
         for member in self.members.iter().filter(|member| member.log_path().exists()) {
             eprintln!("--- {}:\n{}", member.log_path().display(), member.log_tail(15));

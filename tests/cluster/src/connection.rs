@@ -1,4 +1,4 @@
-//! gRPC stubs of one endpoint. One call is one attempt: nothing here repeats anything.
+//! The gRPC clients for one member. They never retry a call.
 
 use std::time::Duration;
 
@@ -12,22 +12,21 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-/// How long connecting may take.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
-/// The longest limit of calls with which a connection is probed by frequent pings.
+/// A connection whose call timeout is at most this long is probed with frequent pings.
 const SHORT_LIMIT: Duration = Duration::from_secs(5);
 
-/// Where a member serves clients, and how to connect.
+/// The client endpoint of a member.
 #[derive(Clone)]
 pub struct Server {
     /// Host and port.
     pub address: String,
-    /// TLS with these certificates; plain text without.
+    /// `None` for a connection without TLS.
     pub tls: Option<tls::Connector>,
 }
 
 impl Server {
-    /// The connection to the member; nothing is connected yet.
+    /// Returns a channel that connects on first use.
     fn channel(&self, endpoint: &Endpoint) -> Channel {
         let Some(connector) = self.tls.clone() else { return endpoint.connect_lazy() };
         let address = self.address.clone();
@@ -45,26 +44,21 @@ impl Server {
     }
 }
 
-/// All services of one endpoint over one HTTP/2 connection, which is made when first needed and
-/// again after it broke. Watches have a connection of their own: they have no time limit.
+/// The clients of all services of one endpoint. They share one HTTP/2 connection, which is opened
+/// on first use and again after a failure. Watches use a second connection, because they have no
+/// timeout.
 #[derive(Clone)]
 pub struct Connection {
-    /// `etcdserverpb.KV`.
     pub kv: KvClient<Channel>,
-    /// `etcdserverpb.Watch`.
     pub watch: WatchClient<Channel>,
-    /// `etcdserverpb.Lease`.
     pub lease: LeaseClient<Channel>,
-    /// `etcdserverpb.Auth`.
     pub auth: AuthClient<Channel>,
-    /// `etcdserverpb.Cluster`.
     pub cluster: ClusterClient<Channel>,
-    /// `etcdserverpb.Maintenance`.
     pub maintenance: MaintenanceClient<Channel>,
 }
 
 impl Connection {
-    /// A connection whose calls take at most `limit`.
+    /// Returns a connection whose calls time out after `limit`.
     pub fn to(server: &Server, limit: Duration) -> Result<Connection> {
         let address = &server.address;
         // A client with a short limit detects a dead connection soon. Pings must not end the calls of a more
@@ -92,12 +86,11 @@ impl Connection {
         })
     }
 
-    /// `Maintenance.Status`.
     pub async fn status(&self) -> Result<pb::StatusResponse, Status> {
         Ok(self.maintenance.clone().status(pb::StatusRequest {}).await?.into_inner())
     }
 
-    /// Puts a key; answers the revision.
+    /// Puts a key, and returns the revision.
     pub async fn put(&self, key: &str, value: &str) -> Result<i64, Status> {
         let request = pb::PutRequest {
             key: key.to_owned().into(),
@@ -108,7 +101,7 @@ impl Connection {
         Ok(response.header.map_or(0, |header| header.revision))
     }
 
-    /// The value of a key, read linearizably unless `serializable`.
+    /// Returns the value of a key. The read is linearizable unless `serializable` is set.
     pub async fn get(&self, key: &str, serializable: bool) -> Result<Option<String>, Status> {
         let request =
             pb::RangeRequest { key: key.to_owned().into(), serializable, ..Default::default() };
@@ -117,13 +110,13 @@ impl Connection {
         Ok(kv.map(|kv| String::from_utf8_lossy(&kv.value).into_owned()))
     }
 
-    /// `Maintenance.HashKV` at a revision, 0 for the newest.
+    /// Returns the `HashKV` at a revision, or at the current one for 0.
     pub async fn hash_kv(&self, revision: i64) -> Result<pb::HashKvResponse, Status> {
         let request = pb::HashKvRequest { revision };
         Ok(self.maintenance.clone().hash_kv(request).await?.into_inner())
     }
 
-    /// The members, as a quorum knows them.
+    /// Returns the linearizable member list.
     pub async fn members(&self) -> Result<Vec<pb::Member>, Status> {
         let request = pb::MemberListRequest { linearizable: true };
         Ok(self.cluster.clone().member_list(request).await?.into_inner().members)

@@ -1,8 +1,8 @@
-//! A disk of its own for a member, which can hang.
+//! A private disk for a member, which a test can stall.
 //!
-//! An image in a file, with ext4 on it, mounted. Freezing the file system makes every write and sync
-//! wait, as a dying disk does. A process that waits so cannot even be killed: a guard in another
-//! process thaws and unmounts the disk when this one ends, however it does.
+//! It is an ext4 image on a loop device. Freezing the file system blocks every write and sync, as a
+//! failing disk does. A process that is blocked in this way cannot even be killed, so a helper
+//! process thaws and unmounts the disk when the test process exits for any reason.
 
 use std::{
     fs::File,
@@ -16,13 +16,12 @@ use anyhow::{Context, Result};
 
 use crate::process::stdout_of;
 
-/// Bytes of the image; little of it is ever written.
+/// The size of the image in bytes. It is sparse, and little of it is written.
 const SIZE: u64 = 2 << 30;
 
 const FIFREEZE: libc::Ioctl = 0xc004_5877_u32 as libc::Ioctl;
 const FITHAW: libc::Ioctl = 0xc004_5878_u32 as libc::Ioctl;
 
-/// A mounted file system.
 pub struct Disk {
     mount: PathBuf,
     _unmounter: Unmounter,
@@ -30,7 +29,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Makes a disk, with its image in `directory`.
+    /// Creates and mounts a disk, with its image in `directory`.
     pub fn make(directory: &Path, name: &str) -> Result<Disk> {
         let image = directory.join(format!("{name}.img"));
         File::create(&image)?.set_len(SIZE)?;
@@ -47,23 +46,21 @@ impl Disk {
         Ok(Disk { mount, _unmounter, root })
     }
 
-    /// Its root directory.
     pub fn path(&self) -> PathBuf {
         self.mount.clone()
     }
 
-    /// Every write and sync waits from now on.
+    /// Blocks every write and sync until [`Disk::thaw`].
     pub fn freeze(&self) -> Result<()> {
         self.control(FIFREEZE).context("freeze a disk")
     }
 
-    /// They go on.
     pub fn thaw(&self) -> Result<()> {
         self.control(FITHAW).context("thaw a disk")
     }
 
     fn control(&self, what: libc::Ioctl) -> io::Result<()> {
-        // SAFETY: both requests take no argument; the descriptor is open as long as `self`.
+        // SAFETY: neither request takes a pointer, and `self.root` keeps the descriptor open.
         let result = unsafe { libc::ioctl(self.root.as_raw_fd(), what, 0) };
         if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
     }

@@ -1,4 +1,4 @@
-//! Plain HTTP/1.1 to a member, on one connection a request: what scripts, probes and browsers send.
+//! A minimal HTTP/1.1 client with one request per connection, as scripts and probes use.
 
 use std::{str::FromStr, time::Duration};
 
@@ -9,22 +9,20 @@ use tokio::{
     time::timeout,
 };
 
-/// How long an answer may take.
+/// The timeout for each read of a response.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The head of an answer, and what of its body has been asked for.
+/// A response. Its body is empty until it has been read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
-    /// The status code.
     pub status: u16,
-    /// Names in lower case, and values.
+    /// The names are in lower case.
     pub headers: Vec<(String, String)>,
-    /// The body.
     pub body: String,
 }
 
 impl Answer {
-    /// The first value of a header.
+    /// Returns the first value of a header.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str())
     }
@@ -36,7 +34,8 @@ pub struct Exchange<S = TcpStream> {
 }
 
 impl Exchange {
-    /// Sends a request to `host:port`; `body` is its whole body, or `None` for one that comes in chunks.
+    /// Sends a request to `host:port`. If `body` is `None`, the body is chunked and follows with
+    /// [`Exchange::send`].
     pub async fn open(
         host: &str,
         line: &str,
@@ -98,7 +97,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
         }
     }
 
-    /// Reads one chunk of the answer; empty at its end.
+    /// Reads one chunk of the response. The last chunk is empty.
     pub async fn chunk(&mut self) -> Result<String> {
         let length = usize::from_str_radix(&self.line().await?, 16).context("length of a chunk")?;
         let mut chunk = vec![0; length + 2];
@@ -107,7 +106,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
         Ok(String::from_utf8(chunk)?)
     }
 
-    /// Reads the whole answer.
+    /// Reads the entire response.
     pub async fn whole(mut self) -> Result<Answer> {
         let mut answer = self.head().await?;
         if answer.header("transfer-encoding") == Some("chunked") {
@@ -126,13 +125,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
         Ok(answer)
     }
 
-    /// The connection, for another protocol after its head was read.
+    /// Returns the connection, to continue with another protocol after an upgrade.
     pub fn into_stream(self) -> BufReader<S> {
         self.stream
     }
 }
 
-/// Sends a request to `host:port` and reads its answer.
+/// Sends a request to `host:port` and reads its response.
 pub async fn ask(host: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Result<Answer> {
     Exchange::open(host, line, headers, Some(body)).await?.whole().await
 }

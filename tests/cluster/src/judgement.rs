@@ -1,4 +1,4 @@
-//! What clients saw of a cluster, and whether it may be so.
+//! Collects the history of a load and the members' final hashes, and checks them.
 
 use std::{
     fmt,
@@ -19,7 +19,7 @@ const LEASE_SLACK: Duration = Duration::from_secs(60);
 /// More than the longest TTL of the load's leases.
 const LEASE_TTL: Duration = Duration::from_secs(11);
 
-/// What was recorded of a cluster, not judged yet.
+/// The record of a load, before it is checked.
 pub struct Evidence {
     requests: (u64, u64),
     hash: Result<(i64, u32, usize), String>,
@@ -27,26 +27,25 @@ pub struct Evidence {
     pub(crate) options: Options,
 }
 
-/// What was recorded of a cluster, and what is wrong with it.
+/// The record of a load, with the results of the checks.
 #[derive(Debug)]
 pub struct Judgement {
-    /// Requests answered and not answered.
+    /// The numbers of requests with and without a response.
     pub requests: (u64, u64),
-    /// Revision, `HashKV` and number of members with it; or how they differ.
+    /// The common revision and `HashKV` and the number of members, or a description of how they
+    /// differ.
     pub hash: Result<(i64, u32, usize), String>,
-    /// What the checkers found.
     pub report: Option<Report>,
-    /// How long they took.
+    /// How long the checkers took.
     pub checked_in: Duration,
-    /// What was recorded.
     pub history: History,
-    /// What the checkers were told beside it.
+    /// The parameters that the checkers were given.
     pub options: Options,
 }
 
 impl Evidence {
-    /// Ends a load on a cluster whose members all serve, undisturbed from now on; waits until leases
-    /// must have ended and members be equal, and reads everything once more from each.
+    /// Stops a load, waits until its leases have expired and the members agree, and reads all keys
+    /// from each member. All members must be serving, and no more faults may be injected.
     pub async fn collect(cluster: &Cluster, mut load: Load) -> Evidence {
         let clock = load.clock();
         let calm = clock.now();
@@ -69,7 +68,7 @@ impl Evidence {
         Evidence { requests, hash: hash.map_err(|error| format!("{error:#}")), history, options }
     }
 
-    /// Runs the checkers. After a violation the history is written into the directory.
+    /// Runs the checkers. After a violation, the history is written to `directory`.
     pub fn judge(self, directory: Option<&Path>) -> Result<Judgement> {
         let Evidence { requests, hash, mut history, options } = self;
         let began = Instant::now();
@@ -96,7 +95,6 @@ impl Default for Judgement {
 }
 
 impl Judgement {
-    /// Whether nothing was found.
     pub fn is_ok(&self) -> bool {
         self.report.as_ref().is_some_and(Report::is_ok) && self.hash.is_ok()
     }
@@ -119,7 +117,7 @@ impl fmt::Display for Judgement {
     }
 }
 
-/// Writes what is needed to understand a violation.
+/// Writes the report and the full history to `history.txt`.
 fn keep(history: &History, report: &Report, directory: &Path) -> Result<()> {
     use std::io::Write;
     let path = directory.join("history.txt");

@@ -1,7 +1,8 @@
-//! Data dirs that earlier releases left: folders whose files are packed one by one with gzip.
+//! Reads the data directories of earlier releases, which are stored with each file compressed by
+//! gzip.
 //!
-//! Those of a cluster lie beside each other by the names of the members, with a file `peers`: the
-//! addresses that they know each other by.
+//! The fixture of a cluster has one directory per member name, and a file `peers` with the members'
+//! peer addresses.
 
 use std::{
     fs::{self, File},
@@ -12,7 +13,7 @@ use std::{
 use anyhow::{Context, Result};
 use flate2::read::GzDecoder;
 
-/// Unpacks a folder with all that is in it.
+/// Unpacks a directory recursively.
 pub fn unpack(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from).with_context(|| format!("read {}", from.display()))? {
@@ -27,7 +28,7 @@ pub fn unpack(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The addresses of the members of a cluster.
+/// Returns the peer addresses in the fixture of a cluster.
 pub fn peers(cluster: &Path) -> Result<Vec<String>> {
     let text = fs::read_to_string(cluster.join("peers")).context("addresses of members")?;
     Ok(text.lines().map(ToOwned::to_owned).collect())

@@ -1,30 +1,30 @@
-//! Clusters of real processes: started, cut off, delayed, paused, killed, wiped, and judged.
+//! Runs clusters of real processes, injects faults into them, and checks the results.
 //!
-//! | module | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`network`] | loopback ports, or a network namespace per member with a wire that can fail |
-//! | [`binary`], [`process`] | what a member runs, and the running of it |
-//! | [`cluster`] | members with their flags and directories; changes of membership |
-//! | [`certificates`] | of members and clients |
-//! | [`connection`] | gRPC stubs of one endpoint |
-//! | [`disk`] | a disk of its own for a member, which can hang |
-//! | [`volatile`] | one that loses what was not synced, or is full, slow or failing |
-//! | [`cgroup`] | a memory limit for a member |
-//! | [`load`] | clients that write down what they asked for and were answered |
-//! | [`judgement`] | whether it may be so |
-//! | [`measure`] | latencies of puts |
-//! | [`chaos`] | faults at random while the load runs |
-//! | [`torture`] | seeded schedules of faults, repairs and restores, checked against a model |
-//! | [`upgrade`] | members of one release replaced by another's while the load runs |
-//! | [`way_back`] | from a real etcd to oxetcd and back |
-//! | [`backup`] | everything lost under load, and restored as it was at a second |
-//! | [`recovery`] | a quorum lost and brought back |
-//! | [`advice`] | the commands in a message, run as printed |
-//! | [`http`] | requests to what has no gRPC |
-//! | [`kept`] | data dirs that earlier releases left |
+//! | [`binary`], [`process`] | Locates executables, and starts them for all tests of the binary |
+//! | [`cluster`] | Members with their flags and directories, and membership changes |
+//! | [`network`] | Loopback ports, or one network namespace per member with faulty links |
+//! | [`certificates`] | CAs and certificates for mutual TLS |
+//! | [`connection`], [`http`] | gRPC and HTTP clients |
+//! | [`disk`] | A disk that can stall |
+//! | [`volatile`] | A disk that can lose unsynced data, or be full, slow or failing |
+//! | [`cgroup`] | A memory limit for a member |
+//! | [`load`] | Clients that record their requests and responses |
+//! | [`history`] | Checkers for linearizability, watches and leases |
+//! | [`judgement`] | Collects the record of a load, and runs the checkers on it |
+//! | [`measure`] | Measures put latency |
+//! | [`chaos`] | Random faults under load |
+//! | [`torture`] | Seeded schedules of faults, repairs and restores, checked against a model |
+//! | [`upgrade`] | Rolling upgrades and downgrades under load |
+//! | [`rollback`] | Migration from a real etcd to oxetcd, and back |
+//! | [`backup`] | A point-in-time restore after the loss of all members |
+//! | [`recovery`] | Recovery from a loss of quorum |
+//! | [`advice`] | Runs the commands that a message suggests |
+//! | [`kept`] | Data directories of earlier releases |
 //!
-//! Members may be oxetcd or real etcd, mixed in one cluster. Namespaces need root; without it
-//! everything but faults of the network works on loopback, and what needs them says so.
+//! A cluster can mix oxetcd and real etcd members. Network faults need namespaces, and therefore
+//! root. Without them, members run on loopback.
 
 pub mod advice;
 pub mod backup;

@@ -1,4 +1,4 @@
-//! Clients that use a cluster and write down what they asked for and what they were answered.
+//! Generates load on a cluster, and records the requests and responses as a [`History`].
 
 mod convert;
 mod keys;
@@ -25,31 +25,30 @@ use tonic::Status;
 
 use crate::connection::{Connection, Server};
 
-/// The time limit of requests that no client of the load waits for.
+/// The timeout of the test's own requests, as opposed to those of the generated clients.
 const SLOW_CALL_LIMIT: Duration = Duration::from_secs(20);
 
-/// How a load is made up.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// Clients that read and write.
+    /// The number of clients that read and write keys.
     pub clients: u32,
-    /// Further clients, which use objects as Kubernetes does, with values of real sizes.
+    /// The number of clients that use objects as Kubernetes does, with values of realistic sizes.
     pub object_clients: u32,
-    /// Keys that they use; pairs for transactions come on top.
+    /// The number of individual keys. Transactions use additional groups of keys.
     pub keys: u32,
-    /// Requests a second, of all clients together.
+    /// The total requests per second of all clients.
     pub rate: u32,
-    /// Clients that grant, renew, revoke leases and let them end.
+    /// The number of clients that grant leases, renew them, and revoke them or let them expire.
     pub leases: u32,
-    /// Leases that are kept alive from the beginning to the end, and must be.
+    /// The number of leases that are kept alive for the whole run, and must not expire.
     pub kept_leases: u32,
-    /// Watchers that come and go.
+    /// The number of short-lived watchers that exist at a time.
     pub watchers: u32,
-    /// Decides what is asked for.
+    /// Determines the requests.
     pub seed: u64,
-    /// A client waits so long for an answer.
+    /// The request timeout of the clients.
     pub patience: Duration,
-    /// So many revisions are kept when history is compacted now and then; 0: it never is.
+    /// The number of revisions that periodic compaction retains. 0 disables it.
     pub keep: i64,
     /// The revision of the cluster when the load starts.
     pub origin: i64,
@@ -76,52 +75,49 @@ impl Default for Plan {
     }
 }
 
-/// Moments of one run: nanoseconds of a monotonic clock.
+/// A monotonic clock that counts nanoseconds since the start of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock(Instant);
 
 impl Clock {
-    /// Begins at 0, now.
     pub fn start() -> Clock {
         Clock(Instant::now())
     }
 
-    /// The present moment.
     pub fn now(self) -> u64 {
         self.0.elapsed().as_nanos() as u64
     }
 }
 
-/// What all clients of a load share.
+/// The state that all clients of a load share.
 struct Shared {
     servers: Vec<Server>,
     plan: Plan,
     clock: Clock,
-    /// Clients that write stop.
+    /// Tells the writing clients to stop.
     stop: AtomicBool,
-    /// Watchers end when they were told everything up to this revision; 0: not yet.
+    /// Once this is nonzero, the watchers of all keys stop when they have reached this revision.
     target: AtomicI64,
-    /// The slots whose members must be there then, as bits.
+    /// A bit mask of the slots whose watchers must reach `target`.
     expected: AtomicU64,
-    /// The newest revision anybody was told of.
+    /// The highest revision that any client has seen.
     newest: AtomicI64,
-    /// The watchers of everything have together seen every change before this revision.
+    /// Together, the watchers of all keys have seen every change before this revision.
     watched: AtomicI64,
     compacted: AtomicI64,
     answered: AtomicU64,
     unanswered: AtomicU64,
     /// Whether some values are large.
     large: AtomicBool,
-    /// Leases that ended though a client did all to keep them.
+    /// The number of leases that expired although a client kept renewing them.
     lost_leases: AtomicU64,
-    /// When a write was last answered.
+    /// The time of the last acknowledged write.
     last_write: AtomicU64,
-    /// The longest time between two answered writes since somebody asked.
+    /// The longest gap between acknowledged writes since the last call of [`Load::pause`].
     pause: AtomicU64,
     next_client: AtomicU64,
 }
 
-/// A load that runs.
 pub struct Load {
     shared: Arc<Shared>,
     writers: JoinSet<History>,
@@ -131,7 +127,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Starts to use the members at these places, which need not all be there.
+    /// Starts the clients. Some of the `servers` may be down.
     pub fn start(servers: Vec<Server>, plan: Plan, clock: Clock) -> Load {
         let slots = servers.len();
         let shared = Arc::new(Shared {
@@ -230,45 +226,44 @@ impl Load {
         Ok(())
     }
 
-    /// Requests answered and not answered so far.
+    /// Returns the numbers of requests with and without a response so far.
     pub fn counts(&self) -> (u64, u64) {
         let Shared { answered, unanswered, .. } = &*self.shared;
         (answered.load(Ordering::Relaxed), unanswered.load(Ordering::Relaxed))
     }
 
-    /// From now on some values are so large that stores keep them in another way.
+    /// Makes some of the following values large enough for the backend to store them in pieces.
     pub fn write_large(&self) {
         self.shared.large.store(true, Ordering::Relaxed);
     }
 
-    /// The clock of its records.
     pub fn clock(&self) -> Clock {
         self.shared.clock
     }
 
-    /// Leases that ended so far though a client did all to keep them.
+    /// Returns how many leases have expired although a client kept renewing them.
     pub fn lost_leases(&self) -> u64 {
         self.shared.lost_leases.load(Ordering::Relaxed)
     }
 
-    /// The longest time for which no write was answered, since this was asked before.
+    /// Returns the longest time without an acknowledged write since the last call.
     pub fn pause(&self) -> Duration {
         let Shared { clock, last_write, pause, .. } = &*self.shared;
         let now = clock.now().saturating_sub(last_write.load(Ordering::Relaxed));
         Duration::from_nanos(pause.swap(0, Ordering::Relaxed).max(now))
     }
 
-    /// The newest revision anybody was told of.
+    /// Returns the highest revision that any client has seen.
     pub fn newest(&self) -> i64 {
         self.shared.newest.load(Ordering::Relaxed)
     }
 
-    /// The newest revision that history was compacted at.
+    /// Returns the highest revision for which a compaction was requested.
     pub fn compacted(&self) -> i64 {
         self.shared.compacted.load(Ordering::Relaxed)
     }
 
-    /// Ends the clients that write and answers what they recorded.
+    /// Stops the writing clients, and returns their history.
     pub async fn stop_writers(&mut self) -> History {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut history = std::mem::take(&mut self.probes);
@@ -278,7 +273,7 @@ impl Load {
         history
     }
 
-    /// Reads everything that each of these members has, into the history.
+    /// Reads all keys from each of these members, and adds the reads to `history`.
     pub async fn read_everything(&self, slots: &[usize], history: &mut History) -> Result<()> {
         let Shared { servers, clock, .. } = &*self.shared;
         let read = everything(Consistency::Serializable);
@@ -293,9 +288,9 @@ impl Load {
         Ok(())
     }
 
-    /// Waits until the watchers of everything at the members in `slots` were told all up to
-    /// `revision`, and answers what all watchers recorded. Those that were not told in a minute say
-    /// so in their records.
+    /// Waits until the watchers of all keys on the members in `slots` have reached `revision`, and
+    /// returns the records of these watchers. One that does not get there within a minute is
+    /// recorded as incomplete.
     pub async fn stop_watchers(mut self, revision: i64, slots: &[usize]) -> History {
         let mask = slots.iter().fold(0, |mask, slot| mask | 1 << slot);
         self.shared.expected.store(mask, Ordering::Relaxed);
@@ -323,7 +318,6 @@ pub async fn state_at(server: &Server, revision: i64) -> Result<Vec<Kv>> {
     }
 }
 
-/// Adds a part of a history to another.
 pub fn join(history: &mut History, part: History) {
     history.operations.extend(part.operations);
     history.watches.extend(part.watches);
@@ -358,8 +352,8 @@ impl Shared {
         self.newest.fetch_max(revision, Ordering::Relaxed);
     }
 
-    /// Puts one request with its end into the history; what was refused for certain, and reads
-    /// that failed, tell nothing and are left out.
+    /// Adds a request and its outcome to the history. Failed reads and requests that were
+    /// definitely rejected carry no information, and are omitted.
     fn record(
         &self,
         history: &mut History,
@@ -390,7 +384,7 @@ impl Shared {
     }
 }
 
-/// Whether an error says that the request was not, and will not be, carried out.
+/// Returns whether an error proves that the request has not taken effect, and never will.
 fn refused_for_certain(status: &Status) -> bool {
     const BEFORE_PROPOSAL: &[&str] = &[
         "etcdserver: too many requests",
@@ -398,7 +392,7 @@ fn refused_for_certain(status: &Status) -> bool {
         "etcdserver: not capable",
         "etcdserver: rpc not supported for learner",
         "etcdserver: request is too large",
-        // Applied, and found to be impossible.
+        // These were rejected when they were applied.
         "etcdserver: requested lease not found",
         "etcdserver: mvcc: required revision has been compacted",
         "etcdserver: mvcc: required revision is a future revision",
@@ -406,7 +400,7 @@ fn refused_for_certain(status: &Status) -> bool {
     BEFORE_PROPOSAL.contains(&status.message()) || never_sent(status)
 }
 
-/// Whether no connection could be made to send the request over.
+/// Returns whether the request failed because no connection could be opened.
 fn never_sent(status: &Status) -> bool {
     let mut cause = std::error::Error::source(status);
     while let Some(error) = cause {

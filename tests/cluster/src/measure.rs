@@ -1,4 +1,4 @@
-//! Latencies of puts, measured from outside.
+//! Measures put latency from the client's side.
 
 use std::{
     sync::Arc,
@@ -12,30 +12,29 @@ use tonic::Status;
 
 use crate::{cluster::READY_LIMIT, connection::Connection};
 
-/// Durations that were measured.
+/// A set of measured latencies.
 #[derive(Clone, Debug, Default)]
 pub struct Samples {
     sorted: Vec<Duration>,
-    /// When each was due, after the beginning, with its duration.
+    /// The scheduled time of each request, relative to the start, and its latency.
     points: Vec<(Duration, Duration)>,
-    /// Requests that failed.
+    /// The number of failed requests.
     pub failed: usize,
 }
 
 impl Samples {
-    /// Of these durations, in any order.
     pub fn of(mut durations: Vec<Duration>) -> Samples {
         durations.sort_unstable();
         Samples { sorted: durations, ..Samples::default() }
     }
 
-    /// Those that were due between these times after the beginning.
+    /// Returns the samples that were scheduled between these times.
     pub fn between(&self, from: Duration, to: Duration) -> Samples {
         let within = self.points.iter().filter(|(due, _)| (from..=to).contains(due));
         Samples::of(within.map(|(_, duration)| *duration).collect())
     }
 
-    /// When those were due, after the beginning, that took longest.
+    /// Returns the scheduled times of the `count` slowest requests, in order.
     pub fn longest(&self, count: usize) -> Vec<Duration> {
         let mut points = self.points.clone();
         points.sort_unstable_by_key(|(_, duration)| std::cmp::Reverse(*duration));
@@ -44,24 +43,23 @@ impl Samples {
         dues
     }
 
-    /// How many.
     pub fn count(&self) -> usize {
         self.sorted.len()
     }
 
-    /// The duration that this part of them, from 0 to 1, does not exceed; zero without any.
+    /// Returns the nearest-rank quantile for `part` between 0 and 1, or zero if there are no
+    /// samples.
     pub fn quantile(&self, part: f64) -> Duration {
         let rank = (self.sorted.len() as f64 * part).ceil() as usize;
         let index = rank.clamp(1, self.sorted.len().max(1)) - 1;
         self.sorted.get(index).copied().unwrap_or_default()
     }
 
-    /// The longest.
     pub fn max(&self) -> Duration {
         self.sorted.last().copied().unwrap_or_default()
     }
 
-    /// One line.
+    /// Returns a one-line summary.
     pub fn line(&self) -> String {
         let [p50, p95, p99] = [0.5, 0.95, 0.99].map(|part| self.quantile(part));
         let (count, failed, max) = (self.count(), self.failed, self.max());
@@ -71,8 +69,8 @@ impl Samples {
     }
 }
 
-/// Puts `size` bytes at a steady rate until `stop` says so. A put's time counts from when it was
-/// due, so that a server that stalls cannot hide it.
+/// Puts values of `size` bytes at a fixed rate until `stop` is set. Latency counts from the
+/// scheduled time of each put, which avoids coordinated omission.
 pub async fn steady(
     connection: Connection,
     rate: u32,
@@ -111,7 +109,7 @@ pub async fn steady(
     Samples { failed, points, ..Samples::of(durations) }
 }
 
-/// As [`steady`], for so long.
+/// Runs [`steady`] for `duration`.
 pub async fn steady_for(
     connection: Connection,
     rate: u32,
@@ -125,14 +123,15 @@ pub async fn steady_for(
     samples.await.expect("measuring does not panic")
 }
 
-/// Makes a value that cannot be compressed, so that a store's file grows by its length.
+/// Returns an incompressible value, so that the backend grows by its full length.
 pub fn noise(bytes: usize) -> Bytes {
     let mut value = vec![0_u8; bytes];
     rand::fill(&mut value[..]);
     value.into()
 }
 
-/// Puts `count` values of `size` bytes under keys of their own as fast as so many clients can.
+/// Puts `count` distinct keys with values of `size` bytes from concurrent clients. Returns the time
+/// taken.
 pub async fn fill(
     connection: Connection,
     clients: u32,

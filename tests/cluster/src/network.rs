@@ -1,11 +1,10 @@
-//! How members reach each other.
+//! The network of a test cluster: loopback ports, or a simulated network that can fail.
 //!
-//! With [`Network::wired`] each member has a network namespace of its own with the address
-//! `10.0.0.N` and the ports of the book, and the test's own threads sit in another with
-//! `10.0.0.100`. Between them is a [`Wire`]: a thread per member that carries packets from one TUN
-//! device to the other, or drops, delays and reorders them. Kernels often lack `netem`; this needs
-//! TUN devices only. Namespaces have no names: when the process ends, however it does, the kernel
-//! takes them away.
+//! With [`Network::wired`], each member has its own network namespace with the address `10.0.0.N`
+//! and etcd's default ports. The test's threads run in another namespace, at `10.0.0.100`. A
+//! [`Wire`] forwards packets between their TUN devices, and can drop, delay and reorder them. This
+//! does not need `netem`, which many kernels lack. The namespaces are anonymous, so the kernel
+//! removes them when the process exits for any reason.
 
 mod namespace;
 mod wire;
@@ -21,13 +20,13 @@ use anyhow::{Context, Result, bail};
 pub(crate) use self::namespace::Namespace;
 pub use self::wire::{Rule, Wire};
 
-/// Most members a network has room for.
+/// The maximum number of members in a wired network.
 pub const SLOTS: usize = 9;
 
-/// The place of the test's own threads in a wired network.
+/// The slot of the test's own threads in a wired network.
 pub const CLIENT: usize = SLOTS;
 
-/// How long others may use addresses that cannot be chosen.
+/// How long to wait for fixed addresses that another process is using.
 const IN_USE_LIMIT: Duration = Duration::from_secs(120);
 
 /// A network with a slot for each member.
@@ -36,25 +35,25 @@ pub struct Network {
 }
 
 enum Kind {
-    /// Host and port for clients and for peers, by slot.
+    /// The client address and the peer address of each slot.
     Loopback(Vec<(String, String)>),
     Wired {
-        /// By slot, the last is the test's own.
+        /// One namespace per slot, followed by the test's own.
         namespaces: Vec<Arc<Namespace>>,
         wire: Wire,
     },
 }
 
 impl Network {
-    /// Free ports on 127.0.0.1 for so many members.
+    /// Reserves ports on 127.0.0.1 for `slots` members.
     pub fn loopback(slots: usize) -> Result<Network> {
         let free = || anyhow::Ok(test_ports::reserve().context("reserve a port")?.to_string());
         let ports = (0..slots).map(|_| Ok((free()?, free()?))).collect::<Result<_>>()?;
         Ok(Network { kind: Kind::Loopback(ports) })
     }
 
-    /// The same with peers at these addresses of loopback, which data that was kept names. Waits for
-    /// others that use them: the same test in another copy of the project.
+    /// Like [`Network::loopback`], but with the fixed peer addresses that old data directories
+    /// contain. Waits while they are in use, for example by the same test in another checkout.
     pub fn loopback_at(peers: &[String]) -> Result<Network> {
         let deadline = Instant::now() + IN_USE_LIMIT;
         while let Err(error) = peers.iter().map(TcpListener::bind).collect::<Result<Vec<_>, _>>() {
@@ -70,8 +69,8 @@ impl Network {
         Ok(network)
     }
 
-    /// Namespaces for so many members and for the test, with a wire between. `seed` decides which
-    /// packets a lossy link drops.
+    /// Creates namespaces for `slots` members and for the test, and connects them. `seed`
+    /// determines which packets a lossy link drops.
     pub fn wired(slots: usize, seed: u64) -> Result<Network> {
         if slots > SLOTS {
             bail!("a network has room for {SLOTS} members, not {slots}");
@@ -89,12 +88,12 @@ impl Network {
         })
     }
 
-    /// Why this machine cannot have a wired network, if it cannot.
+    /// Returns the reason why this machine cannot create a wired network, or `None` if it can.
     pub fn wired_is_impossible() -> Option<String> {
         Namespace::create([10, 0, 0, 1]).err().map(|error| format!("{error:#}"))
     }
 
-    /// The wire; an error on loopback.
+    /// Returns the wire, and fails on loopback.
     pub fn wire(&self) -> Result<&Wire> {
         match &self.kind {
             Kind::Loopback(_) => bail!("a loopback network has no wire"),
@@ -102,7 +101,6 @@ impl Network {
         }
     }
 
-    /// The IP address of a slot.
     pub fn address(&self, slot: usize) -> String {
         match &self.kind {
             Kind::Loopback(_) => "127.0.0.1".to_owned(),
@@ -110,7 +108,6 @@ impl Network {
         }
     }
 
-    /// Host and port for clients.
     pub fn client_endpoint(&self, slot: usize) -> String {
         match &self.kind {
             Kind::Loopback(ports) => ports[slot].0.clone(),
@@ -118,7 +115,6 @@ impl Network {
         }
     }
 
-    /// Host and port for peers.
     pub fn peer_endpoint(&self, slot: usize) -> String {
         match &self.kind {
             Kind::Loopback(ports) => ports[slot].1.clone(),
@@ -126,7 +122,7 @@ impl Network {
         }
     }
 
-    /// The namespace that a process of this slot must run in.
+    /// Returns the namespace in which the processes of a slot must run.
     pub(crate) fn namespace(&self, slot: usize) -> Option<Arc<Namespace>> {
         match &self.kind {
             Kind::Loopback(_) => None,
@@ -135,8 +131,8 @@ impl Network {
         }
     }
 
-    /// Runs what `make` makes on a runtime whose threads are inside the network, where members can
-    /// be reached.
+    /// Runs the future that `make` returns on a new runtime inside the test's namespace, from which
+    /// the members are reachable.
     pub fn run<T, F>(&self, make: impl FnOnce() -> F + Send) -> T
     where
         T: Send,
@@ -148,7 +144,7 @@ impl Network {
                 if let Some(namespace) = namespace {
                     namespace.enter().expect("a thread may enter a namespace it made");
                 }
-                // Threads that a thread starts are in its namespace.
+                // New threads inherit the namespace of this one.
                 let runtime = tokio::runtime::Builder::new_multi_thread()
                     .worker_threads(2)
                     .enable_all()

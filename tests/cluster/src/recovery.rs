@@ -1,4 +1,4 @@
-//! A quorum lost and brought back with `etcdutl recover`, as an operator does it.
+//! Drills in which a cluster loses its quorum, and is recovered with `etcdutl recover`.
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ use crate::{
     measure, process,
 };
 
-/// The size of the values that fill the store.
+/// The size of the values that fill the backend.
 const VALUE_BYTES: usize = 10_000;
 /// The user `nobody`.
 const NOBODY: u32 = 65534;
 
-/// Runs `etcdutl` with these words and the data dirs of these slots, and types `typed`. Prints the
-/// transcript; returns whether it succeeded, and what it said.
+/// Runs `etcdutl` with the space-separated `words`, the data directories of `slots`, and the input
+/// `typed`. Prints the transcript, and returns whether the command succeeded, with its output.
 pub fn etcdutl(
     cluster: &mut Cluster,
     words: &str,
@@ -49,9 +49,9 @@ async fn fill(cluster: &mut Cluster, megabytes: u32) -> Result<(usize, i64, u32)
     Ok((survivor, revision, hash))
 }
 
-/// Fills a cluster, kills all members but a follower, and recovers from that one: while it runs, or after
-/// it was killed too. Returns its slot, and the time from the kills to the first accepted write. Fails if
-/// the recovered history is not the one of before.
+/// Fills a cluster, kills all members except one follower, and recovers from that one. If `stopped`
+/// is set, the follower is killed too. Returns its slot, and the time from the kills to the first
+/// accepted write. Fails if the recovery has changed the history.
 pub async fn drill(
     cluster: &mut Cluster,
     megabytes: u32,

@@ -1,18 +1,20 @@
-//! A model-based test of a binary: seeded schedules of the faults of [`crate::chaos`], combined with
-//! repairs, recoveries, restores, exports and swaps (`docs/internals/torture.md`).
+//! A model-based test of a binary. It runs seeded schedules that combine the faults of
+//! [`crate::chaos`] with repairs, recoveries, restores, exports and swaps
+//! (`docs/internals/torture.md`).
 //!
-//! | module | what |
+//! | Module | Purpose |
 //! |---|---|
-//! | [`schedule`] | the configuration and the steps that a seed gives |
-//! | `scenario`, `run` | the execution of one schedule |
-//! | `model` | the expected key space, across recoveries and restores |
-//! | `doctor`, `backups` | checks of what the product claims about itself |
-//! | `repairs`, `recoveries` | the procedures of an operator |
-//! | `members`, `concurrency`, `durability` | membership changes, also concurrent ones, and crashes right after acknowledgements |
-//! | `swaps` | changes between etcd and oxetcd on the same data directory |
-//! | [`shortcuts`] | the switches that force shortcuts on and off |
-//! | [`shrink`] | the search for a shorter schedule that fails in the same way |
-//! | [`tally`] | the counts of steps and claims |
+//! | [`schedule`] | Draws the configuration and the steps of a seed |
+//! | `scenario`, `run` | Executes one schedule |
+//! | `model` | Tracks the expected key space across recoveries and restores |
+//! | `doctor`, `backups` | Checks what the product reports about itself |
+//! | `repairs`, `recoveries` | Runs an operator's procedures |
+//! | `members`, `concurrency` | Changes the membership, sequentially and concurrently |
+//! | `durability` | Crashes members right after an acknowledgement |
+//! | `swaps` | Alternates between etcd and oxetcd on the same data directory |
+//! | [`shortcuts`] | Forces the scheduling shortcuts on and off |
+//! | [`shrink`] | Searches for a shorter schedule that fails in the same way |
+//! | [`tally`] | Counts the steps and the checked claims |
 
 mod backups;
 mod concurrency;

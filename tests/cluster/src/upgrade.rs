@@ -1,14 +1,16 @@
-//! Members of one release are replaced by those of another, one after the other, as users do it: the
-//! process is asked to end, and the other executable starts on the same data with the same flags.
-//! Clients read, write, watch and keep leases alive all the while; what they saw is judged.
+//! Rolling upgrades and downgrades. One member at a time is stopped gracefully, and the other
+//! executable starts on the same data with the same flags. Clients read, write, watch and keep
+//! leases alive throughout, and their history is checked.
 //!
-//! A round replaces all members: a follower; one that was away until the leader, of the release that
-//! goes, had to send it a snapshot; at last the leader. Between, a member of the release that goes gets
-//! a snapshot from a leader of the one that comes. Rounds go there, back, there again.
+//! A round replaces all members: first a follower, then a follower that was down until the leader
+//! had to send it a snapshot, and finally the leader. Before that last step, a member of the old
+//! release gets a snapshot from a leader of the new one. Rounds alternate between upgrading and
+//! downgrading.
 //!
-//! The way back may end: the newer release has written what the older cannot read. The last steps write
-//! such a thing (a large value), see that the older says so and harms nothing, and go back all the same: an
-//! empty member of it joins, and a member on its own is restored from a snapshot.
+//! A direct downgrade becomes impossible once the newer release has written data that the older one
+//! cannot read. The last steps write such data (a large value), and check that the older release
+//! refuses it without modifying it. They then downgrade anyway: an empty member joins, or a single
+//! member is restored from a snapshot.
 
 use std::{
     fmt,
@@ -28,50 +30,45 @@ use crate::{
     process::{command, stdout_of},
 };
 
-/// A snapshot every so many entries; so many before it are kept, which a member misses in some seconds.
+/// The values of `--snapshot-count` and `--snapshot-catchup-entries`. A stopped member misses that
+/// many entries within seconds.
 const SNAPSHOT: (u64, u64) = (300, 1000);
-/// How long clients have the cluster to themselves after each step.
+/// The pause after each step, during which only the clients are active.
 const CALM: Duration = Duration::from_secs(2);
-/// A write may wait so long while one member of several is replaced: the default election timeout
-/// twice, and a busy machine.
+/// The longest acceptable gap between writes while one of several members is replaced: two default
+/// election timeouts, plus a margin for a busy machine.
 const PAUSE_LIMIT: Duration = Duration::from_secs(4);
-/// How long the older release may take to say that it cannot read its data.
+/// How long the older release may take to refuse data that it cannot read.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(30);
 
-/// What is replaced by what.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Voters.
     pub members: usize,
-    /// What they run first.
+    /// The executable that the members run at first.
     pub from: Binary,
-    /// What they run in the end.
+    /// The executable that they are upgraded to.
     pub to: Binary,
-    /// How often all members are replaced: there, back, there. With one there is no way back.
+    /// How often all members are replaced, alternating between the two executables. 1 only
+    /// upgrades.
     pub rounds: usize,
-    /// What clients do.
     pub load: load::Plan,
-    /// Further flags of members.
     pub flags: Vec<String>,
-    /// Where logs, data and, after a violation, the history are kept.
+    /// The directory for logs, data and, after a violation, the history.
     pub directory: Option<PathBuf>,
 }
 
-/// What came of it.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// Members replaced.
     pub replaced: usize,
-    /// The longest time without an answered write.
+    /// The longest time without an acknowledged write.
     pub pause: Duration,
-    /// What is wrong beside what clients saw.
+    /// The problems that were found outside the history.
     pub faults: Vec<String>,
-    /// What clients saw, judged.
+    /// The results of the history checks.
     pub judgement: Judgement,
 }
 
 impl Summary {
-    /// Whether nothing was found.
     pub fn is_ok(&self) -> bool {
         self.judgement.is_ok() && self.faults.is_empty()
     }
@@ -92,7 +89,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// Runs a plan from start to judgement; tells each step.
+/// Runs the rounds, prints each step, and checks the history.
 pub fn run(plan: &Plan) -> Result<Summary> {
     let mut options = Options::of(plan.from.clone(), plan.members);
     options.flags = plan.from.short_log_flags(SNAPSHOT.0, SNAPSHOT.1);
@@ -106,7 +103,8 @@ pub fn run(plan: &Plan) -> Result<Summary> {
         tokio::time::sleep(CALM).await;
         for round in 0..of.rounds {
             if round + 1 == of.rounds {
-                // After this one there is no way back.
+                // No downgrade follows this round, so it may write data that the older release
+                // cannot read.
                 run.load.write_large();
             }
             let (from, to) = if round % 2 == 0 { (&of.from, &of.to) } else { (&of.to, &of.from) };
@@ -131,15 +129,15 @@ pub fn run(plan: &Plan) -> Result<Summary> {
 struct Run<'a> {
     cluster: &'a mut Cluster,
     load: Load,
-    /// Who leads when a round begins, and is replaced last. Its process has sent no snapshot yet: after
-    /// one, members keep more of the log.
+    /// The leader at the start of each round, which is replaced last. Its process has not sent a
+    /// snapshot yet, which would make it retain more of the Raft log.
     leader: usize,
     plan: &'a Plan,
     summary: Summary,
 }
 
 impl Run<'_> {
-    /// Replaces all members, which run `from`.
+    /// Replaces all members, which currently run `from`, by `to`.
     async fn round(&mut self, number: usize, from: &Binary, to: &Binary) -> Result<()> {
         println!("round {}: {} to {}", number + 1, from.path().display(), to.path().display());
         let mut all = self.cluster.configured();
@@ -151,7 +149,7 @@ impl Run<'_> {
         }
         let leader = self.leader;
         all.retain(|&slot| slot != leader);
-        // Another one each time is the last.
+        // A different follower gets the snapshot in each round.
         let first = number % all.len();
         all.rotate_left(first);
         let (&behind, followers) = all.split_last().context("a cluster has followers")?;
@@ -167,8 +165,8 @@ impl Run<'_> {
         self.step("the leader", leader, to, false).await
     }
 
-    /// Stops a member in order and starts `binary` on its data; with `late`, after so many writes
-    /// that the leader has to send it a snapshot. Then everything has to be as it should.
+    /// Stops a member gracefully, starts `binary` on its data, and checks the cluster. With `late`,
+    /// the member stays down until the leader has to send it a snapshot.
     async fn step(&mut self, what: &str, slot: usize, binary: &Binary, late: bool) -> Result<()> {
         self.load.pause();
         let (_, unanswered) = self.load.counts();
@@ -203,7 +201,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits until the leader has dropped what a member that just ended lacks.
+    /// Waits until the leader has discarded the entries that a member which just stopped would
+    /// need.
     async fn leave_behind(&mut self) -> Result<()> {
         let goal = applied(self.cluster).await? + SNAPSHOT.0 + SNAPSHOT.1 + 200;
         until(
@@ -229,14 +228,14 @@ impl Run<'_> {
     }
 }
 
-/// How far the leader has applied the log.
+/// Returns the leader's applied index.
 async fn applied(cluster: &Cluster) -> Result<u64> {
     let leader = cluster.wait_leader(READY_LIMIT).await?;
     Ok(cluster.connection(leader).status().await?.raft_applied_index)
 }
 
-/// A member has to be healthy and of its release, in a cluster of the lowest. A reversible member holds
-/// the cluster at an earlier one.
+/// Checks that a member is healthy, reports its own version, and reports the lowest member version
+/// as the cluster version. A reversible member holds the cluster at an earlier version.
 async fn check_http(cluster: &mut Cluster, slot: usize) -> Result<()> {
     let address = cluster.network.client_endpoint(slot);
     let version = cluster.member(slot).binary.version().to_owned();
@@ -263,7 +262,8 @@ async fn check_http(cluster: &mut Cluster, slot: usize) -> Result<()> {
     Ok(())
 }
 
-/// All members run the newer release, and one writes what the older one may not be able to read.
+/// Writes a value that the older release may be unable to read, and tests a downgrade of one
+/// member.
 async fn no_way_back(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
     let value = "large ".repeat(5000);
     cluster.connection(0).put("large", &value).await?;
@@ -285,7 +285,7 @@ async fn no_way_back(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
             let reason = reason.with_context(|| format!("no reason was told:\n{told}"))?;
             ensure!(code.is_some_and(|code| code != 0), "ended with {code:?}");
             println!("  {slot}: the older release refuses the store: {reason}");
-            // Two members cannot spare one.
+            // A cluster of two has no quorum to replace a member.
             if plan.members != 2 {
                 match plan.members {
                     1 => restore(cluster, slot, &plan.from, &snapshot).await?,
@@ -310,7 +310,7 @@ async fn no_way_back(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// Starts a member on its own, of the older release, on what a snapshot has.
+/// Restores a single member from a snapshot with the older release, and starts it.
 async fn restore(cluster: &mut Cluster, slot: usize, of: &Binary, snapshot: &Path) -> Result<()> {
     let member = cluster.member(slot);
     member.replace()?;
@@ -330,7 +330,7 @@ async fn restore(cluster: &mut Cluster, slot: usize, of: &Binary, snapshot: &Pat
     Ok(())
 }
 
-/// An empty member of the older release takes the place of one that cannot read its data.
+/// Replaces a member that cannot read its data by an empty member of the older release.
 async fn join_empty(cluster: &mut Cluster, slot: usize) -> Result<()> {
     until(async || cluster.remove(slot).await, READY_LIMIT).await?;
     cluster.member(slot).replace()?;
@@ -341,8 +341,8 @@ async fn join_empty(cluster: &mut Cluster, slot: usize) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command-line tool of a release on a file.
+/// Runs a tool of the binary `of`, with `file` as its last argument.
 pub(crate) fn tool(of: &Binary, arguments: &[&str], file: &Path) -> Result<()> {
-    // The name decides what the executable is; by its own it is what the first argument says.
+    // The first argument selects the tool only if the program name does not.
     stdout_of(command(of.path()).arg0("oxetcd").args(arguments).arg(file)).map(drop)
 }

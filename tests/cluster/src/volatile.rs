@@ -1,9 +1,9 @@
-//! A disk of its own for a member that loses, with the power, what was not synced.
+//! A private disk for a member that drops unsynced data on a simulated power loss.
 //!
-//! A file system in this process's memory, mounted through FUSE. So a crash of the machine costs a
-//! member what a real one would, while only its process has to be killed; the page cache of the
-//! kernel, which outlives a killed process, does not save it. The disk can also be full, slow to sync,
-//! or fail to.
+//! It is a file system in the memory of the test process, mounted through FUSE. Killing a member
+//! alone would lose nothing, because the kernel's page cache outlives the process. With this disk,
+//! the member loses what a real machine would. The disk can also be full, or have slow or failing
+//! syncs.
 
 mod content;
 mod mount;
@@ -27,10 +27,10 @@ use crate::disk::Unmounter;
 
 pub use tree::Lost;
 
-/// Threads that answer the kernel: more than the syncs that may be slow at a time.
+/// The number of FUSE threads. It exceeds the number of syncs that can be slow at the same time.
 const THREADS: usize = 4;
 
-/// What is shared with the threads that answer the kernel.
+/// The state that is shared with the FUSE threads.
 struct Shared {
     tree: Mutex<Tree>,
     slowness: Slowness,
@@ -42,7 +42,6 @@ impl Shared {
     }
 }
 
-/// A mounted disk.
 pub struct Volatile {
     mount: PathBuf,
     shared: Arc<Shared>,
@@ -53,7 +52,7 @@ pub struct Volatile {
 }
 
 impl Volatile {
-    /// Makes a disk, mounted below `directory`. The seed decides what a loss of power takes.
+    /// Creates a disk and mounts it below `directory`. `seed` determines what a power loss drops.
     pub fn make(directory: &Path, name: &str, seed: u64) -> Result<Volatile> {
         let mount = directory.join(format!("{name}.volatile"));
         std::fs::create_dir_all(&mount)?;
@@ -70,7 +69,7 @@ impl Volatile {
         Ok(Volatile { mount, shared, rng, _unmounter, _session: session })
     }
 
-    /// Why this machine cannot have such disks, if it cannot.
+    /// Returns the reason why this machine cannot mount such a disk, or `None` if it can.
     pub fn is_impossible() -> Option<String> {
         let attempt = || -> Result<()> {
             let directory = tempfile::TempDir::with_prefix("volatile-")?;
@@ -80,27 +79,26 @@ impl Volatile {
         attempt().err().map(|error| format!("{error:#}"))
     }
 
-    /// Its root directory.
     pub fn path(&self) -> PathBuf {
         self.mount.clone()
     }
 
-    /// Takes what was not synced, or some of it. No process may use the disk.
+    /// Drops some or all of the unsynced changes. No process may be using the disk.
     pub fn lose_power(&mut self) -> Lost {
         self.shared.tree().lose_power(&mut self.rng)
     }
 
-    /// From now on, or no longer, there is no room for more.
+    /// Sets whether the disk is full.
     pub fn fill(&self, full: bool) {
         self.shared.tree().full = full;
     }
 
-    /// From now on, or no longer, every sync fails, and loses what it was to write.
+    /// Sets whether every sync fails and drops the data that it should have written.
     pub fn fail(&self, failing: bool) {
         self.shared.tree().failing = failing;
     }
 
-    /// So long takes every sync from now on.
+    /// Delays every sync by `each`.
     pub fn slow(&self, each: Duration) {
         self.shared.slowness.set(each);
     }

@@ -1,4 +1,4 @@
-//! The ways from oxetcd back to a real etcd, as docs/start/rollback.md tells them to users.
+//! Tests the rollback from oxetcd to a real etcd, as `docs/start/rollback.md` describes it.
 
 use std::time::{Duration, Instant};
 
@@ -14,23 +14,20 @@ use crate::{
     upgrade::tool,
 };
 
-/// How long clients have the cluster to themselves after each step.
+/// The pause after each step, during which only the clients are active.
 const CALM: Duration = Duration::from_secs(1);
-/// A leader of etcd looks every 5 s whether it can end a downgrade.
+/// An etcd leader checks every 5 s whether it can finish a downgrade.
 const DOWNGRADE_CHECK: Duration = Duration::from_secs(6);
-/// The size of the values that fill a store: that of a small Kubernetes object.
+/// The size of the values that fill the backend, which is that of a small Kubernetes object.
 const VALUE_BYTES: u32 = 4000;
 
-/// The two programs.
 #[derive(Clone, Debug)]
 pub struct Programs {
-    /// A real etcd.
     pub etcd: Binary,
-    /// The executable under test.
     pub oxetcd: Binary,
 }
 
-/// The way in which a member is taken from one program to the other.
+/// How a member is stopped and prepared before the other program starts on its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     Stopped,
@@ -39,8 +36,8 @@ enum Way {
 }
 
 impl Programs {
-    /// Takes three members of etcd to oxetcd and back, one by one, under `rate` requests a second; judges
-    /// all that clients saw.
+    /// Migrates three etcd members to oxetcd and back, one at a time, under `rate` requests a
+    /// second. Then checks the clients' history.
     pub fn journey(&self, rate: u32) -> Result<()> {
         let options = Options::of(self.etcd.clone(), 3).flag("--snapshot-count=500");
         let evidence = Cluster::with(options, async |cluster| {
@@ -62,7 +59,7 @@ impl Programs {
             self.replace(cluster, &load, 1, Way::KilledAndExported, &self.etcd).await?;
             until(async || cluster.move_leader(2).await, READY_LIMIT).await?;
             self.replace(cluster, &load, 2, orderly, &self.etcd).await?;
-            // A second try on a data dir that has the remains of the first.
+            // Migrate a second time, on a data directory with leftovers from the first migration.
             self.replace(cluster, &load, 0, Way::Stopped, &self.oxetcd).await?;
             self.replace(cluster, &load, 0, Way::StoppedAndExported, &self.etcd).await?;
             ensure!(load.lost_leases() == 0, "leases ended though a client kept them alive");
@@ -77,7 +74,8 @@ impl Programs {
         Ok(())
     }
 
-    /// Fills a new cluster of oxetcd, stops it, times the export of each member, and has etcd go on.
+    /// Fills and stops a new oxetcd cluster, measures the export of each member, and starts etcd on
+    /// the data.
     pub fn all_at_once(&self, members: usize, megabytes: u32) -> Result<()> {
         let quota = (u64::from(megabytes) * 4 + 1000) << 20;
         let options = Options::of(self.oxetcd.clone(), members);
@@ -119,7 +117,8 @@ impl Programs {
         })
     }
 
-    /// Lowers the cluster version to that of etcd; returns the way of a member that stops in order.
+    /// Lowers the cluster version to that of etcd. Returns how to switch a member that stops
+    /// gracefully.
     async fn downgrade(&self, cluster: &mut Cluster) -> Result<Way> {
         let mut way = Way::StoppedAndExported;
         for minor in (self.etcd.release().1..self.oxetcd.release().1).rev() {

@@ -1,4 +1,4 @@
-//! A cluster that lost everything comes back from its backup.
+//! Tests that a cluster that has lost all of its data is restored from its backup.
 
 use std::time::Duration;
 

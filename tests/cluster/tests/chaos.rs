@@ -1,4 +1,4 @@
-//! Short runs of chaos. The long ones are run by hand: `cargo run -p cluster --bin chaos`.
+//! Short runs of the chaos test. Start long ones with `cargo run -p cluster --bin chaos`.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use cluster::{
 };
 use rand::{SeedableRng, rngs::SmallRng};
 
-/// Returns a plan with faults of processes only.
+/// Returns a plan with process faults only.
 fn plan(members: usize, seconds: u64, seed: u64) -> Result<chaos::Plan> {
     Ok(chaos::Plan {
         members,
@@ -50,18 +50,18 @@ fn network_faults_and_stalled_disks_are_survived() -> Result<()> {
     is_survived(&chaos::Plan { wired: true, tls: true, disks: true, ..plan(3, 20, 5)? })
 }
 
-/// A single member has the only copy of its data, and serves reads without asking another. A second member
-/// joins and leaves.
+/// A single member has the only copy of its data, and serves reads without consulting a peer. A
+/// second member joins and leaves during the run.
 #[test]
 #[ignore = "needs FUSE and network namespaces"]
 fn a_member_on_its_own_loses_nothing_that_it_answered() -> Result<()> {
     is_survived(&chaos::Plan { wired: true, power_loss: true, ..plan(1, 12, 12)? })
 }
 
-/// Each kind of fault, planted into what was recorded.
+/// Plants each kind of fault into the recorded history, and checks that it is detected.
 fn planted_faults_are_found(summary: &Summary) -> Result<()> {
     for &what in plant::ALL {
-        // A busy machine may leave no place for a fault where the first choice would put it.
+        // On a busy machine, the history may have no suitable place for the first random choice.
         let planted = (1..=20).find_map(|seed| {
             let mut history = summary.judgement.history.clone();
             let planted = plant::plant(what, &mut history, &mut SmallRng::seed_from_u64(seed));

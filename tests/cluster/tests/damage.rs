@@ -1,5 +1,7 @@
-//! A member whose store is damaged says so, answers nothing that is damaged, and comes back with one
-//! command. One whose log is damaged does not start, and comes back as a new member with one command.
+//! Tests corruption and its repair.
+//!
+//! A member with a corrupt backend reports that, never returns a corrupt row, and is rebuilt with
+//! one command. A member with a corrupt WAL refuses to start, and is replaced with one command.
 
 #[path = "damage/advice.rs"]
 mod advice;
@@ -22,10 +24,11 @@ use cluster::{
 
 use crate::advice::{as_root, operator, secured};
 
-/// These tests write less; the rest of a segment is zeros, and takes a debug build seconds to search.
+/// These tests write less than this. The rest of a WAL segment is zeros, which a debug build would
+/// take seconds to search.
 const WRITTEN_BYTES_MAX: usize = 4 << 20;
 
-/// Flips a bit in each copy of `value` in the store below `data_dir`.
+/// Flips a bit in each copy of `value` in the backend of `data_dir`.
 fn damage(data_dir: &Path, value: &str) -> Result<()> {
     flip(&data_dir.join("member/snap/oxetcd/data.mdb"), value)
 }
@@ -52,7 +55,8 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
     let (options, _directory) = secured(3)?;
     Cluster::with(options.steady().flag("--scrub-interval=1s"), async |cluster| {
         enable_auth_without_passwords(cluster).await?;
-        // These rows are compressed; the dictionary has no word of their marks.
+        // These rows are compressed, but the markers stay literal because they are not in the
+        // dictionary.
         let bulk = "x".repeat(2000);
         for number in 0..40 {
             let value = format!("<VALUE {number:03}>{bulk}");
@@ -72,7 +76,8 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         ensure!(!sound && told.contains("2 faults found"), "{told}");
         let checked = command(&told, "rebuild")?;
 
-        // It starts, says what is damaged without being asked, and serves all but that.
+        // The member starts, logs the corrupt rows before any client reads them, and serves all
+        // other keys.
         cluster.member(victim).start()?;
         cluster.wait_ready(READY_LIMIT).await?;
         let began = Instant::now();
@@ -138,7 +143,8 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         let (sound, told) = etcdutl(cluster, "check", &[victim], "")?;
         ensure!(!sound && told.contains("FAULT: WAL: walpb: crc mismatch"), "{told}");
 
-        // A log that is damaged before its end has lost promises: no start, and no word of it served.
+        // Corruption before the end of the WAL has destroyed acknowledged entries, so the member
+        // must not start.
         let member = cluster.member(victim);
         member.start()?;
         let code = member.wait_end(READY_LIMIT).await?;

@@ -1,4 +1,4 @@
-//! A disk that hangs: the member on it stops to answer, the cluster does not.
+//! Tests stalled disks. The affected member stops responding, but the cluster continues.
 
 use std::time::{Duration, Instant};
 
@@ -16,12 +16,12 @@ fn a_leader_whose_disk_hangs_gives_way() -> Result<()> {
         let old = cluster.wait_leader(READY_LIMIT).await?;
         let survivor = cluster.connection((old + 1) % 3);
         cluster.put_patiently((old + 1) % 3, "before", "1").await?;
-        // Another log than the leader's must have what was written.
+        // The write must reach the WALs of the other members.
         cluster.member(old).freeze_disk()?;
         let frozen = Instant::now();
         let mut accepted = None;
         while accepted.is_none() && frozen.elapsed() < READY_LIMIT {
-            // The old leader may still take part in a write or two: another has to lead.
+            // The old leader may still commit a write or two, so also wait for a new leader.
             let leader = cluster.leader().await;
             let put = survivor.put("during", "2");
             let put = tokio::time::timeout(Duration::from_secs(1), put).await;
@@ -42,7 +42,7 @@ fn a_leader_whose_disk_hangs_gives_way() -> Result<()> {
     })
 }
 
-/// Freezes the disk of a member on its own, below a put, until its log has `text`.
+/// Freezes the disk of a single member during a put, and waits until the member logs `text`.
 async fn hang_until(cluster: &mut Cluster, text: &str) -> Result<()> {
     let connection = cluster.connection(0);
     connection.put("before", "1").await?;

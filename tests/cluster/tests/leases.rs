@@ -1,4 +1,4 @@
-//! Leases while leaders change.
+//! Tests leases during changes of leader.
 
 use std::{
     collections::BTreeMap,
@@ -15,19 +15,19 @@ use cluster::{
 };
 use tokio::task::JoinSet;
 
-/// Seconds that the lease lives.
+/// The TTL of the leases in seconds.
 const TTL: u64 = 3;
 
-/// One renewal; the answered time to live.
+/// Renews a lease once, and returns the TTL in the response.
 async fn renew(connection: &Connection, id: i64) -> Result<i64> {
     let requests = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
     let mut answers = connection.lease.clone().lease_keep_alive(requests).await?.into_inner();
     Ok(answers.message().await?.context("no answer")?.ttl)
 }
 
-/// A leader stands still, is replaced, and goes on without knowing: what it answers about leases
-/// before it learns must still be true. (etcd renews in the memory of such a leader for up to an
-/// election timeout, and fails this test.)
+/// A leader is paused, is replaced, and resumes without knowing that. Any renewal that it
+/// acknowledges before it finds out must still hold. etcd fails this test, because its old leader
+/// renews leases in memory for up to an election timeout.
 #[test]
 #[ignore = "needs network namespaces"]
 fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
@@ -57,8 +57,8 @@ fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
         for (a, b) in [(0, 1), (1, 2), (2, 0)] {
             wire.set_both(a, b, rule);
         }
-        // The new leader starts the lease's time again, and adds an election timeout. Renewals wait
-        // at the old one when it goes on, and come while it does not know.
+        // The new leader restarts the TTL, and adds an election timeout. Some renewals are queued
+        // at the old leader when it resumes, and others arrive before it learns of the new one.
         tokio::time::sleep(Duration::from_millis(4000)).await;
         let mut renewals = JoinSet::new();
         for number in 0..60 {
@@ -90,8 +90,8 @@ fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
     })
 }
 
-/// A leader stands still for longer than a lease lives, is replaced, and goes on: by its clock the
-/// lease has ended, yet its successor renewed it.
+/// A leader is paused for longer than a TTL, is replaced, and resumes. By its own clock the leases
+/// have expired, but it must not revoke them, because its successor has renewed them.
 #[test]
 #[ignore = "needs network namespaces"]
 fn a_leader_that_was_replaced_ends_nothing() -> Result<()> {

@@ -1,6 +1,6 @@
-//! What clusters on loopback survive: kills, restarts, snapshots, changes of membership.
+//! Tests kills, restarts, snapshots and membership changes in clusters on loopback.
 //!
-//! `OXETCD_BIN` may name a real etcd: every test must pass with it too.
+//! Every test must also pass if `OXETCD_BIN` names a real etcd.
 
 use std::time::Instant;
 
@@ -14,7 +14,7 @@ fn options(members: usize) -> Options {
     Options::of(Binary::under_test().expect("the binary under test is built"), members)
 }
 
-/// The value of a key at every running member, each asked for a linearizable read.
+/// Checks the value of a key with a linearizable read on every running member.
 async fn expect(cluster: &Cluster, key: &str, value: &str) -> Result<()> {
     for slot in cluster.running() {
         let read = cluster.get_patiently(slot, key).await;
@@ -75,7 +75,7 @@ fn five_members_bear_the_loss_of_two() -> Result<()> {
         cluster.member(other).kill();
         let survivor = cluster.running()[0];
         cluster.put_patiently(survivor, "key", "value").await?;
-        // A third is one too many.
+        // Losing a third member costs the quorum.
         let third = cluster.running()[1];
         cluster.member(third).kill();
         let refused = cluster.connection(survivor).put("key", "never").await;
@@ -84,7 +84,8 @@ fn five_members_bear_the_loss_of_two() -> Result<()> {
             cluster.member(slot).start()?;
         }
         cluster.wait_ready(READY_LIMIT).await?;
-        // The write without a quorum may have happened since, or not; all agree on which.
+        // The write without a quorum may or may not have taken effect by now, but all members must
+        // agree.
         cluster.wait_equal(READY_LIMIT).await?;
         Ok(())
     })
@@ -95,7 +96,8 @@ fn a_stopping_leader_hands_over() -> Result<()> {
     // A slow disk must not take the leadership away first.
     Cluster::with(options(3).steady().flag("--unsafe-no-fsync"), async |cluster| {
         let first = cluster.wait_leader(READY_LIMIT).await?;
-        // A leader gives way to members it has been connected with for a moment.
+        // A leader only transfers leadership to a member that it has been connected to for a
+        // moment.
         cluster.put_patiently(first, "key", "1").await?;
         let survivor = follower(cluster, first);
         cluster.member(first).terminate().await?;
@@ -182,7 +184,7 @@ fn a_member_that_was_away_too_long_gets_a_snapshot() -> Result<()> {
         cluster.wait_member(away, Instant::now() + READY_LIMIT).await?;
         cluster.wait_equal(READY_LIMIT).await?;
         cluster.wait_logged(away, "applied snapshot").await?;
-        // It also stands on its own feet: with the snapshot in its directory it starts again.
+        // The member can also restart from the snapshot that it has received.
         cluster.restart(away).await?;
         expect(cluster, "key99", "299").await?;
         cluster.wait_equal(READY_LIMIT).await?;

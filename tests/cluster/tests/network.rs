@@ -1,4 +1,4 @@
-//! What clusters survive when the network fails, each member in a namespace of its own.
+//! Tests network faults, with each member in its own network namespace.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ fn a_follower_that_was_cut_off_disturbs_nobody_when_it_returns() -> Result<()> {
         cluster.put_patiently(leader, "before", "value").await?;
         let term = cluster.connection(leader).status().await?.raft_term;
         cluster.network.wire()?.partition(&[(leader + 1) % 3]);
-        // Long enough for it to ask for votes many times, were it not for pre-vote.
+        // Without pre-vote, the follower would start several elections in this time.
         tokio::time::sleep(Duration::from_secs(6)).await;
         cluster.network.wire()?.heal();
         cluster.wait_ready(READY_LIMIT).await?;

@@ -34,13 +34,13 @@ struct Data(usize, usize);
 
 #[derive(Clone, Copy, Debug)]
 enum Case {
-    /// So many clients list all keys at once, each in one page as Kubernetes does.
+    /// This many clients list all keys at once, each in one page as Kubernetes does.
     List(usize),
     SortedList(SortTarget),
     GatewayList,
     ReadOnlyTxn,
     PutAndList,
-    /// One put reaches so many streams, with so many watchers each.
+    /// One put reaches this many streams, with this many watchers each.
     Watch(usize, usize),
     DeleteWithPrevKv,
     DeleteUnderPrevKvWatcher,

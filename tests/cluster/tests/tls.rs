@@ -1,4 +1,4 @@
-//! A cluster as a unit file of systemd starts it: certificates for peers and clients, both sides.
+//! Tests a cluster with mutual TLS for peers and clients.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ async fn strangers_are_refused(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The command line tool with its flags of certificates, as operators call it.
+/// Runs etcdctl with the certificate flags that operators use.
 #[test]
 fn the_tool_lists_members_over_tls() -> Result<()> {
     let binary = Binary::under_test()?;

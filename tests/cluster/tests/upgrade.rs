@@ -1,5 +1,5 @@
-//! A cluster that an earlier release left goes on with this one. Releases side by side, under load:
-//! `cargo xtask upgrade`.
+//! Tests that this release starts on the data of a cluster of an earlier one. `cargo xtask upgrade`
+//! tests mixed releases under load.
 
 use std::path::Path;
 
@@ -20,7 +20,8 @@ fn a_cluster_of_an_earlier_release_goes_on_whole() -> Result<()> {
     let mut options = Options::of(binary, 3);
     options.kept = Some(kept);
     Cluster::with(options, async |cluster| {
-        // One was killed with the last write in its log alone, one missed some.
+        // In the fixture, one member was killed with the last write only in its WAL, and another
+        // one is behind.
         let (newest, _) = cluster.wait_equal(READY_LIMIT).await?;
         ensure!(newest == revision + 1, "revision {newest}");
         for slot in 0..3 {

@@ -1,5 +1,5 @@
-//! Authentication in a cluster: a token is good at every member, whoever gave it, also where some
-//! members are real etcd; and users come with a snapshot.
+//! Tests authentication in a cluster. A token from any member is valid on all of them, including
+//! real etcd members, and snapshots contain the users.
 
 use anyhow::{Context, Result, ensure};
 use api::{
@@ -31,7 +31,8 @@ fn auth(cluster: &Cluster, slot: usize) -> Result<AuthClient<Channel>> {
     Ok(AuthClient::new(endpoint.connect_lazy()))
 }
 
-/// Adds root and `alice`, who may use the key `a`; each request goes to another member.
+/// Adds root and `alice`, who may use the key `a`, and enables authentication. Each request goes to
+/// the next member.
 async fn set_up(cluster: &Cluster) -> Result<()> {
     let slots = cluster.running();
     let mut turn = slots.iter().cycle();
@@ -71,7 +72,7 @@ async fn get(cluster: &Cluster, slot: usize, token: &str, key: &str) -> Result<(
     cluster.connection(slot).kv.range(with_token(range, token)).await.map(drop)
 }
 
-/// Logs in at each member and uses the token at every other at once.
+/// Logs in on each member, and immediately uses the token on every member.
 async fn tokens_are_good_everywhere(cluster: &Cluster) -> Result<()> {
     for giver in cluster.running() {
         let token = login(cluster, giver, "alice").await?;
@@ -92,14 +93,15 @@ fn a_token_is_good_at_every_member() -> Result<()> {
     Cluster::with(options, async |cluster| {
         set_up(cluster).await?;
         tokens_are_good_everywhere(cluster).await?;
-        // What changes at one member holds at all.
+        // A change through one member applies on all of them.
         let token = login(cluster, 0, "alice").await?;
         let root = login(cluster, 1, "root").await?;
         let delete = pb::AuthUserDeleteRequest { name: "alice".into() };
         auth(cluster, 2)?.user_delete(with_token(delete, &root)).await?;
         for slot in cluster.running() {
             let refused = put(cluster, slot, &token, "a").await.expect_err("no such user");
-            // A member that has not heard of it proposes the write in her old name.
+            // A member that has not applied the deletion yet proposes the write as the deleted
+            // user.
             let codes = [Code::Unauthenticated, Code::PermissionDenied, Code::InvalidArgument];
             ensure!(codes.contains(&refused.code()), "member {slot}: {refused}");
         }
@@ -107,7 +109,7 @@ fn a_token_is_good_at_every_member() -> Result<()> {
     })
 }
 
-/// Tokens are the same text at members of both kinds.
+/// oxetcd and etcd use the same token format.
 #[test]
 #[ignore = "needs etcd"]
 fn a_token_is_good_at_members_that_are_real_etcd() -> Result<()> {
@@ -192,7 +194,7 @@ fn users_come_with_a_snapshot() -> Result<()> {
         }
         cluster.trim_raft_logs(Some(&login(cluster, leader, "root").await?)).await?;
         cluster.member(away).start()?;
-        // A token that was given meanwhile is in no snapshot; the name and the password are.
+        // Snapshots contain users and passwords but no tokens, so log in again.
         let token = patiently(async || login(cluster, away, "alice").await).await?;
         cluster.wait_logged(away, "applied snapshot").await?;
         put(cluster, away, &token, "a").await?;

@@ -1,4 +1,5 @@
-//! The v2 API on clusters: what was acknowledged is on every member, whatever happens to one.
+//! Tests the v2 API in clusters. Acknowledged writes must reach every member, despite kills,
+//! rebuilds and snapshots.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,7 @@ fn options(members: usize) -> Options {
     Options::of(binary, members).flag("--enable-v2")
 }
 
-/// Sends a request to a member: `METHOD /v2/...`. The status and the body.
+/// Sends a request such as `GET /v2/keys` to a member, and returns the status and the body.
 async fn ask(cluster: &Cluster, slot: usize, request: &str, form: &str) -> Result<(u16, String)> {
     let headers = [("Content-Type", "application/x-www-form-urlencoded"), ("Connection", "close")];
     let address = cluster.network.client_endpoint(slot);
@@ -23,7 +24,7 @@ async fn ask(cluster: &Cluster, slot: usize, request: &str, form: &str) -> Resul
     Ok((answer.status, answer.body))
 }
 
-/// Writes until a write is accepted; without a leader for a moment some are not.
+/// Repeats a put until it is accepted, which it is not during an election.
 async fn put(cluster: &Cluster, slot: usize, key: &str, form: &str) -> Result<()> {
     let put = async || {
         let answer = ask(cluster, slot, &format!("PUT /v2/keys/{key}"), form).await?;
@@ -33,7 +34,7 @@ async fn put(cluster: &Cluster, slot: usize, key: &str, form: &str) -> Result<()
     patiently(put).await
 }
 
-/// Every key as a member has it, without what it tells of times that pass.
+/// Returns all keys of a member, without their remaining TTLs.
 async fn keys(cluster: &Cluster, slot: usize) -> Result<String> {
     let request = "GET /v2/keys?recursive=true&sorted=true";
     let (status, body) = ask(cluster, slot, request, "").await?;
@@ -106,7 +107,7 @@ fn what_a_follower_took_survives_its_death() -> Result<()> {
         }
         cluster.wait_ready(READY_LIMIT).await?;
         ensure!(equal_keys(cluster).await? == before, "something changed");
-        // The history came back, too.
+        // The event history has survived too.
         let request = "GET /v2/keys/a/7?wait=true&waitIndex=1";
         let (_, event) = ask(cluster, follower, request, "").await?;
         ensure!(event.contains(r#""action":"set","node":{"key":"/a/7","value":"7""#), "{event}");
@@ -114,7 +115,7 @@ fn what_a_follower_took_survives_its_death() -> Result<()> {
     })
 }
 
-/// `etcdutl rebuild` takes the keys from the peer that the store comes from.
+/// `etcdutl rebuild` copies the v2 keys from the same peer as the backend.
 #[test]
 fn a_member_that_is_rebuilt_has_the_keys() -> Result<()> {
     Cluster::with(options(3).steady(), async |cluster| {
@@ -134,7 +135,7 @@ fn a_member_that_is_rebuilt_has_the_keys() -> Result<()> {
             ensure!(succeeded, "{output}");
             cluster.member(follower).start()?;
             cluster.wait_ready(READY_LIMIT).await?;
-            // The indexes of changes to come are the same, too.
+            // Later changes get the same indexes on all members.
             put(cluster, follower, "after", "value=1").await?;
             let keys = equal_keys(cluster).await?;
             ensure!(keys.contains(r#""key":"/a/19","value":"19""#), "{keys}");
@@ -144,7 +145,8 @@ fn a_member_that_is_rebuilt_has_the_keys() -> Result<()> {
     })
 }
 
-/// Fills a cluster while one member is away, so that it comes back to a snapshot.
+/// Writes while the member `behind` is down, so that it needs a snapshot when it restarts. Returns
+/// the keys.
 async fn leave_behind(cluster: &mut Cluster, behind: usize) -> Result<String> {
     let writer = cluster.running().into_iter().find(|slot| *slot != behind).context("a writer")?;
     put(cluster, writer, "gone/x", "value=1").await?;
@@ -178,7 +180,7 @@ fn a_snapshot_of_the_leader_brings_the_keys() -> Result<()> {
     })
 }
 
-/// Members of etcd 3.5 and of this release share keys, and send each other their stores.
+/// etcd 3.5 and oxetcd members replicate v2 keys, and send each other snapshots with them.
 #[test]
 #[ignore = "needs etcd"]
 fn keys_are_shared_with_members_of_etcd() -> Result<()> {

@@ -1,4 +1,4 @@
-//! Power losses: what was acknowledged is there afterwards, though nothing that was not synced is.
+//! Tests that acknowledged writes survive power losses, which drop unsynced data.
 
 use std::{fs::File, io::Write, os::unix::fs::FileExt, sync::RwLock};
 
@@ -11,7 +11,8 @@ use cluster::{
     volatile::Volatile,
 };
 
-/// Keeps the test that locks a log apart from the others: a child that they start has its locks for a moment.
+/// Keeps the test that locks a WAL from running alongside the others, because a child process that
+/// they start would briefly inherit its locks.
 static CHILDREN: RwLock<()> = RwLock::new(());
 
 #[test]
@@ -61,7 +62,7 @@ fn acknowledged_writes_survive_power_losses_of_all_members() -> Result<()> {
                 let key = format!("{round}-{number}");
                 cluster.put_patiently(number % 3, &key, &key).await?;
             }
-            // At once, and while clients still write: nothing is closed in order.
+            // All members lose power at once, without a graceful shutdown.
             for slot in 0..3 {
                 unsynced += cluster.member(slot).lose_power()?.unsynced;
             }
@@ -83,8 +84,8 @@ fn acknowledged_writes_survive_power_losses_of_all_members() -> Result<()> {
     })
 }
 
-/// A sync that failed has lost what it was to write, while the page cache still shows it: what a new
-/// process finds of the log, and tells others, must be on the disk by then.
+/// After a failed sync, the page cache still shows data that is not on the disk. Whatever a new
+/// process reads from the WAL must be durable before it is used.
 #[test]
 #[ignore = "needs FUSE"]
 fn what_a_failed_sync_left_in_the_page_cache_is_not_believed() -> Result<()> {
@@ -128,10 +129,10 @@ fn what_a_failed_sync_left_in_the_page_cache_is_not_believed() -> Result<()> {
 #[ignore = "needs FUSE"]
 fn acknowledged_writes_survive_power_losses_during_defragmentations() -> Result<()> {
     let _shared = CHILDREN.read();
-    // The log is let go of soon, so that it cannot make up for a store that has lost something.
+    // The WAL is truncated early, so that replaying it cannot hide a loss in the backend.
     let options = Options::of(Binary::under_test()?, 1).volatile().flag("--snapshot-count=5");
     Cluster::with(options, async |cluster| {
-        // It is compressed, and still needs pieces.
+        // The value is compressible, but still large enough to be stored in pieces.
         let value = format!("{:x}{}", cluster::measure::noise(10_000), "v".repeat(20_000));
         let mut written = 0;
         for round in 0..4 {

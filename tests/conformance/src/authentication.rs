@@ -1,4 +1,4 @@
-//! Authentication: users to test with, and the matrix of every method by everyone who may call it.
+//! Helpers that set up users and log in, and the matrix of permissions for every method.
 
 pub mod matrix;
 
@@ -13,12 +13,11 @@ use crate::client::Client;
 
 pub use cluster::connection::with_token;
 
-/// Logs a user in; its password is its name.
+/// Logs in a user whose password is its name, and returns the token.
 pub async fn login(client: &mut Client, name: &str) -> Result<String, Status> {
     login_with(client, name, name).await
 }
 
-/// Logs a user in.
 pub async fn login_with(client: &mut Client, name: &str, password: &str) -> Result<String, Status> {
     let (name, password) = (name.to_owned(), password.to_owned());
     let request = pb::AuthenticateRequest { name, password };
@@ -37,7 +36,7 @@ pub async fn add_user(client: &mut Client, name: &str) -> Result<(), Status> {
     Ok(())
 }
 
-/// Adds a role with one permission, and gives it to a user.
+/// Adds a role with one permission, and grants it to a user.
 pub async fn allow(
     client: &mut Client,
     user: &str,
@@ -56,7 +55,7 @@ pub async fn allow(
     Ok(())
 }
 
-/// Adds user root with its role and turns authentication on.
+/// Adds the user root with the root role, and enables authentication.
 pub async fn enable(client: &mut Client) -> Result<(), Status> {
     add_user(client, "root").await?;
     let grant = pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() };

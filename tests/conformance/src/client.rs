@@ -1,4 +1,4 @@
-//! One connection to a server, with the stubs of every service and short forms of common calls.
+//! A connection to a server, with the clients of all services and shorthands for common calls.
 
 use anyhow::{Context, Result};
 use api::{
@@ -18,23 +18,17 @@ use tonic::{
 
 use crate::PATIENCE;
 
-/// All services over one HTTP/2 connection, but for watches, which have their own: a watch may
-/// wait for its first answer without end. Clones share the connections.
+/// The clients of all services. Watches use a second HTTP/2 connection without a timeout, because
+/// their first response may take arbitrarily long. Clones share both connections.
 #[derive(Clone)]
 pub struct Client {
-    /// `etcdserverpb.KV`.
     pub kv: KvClient<Channel>,
-    /// `etcdserverpb.Watch`.
     pub watch: WatchClient<Channel>,
-    /// `etcdserverpb.Lease`.
     pub lease: LeaseClient<Channel>,
-    /// `etcdserverpb.Cluster`.
     pub cluster: ClusterClient<Channel>,
-    /// `etcdserverpb.Maintenance`.
     pub maintenance: MaintenanceClient<Channel>,
-    /// `etcdserverpb.Auth`.
     pub auth: AuthClient<Channel>,
-    /// The connection of all but watches, for calls without a stub.
+    /// The main connection, for services that have no client here.
     pub channel: Channel,
 }
 
@@ -57,12 +51,11 @@ impl Client {
         })
     }
 
-    /// `Maintenance.Status`.
     pub async fn status(&mut self) -> Result<pb::StatusResponse, Status> {
         Ok(self.maintenance.status(pb::StatusRequest {}).await?.into_inner())
     }
 
-    /// `KV.Put` of a key and a value, nothing else set. Answers the revision.
+    /// Puts a key, and returns the revision.
     pub async fn put(
         &mut self,
         key: impl Into<Bytes>,
@@ -72,23 +65,22 @@ impl Client {
             .await
     }
 
-    /// `KV.Put`. Answers the revision.
+    /// Sends a put, and returns the revision.
     pub async fn put_with(&mut self, request: pb::PutRequest) -> Result<i64, Status> {
         Ok(revision(&self.kv.put(request).await?.into_inner().header))
     }
 
-    /// The current value of one key.
+    /// Returns the current value of a key.
     pub async fn get(&mut self, key: impl Into<Bytes>) -> Result<Option<KeyValue>, Status> {
         let request = pb::RangeRequest { key: key.into(), ..Default::default() };
         Ok(decode(&self.range(request).await?.kvs).pop())
     }
 
-    /// `KV.Range`.
     pub async fn range(&mut self, request: pb::RangeRequest) -> Result<pb::RangeResponse, Status> {
         Ok(self.kv.range(request).await?.into_inner())
     }
 
-    /// Every current key-value with this prefix; all there are for the empty one.
+    /// Returns all key-values with this prefix, which may be empty.
     pub async fn list(&mut self, prefix: &str) -> Result<Vec<KeyValue>, Status> {
         let start = if prefix.is_empty() { "\0" } else { prefix };
         let request = pb::RangeRequest {
@@ -99,40 +91,37 @@ impl Client {
         Ok(decode(&self.range(request).await?.kvs))
     }
 
-    /// `KV.DeleteRange` of one key. Answers the revision.
+    /// Deletes a key, and returns the revision.
     pub async fn delete(&mut self, key: impl Into<Bytes>) -> Result<i64, Status> {
         let request = pb::DeleteRangeRequest { key: key.into(), ..Default::default() };
         Ok(revision(&self.kv.delete_range(request).await?.into_inner().header))
     }
 
-    /// `KV.Txn`.
     pub async fn txn(&mut self, request: pb::TxnRequest) -> Result<pb::TxnResponse, Status> {
         Ok(self.kv.txn(request).await?.into_inner())
     }
 
-    /// `KV.Compact`, waiting until the old revisions are gone.
+    /// Compacts, and waits until the old revisions have been removed.
     pub async fn compact(&mut self, revision: i64) -> Result<(), Status> {
         self.kv.compact(pb::CompactionRequest { revision, physical: true }).await?;
         Ok(())
     }
 
-    /// `Lease.LeaseGrant`.
     pub async fn grant(&mut self, id: i64, ttl: i64) -> Result<pb::LeaseGrantResponse, Status> {
         Ok(self.lease.lease_grant(pb::LeaseGrantRequest { id, ttl }).await?.into_inner())
     }
 
-    /// `Lease.LeaseRevoke`.
     pub async fn revoke(&mut self, id: i64) -> Result<pb::LeaseRevokeResponse, Status> {
         Ok(self.lease.lease_revoke(pb::LeaseRevokeRequest { id }).await?.into_inner())
     }
 
-    /// `Lease.LeaseTimeToLive` with the attached keys.
+    /// Returns the remaining TTL of a lease, and its keys.
     pub async fn time_to_live(&mut self, id: i64) -> Result<pb::LeaseTimeToLiveResponse, Status> {
         let request = pb::LeaseTimeToLiveRequest { id, keys: true };
         Ok(self.lease.lease_time_to_live(request).await?.into_inner())
     }
 
-    /// One message on a fresh `Lease.LeaseKeepAlive` stream, and its answer.
+    /// Renews a lease once, on a new stream.
     pub async fn keep_alive(&mut self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
         let request = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
         let mut answers = self.lease.lease_keep_alive(request).await?.into_inner();
@@ -141,17 +130,16 @@ impl Client {
     }
 }
 
-/// The revision of a header; 0 without one.
+/// Returns the revision in a header, or 0 if there is no header.
 pub fn revision(header: &Option<pb::ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
-/// Looks into received key-values. Panics on bytes that are none: that is the server's fault.
+/// Decodes received key-values. Panics if the server has sent malformed ones.
 pub fn decode(kvs: &[api::kv::RawKeyValue]) -> Vec<KeyValue> {
     kvs.iter().map(decode_one).collect()
 }
 
-/// Looks into one received key-value.
 pub fn decode_one(kv: &api::kv::RawKeyValue) -> KeyValue {
     kv.decode().expect("the server sends whole key-values")
 }

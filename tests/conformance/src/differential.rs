@@ -1,11 +1,12 @@
-//! One random sequence of requests sent to two servers, every answer compared.
+//! The differential test, which sends one random sequence of requests to two servers and compares
+//! every response.
 //!
-//! The [`generate::Generator`] draws requests from a seed; [`target::Target`] sends them and makes
-//! answers comparable (cluster and member ids, terms); [`known`] lists where two versions of etcd
-//! differ on purpose. Everything else that differs is a fault of one of the servers.
+//! [`generate::Generator`] draws the requests from a seed. [`target::Target`] sends them, and
+//! normalizes IDs and terms in the responses. [`known`] lists the intentional differences between
+//! versions of etcd. Any other difference is a bug in one of the servers.
 //!
-//! The sequence depends on nothing but the seed, the options and the revisions that were answered,
-//! so a difference is found again by the same command line.
+//! The sequence depends only on the seed, the options and the revisions in the responses, so the
+//! same command line reproduces a difference.
 
 pub mod generate;
 pub mod known;

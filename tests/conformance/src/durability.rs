@@ -1,9 +1,9 @@
-//! A storm of writes whose every acknowledgement is written down, to be held against what the
-//! server knows after it was killed.
+//! Concurrent writers that record every acknowledgement, to be compared with the server's state
+//! after a crash.
 //!
-//! Each writer owns its object (one key, or two that change together) and writes one rising number
-//! after the other. So after a crash an object must be as last acknowledged or as the one write
-//! that was on its way would have made it; nothing older, nothing else, never half of it.
+//! Each writer owns one object, which is one key or two keys that change together, and writes
+//! increasing numbers to it. After a crash, the object must reflect either the last acknowledged
+//! write or the one that was in flight, and never only part of a write.
 
 use std::collections::BTreeMap;
 
@@ -17,26 +17,26 @@ use crate::{
     watching::{WatchStream, watch_prefix},
 };
 
-/// The prefix of every key of the storm.
+/// The prefix of all keys of the writers.
 const PREFIX: &str = "storm/";
 
-/// What a write makes of an object: a number in each of its keys, or nothing.
+/// The state of an object: the number in each of its keys, or `None` if it is deleted.
 type Content = Option<u64>;
 
-/// One writer with its object and what it knows of it.
+/// A writer, with the expected state of its object.
 pub struct Writer {
     keys: Vec<String>,
     counter: u64,
-    /// The last write that surely happened, and its revision.
+    /// The last write that is known to have taken effect, and its revision.
     settled: (Content, i64),
-    /// The write that was sent and not answered.
+    /// The write that was sent but not acknowledged.
     pending: Option<Content>,
-    /// Everything acknowledged since the last [`verify`].
+    /// The writes that were acknowledged since the last [`verify`].
     acknowledged: Vec<(i64, Content)>,
 }
 
 impl Writer {
-    /// A writer of an object that does not exist yet. Every third object has two keys.
+    /// Returns the writer of a new object. Every third object has two keys.
     pub fn new(id: usize) -> Writer {
         let parts: &[&str] = if id.is_multiple_of(3) { &["a", "b"] } else { &["only"] };
         Writer {
@@ -48,7 +48,7 @@ impl Writer {
         }
     }
 
-    /// Writes until the server fails, which is expected of it.
+    /// Writes until a request fails, which happens when the server is killed.
     pub async fn storm(mut self, mut client: Client) -> Writer {
         while self.write_once(&mut client).await.is_ok() {}
         self
@@ -59,14 +59,15 @@ impl Writer {
         Ok(self.write_once(client).await?)
     }
 
-    /// How many writes were acknowledged since the last [`verify`].
+    /// Returns the number of acknowledged writes since the last [`verify`].
     pub fn acknowledged(&self) -> usize {
         self.acknowledged.len()
     }
 
     async fn write_once(&mut self, client: &mut Client) -> Result<(), Status> {
         self.counter += 1;
-        // Deletes what is there now and then; a deletion of nothing would be no write.
+        // Occasionally delete the object, but only if it exists, because the deletion must create a
+        // revision.
         let delete = self.counter.is_multiple_of(11) && self.settled.0.is_some();
         let content = if delete { None } else { Some(self.counter) };
         self.pending = Some(content);
@@ -85,7 +86,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Compares the object with what it must be, and learns whether the open write happened.
+    /// Checks the object's state, and determines whether the pending write has taken effect.
     async fn check(&mut self, client: &mut Client) -> Result<()> {
         let mut found = Vec::new();
         for key in &self.keys {
@@ -115,8 +116,8 @@ impl Writer {
     }
 }
 
-/// Compares the restarted server with what the writers were told. `since` is the revision at which
-/// the storm began; answers the revision at which the next one does.
+/// Checks a restarted server against the acknowledged writes. `since` is the revision at which this
+/// round began. Returns the revision at which the next one begins.
 pub async fn verify(client: &mut Client, writers: &mut [Writer], since: i64) -> Result<i64> {
     let status = client.status().await?;
     let now = revision(&status.header);
@@ -149,8 +150,8 @@ pub async fn verify(client: &mut Client, writers: &mut [Writer], since: i64) -> 
     Ok(at)
 }
 
-/// Every change after `since` up to `now`, as a watcher is told it. Revisions have no gaps, as
-/// nobody writes but the storm.
+/// Watches all changes after `since` up to `now`. Their revisions must have no gaps, because there
+/// are no other writers.
 async fn history(
     client: &Client,
     since: i64,

@@ -1,7 +1,7 @@
-//! The traffic of a Kubernetes API server, replayed: its storage layer in small, and a scenario
-//! that checks every answer that a real API server relies on.
+//! Replays the traffic of a Kubernetes API server. It has a small version of the API server's
+//! storage layer, and a scenario that checks every response that a real one relies on.
 //!
-//! Source: the calls of `k8s.io/apiserver/pkg/storage/etcd3`, as seen from the server.
+//! The requests are those that `k8s.io/apiserver/pkg/storage/etcd3` sends.
 
 mod replay;
 mod store;

@@ -1,7 +1,7 @@
-//! One server process: started on free loopback ports in a fresh directory, watched, killed.
+//! A single-member server for one test, on free loopback ports and in a temporary directory.
 //!
-//! A member stays on its ports and its data directory over restarts. Whatever it writes to stderr
-//! is kept in a file; text of a crash in that file fails the test that owns the member.
+//! It keeps its ports and its data directory across restarts. Its output goes to a log file, and a
+//! crash in that log fails the test that owns the member.
 
 mod crash;
 
@@ -19,10 +19,10 @@ use crate::{PATIENCE, client::Client};
 
 pub use cluster::binary::{Binary, Kind};
 
-/// Pause between two looks at a process that is starting or ending.
+/// The polling interval while the server starts.
 const POLL: Duration = Duration::from_millis(10);
 
-/// A running (or stopped) server process with its directory and ports.
+/// A running or stopped server.
 pub struct Member {
     pub binary: Binary,
     extra: Vec<String>,
@@ -31,14 +31,14 @@ pub struct Member {
     pub address: String,
     peer_address: String,
     process: Option<Process>,
-    /// Set once the log no longer matters: its crash text was reported already.
+    /// Set once a crash or a failed start has been reported, so that dropping the member does not
+    /// panic.
     log_judged: bool,
 }
 
 impl Member {
-    /// Starts the binary under test with these further arguments and waits until it serves.
-    ///
-    /// Panics with the reason when it cannot: a test has nothing to say without its server.
+    /// Starts the binary under test with additional arguments, and waits until it serves. Panics if
+    /// that fails.
     pub async fn under_test(extra: &[&str]) -> Member {
         let started = match Binary::under_test() {
             Ok(binary) => Member::start(&binary, extra).await,
@@ -47,12 +47,12 @@ impl Member {
         started.unwrap_or_else(|error| panic!("{error:#}"))
     }
 
-    /// Starts `binary` with these further arguments and waits until it serves.
+    /// Starts `binary` with additional arguments, and waits until it serves.
     pub async fn start(binary: &Binary, extra: &[&str]) -> Result<Member> {
         Member::start_on(binary, extra, |_| Ok(())).await
     }
 
-    /// The same on data that `fill` puts into the data dir, which is not there yet.
+    /// Like [`Member::start`], but first calls `fill` to create the data directory.
     pub async fn start_on(
         binary: &Binary,
         extra: &[&str],
@@ -79,13 +79,12 @@ impl Member {
         self.spawn().await
     }
 
-    /// Ends the process at once with SIGKILL, as a crash of the machine's software would.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         self.process = None;
     }
 
-    /// Asks the process to end with SIGTERM and waits for it. As etcd does, a server that closed
-    /// everything in order ends by that same signal.
+    /// Sends SIGTERM, and fails unless the server shuts down gracefully.
     pub async fn terminate(&mut self) -> Result<()> {
         let mut process = self.process.take().context("the member is not running")?;
         let status = process.terminate().await.with_context(|| self.log_tail())?;
@@ -93,22 +92,20 @@ impl Member {
         Ok(())
     }
 
-    /// A new connection to this member.
+    /// Opens a new connection to the member.
     pub async fn client(&self) -> Client {
         Client::connect(&self.client_url()).await.unwrap_or_else(|error| panic!("{error:#}"))
     }
 
-    /// The address for clients, as in `--listen-client-urls`.
     pub fn client_url(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// Where it keeps its data, as in `--data-dir`.
     pub fn data_dir(&self) -> PathBuf {
         self.directory.path().join("data")
     }
 
-    /// The process id; an error when it is not running.
+    /// Returns the process ID, and fails if the member is not running.
     pub fn pid(&self) -> Result<u32> {
         Ok(self.process.as_ref().context("the member is not running")?.pid())
     }
@@ -118,13 +115,12 @@ impl Member {
         cluster::http::metric(&self.address, name).await
     }
 
-    /// Everything the member wrote to stderr so far.
     pub fn log(&self) -> String {
         process::read_log(&self.log_path())
     }
 
-    /// The same once it holds `text`: lines are written a moment after what they tell of. Panics when
-    /// that takes longer than [`PATIENCE`].
+    /// Waits until the log contains `text`, and returns it. A line is written a moment after its
+    /// event. Panics after [`PATIENCE`].
     pub async fn log_with(&self, text: &str) -> String {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -137,15 +133,15 @@ impl Member {
         }
     }
 
-    /// Panics when the log holds text of a crash.
+    /// Panics if the log shows a crash.
     pub fn assert_sound(&mut self) {
         if let Some(crash) = self.take_crash() {
             panic!("{crash}");
         }
     }
 
-    /// The text of a crash in the log, if there is one; it is then no longer held against the test
-    /// that owns the member.
+    /// Returns the crash in the log, if there is one. It then no longer fails the test when the
+    /// member is dropped.
     pub fn take_crash(&mut self) -> Option<String> {
         let log = self.log();
         let crash = crash::find(&log)?;
@@ -170,7 +166,8 @@ impl Member {
             if let Ok(mut client) = Client::connect(&self.client_url()).await {
                 match client.status().await {
                     Ok(status) if status.leader != 0 => return Ok(()),
-                    // Authentication is on: the member has a leader, or it could not tell us so.
+                    // With authentication enabled, Status is rejected, but only by a member that is
+                    // serving.
                     Err(refused) if refused.message().ends_with("user name is empty") => {
                         return Ok(());
                     }

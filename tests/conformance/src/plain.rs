@@ -1,4 +1,4 @@
-//! Plain HTTP/1.1 to a member.
+//! Sends plain HTTP/1.1 requests to a member.
 
 use anyhow::Result;
 
@@ -14,7 +14,7 @@ pub const WEBSOCKET_UPGRADE: [(&str, &str); 4] = [
     ("Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ=="),
 ];
 
-/// Sends a request; `body` is its whole body, or `None` for one that comes in chunks.
+/// Sends a request. If `body` is `None`, the body is chunked and follows with [`Exchange::send`].
 pub async fn open(
     member: &Member,
     line: &str,
@@ -24,7 +24,7 @@ pub async fn open(
     Exchange::open(&member.address, line, headers, body).await
 }
 
-/// Sends a request and reads its answer.
+/// Sends a request and reads its response.
 pub async fn ask(
     member: &Member,
     line: &str,

@@ -1,9 +1,10 @@
-//! Random roles and requests of their users, sent to two servers, every answer compared.
+//! The differential test of permissions, which sends the same random role changes and user requests
+//! to two servers.
 //!
-//! Rights are judged when an entry is applied, so a member that judges otherwise than the others has
-//! other data. [`draw::Generator`] grants, lowers and revokes permissions, also many with one start,
-//! and asks for ranges of every shape; [`roles`] plays a few such roles against one server and
-//! compares with what etcd was seen to make of them.
+//! Permissions are checked when an entry is applied, so a member that decides differently from the
+//! others ends up with different data. [`draw::Generator`] grants, lowers and revokes permissions,
+//! including many with the same start key, and requests ranges of every shape. [`roles`] runs some
+//! such roles on one server, for a comparison with recorded results of etcd.
 
 pub mod draw;
 pub mod roles;
@@ -20,14 +21,14 @@ const ARGUMENTS: [&str; 2] = ["--unsafe-no-fsync", "--bcrypt-cost=4"];
 /// How many new processes of etcd must repeat a response before it counts as a difference.
 const CONFIRMATIONS: usize = 2;
 
-/// What was tried in a run, and where the servers differ.
+/// The coverage of a run, and the difference that it found.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// Calls by method, and how many of them were refused for want of a right.
+    /// For each method, the number of calls and of those that were denied.
     pub calls: BTreeMap<&'static str, (usize, usize)>,
-    /// The most permissions that a role had.
+    /// The largest number of permissions in one role.
     pub permissions: usize,
-    /// Each difference: the call and both answers. The run ends at the first.
+    /// The first difference, with the call and both responses. The run stops there.
     pub difference: Option<String>,
 }
 
@@ -41,11 +42,11 @@ impl fmt::Display for Summary {
     }
 }
 
-/// Starts both executables and sends them so many calls, drawn from a seed.
+/// Starts both servers, and sends them `calls` calls that are drawn from `seed`.
 ///
-/// On a busy machine, etcd 3.5 occasionally denies a permission that it grants in other runs of the same calls.
-/// So if `right` is etcd and differs, a new process of it gets all calls again and takes its place. `left` is
-/// never asked twice.
+/// On a busy machine, etcd 3.5 occasionally denies a permission that it grants in other runs of the
+/// same calls. So if `right` is etcd and differs, all calls are replayed on a new etcd process,
+/// which replaces it. `left` never gets a second attempt.
 pub async fn run(left: &Binary, right: &Binary, seed: u64, calls: usize) -> Result<Summary> {
     let mut a = Member::start(left, &ARGUMENTS).await?;
     let mut b = Member::start(right, &ARGUMENTS).await?;

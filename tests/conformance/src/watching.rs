@@ -1,4 +1,4 @@
-//! A watch stream from the client's side.
+//! The client side of a watch stream.
 
 use std::{pin::Pin, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::client::Client;
 
 /// How long an expected message may take.
 pub const MESSAGE_LIMIT: Duration = crate::PATIENCE;
-/// How long silence must last to count as "nothing is sent".
+/// How long a stream must be silent for a test to conclude that nothing is sent.
 pub const SILENCE: Duration = Duration::from_millis(300);
 
 /// One bidirectional stream of the watch service.
@@ -22,8 +22,8 @@ pub struct WatchStream {
     responses: Responses,
 }
 
-/// The receiving side. A server sends the headers of a stream together with its first message, so
-/// the call itself is still under way until then.
+/// The receiving side. A server sends the response headers together with its first message, so the
+/// call is pending until then.
 enum Responses {
     Pending(Pin<Box<dyn Future<Output = Result<Streaming<pb::WatchResponse>, Status>> + Send>>),
     Open(Box<Streaming<pb::WatchResponse>>),
@@ -41,12 +41,12 @@ impl Responses {
 }
 
 impl WatchStream {
-    /// Begins a stream with this request; nothing is waited for.
+    /// Opens a stream with this first request, without waiting for a response.
     pub fn open(client: &Client, first: RequestUnion) -> Result<WatchStream> {
         WatchStream::open_with(client, first, |_| ())
     }
 
-    /// As [`WatchStream::open`], with a chance to add metadata to the call.
+    /// Like [`WatchStream::open`], but `prepare` can add metadata to the call.
     pub fn open_with(
         client: &Client,
         first: RequestUnion,
@@ -62,7 +62,7 @@ impl WatchStream {
         Ok(WatchStream { requests: Some(requests), responses })
     }
 
-    /// Opens a stream and creates its first watcher; answers the created message too.
+    /// Opens a stream and creates its first watcher. Also returns the created message.
     pub async fn create(
         client: &Client,
         request: pb::WatchCreateRequest,
@@ -75,34 +75,30 @@ impl WatchStream {
         Ok((stream, created))
     }
 
-    /// Sends any request.
     pub fn send(&self, request: RequestUnion) -> Result<()> {
         let requests = self.requests.as_ref().context("this side of the stream is closed")?;
         requests.send(pb::WatchRequest { request_union: Some(request) })?;
         Ok(())
     }
 
-    /// Asks for a further watcher.
     pub fn send_create(&self, request: pb::WatchCreateRequest) -> Result<()> {
         self.send(RequestUnion::CreateRequest(request))
     }
 
-    /// Asks to cancel a watcher.
     pub fn send_cancel(&self, watch_id: i64) -> Result<()> {
         self.send(RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id }))
     }
 
-    /// Asks for a progress message.
     pub fn send_progress(&self) -> Result<()> {
         self.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}))
     }
 
-    /// Ends this side of the stream; the server may go on.
+    /// Closes the sending side of the stream. The server may keep sending.
     pub fn half_close(&mut self) {
         self.requests = None;
     }
 
-    /// The next message; an error when none arrives in time or the stream ends.
+    /// Returns the next message. Fails if none arrives in time, or if the stream closes.
     pub async fn next(&mut self) -> Result<pb::WatchResponse> {
         match self.next_within(MESSAGE_LIMIT).await? {
             Some(response) => Ok(response),
@@ -110,7 +106,7 @@ impl WatchStream {
         }
     }
 
-    /// The next message, or `None` when there is none for so long.
+    /// Returns the next message, or `None` if none arrives within `limit`.
     pub async fn next_within(&mut self, limit: Duration) -> Result<Option<pb::WatchResponse>> {
         match tokio::time::timeout(limit, self.responses.message()).await {
             Err(_) => Ok(None),
@@ -120,7 +116,7 @@ impl WatchStream {
         }
     }
 
-    /// Fails when the server sends anything for a while.
+    /// Fails if a message arrives within [`SILENCE`].
     pub async fn expect_silence(&mut self) -> Result<()> {
         match self.next_within(SILENCE).await? {
             None => Ok(()),
@@ -128,7 +124,7 @@ impl WatchStream {
         }
     }
 
-    /// Collects messages until one with an event at or after `revision` arrived.
+    /// Collects messages until one has an event at or after `revision`.
     pub async fn until_event(&mut self, revision: i64) -> Result<Vec<pb::WatchResponse>> {
         let mut collected = Vec::new();
         loop {
@@ -141,9 +137,9 @@ impl WatchStream {
         }
     }
 
-    /// Collects messages until the server says that everything up to `revision` was sent; the
-    /// progress messages themselves are left out. Also ends when every one of `watchers` watchers
-    /// was cancelled, as there is nothing left that could progress.
+    /// Collects messages until the server reports progress up to `revision`, omitting the progress
+    /// notifications. Also returns once all `watchers` watchers have been canceled, because no
+    /// progress can follow.
     pub async fn until_progress(
         &mut self,
         revision: i64,
@@ -155,7 +151,7 @@ impl WatchStream {
         let mut waited = Duration::ZERO;
         while cancelled < watchers {
             let Some(response) = self.next_within(PROGRESS_RETRY).await? else {
-                // A watcher that still catches up has no progress to tell: ask again.
+                // A watcher that is still catching up reports no progress, so ask again.
                 waited += PROGRESS_RETRY;
                 if waited > MESSAGE_LIMIT {
                     bail!("no progress up to revision {revision} within {MESSAGE_LIMIT:?}");
@@ -177,20 +173,19 @@ impl WatchStream {
     }
 }
 
-/// How long to wait for an answer to a progress request before it is repeated.
+/// How long to wait for the response to a progress request before it is repeated.
 const PROGRESS_RETRY: Duration = Duration::from_millis(100);
 
-/// The revision of an event.
 pub fn mod_revision(event: &api::mvccpb::Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| crate::client::decode_one(kv).mod_revision)
 }
 
-/// A request to watch one key from now on.
+/// Returns a request to watch one key from the current revision.
 pub fn watch_key(key: impl Into<Bytes>) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest { key: key.into(), ..Default::default() }
 }
 
-/// A request to watch every key with this prefix from now on.
+/// Returns a request to watch a prefix from the current revision.
 pub fn watch_prefix(prefix: &str) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest {
         key: prefix.to_owned().into(),

@@ -1,4 +1,4 @@
-//! gRPC calls below the generated stubs: any bytes as the message, any method as the target.
+//! Makes raw gRPC calls, with arbitrary bytes as the message and an arbitrary method path.
 
 use bytes::{Buf, BufMut, Bytes};
 use http::uri::PathAndQuery;
@@ -13,7 +13,7 @@ pub async fn unary(channel: Channel, path: &str, body: Bytes) -> Result<Bytes, S
     unary_with(channel, path, Request::new(body)).await
 }
 
-/// The same for a body with metadata.
+/// Like [`unary`], with metadata.
 pub async fn unary_with(
     channel: Channel,
     path: &str,
@@ -26,8 +26,8 @@ pub async fn unary_with(
     Ok(answer.into_inner())
 }
 
-/// Sends `bodies` as the messages of a streaming call and answers the first message received, or
-/// `None` when the stream ends without one.
+/// Sends `bodies` as the messages of a streaming call. Returns the first response message, or
+/// `None` if the stream closes without one.
 pub async fn streaming(
     channel: Channel,
     path: &str,
@@ -36,7 +36,7 @@ pub async fn streaming(
     streaming_with(channel, path, Request::new(bodies)).await
 }
 
-/// The same for bodies with metadata.
+/// Like [`streaming`], with metadata.
 pub async fn streaming_with(
     channel: Channel,
     path: &str,
@@ -49,7 +49,7 @@ pub async fn streaming_with(
     grpc.streaming(messages, path, Plain).await?.into_inner().message().await
 }
 
-/// A codec that leaves messages as they are.
+/// A codec that passes bytes through unchanged.
 #[derive(Clone, Copy, Debug, Default)]
 struct Plain;
 

@@ -1,4 +1,4 @@
-//! Logins, tokens, users over restarts, and what never reaches the disk.
+//! Tests logins, tokens, the persistence of users, and that passwords are never stored.
 
 use std::{
     path::Path,
@@ -18,7 +18,7 @@ use conformance::{
 };
 use tonic::{Code, Request, Status};
 
-/// Hashes that cost little, where their cost is not the matter.
+/// Makes password hashes cheap, for tests in which their cost is irrelevant.
 const CHEAP: &str = "--bcrypt-cost=4";
 
 fn range(key: &str) -> pb::RangeRequest {
@@ -40,7 +40,8 @@ fn refused<T>(result: Result<T, Status>) -> (Code, String) {
     (status.code(), status.message().to_owned())
 }
 
-/// A member with root and `alice`, who may read and write `a`, authentication on.
+/// Starts a member with authentication enabled, and the users root and `alice`, who may read and
+/// write `a`.
 async fn guarded(extra: &[&str]) -> Result<(Member, Client)> {
     let member = Member::under_test(extra).await;
     let mut client = member.client().await;
@@ -86,7 +87,7 @@ async fn tokens_end_with_what_they_stand_for() -> Result<()> {
     let root = login(&mut client, "root").await?;
     let alice = login(&mut client, "alice").await?;
     get_as(&mut client, &alice, "a").await?;
-    // Rights may change under a token: it stays good.
+    // A simple token stays valid when permissions change.
     let role = pb::AuthRoleAddRequest { name: "other".into() };
     client.auth.role_add(with_token(role, &root)).await?;
     get_as(&mut client, &alice, "a").await?;
@@ -105,7 +106,7 @@ async fn tokens_end_with_what_they_stand_for() -> Result<()> {
     client.auth.user_delete(with_token(delete, &root)).await?;
     assert_eq!(refused(get_as(&mut client, &alice, "a").await), void);
     client.auth.auth_disable(with_token(pb::AuthDisableRequest {}, &root)).await?;
-    // Nobody asks for tokens now, not even for good ones.
+    // With authentication disabled, even an invalid token is ignored.
     get_as(&mut client, &alice, "a").await?;
     let off = refused(login(&mut client, "root").await);
     assert_eq!(off, (Code::FailedPrecondition, "etcdserver: authentication is not enabled".into()));
@@ -114,7 +115,7 @@ async fn tokens_end_with_what_they_stand_for() -> Result<()> {
     Ok(())
 }
 
-/// Watches the key that alice may read, takes her role from her, and answers what the watch says next.
+/// Watches a key as alice, revokes her role, and returns the next watch message within `limit`.
 async fn watch_without_its_right(
     extra: &[&str],
     limit: Duration,
@@ -127,7 +128,7 @@ async fn watch_without_its_right(
             call.metadata_mut().insert("token", alice.parse().expect("tokens are ASCII"));
         })?;
     assert!(stream.next().await?.created);
-    // A change that takes nothing from her.
+    // This change does not affect her permissions.
     let role = pb::AuthRoleAddRequest { name: "other".into() };
     client.auth.role_add(with_token(role, &root)).await?;
     put_as(&mut client, &root, "a").await?;
@@ -176,7 +177,8 @@ async fn users_outlive_a_crash_and_simple_tokens_do_not() -> Result<()> {
     member.kill();
     member.restart().await?;
     let mut client = member.client().await;
-    // What the store had not taken yet is applied again, logins too: they are as good as before.
+    // Entries that the backend had not committed are replayed, including logins, so the token may
+    // still be valid.
     let replayed = get_as(&mut client, &token, "a").await;
     assert!(replayed.is_ok() || refused(replayed).0 == Code::Unauthenticated);
     let token = login(&mut client, "alice").await?;
@@ -190,7 +192,7 @@ async fn users_outlive_a_crash_and_simple_tokens_do_not() -> Result<()> {
     Ok(())
 }
 
-/// A token of an entry that was never made is waited for, and not for ever.
+/// A token whose index is in the future is refused after a bounded wait.
 #[tokio::test]
 async fn tokens_from_the_future_are_refused() -> Result<()> {
     let (_member, mut client) = guarded(&[CHEAP]).await?;
@@ -236,7 +238,7 @@ async fn signed_tokens_outlive_a_restart_but_not_a_change() -> Result<()> {
     let old = (Code::InvalidArgument, "etcdserver: revision of auth store is old".to_owned());
     assert_eq!(refused(get_as(&mut client, &token, "a").await), old);
     assert_eq!(refused(put_as(&mut client, &token, "a").await), old);
-    // Administration does not ask for the revision.
+    // Administrative calls do not check the token's auth revision.
     client.auth.user_list(with_token(pb::AuthUserListRequest {}, &root)).await?;
     let token = login(&mut client, "alice").await?;
     put_as(&mut client, &token, "a").await?;
@@ -297,7 +299,8 @@ async fn passwords_have_72_bytes_at_most() -> Result<()> {
     Ok(())
 }
 
-/// CVE-2021-28235 was a password in memory; on the disk there is none either.
+/// CVE-2021-28235 exposed a password in memory. It must not reach the disk or the server log
+/// either.
 #[tokio::test]
 async fn no_password_reaches_the_disk() -> Result<()> {
     const SECRETS: [&str; 4] =
@@ -347,7 +350,8 @@ async fn no_password_reaches_the_disk() -> Result<()> {
     Ok(())
 }
 
-/// A storm of logins after a lost connection: one comparison serves all who bring one password.
+/// After a lost connection, many clients log in at once. Those with the same password share one
+/// bcrypt comparison.
 #[tokio::test]
 async fn thousands_of_clients_come_back() -> Result<()> {
     // A login waits for its turn for 5 s and two election timeouts.
@@ -359,7 +363,7 @@ async fn thousands_of_clients_come_back() -> Result<()> {
     }
     let mut tokens = std::collections::BTreeSet::new();
     while let Some(token) = logins.join_next().await {
-        // At full cost, one after the other, they would take longer than a call may.
+        // With one comparison per login at the default cost, these calls would time out.
         tokens.insert(token??);
     }
     assert_eq!(tokens.len(), 2000);
@@ -388,7 +392,7 @@ async fn logins_do_not_hold_up_writes() -> Result<()> {
     Ok(())
 }
 
-/// CVE-2026-33413: some methods looked at nobody's credentials.
+/// CVE-2026-33413: some methods did not check credentials.
 #[tokio::test]
 async fn cve_2026_33413_members_and_alarms_are_not_for_nobody() -> Result<()> {
     let (_member, mut client) = guarded(&[CHEAP]).await?;
@@ -410,7 +414,7 @@ async fn cve_2026_33413_members_and_alarms_are_not_for_nobody() -> Result<()> {
     Ok(())
 }
 
-/// CVE-2023-32082: the keys of a lease are names, and names are read.
+/// CVE-2023-32082: listing the keys of a lease requires permission to read them.
 #[tokio::test]
 async fn cve_2023_32082_keys_of_a_lease_are_for_readers() -> Result<()> {
     let (_member, mut client) = guarded(&[CHEAP]).await?;
@@ -435,7 +439,7 @@ async fn cve_2023_32082_keys_of_a_lease_are_for_readers() -> Result<()> {
     Ok(())
 }
 
-/// GHSA-xg4h-6gfc-h4m8: the right to one key let its holder watch everything after it.
+/// GHSA-xg4h-6gfc-h4m8: permission for one key allowed a watch of all keys after it.
 #[tokio::test]
 async fn ghsa_xg4h_6gfc_h4m8_one_key_is_not_all_that_follow() -> Result<()> {
     use pb::watch_request::RequestUnion;

@@ -1,7 +1,8 @@
-//! Who may call what: every method by everyone, compared with what real etcd answers.
+//! Calls every method with different credentials, and compares the results with those of a real
+//! etcd.
 //!
-//! `transcripts/auth_matrix.txt` is what etcd 3.7.1 answers:
-//! `OXETCD_BIN=/path/to/etcd-3.7 UPDATE=1 cargo test -p conformance --test auth_matrix` writes it.
+//! `transcripts/auth_matrix.txt` has the results of etcd 3.7.1. To record it, run
+//! `OXETCD_BIN=/path/to/etcd-3.7 UPDATE=1 cargo test -p conformance --test auth_matrix`.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -11,7 +12,7 @@ use conformance::{
     member::{Binary, Member},
 };
 
-/// Cheap hashes: the tests are about rights.
+/// Makes password hashes cheap.
 const ARGUMENTS: [&str; 1] = ["--bcrypt-cost=4"];
 
 fn transcript() -> PathBuf {
@@ -52,7 +53,7 @@ fn differences(expected: &str, found: &str) -> Vec<String> {
         .collect()
 }
 
-/// What 3.5 answers otherwise, by design: the beginning of the call, with the reason.
+/// The calls, by prefix, for which 3.5 intentionally differs, each with the reason.
 const OF_3_5: &[(&str, &str)] = &[
     ("Auth/AuthStatus", "root's alone in 3.5, everyone's in 3.6"),
     ("KV/RangeStream", "came with 3.7"),

@@ -1,5 +1,4 @@
-//! What operators type about the continuous backup: `etcdctl backup`, against a member that ships into a
-//! folder.
+//! Tests the `etcdctl backup` commands against a member that uploads its backup to a directory.
 
 #[path = "backup/health.rs"]
 mod health;
@@ -27,7 +26,7 @@ use conformance::{
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// A member with a backup, and the folder where that is.
+/// A member with a continuous backup, and the directory of that backup.
 struct Shipped {
     member: Member,
     url: String,
@@ -44,7 +43,7 @@ impl Shipped {
         let url = format!("file://{}", bucket.path().display());
         let member = Member::under_test(&[flags, &[&format!("--backup-url={url}")]].concat()).await;
         let shipped = Shipped { member, url, bucket };
-        // Before the first base nothing can be restored.
+        // Nothing can be restored before the first full backup.
         let deadline = tokio::time::Instant::now() + PATIENCE;
         while shipped.json(&["backup", "status"])?[0]["doing"] != "shipping" {
             ensure!(tokio::time::Instant::now() < deadline, "the backup does not begin");
@@ -53,19 +52,19 @@ impl Shipped {
         Ok(shipped)
     }
 
-    /// What a command prints, however it ends.
+    /// Runs etcdctl, and returns its output whether or not it succeeds.
     fn any(&self, words: &[&str]) -> Result<String> {
         Ok(printed(&etcdctl(&self.member, words, b"")?))
     }
 
-    /// What a command prints that succeeds.
+    /// Runs etcdctl, which must succeed, and returns its output.
     fn run(&self, words: &[&str]) -> Result<String> {
         let output = etcdctl(&self.member, words, b"")?;
         ensure!(output.status.success(), "{words:?}: {}", printed(&output));
         Ok(printed(&output))
     }
 
-    /// The same with `--from`.
+    /// Like [`Shipped::run`], with `--from` set to the backup's URL.
     fn from(&self, words: &[&str]) -> Result<String> {
         self.run(&[words, &["--from", &self.url]].concat())
     }
@@ -75,7 +74,7 @@ impl Shipped {
         serde_json::from_str(&text).with_context(|| format!("{words:?}: {text}"))
     }
 
-    /// Writes until the status is as wanted, and returns it.
+    /// Keeps writing until the backup status satisfies `is_wanted`, and returns it.
     async fn write_until(&self, is_wanted: impl Fn(&Value) -> bool) -> Result<Value> {
         let deadline = tokio::time::Instant::now() + PATIENCE;
         loop {
@@ -88,17 +87,17 @@ impl Shipped {
         }
     }
 
-    /// The newest entry of a folder of the history: `base` or `log`.
+    /// Returns the newest entry in the `base` or `log` directory of the newest timeline.
     fn newest(&self, kind: &str) -> Result<PathBuf> {
         let last = |folder: PathBuf| {
             let paths = fs::read_dir(folder)?.flatten().map(|entry| entry.path());
-            // Files that are being written have this sign.
+            // Incomplete uploads have this character in their names.
             paths.filter(|path| !path.to_string_lossy().contains('#')).max().context("an object")
         };
         last(last(self.bucket.path().join("v1"))?.join(kind))
     }
 
-    /// What `etcdutl restore` prints.
+    /// Runs `etcdutl restore`, and returns its output.
     fn restore(&self, data_dir: &Path, words: &[&str]) -> Result<String> {
         let mut command = Command::new(oxetcd()?);
         command.args(["utl", "restore", "--from", &self.url, "--data-dir"]).arg(data_dir);
@@ -109,13 +108,14 @@ impl Shipped {
         Ok(cluster::http::ask(&self.member.address, line, &[], "").await?.body)
     }
 
-    /// Waits until everything is in the bucket that was acknowledged by now; when that was.
+    /// Waits until the backup has all writes that have been acknowledged so far. Returns the time
+    /// of the call.
     async fn shipped(&self) -> Result<String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
         let client = client_of(&self.member).await?;
         let deadline = tokio::time::Instant::now() + PATIENCE;
         loop {
-            // Time passes in a backup with what is written.
+            // The backup's time advances with writes.
             self.run(&["put", "clock", "ticks"])?;
             let status = client.backup_status(Default::default()).await?;
             if u128::from(status.time_ms) > now.as_millis() {
@@ -181,14 +181,14 @@ async fn keys_come_back_as_they_were() -> Result<()> {
     shipped.run(&["del", "shop/b"])?;
     shipped.run(&["put", "shop/new", "5"])?;
     shipped.run(&["put", "other", "changed"])?;
-    // Its end is no state between the two.
+    // The backup must extend past these changes.
     shipped.shipped().await?;
     let get = |key: &str| shipped.run(&["get", "--prefix", "--print-value-only", key]);
     let back = |words: &[&str]| {
         shipped.from(&[&["backup", "restore-keys", "--at", &time], words].concat())
     };
 
-    // A look changes nothing, and without a terminal nobody can say yes.
+    // A dry run changes nothing, and without a terminal a restore needs --yes.
     let seen = back(&["shop/", "--prefix", "--dry-run"])?;
     ensure!(seen.contains("~ shop/a\n") && seen.contains("+ shop/b\n"), "{seen}");
     ensure!(seen.contains("1 key is newer than the restore point and will be kept"), "{seen}");
@@ -198,10 +198,10 @@ async fn keys_come_back_as_they_were() -> Result<()> {
         shipped.any(&[&["backup", "get-back", "shop/a", "--at", &time], &from[..]].concat())?;
     ensure!(refused.contains("add --yes") && refused.ends_with("exit 128\n"), "{refused}");
 
-    // One key alone.
+    // Restore a single key.
     back(&["shop/a", "--yes"])?;
     assert_eq!(get("shop/")?, "1\n3\n5\n");
-    // Then the others; what is newer goes only if that is asked for.
+    // Restore the others. Newer keys are deleted only on request.
     let written = back(&["shop/", "--prefix", "--yes", "--max-txn-ops", "1"])?;
     ensure!(written.contains("Keys restored: 1"), "{written}");
     assert_eq!(get("shop/")?, "1\n2\n3\n5\n");
@@ -280,8 +280,8 @@ async fn a_member_proves_its_backup_by_a_restore() -> Result<()> {
         ensure!(tokio::time::Instant::now() < deadline, "only the full backup has a hash");
         shipped.shipped().await?;
     }
-    // Damage is found by the next proof, and a new base makes up for it.
-    // The file is replaced in one step, because a test restore may be reading it.
+    // The next test restore finds the corruption, and the member takes a new full backup. The file
+    // is replaced in one step, because a test restore may be reading it.
     tempfile::NamedTempFile::new()?.persist(shipped.newest("base")?.join("db"))?;
     let status = shipped.write_until(|status| status["bases"].as_u64() >= Some(2)).await?;
     ensure!(status["error"].to_string().contains("it is empty"), "{status}");
@@ -327,7 +327,7 @@ async fn a_restore_passes_a_broken_base_and_brings_v2_keys_back() -> Result<()> 
     shipped.run(&["backup", "now"])?;
     shipped.shipped().await?;
     shipped.member.kill();
-    // With a slash at its end, as a shell completes it.
+    // The path has a trailing slash, as after shell completion.
     let data_dir = shipped.member.data_dir().join("");
     fs::remove_dir_all(&data_dir)?;
     let said = shipped.restore(&data_dir, &["--revision", "9999"])?;
@@ -344,7 +344,7 @@ async fn a_restore_passes_a_broken_base_and_brings_v2_keys_back() -> Result<()> 
         names.flat_map(|name| name.into_string()).filter(|it| !it.contains('#')).collect();
     let end = last.iter().map(|name| name[17..33].to_owned()).max().context("a segment")?;
     last.retain(|name| name[17..33] == end);
-    // A merge of all segments that has come out empty.
+    // Add an empty object that claims to be the merge of all segments.
     fs::write(newest.with_file_name(format!("{:016x}{}", 1, &last[0][16..])), "")?;
     let said = shipped.restore(&data_dir, &[])?;
     ensure!(said.matches("skipped: ").count() == 2 && !said.contains("exit "), "{said}");

@@ -1,7 +1,7 @@
-//! Bad input: each request gets etcd's own error, and the server goes on.
+//! Tests that invalid requests get etcd's errors, and that the server keeps serving.
 //!
-//! Source: behaviour of etcd 3.5 and 3.7; texts of grpc-go. Where a real etcd crashes or answers
-//! otherwise than 3.7 the check is for our server alone, and says so.
+//! The expectations come from etcd 3.5 and 3.7, and from grpc-go's error texts. Checks that a real
+//! etcd would fail, because it crashes or differs from 3.7, are marked as such.
 
 use anyhow::Result;
 use api::{
@@ -73,7 +73,7 @@ async fn contradictory_puts() -> Result<()> {
 async fn requests_have_a_size() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let mut client = member.client().await;
-    // Fits the message, not the proposal.
+    // This fits in a gRPC message, but exceeds the limit for a proposal.
     let value = Bytes::from(vec![b'v'; 1_600_000]);
     assert_error(client.put("k", value.clone()).await, Code::InvalidArgument, TOO_LARGE);
     let big = pb::PutRequest { key: "k".into(), value, ..Default::default() };
@@ -81,10 +81,10 @@ async fn requests_have_a_size() -> Result<()> {
     assert_error(client.txn(success(vec![op])).await, Code::InvalidArgument, TOO_LARGE);
     let long_key = Bytes::from(vec![b'k'; 1_600_000]);
     assert_error(client.delete(long_key.clone()).await, Code::InvalidArgument, TOO_LARGE);
-    // A read makes no proposal, and so it may be that long.
+    // A read is not proposed, so it may be this large.
     assert!(client.get(long_key).await?.is_none());
 
-    // Does not even fit the message.
+    // This exceeds even the limit for a gRPC message.
     let request =
         pb::PutRequest { key: "k".into(), value: vec![b'v'; 3 << 20].into(), ..Default::default() };
     let length = request.encoded_len();
@@ -96,7 +96,7 @@ async fn requests_have_a_size() -> Result<()> {
     let message = format!("grpc: received message larger than max ({length} vs. 2097152)");
     assert_error(client.range(request).await, Code::ResourceExhausted, &message);
 
-    // The largest that passes.
+    // A value just below the limit is accepted.
     client.put("k", vec![b'v'; 1_572_000]).await?;
     assert_alive(&mut member, 3).await
 }
@@ -118,7 +118,7 @@ async fn transactions_have_a_length() -> Result<()> {
     let most = pb::TxnRequest { compare: compares(128), ..Default::default() };
     assert!(client.txn(most).await?.succeeded);
 
-    // A nested transaction has what its parent leaves: 128 - 1, then 127 - 100.
+    // A nested transaction gets the operations that its parent leaves: 128 - 1, and then 128 - 100.
     let inner = nested(success(ops(127)));
     client.txn(success(vec![inner])).await?;
     let inner = nested(success(ops(128)));
@@ -129,7 +129,7 @@ async fn transactions_have_a_length() -> Result<()> {
     crowded[99] = nested(success(ops(29)));
     assert_error(client.txn(success(crowded)).await, code, TOO_MANY_OPS);
 
-    // Nesting ends when nothing is left of the budget: 42 levels of 3, then 2.
+    // The same budget limits the depth: 42 levels of 3 operations leave 2.
     let deep = |depth: usize, innermost: usize| {
         (0..depth).fold(success(ops(innermost)), |txn, _| {
             success(vec![range("a"), nested(txn), range("b")])
@@ -174,7 +174,7 @@ async fn one_change_of_a_key_in_a_transaction() -> Result<()> {
         vec![put("b"), delete("c", "a")],
         vec![either("x", "x")],
         vec![put("c"), delete("a", "c")],
-        // A deletion is only held against puts that come later, or on the same level.
+        // A deletion conflicts only with puts that come later or are on the same level.
         vec![nested(success(vec![put("b")])), nested(success(vec![delete("a", "c")]))],
     ];
     for ops in accepted {
@@ -257,7 +257,7 @@ async fn enumerations_without_that_value() -> Result<()> {
     client.put("k", "v").await?;
     let base = pb::RangeRequest { key: "k".into(), ..Default::default() };
     for number in [-1, 9, i32::MIN, i32::MAX] {
-        // Unknown results hold, unknown targets compare as equal.
+        // An unknown operator always holds, and an unknown target compares as equal.
         let compare = |result, target| pb::TxnRequest {
             compare: vec![pb::Compare { result, target, key: "k".into(), ..Default::default() }],
             ..Default::default()
@@ -267,7 +267,7 @@ async fn enumerations_without_that_value() -> Result<()> {
         assert!(!client.txn(compare(1, number)).await?.succeeded);
         assert!(!client.txn(compare(3, number)).await?.succeeded);
 
-        // 3.5 takes an unknown order for none, and crashes on an unknown target.
+        // 3.5 ignores an unknown order, and crashes on an unknown target.
         let order = pb::RangeRequest { sort_order: number, ..base.clone() };
         if !ours {
             assert_eq!(client.range(order).await?.count, 1);
@@ -288,7 +288,7 @@ async fn enumerations_without_that_value() -> Result<()> {
     assert_alive(&mut member, 3).await
 }
 
-/// A real etcd ends on an unknown alarm action, so this is for our server alone.
+/// A real etcd crashes on an unknown alarm action, so this test is only for oxetcd.
 #[tokio::test]
 async fn an_unknown_alarm_action_does_no_harm() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
@@ -296,7 +296,7 @@ async fn an_unknown_alarm_action_does_no_harm() -> Result<()> {
     for action in [3, -1, i32::MAX] {
         for alarm in [0, 1, 7] {
             let request = pb::AlarmRequest { action, member_id: 1, alarm };
-            // Whatever it answers, it must answer.
+            // Any response is acceptable, as long as there is one.
             if let Err(status) = client.maintenance.alarm(request).await {
                 assert_ne!(status.code(), Code::Unavailable, "{status}");
                 assert_ne!(status.code(), Code::DeadlineExceeded, "{status}");
@@ -306,14 +306,14 @@ async fn an_unknown_alarm_action_does_no_harm() -> Result<()> {
     let alarms = client.maintenance.alarm(pb::AlarmRequest::default()).await?.into_inner();
     assert!(alarms.alarms.is_empty(), "{alarms:?}");
     assert_alive(&mut member, 2).await?;
-    // Nor does it come back from the log.
+    // Replaying the WAL must not crash the member either.
     member.kill();
     member.restart().await?;
     assert_alive(&mut member, 3).await
 }
 
-/// etcd's check for two changes of a key reads `range_end` as it is, so a deletion "from this key
-/// on" overlaps no put; both happen, in order, within one revision.
+/// etcd's check for duplicate keys takes `range_end` literally, so an open-ended deletion overlaps
+/// no put. Both take effect, in order, within one revision.
 #[tokio::test]
 async fn a_put_and_an_open_deletion_of_one_key() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
@@ -340,7 +340,7 @@ async fn a_put_and_an_open_deletion_of_one_key() -> Result<()> {
         .collect();
     assert_eq!(metas, [(&b"b"[..], 6, 6, 1)]);
 
-    // The history of it: as a watcher sees it, and after a restart and a compaction.
+    // Check the history as a watcher sees it, and after compactions and restarts.
     let all = pb::WatchCreateRequest { start_revision: 2, prev_kv: true, ..watch_prefix("") };
     let (mut stream, _) = WatchStream::create(&client, all).await?;
     let responses = stream.until_event(6).await?;
@@ -361,8 +361,8 @@ async fn a_put_and_an_open_deletion_of_one_key() -> Result<()> {
         "6 put b",
     ];
     assert_eq!(history, expected);
-    // A compaction at the revision of a deletion and a later put of one key makes etcd 3.5 lose the
-    // key, a fault of etcd that is not ours.
+    // etcd 3.5 has a bug that loses a key if it is compacted at a revision that deletes it and puts
+    // it again.
     let revisions = if member.binary.kind() == Kind::Etcd { &[4, 5][..] } else { &[4, 5, 6] };
     for &revision in revisions {
         client.compact(revision).await?;
@@ -374,8 +374,8 @@ async fn a_put_and_an_open_deletion_of_one_key() -> Result<()> {
     assert_alive(&mut member, 7).await
 }
 
-/// A put that keeps the value of a key which the same transaction deletes: a real etcd looks for the
-/// value after the deletion and ends, so this is for our server alone.
+/// A put keeps the value of a key that the same transaction deletes. A real etcd looks up the value
+/// after the deletion and crashes, so this test is only for oxetcd.
 #[tokio::test]
 async fn keeping_the_value_of_a_key_that_is_just_deleted() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
@@ -385,7 +385,7 @@ async fn keeping_the_value_of_a_key_that_is_just_deleted() -> Result<()> {
         let key = "b".into();
         let keep = pb::PutRequest { key, ignore_value, ignore_lease, ..Default::default() };
         let keep = pb::RequestOp { request: Some(Request::RequestPut(keep)) };
-        // Whatever it answers, it must answer, and the same to the next.
+        // The request may succeed or be rejected, but the result must survive a restart.
         if let Err(status) = client.txn(success(vec![delete("a", "\0"), keep])).await {
             assert_eq!(status.code(), Code::InvalidArgument, "{status}");
         }
@@ -400,7 +400,7 @@ async fn keeping_the_value_of_a_key_that_is_just_deleted() -> Result<()> {
     Ok(())
 }
 
-/// An event in words.
+/// Formats an event for comparison.
 fn shown(event: &Event) -> String {
     let kv = decode_one(event.kv.as_ref().expect("an event has its key-value"));
     let kind = if event.r#type == 0 { "put" } else { "delete" };

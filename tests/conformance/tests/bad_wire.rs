@@ -1,7 +1,7 @@
-//! Bytes that are no request: unknown methods, garbage, damage, endless nesting. The server
-//! answers each with an error and goes on.
+//! Tests malformed calls: unknown methods, garbage, corrupt messages and very deep nesting. The
+//! server must return an error and keep serving.
 //!
-//! Source: texts of grpc-go, as etcd 3.5 and 3.7 send them.
+//! The expected texts are those of grpc-go, as etcd 3.5 and 3.7 send them.
 
 use anyhow::Result;
 use api::etcdserverpb as pb;
@@ -38,7 +38,7 @@ async fn unknown_methods_and_services() -> Result<()> {
     assert_alive(&mut member, 2).await
 }
 
-/// How long a call may take counts from its headers on: also while its message comes.
+/// A call's deadline starts with its headers, so it can expire while the message is incomplete.
 #[tokio::test]
 async fn a_deadline_passes_while_the_message_comes() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
@@ -54,7 +54,8 @@ async fn a_deadline_passes_while_the_message_comes() -> Result<()> {
             .body(())?;
         let (answer, mut body) = client.clone().ready().await?.send_request(request, false)?;
         body.send_data(Bytes::from_static(b"\0\0\0\0\x09part"), false)?;
-        // etcd 3.5 takes the stream back, which a client whose time is up does not see either.
+        // etcd 3.5 resets the stream instead, which makes no difference to a client that has timed
+        // out.
         let passed = match answer.await {
             Ok(answer) => answer.headers().get("grpc-status").is_some_and(|code| code == "4"),
             Err(error) => error.reason() == Some(h2::Reason::CANCEL),
@@ -66,7 +67,8 @@ async fn a_deadline_passes_while_the_message_comes() -> Result<()> {
     assert_alive(&mut member, 2).await
 }
 
-/// A chain of nested transactions, encoded from the outside in: the stub would recurse itself.
+/// Encodes a chain of nested transactions by hand, because the generated encoder would overflow the
+/// stack.
 fn nested_chain(depth: usize) -> Bytes {
     let mut lengths = vec![0usize];
     for level in 0..depth {
@@ -99,7 +101,7 @@ async fn endless_nesting() -> Result<()> {
     assert_alive(&mut member, 2).await
 }
 
-/// Every method, with whether its client sends a stream.
+/// The methods to test, each with whether it takes a stream of requests.
 const METHODS: &[(&str, bool)] = &[
     ("/etcdserverpb.KV/Range", false),
     ("/etcdserverpb.KV/Put", false),
@@ -121,18 +123,18 @@ const METHODS: &[(&str, bool)] = &[
     ("/etcdserverpb.Maintenance/Alarm", false),
 ];
 
-/// Bytes that no message is encoded to: each breaks off, or has a field 0, or a wire type 7.
+/// Returns random bytes that are never a valid protobuf message.
 fn broken(rng: &mut StdRng) -> Bytes {
     let mut bytes = vec![0; rng.random_range(0..40)];
     rng.fill_bytes(&mut bytes);
     match rng.random_range(0..4) {
         // Field 1 claims more bytes than follow.
         0 => bytes.splice(0..0, [0x0a, 0xff, 0xff, 0x03]).for_each(drop),
-        // Field 0.
+        // Field number 0 is invalid.
         1 => bytes.splice(0..0, [0x00]).for_each(drop),
-        // A wire type that does not exist.
+        // Wire type 7 does not exist.
         2 => bytes.splice(0..0, [0x0f]).for_each(drop),
-        // A number that never ends.
+        // The varint never terminates.
         _ => bytes = vec![0x18, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff],
     }
     bytes.into()
@@ -158,8 +160,8 @@ async fn garbage_in_place_of_messages() -> Result<()> {
     assert_alive(&mut member, 2).await
 }
 
-/// Cuts and changes a sound message: what comes out may be sound again and is then obeyed, so the
-/// only claim is that the server lives.
+/// Mutates and truncates a valid message. The result may be valid again and then takes effect, so
+/// this only checks that the server survives.
 #[tokio::test]
 async fn damaged_messages_end_no_server() -> Result<()> {
     let mut member = Member::under_test(&[]).await;

@@ -1,5 +1,6 @@
-//! How calls end and are counted when the client leaves, when the deadline passes, and when the client
-//! never closes its side. The clients here are plain HTTP/2, because gRPC libraries hide all of that.
+//! Tests how calls finish and are counted when the client disconnects, when the deadline expires,
+//! and when the client never closes its side. The clients use raw HTTP/2, because gRPC libraries
+//! hide these cases.
 
 use std::{collections::BTreeMap, process::Stdio, time::Duration};
 
@@ -109,7 +110,8 @@ impl Server {
         Ok(())
     }
 
-    /// Leaves a call in every possible way. The client accepts no data, so no stream can finish first.
+    /// Abandons a call by disconnecting and by resetting its stream. The client accepts no data, so
+    /// no call can finish first.
     async fn assert_departures_are_canceled(&self, method: Method) -> Result<()> {
         for (total, reset) in (1..).zip([None, Some(Reason::CANCEL), Some(Reason::INTERNAL_ERROR)])
         {

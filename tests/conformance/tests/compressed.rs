@@ -1,5 +1,5 @@
-//! Calls whose messages are compressed, and requests that are nearly calls: what etcd's gRPC library
-//! makes of them.
+//! Tests that compressed calls, and requests that are almost gRPC calls, are handled as by etcd's
+//! gRPC library.
 
 use anyhow::Result;
 use api::etcdserverpb::{self as pb, kv_client::KvClient, watch_client::WatchClient};
@@ -19,12 +19,12 @@ async fn gzip_is_understood_and_answered_in_kind() -> Result<()> {
     let got = kv.range(range.clone()).await?;
     assert_eq!(got.metadata().get("grpc-encoding").map(|kind| kind.as_bytes()), Some(&b"gzip"[..]));
     assert_eq!(got.into_inner().kvs[0].decode()?.value, value);
-    // To accept it is not to ask for it.
+    // Accepting gzip is not enough to get a compressed response.
     let mut plain = KvClient::new(channel.clone()).accept_compressed(Gzip);
     let got = plain.range(range).await?;
     assert_eq!(got.metadata().get("grpc-encoding"), None);
     assert_eq!(got.into_inner().kvs[0].decode()?.value, value);
-    // What counts is the size of what was compressed.
+    // The size limit applies after decompression.
     let refused = kv.put(pb::PutRequest { value: vec![0; 3_000_000].into(), ..put }).await;
     let refused = refused.expect_err("it is too large");
     assert_eq!(
@@ -50,7 +50,7 @@ async fn gzip_is_understood_and_answered_in_kind() -> Result<()> {
     Ok(())
 }
 
-/// Sends one request over HTTP/2; the status and the headers of its answer.
+/// Sends one request over HTTP/2, and returns the status and the headers of the response.
 async fn ask(
     member: &Member,
     method: &str,
@@ -92,7 +92,7 @@ async fn what_is_nearly_a_call_writes_nothing() -> Result<()> {
     assert_eq!((status, text(&headers, "grpc-status")), (200, "12"), "{headers:?}");
     let message = text(&headers, "grpc-message");
     assert_eq!(message, "grpc: Decompressor is not installed for grpc-encoding \"snappy\"");
-    // Over HTTP/1 there are no calls at all.
+    // gRPC is not served over HTTP/1.
     let answer = conformance::plain::ask(
         &member,
         "POST /etcdserverpb.KV/Put",

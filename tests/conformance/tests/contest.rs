@@ -1,4 +1,5 @@
-//! Locks and elections as the server offers them: who holds a name, who is next, who gives up.
+//! Tests the server's lock and election services: ownership, the order of waiters, and
+//! cancellation.
 
 use std::time::Duration;
 
@@ -42,7 +43,7 @@ async fn campaign(
     Ok(answer.into_inner().leader.expect("a leader"))
 }
 
-/// Key and value of the leader.
+/// Returns the key and the value of the leader.
 async fn leader(client: &Client, name: &str) -> Result<(String, String), Status> {
     let request = LeaderRequest { name: name.to_owned().into() };
     let answer = ElectionClient::new(client.channel.clone()).leader(request).await?.into_inner();
@@ -51,7 +52,7 @@ async fn leader(client: &Client, name: &str) -> Result<(String, String), Status>
     Ok((text(&kv.key), text(&kv.value)))
 }
 
-/// Waits until as many keys stand below a prefix.
+/// Waits until there are `wanted` keys with a prefix, and returns them.
 async fn keys_below(client: &mut Client, prefix: &str, wanted: usize) -> Result<Vec<String>> {
     loop {
         let keys = client.list(prefix).await?;
@@ -85,7 +86,7 @@ async fn a_lock_goes_to_those_who_wait_in_their_order() -> Result<()> {
     unlock(&client, first).await?;
     assert_eq!(second.await??, "door/12");
     assert!(!third.is_finished());
-    // A lease that ends lets go too.
+    // Revoking the holder's lease also releases the lock.
     client.revoke(0x12).await?;
     assert_eq!(third.await??, "door/11");
     Ok(())
@@ -121,7 +122,7 @@ async fn who_stops_waiting_leaves_nothing_behind() -> Result<()> {
     keys_below(&mut client, "door/", 2).await?;
     waiting.abort();
     assert_eq!(keys_below(&mut client, "door/", 1).await?, ["door/1"]);
-    // The same when time is up.
+    // A waiter whose deadline expires also removes its key.
     let mut locks = LockClient::new(client.channel.clone());
     let mut request = tonic::Request::new(LockRequest { name: "door".into(), lease: 3 });
     request.set_timeout(Duration::from_millis(300));
@@ -209,7 +210,7 @@ async fn leaders_follow_each_other() -> Result<()> {
     let other = client.clone();
     let second = tokio::spawn(async move { campaign(&other, "crown", 2, "two").await });
     keys_below(&mut client, "crown/", 2).await?;
-    // The leader campaigns again with another value: that is a proclamation.
+    // A second campaign of the leader acts as a proclamation of the new value.
     let again = campaign(&client, "crown", 1, "uno").await?;
     assert_eq!(again.rev, first.rev);
     assert_eq!(leader(&client, "crown").await?.1, "uno");
@@ -223,7 +224,7 @@ async fn leaders_follow_each_other() -> Result<()> {
     assert_eq!(leader(&client, "crown").await?, ("crown/2".into(), "two".into()));
     let late = elections.proclaim(proclaim).await.expect_err("it resigned");
     assert_eq!((late.code(), late.message()), (Code::Unknown, "election: not leader"));
-    // To resign without leading is no failure.
+    // Resigning succeeds even for a caller that is not the leader.
     let other = LeaderKey { rev: second.rev + 1, ..second };
     elections.resign(ResignRequest { leader: Some(other) }).await?;
     assert_eq!(leader(&client, "crown").await?.1, "two");
@@ -239,7 +240,7 @@ async fn observers_see_each_leader_and_what_it_says() -> Result<()> {
     }
     let mut elections = ElectionClient::new(client.channel.clone());
     let request = LeaderRequest { name: "crown".into() };
-    // A server may keep its headers back until there is a leader.
+    // A server may delay the response headers until there is a leader.
     let mut observer = elections.clone();
     let (observed, first) =
         tokio::join!(observer.observe(request), campaign(&client, "crown", 1, "one"));
@@ -265,7 +266,7 @@ async fn observers_see_each_leader_and_what_it_says() -> Result<()> {
     Ok(())
 }
 
-/// Waiting is done with the rights of who waits, and so is giving up.
+/// Both waiting for a lock and cleaning up after a cancellation use the caller's permissions.
 #[tokio::test]
 async fn locks_are_taken_with_the_rights_of_the_caller() -> Result<()> {
     use api::authpb::permission::Type;

@@ -1,7 +1,8 @@
-//! Acknowledged writes survive kill -9.
+//! Tests that acknowledged writes survive `kill -9`.
 //!
-//! The server dies at random moments of a storm of writes and starts again on the same directory;
-//! what it acknowledged must be there, at the revision it told, now and in the history.
+//! The server is killed at random moments during concurrent writes, and restarts on the same
+//! directory. Every acknowledged write must then have its reported revision, both in the current
+//! state and in the history.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,8 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 const ROUNDS: usize = 20;
 const CONNECTIONS: usize = 4;
 const WRITERS: usize = 24;
-/// No round begins later, so that a slow machine tests less and not longer.
+/// No new round begins after this time, so a slow machine runs fewer rounds instead of taking
+/// longer.
 const TIME_LIMIT: Duration = Duration::from_secs(35);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -58,7 +60,7 @@ async fn acknowledged_writes_survive_kill_9() -> Result<()> {
     Ok(())
 }
 
-/// A second crash while the first is being recovered from must find the same state.
+/// Crashes during the recovery from an earlier crash must not change the state.
 #[tokio::test]
 async fn a_crash_during_recovery_loses_nothing() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
@@ -72,7 +74,7 @@ async fn a_crash_during_recovery_loses_nothing() -> Result<()> {
         writers.push(task.await?);
     }
     for pause in [1, 5, 20, 60, 150] {
-        // Not waited for: killed while it starts.
+        // Kill the member while it is still starting.
         let _ = tokio::time::timeout(Duration::from_millis(pause), member.restart()).await;
         member.kill();
     }
@@ -81,7 +83,7 @@ async fn a_crash_during_recovery_loses_nothing() -> Result<()> {
     Ok(())
 }
 
-/// The check itself: a server that comes back with less than it acknowledged must be found out.
+/// Tests the check itself, which must detect a server that has lost acknowledged writes.
 #[tokio::test]
 async fn lost_writes_are_noticed() -> Result<()> {
     let mut member = Member::under_test(&[]).await;

@@ -1,4 +1,4 @@
-//! A full disk: the member rejects puts, continues with everything else, and can get out again.
+//! Tests a full disk. The member rejects puts, serves all other requests, and can recover.
 
 use std::{
     fs,
@@ -17,7 +17,8 @@ use cluster::{
 use conformance::member::{Binary, Member};
 use tonic::Code;
 
-/// Starts the server in a mount namespace of its own, where its data dir is a file system of SIZE MiB.
+/// A wrapper that starts the server in its own mount namespace, with its data directory on a file
+/// system of SIZE MiB.
 const ON_A_SMALL_DISK: &str = r#"#!/bin/sh
 case " $* " in *" --version "*) exec BINARY "$@";; esac
 [ -n "$APART" ] || APART=1 exec unshare -m "$0" "$@"
@@ -25,7 +26,7 @@ for argument; do case $argument in --data-dir=*) dir=${argument#--data-dir=};; e
 mkdir -p "$dir" && mount -t tmpfs -o size=SIZEm tmpfs "$dir" && exec BINARY "$@"
 "#;
 
-/// Starts a member, and names a file on its disk.
+/// Starts a member on a small disk, and returns the path for a ballast file on that disk.
 async fn on_a_disk_of(mebibytes: u32) -> Result<(Member, PathBuf)> {
     let binary = Binary::under_test()?;
     let dir = tempfile::tempdir()?;
@@ -42,7 +43,7 @@ async fn on_a_disk_of(mebibytes: u32) -> Result<(Member, PathBuf)> {
     Ok((member, ballast))
 }
 
-/// Fills the disk with another file to the last byte.
+/// Fills the disk completely with the ballast file.
 fn fill(ballast: &Path) -> Result<()> {
     let free = free_bytes(&ballast.with_file_name(""))?;
     // The member may take some of the space in the meantime.
@@ -114,14 +115,14 @@ async fn a_member_on_a_full_disk_reads_deletes_and_recovers() -> Result<()> {
     let (mut member, ballast) = on_a_disk_of(150).await?;
     let mut client = member.client().await;
     client.put("first", "1").await?;
-    // Something else fills the disk.
+    // Another program fills the disk.
     fs::write(&ballast, vec![1; 65 << 20])?;
 
     let value = noise(1_000_000);
     let taken = put_until_full(&member, "k", &value).await?;
     assert!(taken > 0);
     member.log_with("no space left on device").await;
-    // That is this member's own matter: the cluster is not stopped.
+    // A full disk affects only this member, so it raises no cluster-wide alarm.
     let alarms = client.maintenance.alarm(pb::AlarmRequest::default()).await?.into_inner().alarms;
     assert!(alarms.is_empty(), "{alarms:?}");
 

@@ -1,4 +1,4 @@
-//! The JSON gateway: what scripts and browsers say and hear, and that a real etcd says the same.
+//! Tests the JSON gateway, and compares its responses with those of a real etcd.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ async fn keys_leases_and_transactions() -> Result<()> {
     assert_eq!((put.status, put.header("content-type")), (200, Some("application/json")));
     assert_eq!(put.header("grpc-metadata-content-type"), Some("application/grpc"));
     assert_eq!(body(&put)["header"]["revision"], json!("2"));
-    // Unpadded, camel case, a number as a number, a field that nobody knows; the old prefix.
+    // This request has unpadded base64, camel case, an unquoted number, an unknown field, and the
+    // old path prefix.
     let asked = r#"{"key":"Zg","rangeEnd":"Zw==","limit":5,"nobody":[1]}"#;
     let range = body(&call(&member, "/v3beta/kv/range", asked).await?);
     let kv = json!({"key": "Zm9v", "create_revision": "2", "mod_revision": "2", "version": "1",
@@ -37,7 +38,7 @@ async fn keys_leases_and_transactions() -> Result<()> {
     assert_eq!(txn["responses"][0]["response_delete_range"]["prev_kvs"], json!([kv]));
     let grant = body(&call(&member, "/v3/lease/grant", r#"{"ID":7,"TTL":"60"}"#).await?);
     assert_eq!((&grant["ID"], &grant["TTL"]), (&json!("7"), &json!("60")));
-    // Values one behind the other, and an answer to each.
+    // A stream takes concatenated JSON values, and responds to each.
     let kept = call(&member, "/v3/lease/keepalive", r#"{"ID":"7"}{"ID":"8"}"#).await?;
     let lines: Vec<Value> =
         kept.body.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -105,7 +106,7 @@ async fn a_watch_is_asked_while_it_answers() -> Result<()> {
     assert_eq!(line(&mut watch).await?["result"]["events"][0]["type"], json!("DELETE"));
     watch.send(r#"{"cancel_request":{"watch_id":"0"}}"#).await?;
     assert_eq!(line(&mut watch).await?["result"]["canceled"], json!(true));
-    // What is no JSON ends the requests, not the stream.
+    // Invalid JSON ends the request side, but the stream stays open.
     watch.send("{bad").await?;
     let silent = tokio::time::timeout(Duration::from_millis(300), watch.chunk()).await;
     assert!(silent.is_err(), "the stream goes on");
@@ -137,7 +138,7 @@ async fn a_websocket_carries_a_watch() -> Result<()> {
     assert_eq!(next().await?["result"]["created"], json!(true));
     call(&member, "/v3/kv/put", r#"{"key":"YQ","value":"MQ"}"#).await?;
     assert_eq!(next().await?["result"]["events"][0]["kv"]["version"], json!("1"));
-    // A key that is none, and a method that cannot be upgraded.
+    // The upgrade fails without a WebSocket key, and with a method other than GET.
     let headers = [("Connection", "upgrade"), ("Upgrade", "WebSocket")];
     assert_eq!(ask(&member, "GET /v3/watch", &headers, "").await?.status, 400);
     assert_eq!(ask(&member, "POST /v3/watch", &headers, "{}").await?.status, 405);
@@ -233,10 +234,11 @@ async fn variables_and_profiles() -> Result<()> {
     Ok(())
 }
 
-/// Requests, each to be answered alike by a fresh member of either kind.
+/// The requests to which a new oxetcd member and a new etcd member must respond alike.
 const REQUESTS: &str = include_str!("gateway/requests.txt");
 
-/// What 3.5 answers in another way: it has fewer fields, takes any order, and redirects with 301.
+/// The requests on which 3.5 differs: it has fewer fields, accepts any sort order, and redirects
+/// with 301.
 const NEWER: &[&str] = &[
     "/v3/maintenance/status",
     "/v3/maintenance/hashkv",
@@ -247,7 +249,7 @@ const NEWER: &[&str] = &[
     "/v3//kv",
 ];
 
-/// Numbers that differ between two members of any kind.
+/// The fields that differ between any two members.
 const OWN: &[&str] = &[
     "cluster_id",
     "member_id",
@@ -292,12 +294,13 @@ fn without_own(value: &mut Value) {
     }
 }
 
-/// What an answer says that both kinds must say.
+/// Sends a request, and returns the parts of the response that must be equal in oxetcd and etcd.
 async fn said(member: &Member, request: &str) -> Result<(u16, Option<String>, Vec<Value>)> {
     let (line, json) = request.split_once(" | ").unwrap_or((request, ""));
     let answer = ask(member, line, &[], json).await?;
     let mut values = Vec::new();
-    // Builds of Go's library put one space or the other, so that nobody relies on its texts.
+    // Go's protobuf library varies this space between builds, to keep users from relying on its
+    // error texts.
     let answer = Answer { body: answer.body.replace("proto:\u{a0}", "proto: "), ..answer };
     for value in serde_json::Deserializer::from_str(&answer.body).into_iter::<Value>() {
         let Ok(mut value) = value else {

@@ -1,6 +1,6 @@
-//! `HashKV`: which revisions have a hash, and the hashes that compactions leave behind.
+//! Tests which revisions `HashKV` can hash, and the hashes that compactions store.
 //!
-//! That the values are etcd's is for the differential run to say.
+//! The differential test checks that the values equal etcd's.
 
 use anyhow::Result;
 use api::etcdserverpb as pb;
@@ -10,7 +10,7 @@ use conformance::{
 };
 use tonic::{Code, Status};
 
-/// Hash and compact revision at a revision.
+/// Returns the hash and the compacted revision at a revision.
 async fn hash(client: &mut Client, revision: i64) -> Result<(u32, i64), Status> {
     let request = pb::HashKvRequest { revision };
     let answer = client.maintenance.hash_kv(request).await?.into_inner();
@@ -34,7 +34,7 @@ async fn a_hash_is_of_the_past_and_stays() -> Result<()> {
     assert_eq!(at_ten.1, -1);
     assert_ne!(at_ten.0, at_end.0);
     assert_eq!(hash(&mut client, 0).await?, at_end, "0 is the present");
-    // A negative revision is not: nothing is that old, and the hash is of no revision at all.
+    // A negative revision does not mean the current one. Its hash covers no revision at all.
     assert_eq!(hash(&mut client, -1).await?, hash(&mut client, -7).await?);
     assert_ne!(hash(&mut client, -1).await?, at_end);
     client.put("k/0", "later").await?;
@@ -47,7 +47,8 @@ async fn a_hash_is_of_the_past_and_stays() -> Result<()> {
     Ok(())
 }
 
-/// The hash at a compaction's revision is kept, and answered even when that is compacted.
+/// The hash at the revision of a compaction is stored, and is returned even after later
+/// compactions.
 #[tokio::test]
 async fn compactions_leave_their_hashes() -> Result<()> {
     let member = Member::under_test(&[]).await;
@@ -74,8 +75,9 @@ async fn compactions_leave_their_hashes() -> Result<()> {
     Ok(())
 }
 
-/// A physical compaction that is refused, as its revision is compacted already, still waits for
-/// the one that did it. So the next one finds the store at rest, and both have their hashes.
+/// A physical compaction of an already compacted revision is refused, but first waits for the
+/// running compaction. The next one therefore starts on an idle backend, and both store their
+/// hashes.
 #[tokio::test]
 async fn a_refused_physical_compaction_waits() -> Result<()> {
     let member = Member::under_test(&[]).await;

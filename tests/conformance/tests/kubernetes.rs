@@ -1,4 +1,4 @@
-//! The traffic of a Kubernetes API server against the server under test.
+//! Replays the traffic of a Kubernetes API server against the server under test.
 
 use anyhow::Result;
 use conformance::{

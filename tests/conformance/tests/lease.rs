@@ -1,7 +1,7 @@
-//! Leases: terms, renewal, expiry with its deletions, attachment of keys, restarts.
+//! Tests leases: TTLs, renewal, expiry and its deletions, attached keys, and restarts.
 //!
-//! Source: behaviour of etcd 3.5 and 3.7. The shortest term that a server grants is 2 s, so the
-//! tests that wait for expiry take that long.
+//! The expectations come from etcd 3.5 and 3.7. The shortest TTL that a server grants is 2 s, so
+//! the tests that wait for an expiry take that long.
 
 use std::time::{Duration, Instant};
 
@@ -15,8 +15,8 @@ use conformance::{
 };
 use tonic::Code;
 
-/// A lease of two seconds lives at least this long. A grant just before a tick of the server's clock may lose a
-/// little of its term.
+/// The minimum lifetime of a lease with a TTL of two seconds. A grant just before a tick of the
+/// server's clock can lose a little of its TTL.
 const SHORTEST_TERM: Duration = Duration::from_millis(1900);
 
 /// Puts a key that is attached to a lease.
@@ -42,7 +42,7 @@ async fn grant_with(client: &mut Client, lease: i64, keys: &[&str]) -> Result<In
     }
 }
 
-/// The keys attached to a lease, sorted.
+/// Returns the sorted keys of a lease.
 async fn attached(client: &mut Client, lease: i64) -> Result<Vec<String>> {
     let mut keys = Vec::new();
     for key in client.time_to_live(lease).await?.keys {
@@ -159,7 +159,8 @@ async fn a_renewal_postpones_the_expiry() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     let mut renewed = grant_with(&mut client, 7, &["k"]).await?;
-    // The renewals outlast the first term. On a slow machine one can come too late, but never too early.
+    // The renewals outlast the first TTL. On a slow machine one can come too late, but the lease
+    // must never expire early.
     for _ in 0..6 {
         tokio::time::sleep(Duration::from_millis(500)).await;
         let sent = Instant::now();
@@ -183,7 +184,8 @@ async fn one_stream_renews_many_leases_in_order() -> Result<()> {
     let requests = tokio_stream::iter(wanted.map(|id| pb::LeaseKeepAliveRequest { id }));
     let mut answers = client.lease.lease_keep_alive(requests).await?.into_inner();
     let mut got = Vec::new();
-    // This side is closed after the last request: the stream ends without an error.
+    // The client closes its side after the last request, and the stream then closes without an
+    // error.
     while let Some(answer) = answers.message().await? {
         got.push((answer.id, answer.ttl));
     }
@@ -281,7 +283,7 @@ async fn a_key_follows_its_last_put() -> Result<()> {
     client.revoke(1).await?;
     let keys: Vec<_> = client.list("").await?.into_iter().map(|kv| kv.key).collect();
     assert_eq!(keys, ["detached", "moved"]);
-    // Keys are told only when asked for.
+    // The keys are returned only on request.
     let request = pb::LeaseTimeToLiveRequest { id: 2, keys: false };
     let answer = client.lease.lease_time_to_live(request).await?.into_inner();
     assert_eq!(answer.keys.len(), 0);
@@ -335,7 +337,7 @@ async fn a_term_that_ends_while_the_server_is_down_still_ends() -> Result<()> {
     member.restart().await?;
     client = member.client().await;
     gone(&mut client, 1).await?;
-    // The new leader starts the term again.
+    // The new leader restarts the TTL.
     assert!(!was_alive || restarted.elapsed() > SHORTEST_TERM);
     assert!(client.get("k").await?.is_none());
     Ok(())
@@ -355,7 +357,7 @@ async fn many_leases_expire_together() -> Result<()> {
     assert!(client.list("k/").await?.is_empty(), "keys of expired leases are left");
     let listed = client.lease.lease_leases(pb::LeaseLeasesRequest {}).await?.into_inner();
     assert_eq!(listed.leases.len(), 0);
-    // Each lease is a revision of its own, even when they end together.
+    // Each lease is revoked at its own revision, even if they expire together.
     assert_eq!(client.put("after", "v").await?, 1 + 2 * LEASES + 1);
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! A log that nobody reads: the member serves, says later how many lines are missing, and ends when
-//! it is told to.
+//! Tests a server log that is not being read. The member keeps serving, later reports how many
+//! lines it has lost, and still stops on SIGTERM.
 
 use std::{
     fs::File,
@@ -12,10 +12,11 @@ use anyhow::Result;
 use conformance::{PATIENCE, member::Member, plain::ask};
 use rustix::fs::{CWD, Mode, mkfifoat};
 
-/// Longer than what a pipe and the queue before it take, in lines of such keys.
+/// The test's log lines with keys of this size overflow both the pipe and the log queue.
 const KEY_BYTES: usize = 20_000;
 
-/// Makes a named pipe and keeps it open, so that it can be written to without a reader.
+/// Creates a named pipe and keeps it open, so that the member can open it although nothing reads
+/// from it.
 fn pipe(path: &Path) -> File {
     mkfifoat(CWD, path, Mode::RUSR | Mode::WUSR).expect("the pipe is created");
     File::options().read(true).write(true).open(path).expect("a pipe")
@@ -27,7 +28,7 @@ async fn a_member_serves_while_nobody_reads_its_log() -> Result<()> {
     let path = folder.path().join("log");
     let unread = pipe(&path);
     let outputs = format!("--log-outputs={}", path.display());
-    // Every put is warned of, with its key.
+    // Every put causes a warning that contains its key.
     let mut member = Member::under_test(&[&outputs, "--warning-apply-duration=1ns"]).await;
     let mut client = member.client().await;
     for number in 0..120 {
@@ -57,7 +58,7 @@ async fn a_member_serves_while_nobody_reads_its_log() -> Result<()> {
     }
     assert!(missing.join().expect("the log is valid JSON").is_some());
 
-    // Full again, it does not keep the member from ending.
+    // A full pipe must not block the shutdown.
     for number in 0..120 {
         client.put(format!("{number}{}", "y".repeat(KEY_BYTES)), "value").await?;
     }

@@ -14,11 +14,11 @@ use conformance::{
 const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
 const EXPECTED: &str = include_str!("../testdata/metrics.txt");
 
-/// One family of a scrape.
+/// One metric family of a scrape.
 #[derive(Clone, Debug, Default)]
 struct Family {
     kind: String,
-    /// Of each sample: its labels without the bucket, and its value.
+    /// The labels and the value of each sample.
     samples: Vec<(BTreeMap<String, String>, f64)>,
 }
 
@@ -65,7 +65,7 @@ async fn scrape(member: &Member) -> Result<BTreeMap<String, Family>> {
     Ok(parse(&answer.body))
 }
 
-/// Something of everything that a single member does; a watch stays open.
+/// Exercises every feature of a single member. Returns a watch that is still open.
 async fn load(member: &Member) -> Result<Exchange> {
     let mut client = member.client().await;
     let create = r#"{"create_request":{"key":"aw==","range_end":"bA=="}}"#;
@@ -187,8 +187,8 @@ fn unexpected(before: &BTreeMap<String, Family>, after: &BTreeMap<String, Family
     wrong
 }
 
-/// What the alerts and panels of etcd's mixin read, with the labels that they select or group by;
-/// the series of peers are tested where there are some.
+/// The metrics that the alerts and panels of etcd's mixin read, with the labels that they select or
+/// group by. Peer metrics are tested in clusters.
 const MIXIN: &[(&str, &[&str])] = &[
     ("etcd_server_has_leader", &[]),
     ("etcd_server_leader_changes_seen_total", &[]),
@@ -266,7 +266,7 @@ async fn the_heap_has_what_the_member_keeps() -> Result<()> {
     let mut client = member.client().await;
     let allocated = async || scrape(&member).await.map(|all| all["go_memstats_alloc_bytes"].sum());
     let before = allocated().await?;
-    // The log's last entries stay in memory.
+    // The latest entries of the Raft log stay in memory.
     for key in 0..32 {
         client.put(format!("{key}"), "x".repeat(MIB)).await?;
     }

@@ -1,4 +1,5 @@
-//! A member that is started as if it founded the cluster which it should join.
+//! Tests the advice for a member that should join a cluster, but is started with
+//! `--initial-cluster-state=new`.
 
 use std::time::{Duration, Instant};
 
@@ -33,7 +34,7 @@ async fn a_newcomer_that_would_found_the_cluster_is_told_how_to_join_it() -> Res
     ]);
     let _newcomer = Process::start(command, &log)?;
     let deadline = Instant::now() + conformance::PATIENCE;
-    // Once when it starts, and with each line about a request that is refused.
+    // The advice appears once at startup, and in each line about a refused peer request.
     let told = |text: &str| {
         let advises = |line: &&str| line.contains("--initial-cluster-state=existing");
         let lines: Vec<&str> = text.lines().filter(advises).collect();
@@ -45,7 +46,7 @@ async fn a_newcomer_that_would_found_the_cluster_is_told_how_to_join_it() -> Res
         ensure!(Instant::now() < deadline, "{}", std::fs::read_to_string(&log)?);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    // Those who run are advised nothing: it is not they who are mistaken.
+    // The existing member is configured correctly, so it logs no advice.
     ensure!(!running.log().contains("--initial-cluster-state=existing"));
     Ok(())
 }

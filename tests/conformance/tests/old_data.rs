@@ -27,7 +27,7 @@ use serde_json::Value;
 
 const LEASE: i64 = 0x1234;
 
-/// A packed data dir, and what its release said of it.
+/// A packed data directory, and the values that the release which wrote it reported.
 struct Kept {
     dir: PathBuf,
     told: BTreeMap<String, String>,
@@ -51,13 +51,13 @@ impl Kept {
     }
 }
 
-/// Starts today's server on the data.
+/// Starts the server under test on the data.
 async fn start(kept: &Kept) -> Result<Member> {
     let binary = Binary::under_test()?;
     Member::start_on(&binary, &["--enable-v2"], |dir| kept.unpack(dir)).await
 }
 
-/// Compares the hash of each revision, and reads what hashes do not tell.
+/// Compares the hash of each recorded revision, and reads the data that hashes do not cover.
 async fn compare(kept: &Kept, member: &Member) -> Result<()> {
     let mut client = member.client().await;
     for (what, hash) in &kept.told {
@@ -70,7 +70,7 @@ async fn compare(kept: &Kept, member: &Member) -> Result<()> {
     assert!(large.len() == 150_000 && large.starts_with(b"a large value "));
     assert_eq!(value(&mut client, &"long".repeat(500)).await?, b"value of a long key");
     assert_eq!(client.time_to_live(LEASE).await?.keys, ["leased"]);
-    // What is there can be written over and deleted.
+    // The old keys can be overwritten, deleted and compacted.
     client.put("large", "small").await?;
     client.delete("k0").await?;
     let revision = revision_of(&mut client).await?;
@@ -124,7 +124,7 @@ async fn a_store_of_format_4_opens_whole() -> Result<()> {
     compare(&kept, &member).await
 }
 
-/// Leases, users, roles and members are under this hash too.
+/// This hash also covers leases, users, roles and members.
 #[test]
 fn every_bucket_of_a_store_of_format_2_is_as_it_was() -> Result<()> {
     let kept = Kept::open("store-format-2/stopped")?;

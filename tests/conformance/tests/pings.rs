@@ -1,6 +1,7 @@
-//! Clients that ping more often than `--grpc-keepalive-min-time` allows are sent away.
+//! Tests that clients are disconnected if they ping more often than `--grpc-keepalive-min-time`
+//! allows.
 //!
-//! Source: what etcd 3.7.1 answers to the same frames.
+//! The expectations are etcd 3.7.1's responses to the same frames.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use conformance::member::Member;
 use h2::{Ping, PingPong, RecvStream, SendStream, client::SendRequest};
 use http::Request;
 
-/// A connection, its pings, and the task that drives it.
+/// An HTTP/2 connection, with its ping handle and the task that drives it.
 struct Connection {
     sender: SendRequest<Bytes>,
     pings: PingPong,
@@ -27,7 +28,7 @@ impl Connection {
         Ok(Connection { sender, pings, driving: tokio::spawn(connection), url })
     }
 
-    /// Pings so many times, so far apart; returns how many were answered.
+    /// Sends up to `times` pings at intervals of `apart`, and returns how many were acknowledged.
     async fn ping(&mut self, times: usize, apart: Duration) -> usize {
         for answered in 0..times {
             if self.pings.ping(Ping::opaque()).await.is_err() {
@@ -38,7 +39,7 @@ impl Connection {
         times
     }
 
-    /// Why the connection was ended.
+    /// Waits until the server has closed the connection, and returns the reason.
     async fn end(self) -> (Option<h2::Reason>, String) {
         drop(self.sender);
         let error = self.driving.await.expect("no panic").expect_err("it was ended");
@@ -57,7 +58,7 @@ impl Connection {
         Ok(Call { _body: body, answer: answer.await?.into_body() })
     }
 
-    /// A watch that was acknowledged.
+    /// Creates a watch, and waits for its first response.
     async fn watch(&mut self) -> Result<Call> {
         // WatchRequest.create_request.key
         let mut watch = self.call("Watch/Watch", b"\x0a\x03\x0a\x01k", false).await?;
@@ -65,7 +66,7 @@ impl Connection {
         Ok(watch)
     }
 
-    /// A read that was answered.
+    /// Sends a range request, and reads its whole response.
     async fn range(&mut self) -> Result<()> {
         let mut call = self.call("KV/Range", b"\x0a\x01k", true).await?;
         while let Some(piece) = call.answer.data().await {
@@ -93,7 +94,7 @@ const NOT_APART: Duration = Duration::ZERO;
 async fn a_client_without_calls_may_hardly_ping() -> Result<()> {
     let mut member = Member::under_test(&["--grpc-keepalive-min-time=1ms"]).await;
     let mut connection = Connection::open(&member).await?;
-    // The fourth one is too much; it may be answered before the connection ends.
+    // The fourth ping exceeds the limit, but may be acknowledged before the connection closes.
     let answered = connection.ping(20, Duration::from_millis(5)).await;
     assert!(matches!(answered, 3..=5), "{answered}");
     assert_sent_away(connection.end().await);
@@ -113,7 +114,8 @@ async fn a_client_with_a_call_may_ping_as_often_as_the_flag_says() -> Result<()>
         let mut member = Member::under_test(&[flag]).await;
         let mut connection = Connection::open(&member).await?;
         let watch = connection.watch().await?;
-        // The first one follows an answer, and is the one before the second.
+        // The first ping follows a response, so it is allowed, and it starts the interval for the
+        // second.
         let answered = connection.ping(20, NOT_APART).await;
         assert!(matches!(answered, 3..=5), "{answered} {flag}");
         drop(watch);

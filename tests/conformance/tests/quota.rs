@@ -1,5 +1,5 @@
-//! The space quota as an operator meets it: writes stop, space is made, the alarm is disarmed, writes
-//! go on.
+//! Tests the backend quota from an operator's view: writes are rejected, space is freed, the alarm
+//! is disarmed, and writes resume.
 
 use std::time::{Duration, Instant};
 
@@ -43,7 +43,7 @@ async fn a_full_member_refuses_writes_until_there_is_room() -> Result<()> {
     let raised = alarms(&mut client).await?;
     assert_eq!(raised.len(), 1);
 
-    // Nothing that takes space goes, what makes or needs none does.
+    // Requests that need space are rejected, but reads, deletions and compactions work.
     assert_eq!(client.put("small", "x").await.unwrap_err().message(), FULL);
     assert_eq!(client.grant(0, 60).await.unwrap_err().message(), FULL);
     assert!(client.get("k1").await?.is_some());
@@ -63,28 +63,27 @@ async fn a_full_member_refuses_writes_until_there_is_room() -> Result<()> {
     Ok(())
 }
 
-/// The file of the store.
+/// Returns the size of the backend's file.
 fn file_bytes(member: &Member) -> u64 {
     let path = member.data_dir().join("member/snap/oxetcd/data.mdb");
     std::fs::metadata(path).expect("the store").len()
 }
 
-/// A gauge of `/metrics`.
 async fn gauge(member: &Member, name: &str) -> Result<f64> {
     member.metric(name).await
 }
 
-/// What an operator does upon etcd's alert "database running full": compact, defragment, disarm.
+/// Follows the procedure for etcd's alert "database running full": compact, defragment and disarm.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_given_back_counts_at_once() -> Result<()> {
-    // With the smallest quotas of etcd's own tests, and a larger one.
+    // The first two quotas are the smallest in etcd's own tests.
     for (quota, bytes) in [(65_536, 4_000), (200_000, 20_000), (3_000_000, 100_000)] {
         let member = Member::under_test(&["--quota-backend-bytes", &quota.to_string()]).await;
         let mut client = member.client().await;
         for defragment in [false, true] {
             while client.put("k", noise(bytes)).await.is_ok() {}
             let revision = client.status().await?.header.expect("a header").revision;
-            // It does not wait for the end of the compaction, nor does anybody else.
+            // Neither this request nor the following ones wait for the compaction to finish.
             let request = pb::CompactionRequest { revision, physical: false };
             client.kv.compact(request).await?;
             if defragment {
@@ -104,7 +103,7 @@ async fn what_was_given_back_counts_at_once() -> Result<()> {
             }
             assert!(alarms(&mut client).await?.is_empty(), "quota {quota}");
         }
-        // Everything is committed, and nothing comes any more.
+        // This commits everything, so the sizes are stable afterwards.
         client.maintenance.defragment(pb::DefragmentRequest {}).await?;
         let used = gauge(&member, "etcd_mvcc_db_total_size_in_bytes").await?;
         let share = used / gauge(&member, "etcd_server_quota_backend_bytes").await?;
@@ -123,13 +122,13 @@ async fn an_almost_empty_store_counts_little() -> Result<()> {
     let mut client = member.client().await;
     client.put("a", "b").await?;
     client.maintenance.defragment(pb::DefragmentRequest {}).await?;
-    // etcd: 20 to 25 kB.
+    // etcd reports 20 to 25 kB.
     assert!(client.status().await?.db_size_in_use <= 25_000);
     Ok(())
 }
 
-/// A snapshot that its client hardly takes keeps freed pages from being used again. Writes go on, the
-/// file stays below twice the quota, and the client is told.
+/// A snapshot that its client stops reading keeps freed pages from being reused. The member aborts
+/// it with an error, so that writes continue and the file stays at about twice the quota.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_taken_too_slowly_is_given_up() -> Result<()> {
     const QUOTA: u64 = 20_000_000;
@@ -152,7 +151,7 @@ async fn a_snapshot_taken_too_slowly_is_given_up() -> Result<()> {
     // More than the quota is pinned now. The member notices that in the background.
     fill(&mut client, 3).await?;
     member.log_with("aborted sending a database snapshot").await;
-    // Five times the quota in all.
+    // This writes five times the quota in total.
     fill(&mut client, 10).await?;
     assert!(file_bytes(&member) < 2 * QUOTA + 5_000_000, "{}", file_bytes(&member));
     assert!(alarms(&mut client).await?.is_empty());
@@ -163,13 +162,13 @@ async fn a_snapshot_taken_too_slowly_is_given_up() -> Result<()> {
         }
     };
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
-    // A new one is whole.
+    // A new snapshot completes.
     let mut snapshot = other.maintenance.snapshot(pb::SnapshotRequest {}).await?.into_inner();
     while snapshot.message().await?.is_some() {}
     Ok(())
 }
 
-/// Starts a member, writes so many megabytes, and asks for the compaction of all but `kept`.
+/// Starts a member, writes `megabytes` values of 1 MB to `kept` keys, and starts a compaction.
 async fn sparse(flags: &[&str], megabytes: u8, kept: u8) -> Result<(Member, Client)> {
     let member = Member::under_test(flags).await;
     let mut client = member.client().await;

@@ -1,4 +1,4 @@
-//! `RangeStream` (since 3.7) answers what `Range` answers, in pieces.
+//! Tests that `RangeStream`, which was added in 3.7, returns the same result as `Range`, in chunks.
 
 use anyhow::Result;
 use api::{etcdserverpb as pb, kv::RawKeyValue};

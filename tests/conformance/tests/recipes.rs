@@ -1,4 +1,5 @@
-//! The client library against a member: locks, elections, sessions, and watches that outlive it.
+//! Tests the client library against a member: locks, elections, sessions, and watches across
+//! restarts.
 
 use std::time::Duration;
 
@@ -37,7 +38,7 @@ async fn a_lock_has_one_owner_and_a_queue() {
     let mut first = Mutex::new(&sessions[0], "l");
     first.lock().await.unwrap();
     assert_eq!(first.key(), format!("l/{:x}", sessions[0].lease()));
-    // Whoever has it may take it again.
+    // The owner may lock it again.
     first.lock().await.unwrap();
 
     let mut second = Mutex::new(&sessions[1], "l");
@@ -54,7 +55,7 @@ async fn a_lock_has_one_owner_and_a_queue() {
     let mut third = Mutex::new(&sessions[2], "l");
     let waiting = async { timeout(LONG, third.lock()).await.unwrap().unwrap() };
     let leaving = async {
-        // The second gives up its place, the first the lock.
+        // The second leaves the queue, and the first releases the lock.
         second.unlock().await.unwrap();
         first.unlock().await.unwrap();
     };
@@ -69,7 +70,7 @@ async fn a_lock_goes_with_its_session() {
     let client = client(&member).await;
     let lost = Session::new(&client, 600).await.unwrap();
     Mutex::new(&lost, "l").lock().await.unwrap();
-    // It learns of its revocation at its next renewal, after a third of its TTL.
+    // The session detects its revocation at its next renewal, after a third of its TTL.
     let successor = Session::new(&client, 20).await.unwrap();
     let mut mutex = Mutex::new(&successor, "l");
     let (locked, ()) = tokio::join!(timeout(LONG, mutex.lock()), async {
@@ -77,7 +78,7 @@ async fn a_lock_goes_with_its_session() {
     });
     locked.unwrap().unwrap();
 
-    // A place whose lease is gone is no lock.
+    // A waiter whose lease has been revoked does not get the lock.
     let owner = Session::new(&client, 600).await.unwrap();
     Mutex::new(&owner, "m").lock().await.unwrap();
     let mut late = Mutex::new(&successor, "m");
@@ -117,7 +118,7 @@ async fn an_election_has_one_leader_after_the_other() {
         first.resign().await.unwrap();
     });
     elected.unwrap().unwrap();
-    // The candidate of the campaign that was given up stood on, and proclaims anew.
+    // The abandoned campaign may have left its key, so either value can be observed first.
     assert!(["second", "second too"].contains(&leader().await.as_str()));
     assert_eq!(first.proclaim("x").await, Err(Error::Recipe("election: not leader")));
     second.resign().await.unwrap();
@@ -177,7 +178,8 @@ async fn a_watch_outlives_the_member() {
     for value in ["2", "3"] {
         member.kill();
         member.restart().await.unwrap();
-        // The first call after a loss may meet the lost connection; a read waits that out.
+        // The first call after a restart may use the broken connection. A read is retried until it
+        // reconnects.
         timeout(LONG, client.range(kv::get("k"))).await.unwrap().unwrap();
         put(value).await.unwrap();
     }

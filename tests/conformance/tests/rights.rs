@@ -1,7 +1,8 @@
-//! Roles and their users' rights, to the order of permissions, as in etcd 3.7.1.
+//! Tests that roles are stored and evaluated as in etcd 3.7.1, including the order of their
+//! permissions.
 //!
-//! `OXETCD_BIN=/path/to/etcd-3.7 UPDATE=1 cargo test -p conformance --test rights` writes what
-//! `crates/state/auth/testdata/roles.txt` has.
+//! To record `crates/state/auth/testdata/roles.txt`, run `OXETCD_BIN=/path/to/etcd-3.7 UPDATE=1
+//! cargo test -p conformance --test rights`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! The warnings of slow requests: their texts, fields and values, as etcd 3.7.1 writes them.
+//! Tests that the warnings about slow requests have the same texts, fields and values as in etcd
+//! 3.7.1.
 
 use anyhow::{Context as _, Result};
 use api::etcdserverpb as pb;
@@ -8,13 +9,14 @@ use serde_json::Value;
 /// The fields that differ from run to run.
 const VARYING: [&str; 7] = ["level", "ts", "caller", "took", "start time", "time spent", "remote"];
 
-/// The log with all that was written until now: lines are written in order, and a compaction has one.
+/// Returns the log with all lines so far. Lines are written in order, so it waits for that of a new
+/// compaction.
 async fn whole_log(member: &Member, client: &mut Client) -> Result<String> {
     client.kv.compact(pb::CompactionRequest { revision: 2, physical: true }).await?;
     Ok(member.log_with("finished scheduled compaction").await)
 }
 
-/// The warnings with this text, without what differs from run to run.
+/// Returns the warnings with this message, without the fields in [`VARYING`].
 fn warnings(log: &str, message: &str) -> Vec<Value> {
     let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let lines = lines.filter(|line| line["msg"] == message && line["level"] == "warn");
@@ -26,7 +28,7 @@ fn warnings(log: &str, message: &str) -> Vec<Value> {
     found
 }
 
-/// A request without the id in its header.
+/// Returns the text of a request without the ID in its header.
 fn without_id(request: &Value) -> String {
     let text = request.as_str().expect("a text");
     let (before, after) = text.split_once("ID:").expect("a header");

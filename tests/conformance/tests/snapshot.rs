@@ -1,4 +1,5 @@
-//! `Maintenance.Snapshot`: the stream, what is in it, and what it does not hold up.
+//! Tests `Maintenance.Snapshot`: the format of the stream, its contents, and that it blocks no
+//! other request.
 
 use anyhow::{Result, ensure};
 use api::etcdserverpb as pb;
@@ -7,14 +8,14 @@ use backend::bbolt::Db;
 use conformance::{client::Client, member::Member, watching::WatchStream};
 use tonic::Streaming;
 
-/// Pieces of the file are this long, but for the last.
+/// The size of every chunk of the file except the last.
 const PIECE_BYTES: usize = 32 << 10;
 
 async fn begin(client: &mut Client) -> Result<Streaming<pb::SnapshotResponse>> {
     Ok(client.maintenance.snapshot(pb::SnapshotRequest {}).await?.into_inner())
 }
 
-/// Reads a stream to its end and checks its shape; returns the file.
+/// Reads the rest of a stream, checks its chunks and its hash, and returns the file.
 async fn finish(mut stream: Streaming<pb::SnapshotResponse>, mut file: Vec<u8>) -> Result<Vec<u8>> {
     let mut hash = None;
     let mut total = None;
@@ -35,7 +36,8 @@ async fn finish(mut stream: Streaming<pb::SnapshotResponse>, mut file: Vec<u8>) 
     Ok(file)
 }
 
-/// The values of the key bucket hold a text: the file is read with no knowledge of its writer.
+/// Returns whether a value in the `key` bucket contains `text`. The file is read as a plain bbolt
+/// database.
 fn holds(file: &[u8], text: &str) -> bool {
     let db = Db::open(file).expect("a database");
     db.check(&mut |fault| panic!("{fault}")).expect("bytes in memory are read");
@@ -55,7 +57,8 @@ async fn fill(client: &mut Client, megabytes: usize) -> Result<()> {
     Ok(())
 }
 
-/// As etcd 3.8 has it: the leader stands in every header, and these answers have one.
+/// As in etcd 3.8, every response header names the leader, and all of these responses have a
+/// header.
 #[tokio::test]
 async fn every_header_names_the_leader() -> Result<()> {
     let member = Member::under_test(&[]).await;
@@ -127,7 +130,7 @@ async fn readers_that_leave_hold_up_nobody() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     fill(&mut client, 12).await?;
-    // A connection each: what is not read takes room of a connection.
+    // Each gets its own connection, because unread data fills a connection's flow control window.
     let mut abandoned = Vec::new();
     for _ in 0..6 {
         let mut client = member.client().await;
@@ -136,7 +139,7 @@ async fn readers_that_leave_hold_up_nobody() -> Result<()> {
         abandoned.push((client, stream));
     }
     drop(abandoned);
-    // More than are served at once.
+    // These are more snapshots than the member serves concurrently.
     for _ in 0..20 {
         let mut stream = begin(&mut client).await?;
         stream.message().await?.expect("a first piece");

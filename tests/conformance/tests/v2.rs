@@ -1,8 +1,9 @@
-//! The v2 API over plain HTTP: a few hundred requests and what etcd 3.4 answers.
+//! Tests the v2 HTTP API, mainly by comparing the responses to a few hundred requests with those of
+//! etcd 3.4.
 //!
-//! `transcripts/v2-answers.txt` is what etcd 3.4 answers to `transcripts/v2-requests.txt`:
-//! `OXETCD_BIN=/path/to/etcd-3.4 UPDATE=1 cargo test -p conformance --test v2 transcript` writes it;
-//! without `UPDATE` the same compares a real etcd with it.
+//! `transcripts/v2-answers.txt` has etcd 3.4's responses to `transcripts/v2-requests.txt`. To
+//! record it, run `OXETCD_BIN=/path/to/etcd-3.4 UPDATE=1 cargo test -p conformance --test v2
+//! transcript`. Without `UPDATE`, that command checks a real etcd against it.
 
 use std::{
     collections::VecDeque,
@@ -23,17 +24,17 @@ fn transcript(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("transcripts").join(name)
 }
 
-/// What the requests are sent to, and what is kept between them.
+/// A member, and the state that is kept between the lines of the transcript.
 struct Session {
     member: Member,
-    /// What differs between two members, and what stands for it.
+    /// The values that differ between members, each with its placeholder.
     names: Vec<(String, &'static str)>,
     authorization: Option<String>,
     watches: VecDeque<Exchange>,
 }
 
 impl Session {
-    /// Waits until all is told to the cluster that a new member tells.
+    /// Waits until the new member has published its attributes and the cluster version.
     async fn new(member: Member) -> Result<Session> {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -55,7 +56,7 @@ impl Session {
         Ok(Session { member, names, authorization: None, watches: VecDeque::new() })
     }
 
-    /// One line of the requests; what came of it, if anything did.
+    /// Runs one line of the requests, and returns its part of the transcript, if it has one.
     async fn run(&mut self, line: &str) -> Result<Option<String>> {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         let text = match word {
@@ -115,13 +116,13 @@ impl Session {
         let mut headers = vec![("content-type", kind)];
         headers.extend(self.authorization.as_ref().map(|value| ("authorization", value.as_str())));
         if request.starts_with("HEAD") {
-            // There is no body, whatever its length is said to be.
+            // The response has no body, whatever its Content-Length is.
             return open(&self.member, request, &headers, Some(body)).await?.head().await;
         }
         ask(&self.member, request, &headers, body).await
     }
 
-    /// A text with names in the place of what differs, and of times.
+    /// Replaces member-specific values and times by placeholders.
     fn without_names(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for (value, name) in &self.names {
@@ -133,7 +134,7 @@ impl Session {
         });
         // A key that expires a second late has a negative TTL, where it would have had none.
         let text = replaced(&text, ",\"ttl\":-", |_| String::new()).replace(",\"ttl\":-", "");
-        // The remaining time, as if none had passed.
+        // Round the remaining TTL up to its original value.
         replaced(&text, "\"ttl\":", |left| match left.parse::<u64>() {
             Ok(left) if left > 400 => left.next_multiple_of(500).to_string(),
             Ok(1..=3) => "3".to_owned(),
@@ -142,7 +143,7 @@ impl Session {
     }
 }
 
-/// A text with what follows each `mark`, up to the next `"`, `,` or `}`, in another form.
+/// Applies `with` to the text after each `mark`, up to the next `"`, `,` or `}`.
 fn replaced(text: &str, mark: &str, with: impl Fn(&str) -> String) -> String {
     let mut parts = text.split(mark);
     let mut out = parts.next().unwrap_or_default().to_owned();
@@ -155,7 +156,7 @@ fn replaced(text: &str, mark: &str, with: impl Fn(&str) -> String) -> String {
     out
 }
 
-/// What is compared of an answer.
+/// Formats the parts of a response that are compared.
 fn show(answer: &Answer, whole: bool) -> String {
     let mut text = format!("{}", answer.status);
     for name in ["allow", "content-type", "x-etcd-index"] {
@@ -226,8 +227,8 @@ async fn keys(member: &Member) -> Result<String> {
     Ok(ask(member, "GET /v2/keys?recursive=true&sorted=true", &[], "").await?.body)
 }
 
-/// What was acknowledged is there after a crash, with its indexes and its history, whether the store
-/// has been written since or only the log.
+/// Acknowledged writes survive a crash with their indexes and history, whether they have reached
+/// the backend or only the WAL.
 #[tokio::test]
 async fn nothing_acknowledged_is_lost_in_a_crash() -> Result<()> {
     let mut member = Member::under_test(&["--enable-v2", "--snapshot-count=50"]).await;
@@ -263,7 +264,7 @@ async fn without_the_flag_there_is_no_v2_api() -> Result<()> {
     Ok(())
 }
 
-/// A body, a path and a number of watchers that nobody needs.
+/// Tests an excessively deep path and an excessively large body.
 #[tokio::test]
 async fn what_is_too_large_is_refused() -> Result<()> {
     let mut member = Member::under_test(&["--enable-v2"]).await;
@@ -271,7 +272,7 @@ async fn what_is_too_large_is_refused() -> Result<()> {
     let answer = ask(&member, &path, &[], "").await?;
     assert_eq!(answer.status, 400);
     let answer = put(&member, "big", &"x".repeat(11 << 20)).await;
-    // A server that does not read on may close the connection before it is all sent.
+    // The server may close the connection before the whole body has been sent.
     if let Ok(answer) = answer {
         assert_eq!((answer.status, answer.body.contains("http: POST too large")), (400, true));
     }
@@ -283,7 +284,7 @@ async fn what_is_too_large_is_refused() -> Result<()> {
     Ok(())
 }
 
-/// What a path means is what rights are judged by, however it is written.
+/// Permissions apply to the normalized path, however it is spelled.
 #[tokio::test]
 async fn no_spelling_of_a_path_leads_past_the_rights() -> Result<()> {
     let mut session = Session::new(Member::under_test(&["--enable-v2"]).await).await?;

@@ -1,6 +1,6 @@
-//! The watch service: identifiers, starts, progress, filters, fragments, ends and crowds.
+//! Tests the watch service: IDs, start revisions, progress, filters, fragments and cancellation.
 //!
-//! Source: behaviour of etcd 3.5 and 3.7. Every test owns a server.
+//! The expectations come from etcd 3.5 and 3.7. Every test has its own server.
 
 use anyhow::Result;
 use api::{
@@ -16,12 +16,12 @@ use conformance::{
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
-/// Every event of some messages, in order.
+/// Returns the events of all responses, in order.
 fn events(responses: &[pb::WatchResponse]) -> Vec<&Event> {
     responses.iter().flat_map(|response| &response.events).collect()
 }
 
-/// Kind, key, value and revision of an event, for comparison.
+/// Returns the type, key, value and revision of an event.
 fn brief(event: &Event) -> (i32, String, String, i64) {
     let kv = decode_one(event.kv.as_ref().unwrap());
     let text = |bytes: &Bytes| String::from_utf8(bytes.to_vec()).unwrap();
@@ -31,7 +31,7 @@ fn brief(event: &Event) -> (i32, String, String, i64) {
 const PUT: i32 = EventType::Put as i32;
 const DELETE: i32 = EventType::Delete as i32;
 
-/// A watcher that was refused: the message that creates it also cancels it.
+/// Asserts that a watcher was refused, with a message that both creates and cancels it.
 #[track_caller]
 fn assert_refused(response: &pb::WatchResponse, reason: &str) {
     assert!(response.created && response.canceled, "{response:?}");
@@ -50,19 +50,19 @@ async fn ids_are_counted_or_chosen() -> Result<()> {
 
     stream.send_create(pb::WatchCreateRequest { watch_id: 1, ..watch_key("a") })?;
     assert_eq!(stream.next().await?.watch_id, 1);
-    // The counter stands at 1, which is taken.
+    // The next automatic ID would be 1, which is taken.
     stream.send_create(watch_key("a"))?;
     assert_eq!(stream.next().await?.watch_id, 2);
     stream.send_create(pb::WatchCreateRequest { watch_id: 1 << 40, ..watch_key("a") })?;
     assert_eq!(stream.next().await?.watch_id, 1 << 40);
 
-    // A counted id is not given again after its watcher ended.
+    // An automatic ID is not reused after its watcher is canceled.
     stream.send_cancel(0)?;
     assert_eq!(stream.next().await?.watch_id, 0);
     stream.send_create(watch_key("a"))?;
     assert_eq!(stream.next().await?.watch_id, 3);
 
-    // A chosen id is free again after its watcher ended.
+    // A client-chosen ID can be reused after its watcher is canceled.
     stream.send_cancel(1)?;
     assert!(stream.next().await?.canceled);
     stream.send_create(pb::WatchCreateRequest { watch_id: 1, ..watch_key("a") })?;
@@ -119,7 +119,7 @@ async fn a_compacted_start_is_cancelled_with_the_compact_revision() -> Result<()
     assert_eq!(cancelled.cancel_reason, "");
     assert_eq!(revision(&cancelled.header), 0, "{cancelled:?}");
 
-    // The compact revision itself can be watched from, on the same stream.
+    // A watch can start at the compacted revision itself, on the same stream.
     stream.send_create(start(4))?;
     assert!(stream.next().await?.created);
     let responses = stream.until_event(6).await?;
@@ -279,7 +279,7 @@ async fn filters_drop_events_and_empty_messages() -> Result<()> {
         WatchStream::create(&client, filtered(&[FilterType::Nodelete])).await?;
     let (mut neither, _) =
         WatchStream::create(&client, filtered(&[FilterType::Noput, FilterType::Nodelete])).await?;
-    // Filters without a meaning filter nothing.
+    // Unknown filters are ignored.
     let unknown = pb::WatchCreateRequest { filters: vec![9, -1], ..watch_key("a") };
     let (mut all, _) = WatchStream::create(&client, unknown).await?;
 
@@ -296,7 +296,7 @@ async fn filters_drop_events_and_empty_messages() -> Result<()> {
     assert_eq!(kinds(&all.until_event(5).await?), [(PUT, 2), (DELETE, 3), (PUT, 4), (DELETE, 5)]);
     neither.expect_silence().await?;
 
-    // The same filters on history.
+    // The filters also apply to past events.
     let past = pb::WatchCreateRequest { start_revision: 2, ..filtered(&[FilterType::Noput]) };
     let (mut stream, _) = WatchStream::create(&client, past).await?;
     assert_eq!(kinds(&stream.until_event(5).await?), [(DELETE, 3), (DELETE, 5)]);
@@ -359,7 +359,7 @@ async fn manual_progress() -> Result<()> {
     assert!(response.events.is_empty() && !response.canceled && !response.created);
     assert_eq!(revision(&response.header), 2);
 
-    // While a watcher waits for the future, the stream cannot say that it has seen everything.
+    // The stream reports no progress while one of its watchers starts in the future.
     stream.send_create(pb::WatchCreateRequest { start_revision: 10, ..watch_key("a") })?;
     assert!(stream.next().await?.created);
     stream.send_progress()?;
@@ -403,7 +403,7 @@ async fn periodic_progress_is_sent_to_idle_watchers_that_asked() -> Result<()> {
     Ok(())
 }
 
-/// A put of `key`, as an operation of a transaction.
+/// Returns a put operation for a transaction.
 fn put_op(key: &str, value: Bytes) -> pb::RequestOp {
     let put = pb::PutRequest { key: key.to_owned().into(), value, ..Default::default() };
     pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
@@ -441,7 +441,7 @@ async fn large_messages_are_fragmented_when_asked() -> Result<()> {
         assert!(responses.iter().any(|response| response.fragment), "nothing is fragmented");
         for (response, next) in responses.iter().zip(&responses[1..]) {
             assert!(prost::Message::encoded_len(response) < LIMIT + 300_000);
-            // A revision goes on in the next message only after a fragment.
+            // A revision continues in the next message only after a fragment.
             let end = mod_revision(response.events.last().unwrap());
             let goes_on = end == mod_revision(&next.events[0]);
             assert!(response.fragment || !goes_on, "revision {end} is split without a mark");
@@ -492,7 +492,7 @@ async fn a_required_leader_is_there() -> Result<()> {
 async fn ending_streams_takes_their_watchers_away() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
-    // Many streams come and go; a server that keeps their watchers grows and slows down.
+    // Open and close many streams. A server that leaked their watchers would grow and slow down.
     for round in 0..300 {
         let (stream, _) = WatchStream::create(&client, watch_key("a")).await?;
         drop(stream);

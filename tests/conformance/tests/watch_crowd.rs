@@ -1,4 +1,5 @@
-//! Many watchers, and one that never reads.
+//! Tests that a stream which is never read neither delays a thousand other watchers nor uses
+//! unbounded memory.
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -9,14 +10,15 @@ use conformance::{
     watching::{WatchStream, mod_revision, watch_key, watch_prefix},
 };
 
-/// Streams of the crowd, and watchers on each of them.
+/// The number of streams that are read, and of watchers on each.
 const STREAMS: usize = 20;
 const WATCHERS: usize = 50;
-/// Watchers of the stream that nobody reads, and what they miss meanwhile.
+/// The number of watchers on the unread stream, and of further puts while it is not read.
 const DEAF: usize = 8;
 const FILL: usize = 8000;
 
-/// Receives until each watcher of the stream saw as many events as were sent; fails on a gap.
+/// Receives events until each watcher of the stream has `count` of them, and fails on a gap or a
+/// duplicate.
 async fn receive_all(mut stream: WatchStream, first: i64, count: i64) -> Result<()> {
     let mut next = vec![first; WATCHERS];
     let mut done = 0;
@@ -38,7 +40,7 @@ async fn a_thousand_watchers_do_not_wait_for_one_that_never_reads() -> Result<()
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
 
-    // Its own connection, so that its full window blocks no other stream.
+    // It gets its own connection, so that its full flow control window blocks no other stream.
     let deaf_client = member.client().await;
     let (mut deaf, _) = WatchStream::create(&deaf_client, watch_prefix("")).await?;
     for _ in 1..DEAF {
@@ -62,13 +64,13 @@ async fn a_thousand_watchers_do_not_wait_for_one_that_never_reads() -> Result<()
         task.await??;
     }
 
-    // What the deaf stream does not read must not pile up: 8 times 32 MiB of it.
+    // The unread events must not be buffered, which would take 8 times 32 MiB.
     let before = anonymous_memory(member.pid()?)?;
     fill(&client, FILL, 4 << 10).await?;
     let grown = anonymous_memory(member.pid()?)?.saturating_sub(before);
     assert!(grown < 160 << 20, "memory grew by {} MiB", grown >> 20);
 
-    // It lost nothing either.
+    // The unread stream has still lost no event.
     let mut next = [2; DEAF];
     while next.iter().any(|next| *next < 2 + EVENTS + FILL as i64) {
         let response = deaf.next().await?;
@@ -81,7 +83,7 @@ async fn a_thousand_watchers_do_not_wait_for_one_that_never_reads() -> Result<()
     Ok(())
 }
 
-/// A stream with [`WATCHERS`] watchers on the hot key.
+/// Opens a stream with [`WATCHERS`] watchers of the key `hot`.
 async fn crowded_stream(client: &Client) -> Result<WatchStream> {
     let (mut stream, _) = WatchStream::create(client, watch_key("hot")).await?;
     for id in 1..WATCHERS {

@@ -1,26 +1,26 @@
-//! How many bytes are allocated. The allocator itself knows how much it has of the kernel alone, and
-//! on Linux it does not subtract what it has given back.
+//! Counts the allocated bytes. mimalloc only knows how much it has obtained from the kernel, and on
+//! Linux it does not subtract what it has returned.
 //!
-//! Each thread counts for itself, and adds to the sum of all when it has counted much, and when it
-//! ends: the sum is right but for [`UNSUMMED_MAX`] a thread.
+//! Each thread keeps a local count, and adds it to the global sum when it grows large and when the
+//! thread exits. The sum is therefore off by at most [`UNSUMMED_MAX`] per thread.
 //!
-//! A block that is taken and let go of at once costs about a nanosecond more for it: 9.3 ns instead of
-//! 8.2, the best of nine rounds each.
+//! Counting adds about a nanosecond to an allocation that is freed at once: 9.3 ns instead of 8.2,
+//! the best of nine rounds each.
 //!
-//! Invariant: counting takes no memory of the allocator but where a thread counts for the first time,
-//! and by then it counts already.
+//! Counting itself allocates only on a thread's first call, after its local count has been
+//! initialized, so it cannot recurse without end.
 
 use std::{
     cell::Cell,
     sync::atomic::{AtomicIsize, Ordering},
 };
 
-/// What a thread has counted and not added to the sum is at most this much, either way.
+/// The limit of a thread's local count, in both directions.
 const UNSUMMED_MAX: isize = 32 * 1024;
-/// A count that no block can bring within the bounds.
+/// The local count of a thread that has not started counting or has exited. No change can bring it
+/// within the limit, so every call takes the slow path.
 const NOT_COUNTING: isize = isize::MIN / 2;
 
-/// The sum.
 static SUM: AtomicIsize = AtomicIsize::new(0);
 
 thread_local! {
@@ -29,7 +29,7 @@ thread_local! {
     static END: End = const { End };
 }
 
-/// Adds to the sum what is left when its thread ends.
+/// Adds a thread's local count to the sum when the thread exits.
 struct End;
 
 impl Drop for End {
@@ -39,12 +39,12 @@ impl Drop for End {
     }
 }
 
-/// Bytes of all blocks as they were asked for.
+/// Returns the total requested size of all live blocks.
 pub(crate) fn bytes() -> u64 {
     u64::try_from(SUM.load(Ordering::Relaxed)).unwrap_or(0)
 }
 
-/// Counts bytes that are taken, or, below zero, let go of.
+/// Records an allocation, or a deallocation if `change` is negative.
 #[inline]
 pub(super) fn count(change: isize) {
     let unsummed = UNSUMMED.get() + change;
@@ -58,7 +58,7 @@ pub(super) fn count(change: isize) {
 #[cold]
 fn add(change: isize) {
     if HAS_ENDED.get() {
-        // What other parts of the thread let go of as it ends.
+        // Other thread-local destructors can still free memory.
         SUM.fetch_add(change, Ordering::Relaxed);
         return;
     }
@@ -77,9 +77,9 @@ mod tests {
     use std::{hint::black_box, sync::Mutex, thread};
 
     const MIB: u64 = 1 << 20;
-    /// Held by tests that have much.
+    /// Serializes the tests that allocate a lot.
     static MUCH: Mutex<()> = Mutex::new(());
-    /// More than other tests have at a time.
+    /// An upper bound of what concurrent tests allocate.
     const OTHERS: u64 = 8 * MIB;
 
     #[test]
@@ -102,7 +102,7 @@ mod tests {
         const THREADS: u64 = 1000;
         let _much = MUCH.lock().unwrap();
         let before = bytes();
-        // Too little for a thread to add to the sum before it ends.
+        // Each block is too small to reach the sum before its thread exits.
         let left = |_| thread::spawn(|| black_box(vec![1_u8; 30 << 10])).join().unwrap();
         let left: Vec<Vec<u8>> = (0..THREADS).map(left).collect();
         let all = THREADS * (30 << 10);

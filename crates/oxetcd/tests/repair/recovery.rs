@@ -1,4 +1,5 @@
-//! What `etcdutl recover` knows of the backup and of earlier revisions, and the commands that it suggests.
+//! Tests how `etcdutl recover` accounts for the backup and for earlier revisions, and the commands
+//! that it suggests.
 
 use std::io::{BufRead, BufReader, Write};
 
@@ -126,7 +127,7 @@ fn a_request_is_dropped_if_a_quorum_has_returned_before_it_is_carried_out() {
     survivor.kill();
     other.respawn(&[]);
     report("m1");
-    // This is what a command leaves that is killed together with the survivor.
+    // A command that is killed together with the survivor leaves this request file behind.
     let order = json!({
         "cluster": own["cluster"], "survivor": peer("m0"), "last": own["last"], "new_cluster": 7,
         "new_member": 8, "bump_revision": 0, "unheard": [peer("m1")["id"]],

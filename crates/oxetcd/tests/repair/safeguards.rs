@@ -1,4 +1,4 @@
-//! Data dirs in states where going on blindly would lose data.
+//! Tests that commands refuse data directories on which continuing would lose data.
 
 use std::{
     io::{Read, Write},

@@ -1,5 +1,5 @@
-//! Measures the backup: its lag, the time of a restore, and its cost. Each function prints its figures, and
-//! says whether they reach the goal.
+//! Measures the backup's lag, restore time and overhead. Each function prints its results, and
+//! returns whether they meet the goal.
 
 use std::{
     collections::VecDeque,
@@ -21,10 +21,10 @@ use crate::{
     process::{anonymous_memory, command, stdout_of},
 };
 
-/// Bytes of a value that fills a store, as of a pod. A quarter of them are random, so that they compress
-/// about as well.
+/// The size of the values that fill the backend, which is that of a pod. A quarter of each value is
+/// random, so that it compresses about as well as a pod.
 const VALUE_BYTES: usize = 8000;
-/// Time for which the backup is given to deal with a filled store.
+/// How long the backup may take to catch up with a filled backend.
 const FILLED_LIMIT: Duration = Duration::from_secs(300);
 
 /// Waits until the backup runs, and returns the leader.
@@ -33,7 +33,8 @@ async fn shipper(cluster: &Cluster) -> Result<usize> {
     cluster.wait_leader(READY_LIMIT).await
 }
 
-/// Measures the time from a put's answer until the bucket has answered for it, beside `rate` puts a second.
+/// Measures the time from a put's acknowledgement until it is in object storage, at `rate` puts a
+/// second.
 pub async fn lag(cluster: &Cluster, rate: u32, time: Duration) -> Result<bool> {
     let leader = shipper(cluster).await?;
     let (server, connection) = (cluster.server(leader), cluster.connection(leader));
@@ -103,14 +104,15 @@ pub async fn restore(cluster: &mut Cluster, url: &str, megabytes: usize) -> Resu
     Ok(took <= Duration::from_secs(60) && reads <= 12)
 }
 
-/// Finds the number of segments in what `etcdutl restore` says.
+/// Parses the number of segments from the output of `etcdutl restore`.
 fn segments(said: &str) -> Result<usize> {
     let (_, after) = said.split_once("segments to replay: ").context("a number of segments")?;
     Ok(after.split(';').next().unwrap_or_default().parse()?)
 }
 
-/// Loads the cluster and one without a backup in turns, for a second each, and compares neighbouring rounds.
-/// A merge may fall into a round of the other cluster: the share of processor time has all of them.
+/// Alternately loads this cluster and one without a backup for a second each, and compares adjacent
+/// rounds. A merge of segments can fall into a round of the other cluster, but the share of CPU
+/// time includes it.
 pub async fn cost(
     cluster: &mut Cluster,
     plain: Options,
@@ -180,22 +182,21 @@ fn pid(cluster: &mut Cluster, slot: usize) -> Result<u32> {
     cluster.member(slot).pid().context("the member has exited")
 }
 
-/// Reads the private memory of a member.
 fn memory_mib(cluster: &mut Cluster, slot: usize) -> Result<i64> {
     Ok(i64::try_from(anonymous_memory(pid(cluster, slot)?)? >> 20)?)
 }
 
-/// Computes the part of a member's processor time that the threads of its backup had.
+/// Returns the fraction of a member's CPU time that its backup threads have used.
 fn share(cluster: &mut Cluster, slot: usize) -> Result<f64> {
     let process = format!("/proc/{}", pid(cluster, slot)?);
-    // Time in the program and in the system, after the name in brackets.
+    // The user and system times follow the name in parentheses.
     let ticks = |stat: String| -> f64 {
         let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
         fields.skip(11).take(2).flat_map(str::parse::<f64>).sum()
     };
     let threads = fs::read_dir(format!("{process}/task"))?.flatten();
     let stats = threads.flat_map(|thread| fs::read_to_string(thread.path().join("stat")));
-    // Threads that have ended count for the backup, which starts one for each request.
+    // Threads that have exited are attributed to the backup, which starts one for each request.
     let others: f64 = stats.filter(|stat| !stat.contains("(backup")).map(ticks).sum();
     Ok(1.0 - others / ticks(fs::read_to_string(process + "/stat")?))
 }

@@ -1,4 +1,4 @@
-//! An S3 server on loopback: moto, from `pip install 'moto[s3]' flask flask-cors`.
+//! Runs moto as a local S3 server. Install it with `pip install 'moto[s3]' flask flask-cors`.
 
 use std::path::Path;
 
@@ -10,7 +10,8 @@ use crate::{
     process::{Process, command},
 };
 
-/// Starts `moto_server` with its log and keys in a folder. Returns it, and the URL of a new bucket.
+/// Starts `moto_server`, with its log and credentials in a directory. Returns the process and the
+/// URL of a new bucket.
 pub fn start(program: &Path, folder: &Path) -> Result<(Process, String)> {
     let address = test_ports::reserve()?;
     let mut moto = command(program);

@@ -1,5 +1,5 @@
-//! Tries and measures the continuous backup: `cargo run -p cluster --bin backup -- --help`. Ends with 1 when
-//! a goal is missed.
+//! Tests and measures the continuous backup: `cargo run -p cluster --bin backup -- --help`. Exits
+//! with 1 if a goal is missed.
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 

@@ -1,4 +1,4 @@
-//! What a member that was away does to the others while it catches up.
+//! Measures the leader's put latency while a follower catches up after downtime.
 //!
 //! `cargo run --release -p cluster --bin catchup`
 
@@ -43,9 +43,8 @@ struct Arguments {
     directory: Option<PathBuf>,
 }
 
-/// How much longer the leader's p99 may be meanwhile.
+/// The factor by which the leader's p99 may increase during the catch-up.
 const GOAL: f64 = 2.0;
-/// It may take so long to catch up.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(300);
 
 fn main() -> Result<ExitCode> {
@@ -113,7 +112,8 @@ fn run(arguments: &Arguments, binary: &Binary, by: &str) -> Result<bool> {
     Ok(verdict(&before, &during))
 }
 
-/// Waits until the member has applied what the leader had when it looked.
+/// Waits until `member` has reached the leader's current applied index. Returns the time since
+/// `began`.
 async fn caught_up(
     cluster: &Cluster,
     leader: usize,

@@ -1,7 +1,8 @@
-//! Chaos on a cluster of processes: `cargo run -p cluster --bin chaos -- --minutes 30 --members 3`.
+//! Runs the chaos test: `cargo run -p cluster --bin chaos -- --minutes 30 --members 3`.
 //!
-//! Kills, pauses, cuts, delays, moves leaders and changes the membership while clients read, write
-//! and watch; judges what they recorded. Ends with 1 when anything was found.
+//! It kills and pauses members, partitions and delays the network, transfers leadership and changes
+//! the membership while clients read, write and watch. Then it checks the recorded history. Exits
+//! with 1 if it finds a violation.
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
@@ -110,7 +111,7 @@ fn main() -> Result<ExitCode> {
     Ok(if ok { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Whether members get namespaces; says why not when they cannot.
+/// Returns whether to use network namespaces, and prints the reason if they are unavailable.
 fn wired(arguments: &Arguments) -> Result<bool> {
     if arguments.loopback {
         return Ok(false);
@@ -125,7 +126,8 @@ fn wired(arguments: &Arguments) -> Result<bool> {
     }
 }
 
-/// Plants each kind of fault into copies of the history; whether all were found.
+/// Plants each kind of fault into a copy of the history. Returns whether the checkers found all of
+/// them.
 fn plant_all(summary: &Summary, seed: u64) -> bool {
     println!("planted faults:");
     let mut all = true;

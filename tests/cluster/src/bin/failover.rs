@@ -1,4 +1,4 @@
-//! How long a cluster takes no writes when its leader is killed.
+//! Measures how long a cluster accepts no writes after its leader is killed.
 //!
 //! `cargo run --release -p cluster --bin failover -- --kills 30`
 
@@ -35,9 +35,9 @@ struct Arguments {
     election_timeout: u64,
 }
 
-/// The share of kills that must stay within the goal, and the goal in election timeouts.
+/// The fraction of failovers that must meet the goal, and the goal in election timeouts.
 const GOAL: (f64, f64) = (0.95, 2.0);
-/// A pause between two attempts to write at one member.
+/// The interval between attempts to write through each survivor.
 const ATTEMPTS: Duration = Duration::from_millis(20);
 
 fn main() -> Result<ExitCode> {
@@ -76,7 +76,7 @@ fn main() -> Result<ExitCode> {
     Ok(if reached { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Kills the leader, measures, and makes the cluster whole again.
+/// Kills the leader, measures the failover, and restarts the killed member.
 async fn one(cluster: &mut Cluster) -> Result<Duration> {
     let leader = cluster.wait_leader(READY_LIMIT).await?;
     let survivors: Vec<Connection> = cluster
@@ -86,7 +86,7 @@ async fn one(cluster: &mut Cluster) -> Result<Duration> {
         .map(|slot| cluster.connection(slot))
         .collect();
     for connection in &survivors {
-        // Connections are made beforehand: their making is not the cluster's time.
+        // Connect in advance, so that connecting is not measured.
         connection.status().await?;
     }
     let pause = Duration::from_millis(rand::rng().random_range(0..1000));
@@ -96,12 +96,12 @@ async fn one(cluster: &mut Cluster) -> Result<Duration> {
     let gap = first_write(survivors, killed).await?;
     cluster.member(leader).start()?;
     cluster.wait_ready(READY_LIMIT).await?;
-    // A leader that takes over needs the newcomer's progress to be steady.
+    // Let replication to the restarted member settle before the next election.
     tokio::time::sleep(Duration::from_millis(500)).await;
     Ok(gap)
 }
 
-/// The time from `killed` until any survivor has accepted a write.
+/// Returns the time from `killed` until any survivor accepts a write.
 async fn first_write(survivors: Vec<Connection>, killed: Instant) -> Result<Duration> {
     let mut attempts = JoinSet::new();
     let deadline = killed + READY_LIMIT;

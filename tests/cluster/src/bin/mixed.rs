@@ -1,7 +1,8 @@
-//! One oxetcd member in a cluster with real etcd: what works, step by step.
+//! Tests one oxetcd member in a cluster with two real etcd members: `cargo run -p cluster --bin
+//! mixed`.
 //!
-//! `cargo run -p cluster --bin mixed`. Two members of etcd are started, the third is added and
-//! started as `existing`. A step that fails is told with its reason; the next goes on.
+//! The etcd members start first, and oxetcd then joins them. If a step fails, the reason is printed
+//! and the next step still runs.
 
 use std::{
     process::ExitCode,
@@ -31,11 +32,11 @@ struct Arguments {
     logs: bool,
 }
 
-/// The slot of the member that joins.
+/// The slot of the oxetcd member.
 const OURS: usize = 2;
-/// A further slot, for a learner.
+/// The slot for a learner.
 const LEARNER: usize = 3;
-/// So many entries make a snapshot, and so few are kept for slow followers.
+/// The values of `--snapshot-count` and `--snapshot-catchup-entries`.
 const SNAPSHOT: (u64, u64) = (200, 50);
 
 /// How long a membership change is retried.
@@ -72,7 +73,7 @@ struct Run<'a> {
     logs: bool,
 }
 
-/// Runs one step and tells how it went.
+/// Runs one step and prints its result.
 macro_rules! step {
     ($run:ident, $name:literal, $step:expr) => {{
         let began = Instant::now();
@@ -246,7 +247,7 @@ impl Run<'_> {
         self.equal().await
     }
 
-    /// Without one of the two, the other needs our vote.
+    /// With one etcd member down, the other needs oxetcd's vote.
     async fn vote(&mut self) -> Result<()> {
         for killed in [0, 1] {
             self.cluster.member(killed).kill();
@@ -284,7 +285,7 @@ impl Run<'_> {
         self.equal().await
     }
 
-    /// `to` is away so long that `from`, which leads, has to send it a snapshot.
+    /// Keeps `to` down until the leader `from` has to send it a snapshot.
     async fn snapshot(&mut self, from: usize, to: usize) -> Result<()> {
         self.lead_by(from).await?;
         self.cluster.member(to).kill();

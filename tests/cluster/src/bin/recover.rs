@@ -1,7 +1,8 @@
-//! Times the way from "two of three gone" to three voters, with mutual TLS, authentication and `--wal-dir`:
-//! `cargo run -p cluster --bin recover -- --binary target/release/oxetcd --megabytes 1000`.
+//! Measures the time from the loss of two of three members back to three voters, with mutual TLS,
+//! authentication and `--wal-dir`: `cargo run -p cluster --bin recover -- --binary
+//! target/release/oxetcd --megabytes 1000`.
 //!
-//! Ends with 1 when that takes a minute, or the history has changed.
+//! Exits with 1 if that takes a minute or more, or if the history has changed.
 
 use std::time::Duration;
 

@@ -51,7 +51,7 @@ enum Trial {
     },
 }
 
-/// The figures of the table of slow disks, with their decimals.
+/// The columns of the result table, each with its number of decimals.
 const COLUMNS: [(&str, usize); 6] = [
     ("log sync, ms", 1),
     ("writes per fdatasync", 1),
@@ -76,7 +76,8 @@ impl Arguments {
         serde_json::from_str(&report).context("read the load's report")
     }
 
-    /// Runs one round of a comparison and returns its runs, for each workload oxetcd's first.
+    /// Runs one round of `bench compare` and returns its runs. For each workload, oxetcd's run
+    /// comes first.
     fn compare(&self, more: &[&str]) -> Result<Vec<Value>> {
         let mut words = vec!["compare".to_owned(), format!("--dir={}", self.dir.display())];
         for (flag, name) in [("oxetcd", Some(&self.oxetcd)), ("etcd", self.etcd.as_ref())] {

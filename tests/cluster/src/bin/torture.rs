@@ -1,4 +1,4 @@
-//! The model-based test of a binary: `cargo xtask torture --seed 1` (`docs/internals/torture.md`).
+//! Runs the model-based torture test: `cargo xtask torture --seed 1` (`docs/internals/torture.md`).
 //!
 //! Exits with 1 if a check fails, or if the run has tested nothing.
 

@@ -1,9 +1,9 @@
-//! Replaces the members of a running cluster by those of another release:
-//! `cargo run -p cluster --bin upgrade -- --from PATH`, or `cargo xtask upgrade`, which builds the old one.
+//! Tests a rolling upgrade under load: `cargo run -p cluster --bin upgrade -- --from PATH`, or
+//! `cargo xtask upgrade`, which builds the old release first.
 //!
-//! `--from etcd --rounds 1` replaces a real etcd, whose data is taken over.
+//! `--from etcd --rounds 1` migrates from a real etcd.
 //!
-//! Ends with 1 when anything was lost, or anything else was found.
+//! Exits with 1 if data was lost or another check fails.
 
 use std::{path::PathBuf, process::ExitCode};
 

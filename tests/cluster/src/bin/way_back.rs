@@ -1,5 +1,6 @@
-//! Goes from a real etcd to oxetcd and back: `cargo run -p cluster --bin way_back`, or
-//! `cargo xtask interop way-back` for every release. With `--megabytes 2000` it times an export instead.
+//! Tests a migration from a real etcd to oxetcd and the rollback: `cargo run -p cluster --bin
+//! way_back`, or `cargo xtask interop way-back` for every release. With `--megabytes 2000`, it
+//! measures an export instead.
 
 use anyhow::Result;
 use clap::Parser;

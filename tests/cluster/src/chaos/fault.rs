@@ -1,85 +1,73 @@
-//! The kinds of faults.
+//! The kinds of faults, and the lists from which they are drawn.
 
 use std::fmt;
 
 use rand::{rngs::SmallRng, seq::IndexedRandom};
 
-/// What is done to a cluster.
+/// A fault, or an action of an operator. Faults named `...Leader`, `...Majority` and `...All` apply
+/// the preceding fault to the leader, to more than half of the members, and to all of them at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Fault {
-    /// One member is killed and started again later.
+    /// Kills one member, and restarts it later.
     Kill,
-    /// The leader is.
     KillLeader,
-    /// More than half are.
     KillMajority,
-    /// All are, at once.
     KillAll,
-    /// One member is asked to end and started again later.
+    /// Stops one member with SIGTERM, and restarts it later.
     Terminate,
-    /// One member stands still for a while.
+    /// Suspends one member with SIGSTOP.
     Pause,
-    /// The leader does.
     PauseLeader,
-    /// More than half do.
     PauseMajority,
-    /// The disk of one member hangs.
+    /// Stalls the disk of one member.
     Freeze,
-    /// The disk of the leader does.
     FreezeLeader,
-    /// The machine of one member loses power: what it had not synced may be gone.
+    /// Kills one member and drops some or all of its unsynced data.
     PowerLoss,
-    /// That of the leader does.
     PowerLossLeader,
-    /// Those of more than half do.
     PowerLossMajority,
-    /// All do, at once.
     PowerLossAll,
-    /// The disk of one member is full.
+    /// Fills the disk of one member.
     FullDisk,
-    /// Syncs of one member are slow.
+    /// Delays the syncs of one member.
     SlowSync,
-    /// Those of the leader are.
     SlowSyncLeader,
-    /// Syncs of one member fail.
+    /// Makes the syncs of one member fail.
     FailSync,
-    /// One member is cut off from the others; clients still reach it.
+    /// Cuts one member off from its peers. Clients still reach it.
     Isolate,
-    /// The leader is.
     IsolateLeader,
-    /// The members are cut into two parts.
+    /// Partitions the members into two groups.
     Halves,
-    /// Nothing that one member sends arrives, though it hears the others.
+    /// Drops the packets that one member sends to its peers.
     Mute,
-    /// Nothing arrives at one member, though the others hear it.
+    /// Drops the packets that one member's peers send to it.
     Deaf,
-    /// The leader hears nobody and is heard.
     DeafLeader,
-    /// Each member reaches only some of the others.
+    /// Lets each member reach only some of its peers.
     Ring,
-    /// One member loses its cable: neither members nor clients reach it.
+    /// Cuts one member off from both peers and clients.
     Unplug,
-    /// Packets are late, each by its own.
+    /// Delays each packet by a random time.
     Slow,
-    /// Packets are lost.
+    /// Drops packets at random.
     Lossy,
-    /// The leadership is moved.
+    /// Transfers the leadership.
     MoveLeader,
-    /// A learner is added, promoted, and another member removed.
+    /// Adds a learner, promotes it, and removes another member.
     Rotate,
-    /// A member is removed, wiped and comes back as a new one.
+    /// Removes a member, wipes it, and adds it again as a new one.
     Replace,
-    /// A learner joins a member that was on its own.
+    /// Adds a learner to a single-member cluster.
     Grow,
-    /// That learner becomes a voter.
+    /// Promotes that learner.
     Promote,
-    /// One of two members is removed and wiped.
+    /// Removes and wipes one of two members.
     Shrink,
-    /// The store of one member is made compact, whatever else happens meanwhile.
+    /// Defragments one member's backend, concurrently with other faults.
     Defragment,
 }
 
-/// Faults of processes.
 pub const PROCESS: &[Fault] = &[
     Fault::Kill,
     Fault::KillLeader,
@@ -93,10 +81,10 @@ pub const PROCESS: &[Fault] = &[
     Fault::PauseMajority,
 ];
 
-/// Faults of processes whose disks are their own.
+/// The faults that need a [`crate::disk::Disk`].
 pub const DISK: &[Fault] = &[Fault::Freeze, Fault::FreezeLeader];
 
-/// Faults of members on disks that lose what was not synced.
+/// The faults that need a [`crate::volatile::Volatile`] disk.
 pub const VOLATILE: &[Fault] = &[
     Fault::PowerLoss,
     Fault::PowerLoss,
@@ -112,7 +100,6 @@ pub const VOLATILE: &[Fault] = &[
     Fault::FailSync,
 ];
 
-/// Faults of the network.
 pub const NETWORK: &[Fault] = &[
     Fault::Isolate,
     Fault::IsolateLeader,
@@ -127,12 +114,12 @@ pub const NETWORK: &[Fault] = &[
     Fault::Lossy,
 ];
 
-/// Changes that an operator makes.
+/// The actions of an operator.
 pub const OPERATOR: &[Fault] =
     &[Fault::MoveLeader, Fault::MoveLeader, Fault::Rotate, Fault::Replace];
 
-/// One of `faults` that makes sense with so many members. With two or more this is one draw, whatever
-/// their number.
+/// Draws one of `faults` that applies to a cluster of this size. With two or more members, this
+/// consumes exactly one random choice.
 pub fn draw(faults: &[Fault], members: usize, rng: &mut SmallRng) -> Fault {
     loop {
         let fault = *faults.choose(rng).expect("there are some");
@@ -143,7 +130,8 @@ pub fn draw(faults: &[Fault], members: usize, rng: &mut SmallRng) -> Fault {
 }
 
 impl Fault {
-    /// Whether it makes sense with a single member, and differs there from the other faults.
+    /// Returns whether the fault applies to a single member, and is not the same as another fault
+    /// there.
     pub fn suits_one(self) -> bool {
         match self {
             Fault::Kill

@@ -1,11 +1,13 @@
-//! Changes of membership of one or two members: a learner joins a member on its own, becomes a voter,
-//! one of the two goes, and so on. Between these steps faults strike as ever.
+//! Membership changes in a cluster of one or two members. A learner joins the single member and is
+//! promoted, one of the two is removed, and the cycle repeats. Other faults continue between these
+//! steps.
 //!
-//! A second voter that has never run could not be added: the first would answer nothing until it does.
+//! The second member must join as a learner. As a voter that has not started, it would cost the
+//! first one its quorum.
 //!
-//! Of two voters both are a quorum. So one is removed only while both run and the network is whole,
-//! and is wiped only after the other has written something durable on its own: had its power gone
-//! before, it might not know that the removal was committed, and could never learn it any more.
+//! Two voters need both for a quorum, so one is removed only while both run and the network is
+//! healthy. It is wiped only after the other has committed a write alone. If the other lost power
+//! before that, it might not know that the removal was committed, and could never find out.
 
 use std::time::{Duration, Instant};
 
@@ -17,11 +19,11 @@ use super::{fault::Fault, membership::Change, nemesis::Nemesis};
 use crate::cluster::{Cluster, READY_LIMIT};
 
 impl Nemesis<'_> {
-    /// One step of an operator of one or two members.
+    /// Takes the next step of the cycle, or transfers the leadership.
     pub(super) async fn operate_few(&mut self, cluster: &mut Cluster) -> Result<()> {
         let two = cluster.configured().len() > 1;
         if !two && self.rng.random_bool(0.7) {
-            // It is on its own for half of the time.
+            // This keeps the cluster at one member for about half of the time.
             return Ok(());
         }
         if two && self.rng.random_bool(0.3) {
@@ -49,7 +51,7 @@ impl Nemesis<'_> {
         self.shrink(cluster, learner).await
     }
 
-    /// Waits until all members serve; if they do not soon, the network is made whole.
+    /// Waits until all members serve, and heals the active faults if they do not do so soon.
     async fn settle(&mut self, cluster: &mut Cluster) -> Result<()> {
         let mut last = cluster.wait_ready(Duration::from_secs(3)).await;
         for _ in 0..10 {
@@ -64,7 +66,7 @@ impl Nemesis<'_> {
         last.context("before a change of members")
     }
 
-    /// The slot of the learner, as a quorum knows it.
+    /// Returns the slot of the learner in the linearizable member list.
     async fn learner(&mut self, cluster: &mut Cluster) -> Result<Option<usize>> {
         let members = self.ask_members(cluster).await?;
         let Some(learner) = members.iter().find(|member| member.is_learner) else {
@@ -78,7 +80,7 @@ impl Nemesis<'_> {
         slot.context("a learner is in no slot").map(Some)
     }
 
-    /// The members; asked once more when the network is whole.
+    /// Returns the member list. If that fails, heals the network and tries again.
     async fn ask_members(&mut self, cluster: &mut Cluster) -> Result<Vec<pb::Member>> {
         if let Ok(members) = cluster.members().await {
             return Ok(members);
@@ -88,7 +90,7 @@ impl Nemesis<'_> {
         cluster.members().await.context("ask for the members")
     }
 
-    /// Makes a voter of the learner, if there is one: neither hashes nor watches can be had of it.
+    /// Promotes the learner, if there is one, because a learner serves neither hashes nor watches.
     pub(super) async fn promote_last(&mut self, cluster: &mut Cluster) -> Result<()> {
         self.settle(cluster).await?;
         match self.learner(cluster).await? {
@@ -109,7 +111,7 @@ impl Nemesis<'_> {
         self.insist(cluster, Change::Promote(learner)).await
     }
 
-    /// One of two goes: the learner, or either of two voters.
+    /// Removes the learner, or else a random one of the two voters.
     async fn shrink(&mut self, cluster: &mut Cluster, learner: Option<usize>) -> Result<()> {
         self.end_network(cluster)?;
         let all = cluster.configured();
@@ -123,7 +125,7 @@ impl Nemesis<'_> {
         cluster.member(leaving).replace()
     }
 
-    /// Has a member write to its log; what it writes is no change of a key.
+    /// Commits a lease grant through a member. That is a write that changes no key.
     async fn write_alone(&mut self, cluster: &mut Cluster, slot: usize) -> Result<()> {
         let deadline = Instant::now() + READY_LIMIT;
         loop {

@@ -1,4 +1,4 @@
-//! Changes of membership under faults: tried until they are done or undone.
+//! Membership changes under faults, which are retried until they succeed.
 
 use std::time::{Duration, Instant};
 
@@ -8,15 +8,15 @@ use rand::{Rng, seq::IndexedRandom};
 use super::nemesis::Nemesis;
 use crate::cluster::Cluster;
 
-/// How long one change is tried before the run fails.
+/// How long a change is retried before the run fails.
 const CHANGE_LIMIT: Duration = Duration::from_secs(300);
-/// After so many tries the network is made whole.
+/// The number of failed attempts after which the faults are healed.
 const TRIES_UNDER_FAULTS: usize = 4;
-/// How long a removed member may take to end by itself.
+/// How long a removed member may take to exit.
 const REMOVED_LIMIT: Duration = Duration::from_secs(10);
 
 impl Nemesis<'_> {
-    /// A learner comes, becomes a voter, and another member goes.
+    /// Adds a learner, promotes it, and removes another member.
     pub(super) async fn rotate(&mut self, cluster: &mut Cluster) -> Result<()> {
         let Some(&newcomer) = cluster.spare().first() else { return Ok(()) };
         let all = cluster.configured();
@@ -29,7 +29,7 @@ impl Nemesis<'_> {
         self.leave(cluster, leaving).await
     }
 
-    /// A member goes, and comes back with nothing.
+    /// Removes a member, and adds it again without its data.
     pub(super) async fn replace(&mut self, cluster: &mut Cluster) -> Result<()> {
         let all = cluster.configured();
         let slot = *all.choose(&mut self.rng).expect("a cluster has members");
@@ -43,7 +43,7 @@ impl Nemesis<'_> {
         Ok(())
     }
 
-    /// A member is removed, ends by itself, and its data is wiped.
+    /// Removes a member, waits for it to exit, and wipes its data.
     async fn leave(&mut self, cluster: &mut Cluster, slot: usize) -> Result<()> {
         self.insist(cluster, Change::Remove(slot)).await?;
         self.end_removed(cluster, slot).await;
@@ -52,20 +52,20 @@ impl Nemesis<'_> {
         Ok(())
     }
 
-    /// Waits for the end of a member whose removal was answered.
+    /// Waits for a removed member to exit, and kills it if it does not.
     pub(super) async fn end_removed(&mut self, cluster: &mut Cluster, slot: usize) {
         let member = cluster.member(slot);
         if member.is_running() {
             match member.wait_end(REMOVED_LIMIT).await {
                 Ok(_) => self.summary.removed_ended += 1,
-                // One that was cut off cannot know.
+                // A partitioned member cannot learn of its removal.
                 Err(_) => self.summary.removed_stayed += 1,
             }
         }
         member.kill();
     }
 
-    /// Tries a change until it is made, and fails after [`CHANGE_LIMIT`].
+    /// Retries a change until it succeeds, and fails after [`CHANGE_LIMIT`].
     pub(super) async fn insist(&mut self, cluster: &mut Cluster, change: Change) -> Result<()> {
         let (deadline, mut attempt) = (Instant::now() + CHANGE_LIMIT, 0);
         loop {
@@ -92,7 +92,8 @@ impl Nemesis<'_> {
         }
     }
 
-    /// Starts every member that does not run, but for one that is to go and that no quorum needs.
+    /// Starts every stopped member, except one that is being removed and is not needed for a
+    /// quorum.
     fn start_all_but(&mut self, cluster: &mut Cluster, change: Change) -> Result<()> {
         let all = cluster.configured();
         for &slot in &all {
@@ -106,7 +107,7 @@ impl Nemesis<'_> {
     }
 }
 
-/// A change of membership.
+/// A membership change of the member in a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     AddLearner(usize),
@@ -116,7 +117,7 @@ pub(super) enum Change {
 }
 
 impl Change {
-    /// Makes it once; fine when it was made already.
+    /// Attempts the change once. Succeeds if it has already been made.
     async fn make(self, cluster: &mut Cluster) -> Result<()> {
         match self {
             Change::AddLearner(slot) => cluster.add(slot, true).await,

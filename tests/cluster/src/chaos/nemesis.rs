@@ -1,4 +1,4 @@
-//! Who makes the faults, and ends them.
+//! The nemesis, which injects faults into a cluster and heals them.
 
 use std::time::{Duration, Instant};
 
@@ -23,12 +23,11 @@ use crate::{
     network::{CLIENT, Rule},
 };
 
-/// Between two looks at what is due.
+/// The interval at which the schedules are checked.
 const TICK: Duration = Duration::from_millis(100);
-/// Makes another seed of the plan's.
+/// XORed with the plan's seed to seed the defragmentations.
 const UPKEEP: u64 = 0x4755_6b65_6570;
 
-/// Makes and ends faults.
 pub(crate) struct Nemesis<'a> {
     pub(super) plan: &'a Plan,
     pub(crate) rng: SmallRng,
@@ -42,14 +41,14 @@ pub(crate) struct Nemesis<'a> {
     upkeep: Upkeep,
 }
 
-/// What an operator does to a store now and then, beside all faults: these are drawn on their own.
+/// Schedules defragmentations, which overlap with all faults and have their own random generator.
 struct Upkeep {
     rng: SmallRng,
     due: Instant,
     under_way: JoinSet<()>,
 }
 
-/// When the next fault of a class is due, or when the present one ends.
+/// When the next fault of a class begins, or when the active one is healed.
 struct Schedule {
     due: Instant,
     active: bool,
@@ -61,13 +60,13 @@ impl Schedule {
     }
 }
 
-/// When to make the next fault.
+/// Returns a random time for the next fault.
 fn soon(rng: &mut SmallRng) -> Instant {
     Instant::now() + Duration::from_millis(rng.random_range(500..6000))
 }
 
-/// How many milliseconds a fault may last. A member on its own serves nobody meanwhile: more is to be
-/// learnt from more faults.
+/// Returns the maximum duration of a fault in milliseconds. A single member serves nothing during a
+/// fault, so more and shorter faults test it better.
 fn longest(cluster: &Cluster, of_several: u64) -> u64 {
     if cluster.configured().len() == 1 { of_several.min(2500) } else { of_several }
 }
@@ -94,7 +93,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Makes faults until the time of the plan is over.
+    /// Injects faults for the duration of the plan.
     pub(super) async fn rage(&mut self, cluster: &mut Cluster, load: &Load) -> Result<()> {
         let began = Instant::now();
         let mut told = Instant::now();
@@ -126,7 +125,7 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// Ends all faults: the network whole, every member running.
+    /// Heals the network and the disks, and makes every member run.
     pub(super) async fn make_peace(&mut self, cluster: &mut Cluster) -> Result<()> {
         self.end_network(cluster)?;
         self.end_process(cluster)?;
@@ -148,13 +147,13 @@ impl<'a> Nemesis<'a> {
         let Some(&slot) = cluster.running().choose(rng) else { return };
         let mut maintenance = cluster.connection(slot).maintenance;
         under_way.spawn(async move {
-            // One that a fault keeps from it makes an error of it.
+            // A fault can make the request fail.
             let _ = maintenance.defragment(pb::DefragmentRequest {}).await;
         });
         self.count(Fault::Defragment, &format!("[{slot}]"));
     }
 
-    /// Notes members that ended by themselves, and starts them again.
+    /// Records the members that have crashed, and schedules their restart.
     pub(crate) fn collect_crashes(&mut self, cluster: &mut Cluster) {
         let crashes = cluster.crashes();
         self.summary.ended_for_disk = cluster.ended_for_disk();
@@ -166,7 +165,6 @@ impl<'a> Nemesis<'a> {
             !member.is_running() && !member.is_paused() && !member.is_frozen()
         });
         if ended && !self.process.active {
-            // A member that ended is started again so that the run can go on.
             self.process.active = true;
             self.process.due = Instant::now() + Duration::from_secs(1);
         }
@@ -184,7 +182,7 @@ impl<'a> Nemesis<'a> {
         *self.summary.faults.entry(fault).or_default() += 1;
     }
 
-    /// Begins or ends a fault of processes.
+    /// Injects a process or disk fault, or heals the active one.
     async fn process(&mut self, cluster: &mut Cluster) -> Result<()> {
         if self.process.active {
             self.end_process(cluster)?;
@@ -202,7 +200,7 @@ impl<'a> Nemesis<'a> {
         self.strike(cluster, fault).await
     }
 
-    /// Begins a fault of processes or disks, which lasts until [`Nemesis::end_process`].
+    /// Injects a process or disk fault, which lasts until [`Nemesis::end_process`].
     pub(crate) async fn strike(&mut self, cluster: &mut Cluster, fault: Fault) -> Result<()> {
         let victims = self.victims(cluster, fault).await;
         self.count(fault, &format!("{victims:?}"));
@@ -284,7 +282,7 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// Begins or ends a fault of the network.
+    /// Injects a network fault, or heals the active one.
     async fn network(&mut self, cluster: &mut Cluster) -> Result<()> {
         if self.network.active {
             self.end_network(cluster)?;
@@ -295,7 +293,7 @@ impl<'a> Nemesis<'a> {
         self.disturb(cluster, fault).await
     }
 
-    /// Begins a fault of the network, which lasts until [`Nemesis::end_network`].
+    /// Injects a network fault, which lasts until [`Nemesis::end_network`].
     pub(crate) async fn disturb(&mut self, cluster: &mut Cluster, fault: Fault) -> Result<()> {
         let mut all = cluster.configured();
         let leader = cluster.leader().await;
@@ -330,7 +328,7 @@ impl<'a> Nemesis<'a> {
                 format!("{deaf}")
             }
             Fault::Ring => {
-                // Of three members one pair is cut; of five each reaches two neighbours.
+                // With three members, one pair is cut. With five, each reaches its two neighbours.
                 let second = all[1];
                 for (i, &a) in all.iter().enumerate() {
                     for (j, &b) in all.iter().enumerate() {
@@ -406,14 +404,14 @@ impl<'a> Nemesis<'a> {
         all.shuffle(&mut self.rng);
         let Some(&to) = all.first() else { return Ok(()) };
         let moved = tokio::time::timeout(Duration::from_secs(10), cluster.move_leader(to));
-        // With a broken network this may well fail.
+        // This can fail during a network fault.
         if !matches!(moved.await, Ok(Ok(()))) {
             self.summary.failed_changes += 1;
         }
         Ok(())
     }
 
-    /// Membership changes need all processes; half of them meet a broken network.
+    /// Starts all members, which a membership change needs, and heals the network half of the time.
     pub(super) fn prepare_change(&mut self, cluster: &mut Cluster) -> Result<()> {
         self.end_process(cluster)?;
         self.process.due = soon(&mut self.rng);

@@ -1,4 +1,4 @@
-//! Faults planted into a recorded history, to show that the checkers find such.
+//! Plants faults into a recorded history, to test that the checkers detect them.
 
 use crate::history::{
     History,
@@ -6,34 +6,30 @@ use crate::history::{
 };
 use rand::{Rng, rngs::SmallRng};
 
-/// A fault of a server, as a history would show it.
+/// A server bug, as it would appear in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
-    /// A read answers the version before the newest.
+    /// A read returns an outdated version.
     StaleRead,
-    /// A write was answered though it never happened: nobody sees it.
+    /// No watcher sees an acknowledged write.
     LostWrite,
-    /// An answered write happened at another revision.
+    /// A write reports the wrong revision.
     WrongRevision,
-    /// A comparison that held is answered as one that did not.
+    /// A transaction whose comparison held reports that it failed.
     WrongBranch,
-    /// A value nobody wrote is read.
+    /// A read returns a value that was never written.
     Corruption,
-    /// An event is left out.
     LostEvent,
-    /// An event comes twice.
     RepeatedEvent,
-    /// Two messages change places.
     SwappedMessages,
-    /// The events of one revision come in two messages.
+    /// The events of one revision are split over two messages.
     TornRevision,
-    /// A progress message runs ahead of the events.
+    /// A progress notification overtakes events.
     EarlyBookmark,
-    /// Keys of a lease go before its time.
+    /// The keys of a lease are deleted before it expires.
     EarlyExpiry,
 }
 
-/// All kinds.
 pub const ALL: &[Planted] = &[
     Planted::StaleRead,
     Planted::LostWrite,
@@ -48,7 +44,7 @@ pub const ALL: &[Planted] = &[
     Planted::EarlyExpiry,
 ];
 
-/// Plants a fault somewhere; false when the history has no place for it.
+/// Plants a fault at a random place. Returns false if the history has no suitable place.
 pub fn plant(what: Planted, history: &mut History, rng: &mut SmallRng) -> bool {
     match what {
         Planted::StaleRead => stale_read(history, rng),
@@ -70,7 +66,7 @@ pub fn plant(what: Planted, history: &mut History, rng: &mut SmallRng) -> bool {
     }
 }
 
-/// Changes an answer that `change` accepts, beginning at a random one.
+/// Modifies the first response that `change` accepts, searching from a random position.
 fn answers(
     history: &mut History,
     rng: &mut SmallRng,
@@ -90,8 +86,8 @@ fn answers(
     })
 }
 
-/// Gives a read the answer that an earlier read of the same key had, when that is older than a
-/// write that was answered in between.
+/// Replaces the response to a read by that of an earlier read of the same key, although a write was
+/// acknowledged between the two.
 fn stale_read(history: &mut History, rng: &mut SmallRng) -> bool {
     let from = rng.random_range(0..history.operations.len().max(1));
     let later = from..history.operations.len();
@@ -126,7 +122,7 @@ fn stale_read(history: &mut History, rng: &mut SmallRng) -> bool {
     false
 }
 
-/// Takes an answered put out of every watcher's messages.
+/// Removes the events of an acknowledged write from all watch streams.
 fn lost_write(history: &mut History, rng: &mut SmallRng) -> bool {
     let Some((_, _, revision)) = pick_event(history, rng) else { return false };
     // Nothing else would reveal an expiry, or a write without a response.
@@ -164,12 +160,12 @@ fn wrong_branch(history: &mut History, rng: &mut SmallRng) -> bool {
     false
 }
 
-/// A record, a message and the revision of an event in it, at random.
+/// Picks a random event, and returns the indexes of its record and message, and its revision.
 fn pick_event(history: &History, rng: &mut SmallRng) -> Option<(usize, usize, i64)> {
     let mut places = Vec::new();
     for (r, record) in history.watches.iter().enumerate() {
         for (m, message) in record.messages.iter().enumerate() {
-            // Neither the first nor the last: there must be something around it.
+            // The fault needs messages before and after it.
             if m > 2 && m + 3 < record.messages.len() && !message.events.is_empty() {
                 places.push((r, m, message.events[0].event.revision()));
             }
@@ -221,7 +217,7 @@ fn stream(what: Planted, history: &mut History, rng: &mut SmallRng) -> bool {
     false
 }
 
-/// Says that a lease was renewed just before its keys went.
+/// Records a lease renewal shortly before the keys of the lease were deleted.
 fn early_expiry(history: &mut History, rng: &mut SmallRng) -> bool {
     let serial = crate::history::serial::check(history);
     let expiries = &serial.expiries;

@@ -1,45 +1,40 @@
-//! What a run of chaos was and found, on one page.
+//! The report of a chaos run.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use super::fault::Fault;
 use crate::judgement::Judgement;
 
-/// The result of a run.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// The seed of faults and requests.
     pub seed: u64,
-    /// What members ran.
+    /// The descriptions of the members' executables.
     pub members: Vec<String>,
-    /// Voters.
     pub voters: usize,
-    /// How long faults were made.
+    /// How long faults were injected.
     pub raged: Duration,
-    /// Faults by kind.
     pub faults: BTreeMap<Fault, usize>,
-    /// Changes of membership or leadership that were refused or not answered.
+    /// Membership changes and leadership transfers that were refused or timed out.
     pub failed_changes: usize,
-    /// Removed members that ended by themselves.
+    /// Removed members that exited on their own.
     pub removed_ended: usize,
-    /// Removed members that did not, within ten seconds.
+    /// Removed members that had to be killed after ten seconds.
     pub removed_stayed: usize,
-    /// Changes that were not synced when the power went.
+    /// File system changes that were unsynced at a power loss.
     pub unsynced: usize,
-    /// Of those, the ones that were lost in whole or in part.
+    /// How many of those were lost, entirely or in part.
     pub lost: usize,
-    /// Processes that ended because their disk was full or failed: as they should.
+    /// Processes that exited, as expected, because their disk was full or failing.
     pub ended_for_disk: usize,
-    /// Packets carried and dropped.
+    /// The numbers of delivered and dropped packets.
     pub packets: Option<(u64, u64)>,
-    /// Processes that ended by themselves, and panics.
+    /// Panics and unexpected exits.
     pub crashes: Vec<String>,
-    /// What clients saw, judged.
+    /// The results of the history checks.
     pub judgement: Judgement,
 }
 
 impl Summary {
-    /// Whether nothing was found.
     pub fn is_ok(&self) -> bool {
         self.judgement.is_ok() && self.crashes.is_empty()
     }

@@ -1,4 +1,4 @@
-//! One member: its flags, directory and process.
+//! One member of a test cluster: its flags, data directory, disk and process.
 
 use std::{
     os::unix::process::CommandExt,
@@ -18,17 +18,17 @@ use crate::{
     volatile::{Lost, Volatile},
 };
 
-/// Why a new member ends that comes when nobody of the cluster runs, as etcd does: it is to be started
-/// again.
+/// The error with which a joining member exits, as in etcd, if none of its peers is running. It
+/// must then be started again.
 pub(crate) const NOBODY_TO_ASK: &str = "cannot fetch cluster info from peer urls";
 
-/// Why a member ends whose removal took effect.
+/// The message with which a member exits after its removal.
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
-/// A slot with what runs in it.
+/// A slot of a cluster, and the member that currently occupies it.
 pub struct Member {
     slot: usize,
-    /// Counts members that the slot has had: each has a name and a directory of its own.
+    /// The number of earlier members in this slot. Each has its own name and data directory.
     generation: u32,
     pub binary: Binary,
     client: String,
@@ -36,15 +36,15 @@ pub struct Member {
     directory: PathBuf,
     token: String,
     flags: Vec<String>,
-    /// `--initial-cluster` and `--initial-cluster-state`; `None`: not part of the cluster.
+    /// The values of `--initial-cluster` and `--initial-cluster-state`, or `None` for a spare slot.
     joined: Option<(String, String)>,
-    /// For what the next process needs beside that, such as `--force-new-cluster`.
+    /// Additional flags for the next start only, such as `--force-new-cluster`.
     pub once: Vec<String>,
-    /// Further flags that it gets only while it runs oxetcd.
+    /// Additional flags that apply only while the member runs oxetcd.
     pub oxetcd_flags: Vec<String>,
-    /// What the next member in this slot runs, if that differs.
+    /// The executable of the next member in this slot, if it differs.
     pub successor: Option<Binary>,
-    /// Further environment variables of its processes.
+    /// Additional environment variables.
     pub environment: Vec<(&'static str, String)>,
     /// The memory limit of its next oxetcd processes, in bytes. It requires root and memory cgroups.
     pub memory_limit: Option<u64>,
@@ -59,22 +59,22 @@ pub struct Member {
     cgroup: Option<Arc<Cgroup>>,
     paused: bool,
     namespace: Option<Arc<Namespace>>,
-    /// Where its data is, instead of `directory`. Dropped after the process.
+    /// The disk that holds the data instead of `directory`. Dropped after the process.
     pub(super) disk: Option<Disk>,
-    /// Another kind of disk. Dropped after the process, too.
+    /// The in-memory alternative to `disk`. Also dropped after the process.
     pub(super) volatile: Option<Volatile>,
     frozen: bool,
-    /// Whether its disk is full or fails now.
+    /// Whether the disk is currently full or failing.
     faulty: bool,
-    /// Whether it was while the process ran: then the process may end.
+    /// Whether the disk was full or failing while the current process ran, which excuses its exit.
     ailing: bool,
-    /// How often it did.
+    /// The number of exits that were excused in this way.
     pub ended_for_disk: usize,
-    /// How much of the log was looked through for crashes.
+    /// The length of the log that has been searched for crashes.
     judged: usize,
-    /// Its removal was asked for; the answer may be lost.
+    /// Whether its removal has been requested, with or without a response.
     pub(super) leaving: bool,
-    /// Its log has said that it is removed. It ends seconds later, perhaps after the next look.
+    /// Whether it has logged its removal. It exits seconds later, possibly after the next check.
     is_removed: bool,
 }
 
@@ -121,27 +121,23 @@ impl Member {
         }
     }
 
-    /// Its name: slot and generation.
     pub fn name(&self) -> String {
         format!("m{}-{}", self.slot + 1, self.generation)
     }
 
-    /// The address for peers.
     pub fn peer_url(&self) -> &str {
         &self.peer
     }
 
-    /// The address for clients.
     pub fn client_url(&self) -> &str {
         &self.client
     }
 
-    /// Installs another executable, which the next process runs.
+    /// Sets the executable for the next start.
     pub fn install(&mut self, binary: &Binary) {
         self.binary = binary.clone();
     }
 
-    /// Where it keeps its data.
     pub fn data_dir(&self) -> PathBuf {
         self.volume().join(format!("{}.etcd", self.name()))
     }
@@ -176,13 +172,14 @@ impl Member {
         self.volatile.as_mut().context("the member has no disk that loses anything")
     }
 
-    /// Its machine loses power: the process ends, and what was not synced goes, or some of it.
+    /// Simulates a power loss: kills the process, and drops some or all of the unsynced data.
     pub fn lose_power(&mut self) -> Result<Lost> {
         self.kill();
         Ok(self.volatile()?.lose_power())
     }
 
-    /// Its disk is full, or every sync of it fails. The process may end for that.
+    /// Fills the disk if `full` is set, and otherwise makes every sync fail. The process may then
+    /// exit.
     pub fn break_disk(&mut self, full: bool) -> Result<()> {
         let disk = self.volatile()?;
         disk.fill(full);
@@ -191,13 +188,13 @@ impl Member {
         Ok(())
     }
 
-    /// So long takes every sync.
+    /// Delays every sync by `each`.
     pub fn slow_disk(&mut self, each: Duration) -> Result<()> {
         self.volatile()?.slow(each);
         Ok(())
     }
 
-    /// Ends faults of its disk.
+    /// Undoes [`Member::break_disk`] and [`Member::slow_disk`].
     pub fn heal_disk(&mut self) {
         if let Some(disk) = &self.volatile {
             disk.fill(false);
@@ -207,22 +204,23 @@ impl Member {
         self.faulty = false;
     }
 
-    /// Where its output goes.
     pub fn log_path(&self) -> PathBuf {
         self.directory.join(format!("m{}.log", self.slot + 1))
     }
 
-    /// `name=peer-url`.
+    /// Returns its entry in `--initial-cluster`.
     pub fn initial_entry(&self) -> String {
         format!("{}={}", self.name(), self.peer)
     }
 
-    /// Makes it part of the cluster, with the value of `--initial-cluster`.
+    /// Sets `--initial-cluster` and `--initial-cluster-state`, which makes the slot part of the
+    /// cluster.
     pub fn join_as(&mut self, initial_cluster: &str, state: &str) {
         self.joined = Some((initial_cluster.to_owned(), state.to_owned()));
     }
 
-    /// A new member in this slot: no data, another name, not part of the cluster yet.
+    /// Prepares the slot for a new member, which has a new name and no data, and has not joined
+    /// yet.
     pub fn replace(&mut self) -> Result<()> {
         ensure!(self.process.is_none(), "{} runs while it is replaced", self.name());
         self.wipe()?;
@@ -235,27 +233,24 @@ impl Member {
         Ok(())
     }
 
-    /// Whether it is part of the cluster.
     pub fn is_configured(&self) -> bool {
         self.joined.is_some()
     }
 
-    /// Whether its process was started and neither ended on request nor stands still.
+    /// Returns whether the process has been started, and has not been stopped, paused or frozen by
+    /// the test.
     pub fn is_running(&self) -> bool {
         self.process.is_some() && !self.paused && !self.frozen
     }
 
-    /// Whether it is stopped in the middle of whatever it did.
     pub fn is_paused(&self) -> bool {
         self.paused
     }
 
-    /// The process id.
     pub fn pid(&self) -> Option<u32> {
         self.process.as_ref().map(Process::pid)
     }
 
-    /// The flags, as a unit file of systemd has them.
     pub fn arguments(&self) -> Result<Vec<String>> {
         let (cluster, state) = self.joined.as_ref().context("no part of the cluster")?;
         let mut arguments = vec![
@@ -277,7 +272,7 @@ impl Member {
         Ok(arguments)
     }
 
-    /// Starts the process; does not wait until it serves.
+    /// Starts the process, without waiting until it serves.
     pub fn start(&mut self) -> Result<()> {
         ensure!(self.process.is_none(), "{} runs already", self.name());
         let mut command = process::command(self.binary.path());
@@ -296,28 +291,25 @@ impl Member {
         Ok(())
     }
 
-    /// Lets its disk hang: every write and sync waits.
+    /// Stalls its disk, so that every write and sync blocks.
     pub fn freeze_disk(&mut self) -> Result<()> {
         self.disk.as_ref().context("the member has no disk of its own")?.freeze()?;
         self.frozen = true;
         Ok(())
     }
 
-    /// Lets its disk go on.
     pub fn thaw_disk(&mut self) -> Result<()> {
         self.frozen = false;
         self.disk.as_ref().context("the member has no disk of its own")?.thaw()
     }
 
-    /// Whether its disk hangs.
     pub fn is_frozen(&self) -> bool {
         self.frozen
     }
 
-    /// Ends the process at once.
     pub fn kill(&mut self) {
         if self.frozen {
-            // A process that waits for a frozen disk cannot end.
+            // A process that is blocked on a frozen disk cannot be killed.
             let _ = self.thaw_disk();
         }
         // Dropping the process kills it.
@@ -325,7 +317,7 @@ impl Member {
         self.paused = false;
     }
 
-    /// Asks the process to end and waits.
+    /// Sends SIGTERM, and fails unless the process shuts down gracefully.
     pub async fn terminate(&mut self) -> Result<()> {
         let name = self.name();
         let mut process = self.process.take().context("the member is not running")?;
@@ -335,7 +327,7 @@ impl Member {
         Ok(())
     }
 
-    /// Waits until the process ends by itself; answers its exit code.
+    /// Waits until the process exits, and returns its exit code.
     pub async fn wait_end(&mut self, limit: Duration) -> Result<Option<i32>> {
         let process = self.process.as_mut().context("the member is not running")?;
         let status = process.wait(limit).await?;
@@ -343,21 +335,19 @@ impl Member {
         Ok(status.code())
     }
 
-    /// Stops it in the middle of whatever it does.
     pub fn pause(&mut self) -> Result<()> {
         self.process.as_mut().context("the member is not running")?.signal(Signal::STOP)?;
         self.paused = true;
         Ok(())
     }
 
-    /// Lets it go on.
     pub fn resume(&mut self) -> Result<()> {
         self.process.as_mut().context("the member is not running")?.signal(Signal::CONT)?;
         self.paused = false;
         Ok(())
     }
 
-    /// An error when the process ended by itself.
+    /// Fails if the process has exited.
     pub fn ensure_alive(&mut self) -> Result<()> {
         let Some(process) = &mut self.process else { return Ok(()) };
         if let Some(status) = process.status()? {
@@ -375,13 +365,13 @@ impl Member {
         Ok(())
     }
 
-    /// A crash since the last look: a panic in the log, or an end nobody asked for. A process that
-    /// ended is forgotten, so that it can be started again.
+    /// Returns a panic in the log or an unexpected exit since the last call. A process that has
+    /// exited is cleared, so that the member can be started again.
     pub(super) fn crash(&mut self) -> Option<String> {
         let ended = self.ensure_alive().err().map(|error| format!("{error:#}"));
         if ended.is_some() {
             self.process = None;
-            // It may have ended in the moment in which it was paused.
+            // It may have exited just as it was paused.
             self.paused = false;
         }
         if let Err(error) = self.ensure_within_memory() {
@@ -391,7 +381,7 @@ impl Member {
         let fresh = log.get(self.judged..).unwrap_or_default();
         let has_nobody = fresh.contains(NOBODY_TO_ASK);
         if has_nobody && ended.is_none() {
-            // It is about to end; the next look sees both.
+            // It is about to exit. The next call sees both the message and the exit.
             return None;
         }
         self.judged = log.len();
@@ -408,7 +398,7 @@ impl Member {
             return None;
         }
         if self.ailing && (ended.is_some() || mark.is_some()) && !fresh.contains("panicked at") {
-            // It says that it cannot write, and ends: what it is to do.
+            // A member that cannot write is expected to log that and exit.
             self.ended_for_disk += usize::from(ended.is_some());
             return None;
         }
@@ -420,8 +410,8 @@ impl Member {
         panic.or(ended)
     }
 
-    /// Returns what its process logged if that has exited, which the caller expects. Such an exit counts as
-    /// a crash only if the process panicked.
+    /// Returns the end of the log if the process has exited, for callers that expect an exit. Fails
+    /// only if the process panicked or was killed by a signal.
     pub fn expected_exit(&mut self) -> Result<Option<String>> {
         let Some(process) = &mut self.process else { return Ok(None) };
         let Some(status) = process.status()? else { return Ok(None) };
@@ -434,12 +424,10 @@ impl Member {
         Ok(Some(self.log_tail(3)))
     }
 
-    /// Everything it wrote.
     pub fn log(&self) -> String {
         process::read_log(&self.log_path())
     }
 
-    /// The last lines of its log.
     pub fn log_tail(&self, lines: usize) -> String {
         let log = self.log();
         let all: Vec<&str> = log.lines().collect();

@@ -1,4 +1,5 @@
-//! Changes of membership, as an operator makes them: call, then look whether it happened.
+//! Membership changes. Each sends its request, and then checks the member list for the effect,
+//! because the response can be lost.
 
 use std::time::Duration;
 
@@ -10,12 +11,12 @@ use super::Cluster;
 use crate::connection::Connection;
 
 impl Cluster {
-    /// The members as a quorum knows them, asked from whoever answers.
+    /// Returns the linearizable member list from the first member that responds.
     pub async fn members(&self) -> Result<Vec<pb::Member>> {
         self.anyone(async |connection| connection.members().await).await
     }
 
-    /// The id of the member in a slot, by its peer address.
+    /// Returns the ID of the member in a slot, which is found by its peer URL.
     pub async fn id_of(&mut self, slot: usize) -> Result<u64> {
         let members = self.members().await?;
         let id = self.find(&members, slot).map(|member| member.id);
@@ -32,8 +33,8 @@ impl Cluster {
         members.iter().find(|member| member.peer_urls.iter().any(|own| own == url))
     }
 
-    /// Adds the member of a slot to the cluster; it is not started. An add without an answer counts
-    /// when the member is in the list.
+    /// Adds the member in a slot to the cluster, without starting it. Succeeds if the member is
+    /// listed afterwards, even if the request failed.
     pub async fn add(&mut self, slot: usize, learner: bool) -> Result<()> {
         let url = self.members[slot].peer_url().to_owned();
         let request = pb::MemberAddRequest { peer_urls: vec![url], is_learner: learner };
@@ -49,7 +50,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Sets the flags of a member that is in the list already.
+    /// Sets the flags with which a member that has already been added joins the cluster.
     pub(crate) fn configure(&mut self, slot: usize, members: &[pb::Member]) {
         let own = self.members[slot].peer_url().to_owned();
         let entries: Vec<String> = members
@@ -59,7 +60,7 @@ impl Cluster {
                 if url == own {
                     return self.members[slot].initial_entry();
                 }
-                // A member that never started has no name yet; any will do for the others.
+                // A member that has never started has no name yet, and any name works here.
                 let name = match &member.name {
                     name if name.is_empty() => format!("unnamed-{:x}", member.id),
                     name => name.clone(),
@@ -70,8 +71,8 @@ impl Cluster {
         self.members[slot].join_as(&entries.join(","), "existing");
     }
 
-    /// Removes the member of a slot; its process is left alone. A removal without an answer counts
-    /// when the member is no longer in the list.
+    /// Removes the member in a slot, without stopping its process. Succeeds if the member is no
+    /// longer listed afterwards, even if the request failed.
     pub async fn remove(&mut self, slot: usize) -> Result<()> {
         let members = self.members().await?;
         let request = match self.find(&members, slot) {
@@ -94,7 +95,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Makes a voter of the learner in a slot, trying again while it is behind.
+    /// Promotes the learner in a slot, and retries for up to `limit` while it is behind.
     pub async fn promote(&mut self, slot: usize, limit: Duration) -> Result<()> {
         let id = self.id_of(slot).await?;
         let request = pb::MemberPromoteRequest { id };
@@ -129,7 +130,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Asks running members one after the other until one answers; the last error otherwise.
+    /// Tries the running members in turn, and returns the first response or the last error.
     async fn anyone<T>(&self, ask: impl AsyncFn(Connection) -> Result<T, Status>) -> Result<T> {
         self.anyone_but(None, ask).await
     }

@@ -1,4 +1,4 @@
-//! `etcdctl` and `etcdutl`, run while clients continue to use the cluster.
+//! Runs `etcdctl` and `etcdutl` while clients continue to use the cluster.
 
 use std::{fs::OpenOptions, io::Write, os::unix::process::CommandExt};
 
@@ -12,7 +12,6 @@ use crate::{binary::Binary, process};
 pub struct Output {
     /// Whether it exited with 0.
     pub succeeded: bool,
-    /// Its standard output.
     pub stdout: String,
     /// The command line, both outputs and the exit status.
     pub transcript: String,

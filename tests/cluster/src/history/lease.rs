@@ -1,9 +1,9 @@
-//! Leases: none may end before its time, none may be forgotten.
+//! Checks that no lease expires early, and that every lease expires eventually.
 //!
-//! A server counts a lease's time from somewhere between a renewal's call and its return. So a
-//! lease that was renewed may not be seen to have ended sooner than its time after the *call*, and
-//! must have ended some slack after its time from the last *return*. A change of leaders starts
-//! the time again; the recorder tells until when such changes may have happened.
+//! A server restarts a lease's TTL at some moment between the call and the return of a renewal. The
+//! lease must therefore live for its TTL after the *call*, and must be gone within its TTL plus
+//! some slack after the last *return*. A change of leader also restarts the TTL, so the recorder
+//! provides the time until which such changes were possible.
 
 use std::collections::BTreeMap;
 
@@ -17,36 +17,33 @@ use crate::history::{
     verdict::{Verdict, Violation, Violations},
 };
 
-/// When leases must have ended.
+/// The parameters that determine when a lease must have expired.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Deadline {
-    /// When the last disturbance ended that may have made a server start the time of leases again.
+    /// The end of the last fault that could have restarted the TTLs.
     pub calm: u64,
-    /// How much later than its time a lease may end, in nanoseconds.
+    /// How late a lease may expire, in nanoseconds.
     pub slack: u64,
     /// When the recording ended.
     pub end: u64,
 }
 
-/// What the check of all leases found.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
-    /// Leases judged.
+    /// The number of leases that were checked.
     pub leases: usize,
-    /// Ends that no client asked for.
+    /// The number of leases whose keys were deleted by an expiry or a revocation.
     pub expired: usize,
-    /// What broke the rules.
     pub violations: Violations,
 }
 
 impl Summary {
-    /// The worst of all leases.
     pub fn verdict(&self) -> Verdict {
         self.violations.verdict()
     }
 }
 
-/// Checks the leases of a history against the changes that were seen.
+/// Checks the leases of a history against the observed changes.
 pub fn check(history: &History, serial: &Serial, deadline: Deadline) -> Summary {
     let mut summary = Summary { leases: history.leases.len(), ..Summary::default() };
     let ends: BTreeMap<i64, u64> =
@@ -75,7 +72,7 @@ fn not_early(record: &Record, seen: u64, what: &str, violations: &mut Violations
     }
     for action in &record.actions {
         let Kind::Lives { ttl } = action.kind else { continue };
-        // One answered after the end was seen was on its way when the lease ended.
+        // A renewal that returned after the expiry was observed may have been in flight during it.
         let due = action.invoked.saturating_add(ttl);
         if action.returned <= seen && seen < due {
             let early = (due - seen) / 1_000_000;

@@ -1,12 +1,12 @@
-//! Linearizability: is there one order of the operations, each somewhere between its call and its
-//! return, that explains every answer (Herlihy and Wing)?
+//! Checks linearizability (Herlihy and Wing): whether some order of the operations, with each
+//! placed between its call and its return, explains every response.
 //!
-//! The search is Wing and Gong's with Lowe's memory of configurations already met ("Testing for
-//! linearizability", 2017). An operation without an answer may stand anywhere after its call or
-//! nowhere; such are tried last, when no answered operation fits, so that they cost little.
+//! The search is Wing and Gong's, with Lowe's memoization of visited configurations ("Testing for
+//! linearizability", 2017). An operation without a response may be placed anywhere after its call,
+//! or omitted. Such operations are tried only when no completed one fits, so they cost little.
 //!
-//! [`check`] is for any [`Model`]; [`check_history`] splits a history into groups of keys that no
-//! operation joins, which are linearizable together if each is (Herlihy and Wing's locality).
+//! [`check`] works with any [`Model`]. [`check_history`] splits a history into groups of keys that
+//! share no operation. The history is linearizable if each group is (Herlihy and Wing's locality).
 
 mod search;
 
@@ -19,46 +19,42 @@ use crate::history::{
     verdict::{Verdict, Violation},
 };
 
-/// A sequential specification. It may be nondeterministic: an operation without an answer can have
-/// had several effects.
+/// A sequential specification. It may be nondeterministic, because an operation without a response
+/// can have several possible effects.
 pub trait Model {
-    /// All that later answers depend on.
+    /// Everything that later responses depend on.
     type State: Clone + Eq + Hash;
-    /// One operation with its answer, if it has one.
+    /// One operation, with its response if it has one.
     type Op;
 
-    /// The state before the first operation.
     fn initial(&self) -> Self::State;
 
-    /// Adds to `next` every state that `op` may leave behind when it happens in `state`: none when
-    /// its answer cannot be explained. With `answered` false the answer is to be disregarded.
+    /// Adds to `next` every state that can result from applying `op` to `state`, and nothing if its
+    /// response is impossible. If `answered` is false, the response is ignored.
     fn step(&self, state: &Self::State, op: &Self::Op, answered: bool, next: &mut Vec<Self::State>);
 
-    /// A number by which answered operations must be placed in order, when the model knows one
-    /// from their answers: in no state can one come after another with a higher number. It spares
-    /// the search what [`Model::step`] would refuse in the end.
+    /// Returns a number that orders completed operations, if the model can derive one from their
+    /// responses. An operation can never follow one with a higher rank. This prunes orders that
+    /// [`Model::step`] would reject eventually.
     fn rank(&self, _op: &Self::Op) -> Option<u64> {
         None
     }
 }
 
-/// An operation in time.
+/// An operation with the times of its call and its return.
 #[derive(Clone, Copy, Debug)]
 pub struct Timed<'a, Op> {
-    /// When it was sent.
     pub invoked: u64,
-    /// When it was answered; `None`: never, and it may not have happened at all.
+    /// `None` if it got no response, in which case it may not have taken effect.
     pub returned: Option<u64>,
-    /// What it is.
     pub op: &'a Op,
 }
 
-/// Bounds of one search.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Attempts to place an operation.
+    /// The maximum number of attempts to place an operation.
     pub steps: u64,
-    /// Bytes of remembered configurations.
+    /// The maximum size of the visited configurations, in bytes.
     pub memory: usize,
 }
 
@@ -68,28 +64,27 @@ impl Default for Limits {
     }
 }
 
-/// The end of a search; operations are indexes into what was given.
+/// The result of a search. Operations are identified by their indexes in the input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// An order exists.
     Order,
-    /// None does.
+    /// The history is not linearizable.
     None(Window),
-    /// A limit was met.
+    /// The search reached a limit.
     Unknown(String),
 }
 
-/// The shortest beginning of a history that has no order, and where it fails.
+/// Describes where the shortest non-linearizable prefix of a history fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// The operation whose return makes the beginning fail.
+    /// The operation whose return makes the prefix non-linearizable.
     pub last: usize,
-    /// Operations that no longest order can place, and all concurrent with them up to the return
-    /// of `last`, with the last three placed before: enough to see why.
+    /// The context of the failure: the operations that the longest order cannot place, those
+    /// concurrent with them until `last` returns, and the last three that were placed.
     pub operations: Vec<usize>,
 }
 
-/// Searches for an order.
+/// Searches for a linearization.
 pub fn check<M: Model>(model: &M, operations: &[Timed<'_, M::Op>], limits: Limits) -> Found {
     match search::run(model, operations, u64::MAX, limits, false).outcome {
         search::Outcome::Order => Found::Order,
@@ -98,7 +93,7 @@ pub fn check<M: Model>(model: &M, operations: &[Timed<'_, M::Op>], limits: Limit
     }
 }
 
-/// Finds the shortest beginning without an order: if a beginning has none, no longer one has.
+/// Finds the shortest non-linearizable prefix by bisection. Every longer prefix fails too.
 fn explain<M: Model>(model: &M, operations: &[Timed<'_, M::Op>], limits: Limits) -> Found {
     let mut returns: Vec<u64> = operations.iter().filter_map(|op| op.returned).collect();
     returns.sort_unstable();
@@ -108,7 +103,7 @@ fn explain<M: Model>(model: &M, operations: &[Timed<'_, M::Op>], limits: Limits)
         let middle = (good + bad) / 2;
         match search::run(model, operations, returns[middle], limits, false).outcome {
             search::Outcome::None => bad = middle,
-            // A limit met here only makes the window longer than it could be.
+            // Reaching a limit here only makes the window longer than necessary.
             search::Outcome::Order | search::Outcome::Limit(_) => good = middle + 1,
         }
     }
@@ -127,7 +122,7 @@ fn window<Op>(operations: &[Timed<'_, Op>], end: u64, placed: &[usize]) -> Windo
     let mut shown: Vec<usize> = (0..operations.len())
         .filter(|&i| {
             let Timed { invoked, returned, .. } = operations[i];
-            // Of those that never returned, only such as the longest order made use of.
+            // Show operations without a response only if the longest order uses them.
             let concerns = returned.is_some() || is_placed[i];
             let overlaps = invoked <= end && returned.unwrap_or(end) >= start;
             (overlaps && concerns) || tail.contains(&i)
@@ -138,23 +133,21 @@ fn window<Op>(operations: &[Timed<'_, Op>], end: u64, placed: &[usize]) -> Windo
     Window { last: last.expect("end is the return of an operation"), operations: shown }
 }
 
-/// What [`check_history`] found.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
-    /// Groups of keys that were judged apart.
+    /// The number of groups of keys that were checked separately.
     pub groups: usize,
-    /// Operations in them.
+    /// The number of operations in those groups.
     pub operations: usize,
-    /// Operations in them without an answer.
+    /// How many of them had no response.
     pub unanswered: usize,
-    /// Those without an order, up to a bound.
+    /// The groups that are not linearizable.
     pub violations: crate::history::verdict::Violations,
-    /// Groups that met a limit, with the reason.
+    /// The groups whose search reached a limit, each with the reason.
     pub undecided: Vec<String>,
 }
 
 impl Summary {
-    /// The worst of all groups.
     pub fn verdict(&self) -> Verdict {
         match (self.violations.verdict(), self.undecided.first()) {
             (Verdict::Ok, Some(why)) => Verdict::Unknown(why.clone()),
@@ -163,9 +156,10 @@ impl Summary {
     }
 }
 
-/// Judges the linearizable operations of a history against etcd's keyspace, group by group.
+/// Checks the linearizable operations of a history against etcd's key space, one group of keys at a
+/// time.
 ///
-/// Give it what [`crate::history::serial::check`] resolved, so that fewer outcomes are open.
+/// Apply [`crate::history::serial::Serial::resolve`] first, so that fewer outcomes are unknown.
 pub fn check_history(history: &History, limits: Limits) -> Summary {
     let mut summary = Summary::default();
     for group in partition::groups(&history.operations) {
@@ -178,8 +172,8 @@ pub fn check_history(history: &History, limits: Limits) -> Summary {
     summary
 }
 
-/// After so many groups without an order or a decision the rest is not searched: each can take as
-/// long as the limits allow.
+/// After this many failed or undecided groups, the rest are skipped, because each can use up the
+/// limits.
 const HARD_GROUPS: usize = 16;
 
 fn judge(all: &[Operation], group: &partition::Group, limits: Limits, summary: &mut Summary) {

@@ -1,18 +1,19 @@
-//! Checkers over recorded histories: what clients sent, what they were answered and when, and what
-//! watchers saw. They judge any server that speaks etcd's API.
+//! Checkers for recorded histories, which consist of the clients' requests and responses with their
+//! times, and the messages that watchers received. They work for any server with etcd's API.
 //!
-//! | module | question |
+//! | Module | Check |
 //! |---|---|
-//! | [`linear`] | is there an order of the operations that explains every answer? |
-//! | [`serial`] | is the order that the revisions tell such an order? |
-//! | [`watch`] | ordered, unique, atomic, resumable, reliable, bookmarkable: etcd's promises |
-//! | [`lease`] | no lease ended early, none was forgotten |
+//! | [`linear`] | Some order of the operations explains every response |
+//! | [`serial`] | The order of the revisions is such an order |
+//! | [`watch`] | Watches are ordered, unique, atomic, resumable, reliable and bookmarkable |
+//! | [`lease`] | No lease expires early or lives forever |
 //!
-//! [`linear`] trusts nothing but the answers and is exponential at worst, hence its limits;
-//! [`serial`] leans on revisions, takes `n log n` and sees across all keys. [`check`] runs all.
+//! [`linear`] trusts only the responses. It is exponential in the worst case, so it has limits.
+//! [`serial`] relies on revisions, takes `O(n log n)`, and checks across all keys. [`check`] runs
+//! all four.
 //!
-//! **Architecture invariant:** pure. No clock, no randomness; time is a number of nanoseconds that
-//! the recorder took from one monotonic clock.
+//! The checkers are pure: they use no clock and no randomness. Times are nanoseconds that the
+//! recorder took from a single monotonic clock.
 
 pub mod lease;
 pub mod linear;

@@ -1,10 +1,11 @@
-//! etcd's keyspace as a model for the search: a group of keys, and the floor below which no later
-//! revision may be.
+//! The model of etcd's key space for the linearizability search. Its state is a group of keys and a
+//! lower bound for later revisions.
 //!
-//! A write without an answer has a revision nobody was told. Such a revision is 0 here until a
-//! read tells it; every comparison with it may go either way.
+//! The revision of a write without a response is unknown. It is stored as 0 until a read reveals
+//! it, and any comparison with it may go either way.
 //!
-//! Kept apart from crate `model` and `tests/cluster/src/history/store.rs`: shared code would share its bugs.
+//! This shares no code with the simulator's model or with [`super::store`], so that they cannot
+//! share bugs.
 
 use std::cmp::Ordering;
 
@@ -18,20 +19,18 @@ use crate::history::{
     partition::Group,
 };
 
-/// The model of a group of keys.
 pub(crate) struct EtcdModel<'a> {
     pub(crate) group: &'a Group,
 }
 
-/// All keys of the group at a moment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct State {
-    /// The highest revision that is known to have passed.
+    /// The highest revision that is known to have been reached.
     floor: i64,
     cells: Box<[Option<Cell>]>,
 }
 
-/// A present key. Revisions are 0 while unknown.
+/// An existing key. Its revisions are 0 while they are unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Cell {
     value: Bytes,
@@ -41,7 +40,7 @@ struct Cell {
     lease: i64,
 }
 
-/// An operation with places instead of keys.
+/// An operation whose keys have been resolved to indexes in the group.
 pub(crate) struct Compiled<'a> {
     group: &'a Group,
     request: &'a Request,
@@ -50,7 +49,6 @@ pub(crate) struct Compiled<'a> {
     branches: [Vec<std::ops::Range<usize>>; 2],
 }
 
-/// Looks up the keys of an operation.
 pub(crate) fn compile<'a>(operation: &'a Operation, group: &'a Group) -> Compiled<'a> {
     let request = &operation.request;
     let place = |key: &Bytes| group.position(key).expect("a group has the keys it was made of");
@@ -98,11 +96,11 @@ impl<'a> Model for EtcdModel<'a> {
                     next.extend(op.explain(state, branch, None, Some(*revision)));
                 }
             }
-            // The search leaves out what never happened.
+            // The search omits operations that had no effect.
             Outcome::Never => {}
             Outcome::Unknown => {
                 for branch in [true, false] {
-                    // Without a change it might as well not have happened.
+                    // An operation that changes nothing is equivalent to omitting it.
                     let after = op.explain(state, branch, None, None);
                     next.extend(after.filter(|after| after.floor > state.floor));
                 }
@@ -112,8 +110,9 @@ impl<'a> Model for EtcdModel<'a> {
 }
 
 impl Compiled<'_> {
-    /// The state after the operation took this branch; `None` when that cannot be, by the state or
-    /// by the answer. `seen` is the revision of an operation that others saw.
+    /// Returns the state after the operation has taken the given branch, or `None` if the state or
+    /// the response rules that out. `seen` is the revision at which watchers observed the
+    /// operation.
     fn explain(
         &self,
         state: &State,
@@ -169,17 +168,18 @@ impl Compiled<'_> {
     }
 }
 
-/// The answer to a comparison with something that may be unknown.
+/// The result of a comparison with a value that may be unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Answer {
     Yes,
     No,
-    /// Either.
+    /// The value is unknown, so both results are possible.
     Open,
 }
 
 impl State {
-    /// Whether the comparisons can have had this outcome; learns what it tells.
+    /// Returns whether the comparisons can have this outcome, and records the revisions that it
+    /// reveals.
     fn compare(&mut self, compares: &[Compare], places: &[usize], succeeded: bool) -> bool {
         let mut possible = succeeded;
         for (compare, &place) in compares.iter().zip(places) {
@@ -198,7 +198,7 @@ impl State {
         possible
     }
 
-    /// A revision that was unknown equals this one.
+    /// Records that an unknown revision equals the one in `target`.
     fn learn(&mut self, place: usize, target: &Target) {
         let Some(cell) = &mut self.cells[place] else { return };
         match target {
@@ -208,7 +208,7 @@ impl State {
         }
     }
 
-    /// Whether a range reads these; learns revisions.
+    /// Returns whether a range can return `kvs`, and records the revisions that they reveal.
     fn read(&mut self, op: &Compiled<'_>, places: std::ops::Range<usize>, kvs: &[Kv]) -> bool {
         let mut kvs = kvs.iter();
         let floor = self.floor;
@@ -256,7 +256,8 @@ impl State {
 }
 
 impl Cell {
-    /// Whether this is what was read at revision `floor`; learns revisions.
+    /// Returns whether a read at revision `floor` can return `kv` for this key, and records its
+    /// revisions.
     fn matches(&mut self, kv: &Kv, floor: i64) -> bool {
         let known = |own: i64, read: i64| own == 0 || own == read;
         let fits = self.value == kv.value
@@ -274,7 +275,7 @@ impl Cell {
 fn answer(compare: &Compare, cell: Option<&Cell>) -> Answer {
     let number = |of: fn(&Cell) -> i64, given: i64| match cell {
         None => Some(0.cmp(&given)),
-        // The unknown revision of a present key.
+        // The key exists, but this revision is unknown.
         Some(cell) if of(cell) == 0 => None,
         Some(cell) => Some(of(cell).cmp(&given)),
     };
@@ -286,7 +287,7 @@ fn answer(compare: &Compare, cell: Option<&Cell>) -> Answer {
         Target::Mod(given) => number(|cell| cell.modified, *given),
         Target::Value(given) => match cell {
             Some(cell) => Some(cell.value.cmp(given)),
-            // An absent key has no value: no relation holds.
+            // An absent key has no value, so every comparison with it fails.
             None => return Answer::No,
         },
     };

@@ -1,4 +1,4 @@
-//! A recorded history: what the checks judge.
+//! The data types of a recorded history.
 
 pub mod lease;
 mod operation;
@@ -9,13 +9,10 @@ pub use self::operation::{
     StepResult, Target, in_range, show,
 };
 
-/// All that was recorded of one run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// What clients asked for, in any order.
+    /// The clients' requests, in any order.
     pub operations: Vec<Operation>,
-    /// What watchers were sent.
     pub watches: Vec<watch::Record>,
-    /// What became of leases.
     pub leases: Vec<lease::Record>,
 }

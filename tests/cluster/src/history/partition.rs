@@ -1,4 +1,5 @@
-//! Groups of keys that no operation joins: each can be judged without the others.
+//! Splits a history into groups of keys that share no operation, so that each can be checked
+//! separately.
 
 use std::collections::BTreeMap;
 
@@ -6,28 +7,27 @@ use bytes::Bytes;
 
 use crate::history::operations::{Consistency, Operation, Outcome, Request, Step, in_range, show};
 
-/// Keys that operations join, with those operations.
+/// Keys that are connected by operations, with those operations.
 pub(crate) struct Group {
-    /// In order.
+    /// Sorted.
     pub(crate) keys: Vec<Bytes>,
     /// Indexes into the history.
     pub(crate) operations: Vec<usize>,
 }
 
 impl Group {
-    /// The place of a key in the group.
     pub(crate) fn position(&self, key: &[u8]) -> Option<usize> {
         self.keys.binary_search_by(|probe| probe[..].cmp(key)).ok()
     }
 
-    /// The places of the keys in a range.
+    /// Returns the indexes of the keys in a range.
     pub(crate) fn range(&self, start: &[u8], end: &[u8]) -> std::ops::Range<usize> {
         let from = self.keys.partition_point(|key| key[..] < *start);
         let held = self.keys[from..].partition_point(|key| in_range(key, start, end));
         from..from + held
     }
 
-    /// For messages.
+    /// Describes the group in reports.
     pub(crate) fn name(&self) -> String {
         let first: Vec<String> = self.keys.iter().take(3).map(|key| show(key)).collect();
         let more = self.keys.len().saturating_sub(3);
@@ -36,7 +36,7 @@ impl Group {
     }
 }
 
-/// Splits the operations that [`counts`]; groups in the order of their first keys.
+/// Groups the operations for which [`counts`] is true. The groups are ordered by their first keys.
 pub(crate) fn groups(operations: &[Operation]) -> Vec<Group> {
     let relevant: Vec<usize> = (0..operations.len()).filter(|&i| counts(&operations[i])).collect();
     let mut numbers: BTreeMap<Bytes, usize> = BTreeMap::new();
@@ -70,7 +70,7 @@ pub(crate) fn groups(operations: &[Operation]) -> Vec<Group> {
         group.keys.push(key.clone());
     }
     for (i, home) in homes {
-        // A range over no key at all says nothing about any.
+        // A range that covers no key belongs to no group.
         let Some(home) = home else { continue };
         let group = groups.get_mut(&sets.root(home)).expect("every key is in a group");
         group.operations.push(i);
@@ -102,7 +102,7 @@ fn touched(request: &Request, mut f: impl FnMut(&Bytes, &Bytes)) {
     }
 }
 
-/// Disjoint sets of numbers.
+/// A union-find structure.
 struct Sets(Vec<usize>);
 
 impl Sets {
@@ -110,7 +110,7 @@ impl Sets {
         Sets((0..count).collect())
     }
 
-    /// The least number of the set.
+    /// Returns the smallest number in the same set.
     fn root(&mut self, mut number: usize) -> usize {
         while self.0[number] != number {
             self.0[number] = self.0[self.0[number]];

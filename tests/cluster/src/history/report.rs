@@ -1,4 +1,4 @@
-//! All checks of one history, and a page that tells what they found.
+//! Runs all checkers on a history, and formats their results.
 
 use std::fmt;
 
@@ -10,33 +10,28 @@ use crate::history::{
     watch,
 };
 
-/// What the checks need to know beyond the history.
+/// The parameters of the checkers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// Bounds of each search for an order.
     pub limits: linear::Limits,
-    /// When leases must have ended.
     pub leases: lease::Deadline,
-    /// The newest revision that history was compacted at; 0: never.
+    /// The highest compacted revision, or 0 if there was no compaction.
     pub compacted: i64,
 }
 
-/// What all checks found.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// Operations by how they ended: answered, unanswered yet seen, never seen.
+    /// The numbers of operations with a response, without one but with an observed effect, and with
+    /// neither.
     pub outcomes: [usize; 3],
-    /// By revisions.
     pub serial: Serial,
-    /// By search.
     pub linear: linear::Summary,
-    /// Of watchers.
     pub watch: watch::Summary,
-    /// Of leases.
     pub lease: lease::Summary,
 }
 
-/// Runs every check. The history learns what became of operations without answers.
+/// Runs all checkers. Operations without a response are updated with their outcome, where it can be
+/// deduced.
 pub fn check(history: &mut History, options: Options) -> Report {
     let serial = serial::check(history);
     let watch = watch::check(history, &serial.timeline, options.compacted);
@@ -55,7 +50,7 @@ pub fn check(history: &mut History, options: Options) -> Report {
 }
 
 impl Report {
-    /// The checks by name.
+    /// Returns the name and the verdict of each checker.
     pub fn verdicts(&self) -> [(&'static str, Verdict); 4] {
         [
             ("linearizable by search", self.linear.verdict()),
@@ -70,7 +65,6 @@ impl Report {
         self.verdicts().iter().all(|(_, verdict)| verdict.is_ok())
     }
 
-    /// Everything found that breaks a rule.
     pub fn violations(&self) -> impl Iterator<Item = &Violation> {
         let Report { serial, linear, watch, lease, .. } = self;
         [&linear.violations, &serial.violations, &watch.violations, &lease.violations]

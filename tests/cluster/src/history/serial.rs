@@ -1,10 +1,10 @@
-//! The order that revisions tell: replays all changes in it and holds every answer against the
-//! state at its revision, then the order itself against real time.
+//! Checks linearizability in one pass, using the order that the revisions define.
 //!
-//! etcd's revisions number the writes of all keys. Where every revision's changes are known, from
-//! answers and from watchers, linearizability of the whole store takes one pass: each answer must
-//! follow from the state at its revision, and no operation may have a revision older than one that
-//! was known before it was sent. What has no answer is found in the changes, at most once.
+//! etcd's revisions totally order the writes to all keys. If the changes of every revision are
+//! known from responses and watchers, they can be replayed in that order. Each response must then
+//! follow from the state at its revision, and no operation may report an older revision than one
+//! that was known before it was sent. An operation without a response is matched to at most one
+//! revision.
 
 mod realtime;
 mod replay;
@@ -22,79 +22,70 @@ pub struct Timeline {
     changes: Vec<Change>,
 }
 
-/// What happened at one revision.
+/// The changes of one revision.
 #[derive(Clone, Debug)]
 pub struct Change {
-    /// The changes in order.
     pub events: Vec<Event>,
-    /// When a watcher was first told; `u64::MAX`: none was.
+    /// When a watcher first received them, or `u64::MAX` if none did.
     pub seen: u64,
 }
 
 impl Timeline {
-    /// The last revision; 1 for an empty history.
+    /// Returns the last revision, which is 1 for an empty history.
     pub fn last(&self) -> i64 {
         self.changes.len() as i64 + 1
     }
 
-    /// What happened at a revision; nothing outside of the timeline.
+    /// Returns the events of a revision, and none if it is outside the timeline.
     pub fn at(&self, revision: i64) -> &[Event] {
         let index = usize::try_from(revision - 2).ok();
         index.and_then(|i| self.changes.get(i)).map_or(&[], |change| &change.events)
     }
 
-    /// All changes with their revisions.
     pub fn iter(&self) -> impl Iterator<Item = (i64, &Change)> {
         self.changes.iter().enumerate().map(|(i, change)| (i as i64 + 2, change))
     }
 }
 
-/// What became of an operation without an answer.
+/// The deduced outcome of an operation without a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It happened at this revision, and a watcher was told.
+    /// It took effect at `revision`, and a watcher saw that.
     Seen {
-        /// The revision.
         revision: i64,
-        /// When the first watcher was told.
+        /// When a watcher first saw it.
         at: u64,
     },
-    /// None of the changes is its.
+    /// It caused none of the changes.
     Never,
 }
 
-/// Keys that the end of a lease deleted.
+/// The deletion of the keys of a lease that expired or was revoked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiry {
-    /// The lease.
     pub lease: i64,
-    /// At which revision.
     pub revision: i64,
-    /// When a watcher was first told; `u64::MAX`: none was.
+    /// When a watcher first saw it, or `u64::MAX` if none did.
     pub seen: u64,
 }
 
-/// What the pass over a history found.
 #[derive(Clone, Debug, Default)]
 pub struct Serial {
-    /// What breaks a rule.
     pub violations: Violations,
-    /// The changes, up to the first revision of which nothing is known.
+    /// The changes up to the first unknown revision.
     pub timeline: Timeline,
-    /// The keyspace after them.
+    /// The key space after those changes.
     pub state: Store,
-    /// Why not everything could be judged.
+    /// The reason why the check is incomplete, if it is.
     pub undecided: Option<String>,
-    /// What became of the operations without answers, when that is known.
+    /// The deduced outcomes, by the index of the operation.
     pub fates: Vec<(usize, Fate)>,
-    /// Ends of leases that no client asked for, and revocations.
     pub expiries: Vec<Expiry>,
-    /// Answers that were held against the state at their revision.
+    /// The number of responses that were checked.
     pub answers: usize,
 }
 
 impl Serial {
-    /// The worst found.
     pub fn verdict(&self) -> Verdict {
         match (self.violations.verdict(), &self.undecided) {
             (Verdict::Ok, Some(why)) => Verdict::Unknown(why.clone()),
@@ -102,8 +93,7 @@ impl Serial {
         }
     }
 
-    /// Writes into the history what became of operations without answers, so that the search for
-    /// an order has less to try.
+    /// Writes the deduced outcomes into the history, which shortens the linearizability search.
     pub fn resolve(&self, history: &mut History) {
         for &(index, fate) in &self.fates {
             let operation = &mut history.operations[index];
@@ -118,7 +108,7 @@ impl Serial {
     }
 }
 
-/// Judges a history by its revisions.
+/// Checks a history by the order of its revisions.
 pub fn check(history: &History) -> Serial {
     let mut serial = Serial::default();
     let seen = seen::collect(&history.watches, &mut serial.violations);

@@ -1,7 +1,8 @@
-//! A keyspace as etcd defines it, in its simplest form: a map and a revision. The oracle of
+//! A minimal implementation of etcd's key space, with a map and a revision. It is the oracle of
 //! [`crate::history::serial`].
 //!
-//! Kept apart from crate `model` and `tests/cluster/src/history/model.rs`: shared code would share its bugs.
+//! This shares no code with the simulator's model or with that of the search, so that they cannot
+//! share bugs.
 
 use std::collections::BTreeMap;
 
@@ -24,22 +25,21 @@ impl Default for Store {
     }
 }
 
-/// What a request would do: the answer, and the changes in order.
+/// The response and the changes that a request would produce.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The answer. Every put answers the pair before it.
+    /// Includes the previous key-value of every put.
     pub response: Response,
     /// The changes; empty for a read.
     pub events: Vec<Event>,
 }
 
 impl Store {
-    /// One key.
     pub fn get(&self, key: &[u8]) -> Option<&Kv> {
         self.keys.get(key)
     }
 
-    /// What `request` would be answered now, and what it would change.
+    /// Evaluates `request` against the current state, without changing it.
     pub fn plan(&self, request: &Request) -> Plan {
         let succeeded = request.compares.iter().all(|compare| self.holds(compare));
         let steps = request.branch(succeeded);
@@ -54,7 +54,7 @@ impl Store {
         Plan { response: Response { revision, succeeded, results }, events }
     }
 
-    /// Makes changes of one revision, whatever they are.
+    /// Applies the events of one revision, without checking them.
     pub fn commit(&mut self, revision: i64, events: &[Event]) {
         self.revision = revision;
         for event in events {
@@ -66,13 +66,12 @@ impl Store {
         }
     }
 
-    /// The deletions of the end of a lease: its keys, in order.
+    /// Returns the deletions that revoking a lease would cause, in key order.
     pub fn revocation(&self, lease: i64) -> Vec<Event> {
         let attached = self.keys.values().filter(|kv| kv.lease == lease);
         attached.map(|kv| Event::delete(kv.key.clone(), self.revision + 1)).collect()
     }
 
-    /// All keys that are attached to a lease.
     pub fn leased(&self) -> impl Iterator<Item = &Kv> {
         self.keys.values().filter(|kv| kv.lease != 0)
     }
@@ -107,7 +106,7 @@ impl Store {
         }
     }
 
-    /// A range as the steps before in the same transaction left it.
+    /// Reads a range, including the earlier changes `events` of the same transaction.
     fn read(&self, key: &[u8], end: &[u8], events: &[Event]) -> Vec<Kv> {
         let mut found: BTreeMap<&Bytes, &Kv> =
             self.range(key, end).map(|kv| (&kv.key, kv)).collect();
@@ -131,7 +130,7 @@ impl Store {
             Target::Lease(given) => number(|kv| kv.lease, *given),
             Target::Value(given) => match kv {
                 Some(kv) => kv.value.cmp(given),
-                // An absent key has no value: no relation holds.
+                // An absent key has no value, so every comparison with it fails.
                 None => return false,
             },
         };

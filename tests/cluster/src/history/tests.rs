@@ -1,4 +1,4 @@
-//! Histories that must pass and histories that must not.
+//! Tests the checkers with valid and invalid histories.
 
 mod broken;
 mod random;
@@ -17,19 +17,20 @@ struct Story {
 }
 
 impl Story {
-    /// An answered operation.
+    /// Adds a completed operation.
     fn done(mut self, from: u64, to: u64, request: Request, response: Response) -> Story {
         self.push(from, to * MS, request, Outcome::Done(response));
         self
     }
 
-    /// An operation without an answer.
+    /// Adds an operation without a response.
     fn open(mut self, from: u64, request: Request) -> Story {
         self.push(from, u64::MAX, request, Outcome::Unknown);
         self
     }
 
-    /// A watcher of everything that was told these events, each in a message, at that time.
+    /// Adds a watcher of all keys that received these events at time `at`, with one message per
+    /// revision.
     fn watched(mut self, at: u64, events: &[Event]) -> Story {
         let mut messages = vec![message(at, 1, watch::Kind::Created, &[])];
         for group in events.chunk_by(|a, b| a.revision() == b.revision()) {
@@ -57,7 +58,7 @@ impl Story {
         assert!(report.is_ok(), "{report}");
     }
 
-    /// Both checks of linearizability must find it.
+    /// Asserts that both linearizability checkers find a violation.
     #[track_caller]
     fn fails(self) -> Report {
         let report = self.check();
@@ -114,7 +115,7 @@ fn answer(revision: i64, result: StepResult) -> Response {
     Response { revision, succeeded: true, results: vec![result] }
 }
 
-/// The answer to a put.
+/// Returns the response to a put.
 fn ok(revision: i64) -> Response {
     answer(revision, StepResult::Put { prev: None })
 }
@@ -127,7 +128,7 @@ fn read(revision: i64, kvs: &[Kv]) -> Response {
     answer(revision, StepResult::Range(kvs.to_vec()))
 }
 
-/// The answer of a comparison that failed and then read this.
+/// Returns the response to a transaction whose comparison failed, and which then read `kvs`.
 fn lost(revision: i64, kvs: &[Kv]) -> Response {
     Response { succeeded: false, ..read(revision, kvs) }
 }

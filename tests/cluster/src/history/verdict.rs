@@ -1,40 +1,35 @@
-//! What a check ends with.
+//! The results of the checkers.
 
 use std::fmt;
 
-/// The end of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The history keeps the rule.
     Ok,
-    /// It does not.
     Violation(Violation),
-    /// Not decided, and why: a limit was met or a part of the history is not known.
+    /// The check is undecided, because it reached a limit or part of the history is unknown.
     Unknown(String),
 }
 
 impl Verdict {
-    /// Whether the rule is kept, surely.
     pub fn is_ok(&self) -> bool {
         *self == Verdict::Ok
     }
 }
 
-/// A rule that a history breaks, with the operations that show it.
+/// A broken rule, with the operations that show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The rule, in a word or two.
+    /// The short name of the rule.
     pub rule: &'static str,
-    /// What was seen and what should have been.
+    /// What was observed, and what was expected.
     pub message: String,
-    /// From when to when, in the clock of the history.
+    /// The start and end of the violation, on the clock of the history.
     pub window: (u64, u64),
-    /// Operations of that window, as indexes into [`crate::history::History::operations`].
+    /// The relevant operations, as indexes into [`crate::history::History::operations`].
     pub operations: Vec<usize>,
 }
 
 impl Violation {
-    /// A violation that a message tells completely.
     pub fn new(rule: &'static str, at: u64, message: String) -> Violation {
         Violation { rule, message, window: (at, at), operations: Vec::new() }
     }
@@ -58,18 +53,17 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Violations in order of discovery, up to a bound; the rest is counted.
+/// The first violations in the order of discovery, and the count of all.
 #[derive(Clone, Debug, Default)]
 pub struct Violations {
     kept: Vec<Violation>,
     count: usize,
 }
 
-/// How many violations are kept word by word: one fault makes thousands.
+/// The number of violations that are stored in full. A single bug can cause thousands.
 const KEPT: usize = 50;
 
 impl Violations {
-    /// Adds one.
     pub fn push(&mut self, violation: Violation) {
         self.count += 1;
         if self.kept.len() < KEPT {
@@ -77,22 +71,20 @@ impl Violations {
         }
     }
 
-    /// Those that were kept.
     pub fn kept(&self) -> &[Violation] {
         &self.kept
     }
 
-    /// How many there were.
+    /// Returns the number of all violations, including those that were not stored.
     pub fn count(&self) -> usize {
         self.count
     }
 
-    /// Whether there were none.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The first as a verdict; `Ok` without any.
+    /// Returns the first violation as a verdict, or `Ok` if there is none.
     pub fn verdict(&self) -> Verdict {
         self.kept.first().map_or(Verdict::Ok, |first| Verdict::Violation(first.clone()))
     }

@@ -1,11 +1,11 @@
-//! etcd's promises to watchers, each checked for each stream against the timeline of changes.
+//! Checks each watch stream against the timeline of changes, for etcd's watch guarantees:
 //!
-//! - **ordered**: events come by revision, those of one revision in the order of its changes;
-//! - **unique**: no event comes twice;
-//! - **atomic**: the events of one revision come in one message (or its fragments);
-//! - **resumable**: a watch from a revision on gets every event since;
-//! - **reliable**: no event between two that came is missing;
-//! - **bookmarkable**: a progress message at revision R means that all up to R has come.
+//! - **ordered**: events arrive by revision, and within a revision in the order of its changes.
+//! - **unique**: no event arrives twice.
+//! - **atomic**: the events of one revision arrive in one message, or in its fragments.
+//! - **resumable**: a watch from a past revision receives every event since then.
+//! - **reliable**: no event is missing between two that have arrived.
+//! - **bookmarkable**: a progress notification at revision R follows all events up to R.
 
 use std::collections::BTreeMap;
 
@@ -18,21 +18,17 @@ use crate::history::{
     verdict::{Verdict, Violation, Violations},
 };
 
-/// What the check of all streams found.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
-    /// Streams judged.
     pub streams: usize,
-    /// Events in them.
     pub events: usize,
-    /// Events behind the end of the timeline, not judged.
+    /// The number of events that could not be checked, because they are past the end of the
+    /// timeline.
     pub beyond: usize,
-    /// Broken promises.
     pub violations: Violations,
 }
 
 impl Summary {
-    /// The worst of all streams.
     pub fn verdict(&self) -> Verdict {
         match self.violations.verdict() {
             Verdict::Ok if self.beyond > 0 => {
@@ -43,8 +39,8 @@ impl Summary {
     }
 }
 
-/// Checks every stream of a history. `compacted` is the newest revision that history was compacted
-/// at: pairs before older changes may be gone.
+/// Checks every stream of a history. `compacted` is the highest compacted revision, before which
+/// previous key-values may be missing.
 pub fn check(history: &History, timeline: &Timeline, compacted: i64) -> Summary {
     let mut summary = Summary::default();
     let prevs = Prevs::new(timeline, history.watches.iter().any(|record| record.prev_kv));
@@ -65,7 +61,7 @@ pub fn check(history: &History, timeline: &Timeline, compacted: i64) -> Summary 
     summary
 }
 
-/// The pair that each change replaced.
+/// All events of each key, for looking up the key-value that a change replaced.
 struct Prevs<'a>(BTreeMap<&'a [u8], Vec<&'a Event>>);
 
 impl<'a> Prevs<'a> {
@@ -92,7 +88,7 @@ struct Stream<'a> {
     timeline: &'a Timeline,
     prevs: &'a Prevs<'a>,
     compacted: i64,
-    /// The first revision that may still have to come; 0 until known.
+    /// The first revision that has not arrived yet, or 0 while that is unknown.
     next: i64,
     last_sent: i64,
     open_fragment: Vec<Watched>,
@@ -142,7 +138,7 @@ impl Stream<'_> {
         }
     }
 
-    /// All events that came together for one revision.
+    /// Checks the events of one revision, which have arrived together.
     fn revision(&mut self, revision: i64, group: &[Watched], at: u64) {
         if revision > self.timeline.last() {
             self.summary.beyond += group.len();
@@ -184,7 +180,8 @@ impl Stream<'_> {
         }
     }
 
-    /// No event from `next` on and before `until` was left out.
+    /// Checks that the watcher needed no event from the revisions `self.next..until`, which it
+    /// skipped.
     fn nothing_missing(&mut self, until: i64, rule: &'static str, at: u64) {
         let until = until.min(self.timeline.last() + 1);
         let missing = (self.next.max(2)..until)

@@ -1,4 +1,4 @@
-//! Requests and answers between the protocol and the checkers' terms.
+//! Converts between etcd's protocol messages and the types of the history checkers.
 
 use crate::history::operations::{
     Compare, Consistency, Event, Kv, Relation, Request, Response, Step, StepResult, Target, watch,
@@ -8,8 +8,8 @@ use api::{etcdserverpb as pb, kv::RawKeyValue, mvccpb};
 use bytes::Bytes;
 use pb::{request_op, response_op};
 
-/// The message of a request. Every request can be a transaction; those of one step without
-/// comparisons are sent as what they are.
+/// The protocol message of a request. A single step without comparisons is sent as a plain range,
+/// put or delete instead of a transaction.
 pub(super) enum Message {
     Range(pb::RangeRequest),
     Put(pb::PutRequest),
@@ -17,7 +17,7 @@ pub(super) enum Message {
     Txn(pb::TxnRequest),
 }
 
-/// What to send. `prev` asks puts for the pair before.
+/// Returns the message for a request. With `prev`, puts ask for the previous key-value.
 pub(super) fn message(request: &Request, prev: bool) -> Message {
     let consistency = request.consistency;
     if let ([], [step]) = (&request.compares[..], &request.success[..]) {
@@ -93,25 +93,22 @@ fn compare(compare: &Compare) -> pb::Compare {
     }
 }
 
-/// The answer to a read.
 pub(super) fn range_answer(response: pb::RangeResponse) -> Result<Response> {
     let results = vec![range_result(&response)?];
     Ok(Response { revision: revision(response.header), succeeded: true, results })
 }
 
-/// The answer to a put that did or did not ask for the pair before.
+/// `prev` is whether the put asked for the previous key-value.
 pub(super) fn put_answer(response: pb::PutResponse, prev: bool) -> Result<Response> {
     let results = vec![put_result(&response, prev)?];
     Ok(Response { revision: revision(response.header), succeeded: true, results })
 }
 
-/// The answer to a deletion.
 pub(super) fn delete_answer(response: pb::DeleteRangeResponse) -> Response {
     let results = vec![StepResult::Delete { deleted: response.deleted }];
     Response { revision: revision(response.header), succeeded: true, results }
 }
 
-/// The answer to a transaction.
 pub(super) fn txn_answer(response: pb::TxnResponse, prev: bool) -> Result<Response> {
     let mut results = Vec::new();
     for op in &response.responses {
@@ -153,7 +150,6 @@ fn revision(header: Option<pb::ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
-/// A message of a watch stream.
 pub(super) fn watch_message(at: u64, response: &pb::WatchResponse) -> Result<watch::Message> {
     let events = response.events.iter().map(watched).collect::<Result<Vec<_>>>()?;
     let kind = if response.canceled {

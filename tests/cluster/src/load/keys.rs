@@ -15,25 +15,25 @@ use super::{
 };
 use crate::connection::Connection;
 
-/// Half of all requests are about so many keys.
+/// The number of hot keys, which get half of the requests.
 const HOT: u32 = 8;
-/// Groups of keys that transactions and ranges join.
+/// The number of key groups, which transactions and ranges operate on.
 const GROUPS: u32 = 20;
-/// Of values, when some are to be large, this part is.
+/// The fraction of values that are large, once large values are enabled.
 const LARGE_PART: f64 = 0.02;
-/// Their size: more than oxetcd keeps in one piece.
+/// The size of a large value, which exceeds what oxetcd stores in one piece.
 const LARGE: usize = 20_000;
-/// Keys of a group.
+/// The number of keys in a group.
 const GROUP: u32 = 4;
 
-/// One client: its requests one after the other, each to the endpoint that served the last.
+/// A client with one request in flight. It mostly stays with one endpoint until a request fails.
 pub(super) struct Client {
     shared: Arc<Shared>,
     number: u32,
     pub(super) rng: SmallRng,
     connections: Vec<Option<Connection>>,
     endpoint: usize,
-    /// What it believes of keys: the revision it last saw.
+    /// The last modification revision that it saw for each key.
     revisions: HashMap<Bytes, i64>,
     unique: u64,
     pub(super) history: History,
@@ -57,7 +57,7 @@ impl Client {
         }
     }
 
-    /// Stubs of the endpoint in use.
+    /// Returns the connection to the current endpoint.
     pub(super) fn connection(&mut self) -> Connection {
         let Client { shared, endpoint, connections, .. } = self;
         let connect = || {
@@ -67,14 +67,14 @@ impl Client {
         connections[*endpoint].get_or_insert_with(connect).clone()
     }
 
-    /// Goes on with another endpoint, after a moment.
+    /// Pauses briefly, and switches to a random endpoint.
     pub(super) async fn move_on(&mut self) {
         let pause = Duration::from_millis(self.rng.random_range(5..60));
         tokio::time::sleep(pause).await;
         self.endpoint = self.rng.random_range(0..self.connections.len());
     }
 
-    /// A value that nobody else writes.
+    /// Returns a unique value.
     pub(super) fn value(&mut self) -> Bytes {
         self.unique += 1;
         let mut value = format!("{}-{}", self.number, self.unique);
@@ -84,7 +84,7 @@ impl Client {
         value.into()
     }
 
-    /// Sends a request and writes it down; whether it was answered.
+    /// Sends and records a request. Returns the response, if there is one.
     pub(super) async fn send(&mut self, request: Request, prev: bool) -> Option<Response> {
         let connection = self.connection();
         let invoked = self.shared.clock.now();
@@ -122,7 +122,7 @@ impl Client {
         }
     }
 
-    /// Remembers revisions, to compare with them later.
+    /// Remembers the revisions in a response for later comparisons.
     fn learn(&mut self, request: &Request, response: &Response) {
         let steps = request.branch(response.succeeded);
         for (step, result) in steps.iter().zip(&response.results) {
@@ -195,7 +195,7 @@ impl Client {
         Request { compares, success: vec![put], failure: vec![delete], ..Request::default() }
     }
 
-    /// Start and end of the keys of a group.
+    /// Returns the key range of a random group.
     fn group(&mut self) -> (Bytes, Bytes) {
         let group = self.rng.random_range(0..GROUPS);
         (format!("g/{group:03}/").into(), format!("g/{group:03}0").into())
@@ -206,7 +206,7 @@ impl Client {
         [&group[..], member.to_string().as_bytes()].concat().into()
     }
 
-    /// Writes two keys of a group at once, sometimes under a condition on a third.
+    /// Returns a transaction that writes two keys of a group, sometimes with a comparison.
     fn write_group(&mut self, value: Bytes) -> Request {
         let (group, _) = self.group();
         let (first, mut second) = (self.member(&group), self.member(&group));
@@ -228,7 +228,7 @@ impl Client {
         request
     }
 
-    /// Reads two keys of a group in one transaction.
+    /// Returns a transaction that reads two keys of a group.
     fn read_group(&mut self) -> Request {
         let (group, _) = self.group();
         let step = |key: Bytes| Step::Range { key, end: Bytes::new() };
@@ -237,8 +237,8 @@ impl Client {
     }
 }
 
-/// Sends one request. An answer that makes no sense is an error of the kind that has no effect on
-/// what is known: the server's fault shows elsewhere.
+/// Sends one request. A malformed response is returned as an error, so the outcome counts as
+/// unknown.
 pub(super) async fn call(
     connection: &Connection,
     request: &Request,
@@ -256,12 +256,12 @@ pub(super) async fn call(
     answer.map_err(|error| Status::internal(format!("the answer cannot be read: {error:#}")))
 }
 
-/// A client that reads and writes until the load stops.
+/// Runs one client until the load stops.
 pub(super) async fn run(shared: Arc<Shared>, number: u32) -> History {
     Client::new(shared, 1, number).work(Client::choose).await
 }
 
-/// Compacts history now and then, so that a number of revisions is kept.
+/// Periodically compacts all but the last `Plan::keep` revisions.
 pub(super) async fn compact(shared: Arc<Shared>) -> History {
     let mut client = Client::new(shared.clone(), 2, 0);
     while !shared.stopped() {

@@ -1,4 +1,5 @@
-//! Clients that grant leases, attach a key, renew for a while, and then revoke or let go.
+//! Clients that grant a lease, attach a key, renew it for a while, and then revoke it or let it
+//! expire.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -14,12 +15,13 @@ use rand::Rng;
 
 use super::{Shared, keys::Client};
 
-/// Seconds to live; servers allow no less than two.
+/// The range of TTLs in seconds. Servers grant at least two.
 const TTL: std::ops::Range<i64> = 2..5;
-/// Seconds to live of leases that are kept; a common time for locks and services.
+/// The TTL in seconds of the leases that are kept alive, which is typical of locks and service
+/// registrations.
 const KEPT_TTL: i64 = 10;
 
-/// Lives through one lease after the other until the load stops.
+/// Uses one short lease after another until the load stops.
 pub(super) async fn run(shared: Arc<Shared>, number: u32) -> History {
     let mut client = Client::new(shared.clone(), 3, number);
     let mut leases = Vec::new();
@@ -35,8 +37,8 @@ pub(super) async fn run(shared: Arc<Shared>, number: u32) -> History {
     History { leases, ..client.history }
 }
 
-/// Keeps one lease alive until the load stops, as client libraries do: it is renewed three times in
-/// its time, and at another endpoint at once when there is no answer.
+/// Keeps one lease alive until the load stops. Like client libraries, it renews three times per
+/// TTL, and switches endpoints as soon as a renewal fails.
 pub(super) async fn keep(shared: Arc<Shared>, number: u32) -> History {
     let mut client = Client::new(shared.clone(), 5, number);
     let mut leases = Vec::new();
@@ -77,7 +79,7 @@ impl Life<'_> {
         }
     }
 
-    /// Lives as long as the load; false when the lease ended before.
+    /// Keeps the lease alive until the load stops. Returns false if it expired before that.
     async fn keep(&mut self) -> bool {
         if !self.grant(KEPT_TTL).await {
             return true;
@@ -101,7 +103,7 @@ impl Life<'_> {
         true
     }
 
-    /// Puts a key that lives as long as the lease.
+    /// Puts a key that is attached to the lease.
     async fn attach(&mut self) {
         let key = format!("l/{:016x}", self.record.id);
         let step = Step::Put { key: key.into(), value: self.client.value(), lease: self.record.id };
@@ -126,7 +128,7 @@ impl Life<'_> {
         granted
     }
 
-    /// Renews once; false when the lease is gone.
+    /// Renews the lease once. Returns false if it no longer exists.
     async fn renew(&mut self, ttl: i64) -> bool {
         let lease = self.client.connection().lease;
         let invoked = self.shared.clock.now();
@@ -148,7 +150,7 @@ impl Life<'_> {
         let mut lease = self.client.connection().lease;
         let invoked = self.shared.clock.now();
         let answer = lease.lease_revoke(pb::LeaseRevokeRequest { id: self.record.id }).await;
-        // With or without an answer: it may have happened since it was sent.
+        // The revocation may have taken effect even without a response.
         self.add(invoked, Kind::Revoked);
         if answer.is_err() {
             self.client.move_on().await;
@@ -167,7 +169,7 @@ fn lives(seconds: i64) -> Kind {
     Kind::Lives { ttl: seconds.max(0) as u64 * SECOND }
 }
 
-/// One renewal on a stream of its own; the answered time to live.
+/// Sends one renewal on a new stream, and returns the TTL in the response.
 async fn keep_alive(
     mut lease: pb::lease_client::LeaseClient<tonic::transport::Channel>,
     id: i64,

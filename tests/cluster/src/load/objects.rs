@@ -23,7 +23,7 @@ const RESOURCES: &[(&str, usize)] = &[
 const NAMESPACES: &[&str] = &["shop", "shop-eu", "shop-eu-1"];
 /// The objects of one resource in a namespace. The checkers search all keys of a list together.
 const OBJECTS: u32 = 5;
-/// The largest value, which leaves room for the rest of a request of 1.5 MiB.
+/// The largest value, which leaves space for the rest of a request of 1.5 MiB.
 const VALUE_BYTES_MAX: usize = 1_200_000;
 /// The longest name of an object.
 const NAME_BYTES_MAX: usize = 20_000;

@@ -1,4 +1,5 @@
-//! Watchers: one of everything for each member, always resumed; others that come and go.
+//! The watchers of a load. Each member has one watcher of all keys, which always resumes.
+//! Short-lived watchers with random options run alongside them.
 
 use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
 
@@ -15,23 +16,24 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use super::{Shared, convert};
 use crate::connection::Connection;
 
-/// How often a watcher looks whether it is to end.
+/// How often a watcher checks whether it should stop.
 const NAP: Duration = Duration::from_millis(200);
-/// A watcher that hears nothing for so long makes another stream: the connection may be cut.
+/// A watcher that receives nothing for this long opens a new stream, because its connection may be
+/// dead.
 const SILENCE: Duration = Duration::from_secs(6);
-/// Watchers of everything give up so long after they should have been told all.
+/// How long the watchers of all keys wait for the final revision.
 const LAST_CALL: Duration = Duration::from_secs(60);
 
-/// Why a stream was left.
+/// The reason why a watcher left its stream.
 #[derive(PartialEq, Eq)]
 enum End {
-    /// All that was wanted came.
+    /// It has reached the final revision.
     Complete,
-    /// It broke, was cancelled, or its time was up.
+    /// The stream failed or was canceled, or its time was up.
     Left,
 }
 
-/// Watches everything through one member, from the beginning to the end of the load.
+/// Watches all keys through one member, for the whole duration of the load.
 pub(super) async fn everything(shared: Arc<Shared>, slot: usize) -> History {
     let mut history = History::default();
     let mut next = shared.plan.origin + 1;
@@ -64,7 +66,7 @@ pub(super) async fn everything(shared: Arc<Shared>, slot: usize) -> History {
                 return history;
             }
             if Instant::now() > last_call {
-                // The record of an empty stream that had to be complete fails the check.
+                // An empty record that is marked as complete fails the check.
                 history.watches.push(overdue(&shared, slot, next));
                 return history;
             }
@@ -73,7 +75,7 @@ pub(super) async fn everything(shared: Arc<Shared>, slot: usize) -> History {
     }
 }
 
-/// A record that says: nothing came from `next` on though it should have.
+/// Returns a record that shows that the events from revision `next` on never arrived.
 fn overdue(shared: &Shared, slot: usize, next: i64) -> Record {
     Record {
         name: format!("watcher of everything at {}, given up", shared.servers[slot].address),
@@ -85,17 +87,17 @@ fn overdue(shared: &Shared, slot: usize, next: i64) -> Record {
     }
 }
 
-/// From which revision on to watch after this stream.
+/// Returns the start revision for the stream that follows this one.
 fn resume_at(record: &Record, from: i64) -> i64 {
     let mut next = from;
     for message in &record.messages {
         match message.kind {
-            // A fragment may have been the last to come: its revision has to come again.
+            // If the stream ended after a fragment, that revision must be received again.
             Kind::Events { more } => {
                 let last = message.events.last().map_or(0, |watched| watched.event.revision());
                 next = next.max(last + i64::from(!more));
             }
-            // A deletion at the compacted revision itself is gone.
+            // A deletion at the compacted revision itself is no longer available.
             Kind::Canceled { compacted } if compacted > 0 => next = next.max(compacted + 1),
             Kind::Canceled { .. } | Kind::Created | Kind::Progress => {}
         }
@@ -103,7 +105,7 @@ fn resume_at(record: &Record, from: i64) -> i64 {
     next
 }
 
-/// Watches here and there for a while, again and again.
+/// Repeatedly creates a watcher with random options on a random member, and follows it for a while.
 pub(super) async fn come_and_go(shared: Arc<Shared>, number: u32) -> History {
     let mut rng = SmallRng::seed_from_u64(shared.plan.seed ^ (4 << 32 | u64::from(number)));
     let mut history = History::default();
@@ -136,7 +138,7 @@ pub(super) async fn come_and_go(shared: Arc<Shared>, number: u32) -> History {
         };
         let until = Instant::now() + Duration::from_millis(rng.random_range(200..8000));
         follow(&shared, slot, &mut record, rng.random(), Some(until)).await;
-        // Without the moment of creation nothing tells where such a watcher begins.
+        // Without a start revision or a created message, the first expected revision is unknown.
         let begins = start_revision > 0
             || record.messages.first().is_some_and(|first| first.kind == Kind::Created);
         if begins {
@@ -147,8 +149,8 @@ pub(super) async fn come_and_go(shared: Arc<Shared>, number: u32) -> History {
     history
 }
 
-/// Follows one stream into the record until it ends, its time is up, the load stops or, without a
-/// time, everything was told.
+/// Records one stream until it closes. With `until`, it also stops at that time or when the load
+/// stops. Without it, it stops at the final revision.
 async fn follow(
     shared: &Shared,
     slot: usize,
@@ -184,7 +186,7 @@ async fn follow(
         }
         let response = match tokio::time::timeout(NAP, stream.message()).await {
             Err(_) => {
-                // Asking for progress keeps a quiet stream honest, and shows a dead one.
+                // A progress request tests the progress guarantee, and detects a dead stream.
                 let ask = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
                 let _ = requests.send(pb::WatchRequest { request_union: Some(ask) });
                 continue;

@@ -1,4 +1,4 @@
-//! A network namespace without a name, with a TUN device that holds its only address.
+//! An anonymous network namespace, whose only address is on a TUN device.
 
 use std::{
     fs::{File, OpenOptions},
@@ -15,16 +15,17 @@ use rustix::{
     thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space, unshare_unsafe},
 };
 
-/// Large packets: fewer of them to carry.
+/// A large MTU means fewer packets to forward.
 const MTU: i32 = 32_768;
 
-/// A namespace; it lives as long as this or a process in it.
+/// The namespace exists as long as this value or a process in it does.
 pub(crate) struct Namespace(OwnedFd);
 
 impl Namespace {
-    /// Makes a namespace with this address in a /24, and answers the other end of its device.
+    /// Creates a namespace with this address in a /24. Also returns the descriptor of its TUN
+    /// device.
     pub(super) fn create(address: [u8; 4]) -> Result<(Namespace, OwnedFd)> {
-        // `unshare` moves the calling thread: a short-lived one goes, and keeps the door open.
+        // `unshare` moves the calling thread, so it runs on a temporary one.
         std::thread::spawn(move || {
             // SAFETY: without `UnshareFlags::FILES`, the thread keeps sharing its descriptors.
             unsafe { unshare_unsafe(UnshareFlags::NEWNET) }.context("make a network namespace")?;
@@ -43,7 +44,7 @@ impl Namespace {
     }
 }
 
-/// A TUN device with the address, up, with loopback up beside it.
+/// Creates a TUN device with the address, and brings it and the loopback interface up.
 fn tun(address: [u8; 4]) -> Result<OwnedFd> {
     let device = OpenOptions::new()
         .read(true)
@@ -74,7 +75,7 @@ fn tun(address: [u8; 4]) -> Result<OwnedFd> {
 }
 
 fn named(name: &str) -> libc::ifreq {
-    // SAFETY: all zeros is a value of this plain C structure.
+    // SAFETY: `ifreq` is a plain C structure, for which all zeros is a valid value.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     for (to, from) in request.ifr_name.iter_mut().zip(name.bytes()) {
         *to = from as libc::c_char;
@@ -91,7 +92,8 @@ fn socket_address(address: [u8; 4]) -> libc::sockaddr {
 }
 
 fn control(of: BorrowedFd<'_>, what: libc::Ioctl, request: &mut libc::ifreq) -> io::Result<()> {
-    // SAFETY: every request here reads and writes one `ifreq`, which is borrowed for the call.
+    // SAFETY: every request that this module uses reads and writes one `ifreq`, which is borrowed
+    // exclusively for the call.
     let result = unsafe { libc::ioctl(of.as_raw_fd(), what, request) };
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

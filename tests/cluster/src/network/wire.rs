@@ -1,4 +1,5 @@
-//! The wire: packets from any device to any other, subject to a rule for each pair and direction.
+//! Forwards packets between the TUN devices of a wired network, with a fault rule for each pair of
+//! slots and direction.
 
 use std::{
     cmp::Reverse,
@@ -20,22 +21,22 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{CLIENT, SLOTS};
 
-/// What happens to packets from one place to another.
+/// The faults on the link from one slot to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Rule {
-    /// None arrives.
+    /// Drops all packets.
     pub cut: bool,
-    /// This part of them is lost, from 0 to 1.
+    /// The probability that a packet is dropped.
     pub loss: f64,
-    /// Each is late by this much at least.
+    /// The minimum delay of each packet.
     pub delay: Duration,
-    /// And by up to this much more, each by its own: they overtake each other.
+    /// The maximum of an additional random delay, which reorders packets.
     pub jitter: Duration,
 }
 
 type Rules = [[Rule; SLOTS + 1]; SLOTS + 1];
 
-/// Carries packets until it is dropped.
+/// Forwards packets until it is dropped.
 pub struct Wire {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
@@ -43,7 +44,7 @@ pub struct Wire {
 
 struct Shared {
     rules: RwLock<Rules>,
-    /// Devices by place.
+    /// The TUN device of each slot.
     devices: Vec<Option<File>>,
     late: Mutex<BinaryHeap<Reverse<Late>>>,
     late_arrived: Condvar,
@@ -52,7 +53,7 @@ struct Shared {
     dropped: AtomicU64,
 }
 
-/// A packet that waits; ordered by when it is due.
+/// A delayed packet. These are ordered by their delivery time.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Late {
     due: Instant,
@@ -61,13 +62,14 @@ struct Late {
     packet: Vec<u8>,
 }
 
-/// How long a thread sleeps before it looks whether it is to stop.
+/// How long a thread blocks before it checks whether it should stop.
 const NAP: Duration = Duration::from_millis(100);
-/// More than this many late packets are dropped, as a full queue of a router would.
+/// The maximum number of delayed packets. Further ones are dropped, as in a router with a full
+/// queue.
 const LATE_LIMIT: usize = 50_000;
 
 impl Wire {
-    /// Starts to carry between these ends: places with their devices.
+    /// Starts forwarding between these slots and their devices.
     pub(super) fn start(ends: Vec<(usize, OwnedFd)>, seed: u64) -> Result<Wire> {
         let mut devices: Vec<Option<File>> = (0..=SLOTS).map(|_| None).collect();
         let places: Vec<usize> = ends.iter().map(|(place, _)| *place).collect();
@@ -96,12 +98,12 @@ impl Wire {
         Ok(Wire { shared, threads })
     }
 
-    /// Sets the rule for packets from one place to another.
+    /// Sets the rule for packets from one slot to another.
     pub fn set(&self, from: usize, to: usize, rule: Rule) {
         self.change(|rules| rules[from][to] = rule);
     }
 
-    /// Sets the same rule for both directions between two places.
+    /// Sets the same rule for both directions between two slots.
     pub fn set_both(&self, a: usize, b: usize, rule: Rule) {
         self.change(|rules| {
             rules[a][b] = rule;
@@ -109,7 +111,7 @@ impl Wire {
         });
     }
 
-    /// Cuts every pair of members of which exactly one is in `side`. Clients reach all.
+    /// Cuts the members in `side` off from the others. Clients still reach all members.
     pub fn partition(&self, side: &[usize]) {
         self.change(|rules| {
             for (a, from) in rules.iter_mut().enumerate().take(SLOTS) {
@@ -120,12 +122,12 @@ impl Wire {
         });
     }
 
-    /// Takes all rules away.
+    /// Removes all faults.
     pub fn heal(&self) {
         self.change(|rules| *rules = Rules::default());
     }
 
-    /// Cuts a place off from everything, clients included.
+    /// Cuts a slot off from everything, including the clients.
     pub fn unplug(&self, place: usize) {
         self.change(|rules| {
             for other in (0..=CLIENT).filter(|&other| other != place) {
@@ -135,7 +137,7 @@ impl Wire {
         });
     }
 
-    /// Packets carried and dropped so far.
+    /// Returns the numbers of delivered and dropped packets so far.
     pub fn counts(&self) -> (u64, u64) {
         let Shared { carried, dropped, .. } = &*self.shared;
         (carried.load(Ordering::Relaxed), dropped.load(Ordering::Relaxed))
@@ -158,7 +160,7 @@ impl Drop for Wire {
 }
 
 impl Shared {
-    /// Reads what one place sends and sends it on.
+    /// Reads the packets that one slot sends, and forwards them according to the rules.
     fn carry_from(&self, from: usize, mut rng: SmallRng) {
         let Some(device) = &self.devices[from] else { return };
         let mut packet = vec![0; 65_536];
@@ -190,7 +192,7 @@ impl Shared {
 
     fn deliver(&self, to: usize, packet: &[u8]) {
         let Some(mut device) = self.devices[to].as_ref() else { return };
-        // A device that does not take the packet has lost it, as a full one would.
+        // A packet that the device does not accept counts as dropped.
         match device.write_all(packet) {
             Ok(()) => self.carried.fetch_add(1, Ordering::Relaxed),
             Err(_) => self.dropped.fetch_add(1, Ordering::Relaxed),
@@ -229,14 +231,14 @@ impl Shared {
     }
 }
 
-/// Waits until there is a packet, or a nap long.
+/// Waits until the device has a packet, for at most [`NAP`].
 fn wait_readable(device: &File) {
     let timeout = Timespec::try_from(NAP).expect("the pause is short");
     // The caller reads again after an error or a timeout.
     let _ = poll(&mut [PollFd::new(device, PollFlags::IN)], Some(&timeout));
 }
 
-/// The place an IPv4 packet is for.
+/// Returns the slot that an IPv4 packet is addressed to.
 fn destination(packet: &[u8]) -> Option<usize> {
     let [10, 0, 0, last] = packet.get(16..20)? else { return None };
     if packet[0] >> 4 != 4 {

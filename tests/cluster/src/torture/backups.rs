@@ -1,5 +1,5 @@
-//! The claims of the backup: a healthy status means that a restore succeeds and reaches the reported
-//! revision, and a successful restore has the state of the model.
+//! Checks two claims of the backup: after a healthy status, a restore succeeds and reaches the
+//! reported revision, and a successful restore has the state of the model.
 
 use std::time::{Duration, Instant};
 
@@ -68,7 +68,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Requires that the backup of a whole cluster becomes healthy, with a write of the current epoch.
+    /// Waits until the backup of a cluster without faults is healthy and includes a write of the
+    /// current epoch.
     pub(super) async fn await_backup(&mut self) -> Result<Point> {
         if self.members_of(Kind::Oxetcd).is_empty() {
             self.take_over(0).await?;

@@ -1,4 +1,5 @@
-//! The doctor's claim: if it finds nothing, every endpoint takes a write and the hashes agree.
+//! Checks the claim of `etcdctl doctor`: if it finds nothing, every endpoint accepts a write and
+//! the hashes agree.
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +27,7 @@ fn complaints(json: &str) -> Result<Vec<String>> {
 }
 
 impl Run<'_> {
-    /// Asks the doctor once, whatever faults are active, and checks a healthy verdict.
+    /// Runs the doctor once, whatever faults are active, and checks a healthy verdict.
     pub(super) async fn check_doctor(&mut self) -> Result<()> {
         if let Some(complaints) = self.examine("3s").await? {
             self.nemesis.say(&format!("the doctor reports {complaints}"));
@@ -35,7 +36,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Requires that the doctor finds a whole cluster healthy in the end, and checks that verdict.
+    /// Waits until the doctor reports a cluster without faults as healthy, and checks that verdict.
     pub(super) async fn await_doctor(&mut self) -> Result<()> {
         let deadline = Instant::now() + PATIENCE;
         while let Some(complaints) = self.examine("20s").await? {
@@ -104,7 +105,8 @@ impl Run<'_> {
     }
 }
 
-/// Takes compacted revisions with hashes, and returns whether all could be compared.
+/// Returns whether all pairs of compacted revision and hash are equal. Fails if two hashes with the
+/// same compacted revision differ.
 fn agree(hashes: &[(i64, u32)]) -> Result<bool> {
     if hashes.iter().any(|a| hashes.iter().any(|b| a.0 == b.0 && a.1 != b.1)) {
         bail!("the hashes differ (compacted revision, hash): {hashes:?}");

@@ -1,8 +1,9 @@
-//! The expected key space, across recoveries and restores.
+//! Tracks the expected key space across recoveries and restores.
 //!
-//! An *epoch* is the life of a cluster up to a recovery or restore that may drop writes or skip revisions. The
-//! checkers need one history without gaps. So the changes that an epoch inherits are put in front of its history
-//! as writes of their own, and its revisions are renumbered without the skipped ones.
+//! An *epoch* is the life of a cluster up to a recovery or restore that may drop writes or skip
+//! revisions. The checkers need one history without gaps. The changes that an epoch inherits are
+//! therefore prepended to its history as synthetic writes, and its revisions are renumbered without
+//! the skipped ones.
 
 use crate::history::{
     History, Options,
@@ -195,7 +196,7 @@ mod tests {
         Kv { key: key.into(), value: "v".into(), create_revision, mod_revision, version, lease: 0 }
     }
 
-    /// A put that takes 1 ms.
+    /// Returns a put that takes 1 ms.
     fn put(key: &'static str, revision: i64, ms: u64) -> Operation {
         let put = write(revision, &[Event::put(kv(key, 0, 0, 0))]);
         Operation { invoked: ms * MS, returned: (ms + 1) * MS, ..put }

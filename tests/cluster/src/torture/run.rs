@@ -1,4 +1,4 @@
-//! The execution of one schedule on one cluster.
+//! Executes the steps of one schedule on one cluster.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -91,7 +91,7 @@ impl<'a> Run<'a> {
         go_text::moment::format((now - (self.clock.now() - moment)) as i64)
     }
 
-    /// Carries out a step, and makes the cluster whole again.
+    /// Carries out a step, and then heals all faults.
     pub(super) async fn step(&mut self, step: &Step) -> Result<()> {
         self.nemesis.rng = SmallRng::seed_from_u64(step.seed.into());
         self.idle(500..2500).await;
@@ -199,7 +199,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Requires that the doctor and the backup become healthy, checks their claims, and judges the history.
+    /// Waits until the doctor and the backup report health, checks their claims, and checks the
+    /// history.
     pub(super) async fn finish(&mut self) -> Result<()> {
         self.nemesis.say("final checks");
         if self.scenario.config.backup {
@@ -260,8 +261,8 @@ impl<'a> Run<'a> {
         self.load = Some(Load::start(servers, self.plan, self.clock));
     }
 
-    /// Stops the load, judges its history and the test restores, and updates the model. Returns the history
-    /// and the last revision.
+    /// Stops the load, checks its history and the test restores, and updates the model. Returns the
+    /// history and the last revision.
     pub(super) async fn close_epoch(&mut self) -> Result<(History, i64)> {
         let load = self.load.take().expect("an epoch is open");
         self.plan.epoch += 1;
@@ -320,7 +321,7 @@ impl<'a> Run<'a> {
         self.nemesis.rng.random_bool(probability)
     }
 
-    /// Leaves the cluster to the clients for a number of milliseconds.
+    /// Sleeps for a random number of milliseconds while the clients continue.
     pub(super) async fn idle(&mut self, ms: std::ops::Range<u64>) {
         tokio::time::sleep(Duration::from_millis(self.nemesis.rng.random_range(ms))).await;
     }

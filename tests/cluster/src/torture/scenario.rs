@@ -1,4 +1,4 @@
-//! The cluster of a seed, and the loop over its steps.
+//! Sets up the cluster of a seed, and runs its steps.
 
 use std::{
     path::PathBuf,
@@ -31,11 +31,8 @@ const STEP_LIMIT: Duration = Duration::from_secs(20 * 60);
 pub struct Scenario {
     /// Decides the requests, and what lossy links and disks drop.
     pub seed: u64,
-    /// The cluster.
     pub config: Config,
-    /// The binary under test.
     pub oxetcd: Binary,
-    /// A real etcd.
     pub etcd: Option<Binary>,
     /// Requests per second.
     pub rate: u32,
@@ -50,7 +47,6 @@ pub struct Scenario {
 pub struct Failure {
     /// The number of steps that had begun.
     pub steps: usize,
-    /// The cause.
     pub error: anyhow::Error,
 }
 

@@ -1,7 +1,7 @@
-//! What a seed gives: a configuration, and a schedule as data.
+//! Draws the configuration and the schedule of a seed.
 //!
-//! Every step begins and ends with a whole cluster, so any selection of steps and of their actions is a valid
-//! schedule. That is what makes a schedule easy to shrink.
+//! Every step begins and ends with a cluster without faults, so any subset of the steps and their
+//! actions is also a valid schedule. This makes a schedule easy to shrink.
 
 use std::{fmt, str::FromStr};
 
@@ -12,10 +12,10 @@ use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use super::tally::name;
 use crate::chaos::fault::{self, Fault};
 
-/// The steps of one seed.
+/// The number of steps of one seed.
 const STEPS: usize = 12;
 
-/// What the machine provides.
+/// The features of the machine that some actions need.
 #[derive(Clone, Copy, Debug)]
 pub struct Facilities {
     /// Network namespaces, for faults of the network.
@@ -44,7 +44,6 @@ pub enum Origin {
 /// The cluster of a seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Voters.
     pub members: usize,
     /// Mutual TLS for peers and clients.
     pub tls: bool,
@@ -132,9 +131,8 @@ pub(super) const SWAPS: &[Drill] = &[
 /// One part of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// A fault of the chaos test. One of processes, disks or the network lasts until the step ends.
+    /// A fault of the chaos test. Process, disk and network faults last until the end of the step.
     Fault(Fault),
-    /// A procedure or a check.
     Drill(Drill),
 }
 

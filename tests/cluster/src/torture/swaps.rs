@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{binary::Kind, chaos::fault::Fault, cluster::until, connection::Connection};
 
-/// The pause between two looks for a moment that lasts only milliseconds.
+/// The polling interval for states that last only milliseconds.
 const GLANCE: Duration = Duration::from_millis(2);
 /// What both programs log when they begin to install a snapshot from the leader.
 const INSTALLING: &str = "applying snapshot";

@@ -1,4 +1,4 @@
-//! What a run did and checked.
+//! Counts the actions of a torture run and the claims that it checked.
 
 use std::{collections::BTreeMap, fmt};
 

@@ -1,17 +1,17 @@
-//! The bytes of a file, page by page.
+//! The contents of an in-memory file, stored as sparse pages.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-/// The size of a page.
 pub(super) const PAGE: usize = 4096;
 
-/// Tells whether all bytes are zeros; fast without optimization, too, since logs are filled with them.
+/// Returns whether all bytes are zero. This is fast even in debug builds, which matters because WAL
+/// segments are mostly zeros.
 pub(super) fn is_zero(bytes: &[u8]) -> bool {
     static ZEROS: [u8; PAGE] = [0; PAGE];
     bytes.chunks(PAGE).all(|piece| *piece == ZEROS[..piece.len()])
 }
 
-/// The bytes of a file; a page that is absent is all zeros.
+/// Absent pages contain only zeros.
 #[derive(Clone, Default)]
 pub(super) struct Content {
     pages: BTreeMap<u64, Arc<[u8; PAGE]>>,

@@ -1,7 +1,8 @@
-//! The tree as a file system that the kernel knows (FUSE).
+//! Exposes a [`Tree`] as a FUSE file system.
 //!
-//! The kernel keeps pages, so files can be mapped, but no names and no attributes; writes come at
-//! once. All times of a file are that of its creation, because a change would make the kernel drop its pages.
+//! The kernel caches pages, so that files can be mapped, but not names or attributes. Writes are
+//! passed through immediately. All timestamps of a file are its creation time, because a change
+//! would make the kernel drop its cached pages.
 
 use std::{
     ffi::OsStr,
@@ -24,13 +25,13 @@ use super::{
     tree::{Errno as Number, Kind, ROOT, Tree},
 };
 
-/// Nothing is remembered.
+/// The kernel must not cache names or attributes.
 const TTL: Duration = Duration::ZERO;
 const NO_HANDLE: FileHandle = FileHandle(0);
 
 pub(super) struct Mounted(pub(super) Arc<Shared>);
 
-/// How long each sync takes.
+/// The delay of each sync, in milliseconds.
 #[derive(Default)]
 pub(super) struct Slowness(AtomicU64);
 
@@ -79,7 +80,7 @@ impl Mounted {
         })
     }
 
-    /// Tells the kernel of a node.
+    /// Replies with the node that `work` returns, and counts the kernel's reference to it.
     fn entry(&self, reply: ReplyEntry, work: impl FnOnce(&mut Tree) -> Result<u64, Number>) {
         let found = self.with(|tree| {
             let ino = work(tree)?;

@@ -1,12 +1,12 @@
-//! Files and directories in memory, with what a loss of power would leave of them.
+//! An in-memory file system that models the effects of a power loss.
 //!
-//! Every file and directory is there twice: as programs see it, and as the medium has it. Between the
-//! two stand the changes that nobody has synced, in order. `fsync` of a file makes its content durable
-//! and not its name; `fsync` of a directory makes its names durable and not what is in its files: what
-//! POSIX promises, and no more.
+//! Every file and directory has a current state, a durable state, and the list of unsynced changes
+//! between them. As in POSIX, `fsync` of a file makes only its contents durable, and `fsync` of a
+//! directory only its entries.
 //!
-//! A loss of power leaves of each file's changes all, none or some, cut at sectors; of each
-//! directory's changes a first part. A rename within a directory is one change.
+//! A power loss keeps all, none or some of each file's unsynced changes, and can tear a write at
+//! sector boundaries. Of each directory's changes, it keeps a prefix. A rename within one directory
+//! is atomic.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,21 +18,20 @@ use rand::{Rng, rngs::SmallRng};
 
 use super::content::{Content, PAGE};
 
-/// What a disk writes as a whole.
+/// The unit of atomic writes.
 const SECTOR: usize = 512;
-/// The number of the root directory.
+/// The inode number of the root directory.
 pub(super) const ROOT: u64 = 1;
 
-/// An error number of the system.
 pub(super) type Errno = i32;
 
-/// A change of a file that is not synced.
+/// An unsynced change of a file.
 enum Change {
     Write { offset: u64, data: Data },
     Size(u64),
 }
 
-/// What was written; zeros take no room.
+/// The data of a write. Zeros are stored only as a length.
 enum Data {
     Bytes(Vec<u8>),
     Zeros(usize),
@@ -67,7 +66,7 @@ type Names = BTreeMap<OsString, u64>;
 pub(super) struct Dir {
     pub(super) now: Names,
     durable: Names,
-    /// Each change sets or removes names, all at once.
+    /// Each change atomically sets or removes some names.
     pending: Vec<Vec<(OsString, Option<u64>)>>,
 }
 
@@ -80,7 +79,7 @@ pub(super) struct Node {
     pub(super) kind: Kind,
     pub(super) mode: u32,
     pub(super) created: SystemTime,
-    /// How often the kernel was told of it and has not forgotten it.
+    /// The number of references that the kernel holds.
     lookups: u64,
 }
 
@@ -97,22 +96,19 @@ impl Node {
     }
 }
 
-/// What a loss of power took.
+/// The effect of a power loss.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lost {
-    /// Changes of files and directories that nobody had synced.
+    /// The number of unsynced changes of files and directories.
     pub unsynced: usize,
-    /// Of those, the ones that are not there any more, in whole or in part.
+    /// How many of them were lost, entirely or in part.
     pub lost: usize,
 }
 
-/// All files and directories of a disk.
 pub(super) struct Tree {
     nodes: BTreeMap<u64, Node>,
     next: u64,
-    /// Set while there is no room.
     pub(super) full: bool,
-    /// Set while every sync fails.
     pub(super) failing: bool,
 }
 
@@ -163,14 +159,14 @@ impl Tree {
         self.dir(parent)?.now.get(name).copied().ok_or(libc::ENOENT)
     }
 
-    /// The kernel is told of a node.
+    /// Counts a reference that was given to the kernel.
     pub(super) fn told(&mut self, ino: u64) {
         if let Some(node) = self.nodes.get_mut(&ino) {
             node.lookups += 1;
         }
     }
 
-    /// The kernel forgets some of that.
+    /// Releases `count` of the kernel's references.
     pub(super) fn forget(&mut self, ino: u64, count: u64) {
         if let Some(node) = self.nodes.get_mut(&ino) {
             node.lookups = node.lookups.saturating_sub(count);
@@ -243,7 +239,7 @@ impl Tree {
         self.change(from.0, vec![gone])
     }
 
-    /// Writes; with `sync` what is written is durable at once.
+    /// Writes to a file. With `sync`, the data is durable immediately.
     pub(super) fn write(
         &mut self,
         ino: u64,
@@ -280,8 +276,8 @@ impl Tree {
         Ok(())
     }
 
-    /// Makes a file's content durable. One that fails has lost what was not synced before: as on a
-    /// real disk, a second one has nothing left to write, and succeeds.
+    /// Makes a file's contents durable. A failed sync drops the unsynced changes, so that the next
+    /// one has nothing to write and succeeds, as on Linux.
     pub(super) fn sync(&mut self, ino: u64) -> Result<(), Errno> {
         let failing = self.failing;
         let file = self.file_mut(ino)?;
@@ -310,7 +306,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Lets go of what nobody can reach, not even after a loss of power.
+    /// Removes the nodes that are unreachable, and would remain so after a power loss.
     fn collect(&mut self) {
         let mut reached = BTreeSet::from([ROOT]);
         for node in self.nodes.values() {
@@ -321,8 +317,8 @@ impl Tree {
         self.nodes.retain(|ino, node| node.lookups > 0 || reached.contains(ino));
     }
 
-    /// The power fails and comes back. Nobody may have a file open. Numbers of files are new ones, so
-    /// that nothing the kernel remembers of the old ones is believed.
+    /// Simulates a power loss. No file may be open. All inodes get new numbers, which invalidates
+    /// the kernel's cached pages.
     pub(super) fn lose_power(&mut self, rng: &mut SmallRng) -> Lost {
         let mut lost = Lost::default();
         for node in self.nodes.values_mut() {
@@ -362,7 +358,7 @@ fn set(names: &mut Names, change: &[(OsString, Option<u64>)]) {
     }
 }
 
-/// Applies a change, or those sectors of it that `keep` wants; whether that was all of it.
+/// Applies the sectors of a change for which `keep` returns true. Returns whether all were applied.
 fn apply(content: &mut Content, change: &Change, keep: &mut dyn FnMut(u64) -> bool) -> bool {
     let mut all = true;
     match change {
@@ -398,7 +394,7 @@ fn lose_writes(file: &mut File, rng: &mut SmallRng, lost: &mut Lost) {
         let kept = match fate {
             0 => false,
             1 => apply(&mut file.durable, change, &mut |_| true),
-            // Whole changes in any order, or sectors of any.
+            // Keep a random subset of whole changes, or else of individual sectors.
             2 => {
                 let keep = rng.random();
                 apply(&mut file.durable, change, &mut |_| keep)

@@ -1,4 +1,5 @@
-//! Runs the commands that `etcdutl rebuild` and its neighbours suggest, exactly as they are printed.
+//! Runs the commands that `etcdutl rebuild` and related commands suggest, exactly as they are
+//! printed.
 
 use std::{
     fs,
@@ -65,10 +66,10 @@ fn printed_commands_lead_from_a_lost_quorum_to_three_voters_without_a_password()
             dirs.push(quoted("data-dir", &dir));
         }
 
-        // The doctor has the command for the survivor.
+        // The doctor suggests the command for the survivor.
         let replace = format!("etcdutl rebuild --replace {}", dirs[0]);
         let refusal = shell.run(&replace, "").await?.transcript;
-        // It waits for the whole timeout where members are down.
+        // The doctor waits for its full timeout on members that are down.
         let doctor = format!("ETCDCTL_COMMAND_TIMEOUT=2s {}", command(&refusal, "doctor")?);
         let diagnose = async || command(&shell.run(&doctor, "").await?.stdout, "etcdutl recover");
         bare.run(&patiently(diagnose).await?, "yes").await?.success()?;
@@ -86,7 +87,8 @@ fn printed_commands_lead_from_a_lost_quorum_to_three_voters_without_a_password()
         }
         as_root(&shell, &logged).await?.success()?;
 
-        // The second has no record of its certificates, and cannot ask at the peer ports.
+        // The second member has no record of its certificates, so the tool cannot use the peer
+        // ports.
         let member = cluster.member(2);
         let (record, wal) = (member.data_dir().join("member/oxetcd.config"), member.wal_dir());
         fs::remove_file(record)?;

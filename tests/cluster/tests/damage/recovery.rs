@@ -1,4 +1,4 @@
-//! `etcdutl recover`, `--self-heal`, and a replacement that was interrupted.
+//! Tests `etcdutl recover`, `--self-heal`, and the continuation of an interrupted replacement.
 
 use anyhow::{Context, Result, ensure};
 use cluster::{
@@ -16,7 +16,7 @@ fn members(count: usize) -> Result<Options> {
     Ok(Options::of(Binary::under_test()?, count).flag("--strict-reconfig-check=false"))
 }
 
-/// Checks how a command has ended, and that it has said all of this.
+/// Checks whether a command has succeeded, and that its output contains all of `texts`.
 pub(super) fn expect(
     (succeeded, said): (bool, String),
     success: bool,
@@ -67,7 +67,8 @@ fn a_running_survivor_of_three_is_recovered_and_the_old_members_are_refused() ->
         ensure!(cluster.member(survivor).data_dir().join("member.before-recovery/wal").is_dir());
         expect(etcdutl(cluster, "recover --yes", &[survivor], "")?, true, &["nothing to recover"])?;
 
-        // Together they would be a quorum. The mark holds when the survivor is away, too.
+        // The two old members would form a quorum. They stay fenced even while the survivor is
+        // down.
         let old = [(survivor + 1) % 3, (survivor + 2) % 3];
         old.iter().try_for_each(|slot| cluster.member(*slot).start())?;
         for slot in old {
@@ -139,7 +140,8 @@ fn of_two_running_survivors_of_five_with_tls_the_better_goes_on_and_the_other_en
         spread(cluster, "first", "1").await?;
         cluster.member(0).terminate().await?;
         spread(cluster, "second", "2").await?;
-        // Started anew, it does not lead, and cannot bring the other up to date.
+        // After its restart, this member is not the leader, so it cannot bring the other survivor
+        // up to date.
         cluster.member(1).terminate().await?;
         (2..5).for_each(|slot| cluster.member(slot).kill());
         cluster.member(1).start()?;
@@ -148,7 +150,7 @@ fn of_two_running_survivors_of_five_with_tls_the_better_goes_on_and_the_other_en
         let (ca, pair) = (pki.ca("peer"), pki.pair("peer"));
         let (ca, cert, key) = (ca.display(), pair.cert.display(), pair.key.display());
         let recover = format!("recover --yes --cacert={ca} --cert={cert} --key={key}");
-        // Without its record, nothing says where the member's certificates are.
+        // Without this file, the tool cannot find the member's certificates.
         std::fs::remove_file(cluster.member(0).data_dir().join("member/oxetcd.config"))?;
         let blind =
             async || expect(etcdutl(cluster, "recover --dry-run", &[0], "")?, true, &["https://"]);
@@ -170,7 +172,7 @@ fn of_two_running_survivors_of_five_with_tls_the_better_goes_on_and_the_other_en
     })
 }
 
-/// Waits until three members vote and `old` is none of them.
+/// Waits until there are three voters, none of which has the ID `old`.
 async fn is_healed(cluster: &mut Cluster, slot: usize, old: u64) -> Result<()> {
     let look = async || {
         let all = cluster.members().await?;

@@ -1,4 +1,5 @@
-//! What a member refuses before it proposes a write: expensive transactions, and writes to full prefixes.
+//! Tests the checks before a write is proposed, which refuse expensive transactions and writes to
+//! full prefixes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The audit log: what it records, and what must never reach it.
+//! Tests the records of the audit log, and that it never contains secrets.
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 

@@ -1,4 +1,4 @@
-//! The leader changes members by itself, and tells how it sees them.
+//! Tests the autopilot's membership changes, and the replication status that the leader reports.
 
 use anyhow::{Result, ensure};
 use cluster::{
@@ -14,7 +14,7 @@ fn addresses(cluster: &Cluster) -> Vec<String> {
     cluster.running().into_iter().map(|slot| cluster.server(slot).address).collect()
 }
 
-/// Kills the third member and starts a learner; waits until that has taken its place.
+/// Kills the third member, starts a learner, and waits until the learner has replaced it.
 async fn replace_the_third(cluster: &mut Cluster) -> Result<()> {
     let (ctl, dead) = (Ctl::at(cluster, 0)?, cluster.id_of(2).await?);
     cluster.put_patiently(0, "key", "value").await?;

@@ -1,4 +1,5 @@
-//! Certificates near their end are told in metrics, log and doctor; those of `--auto-tls` are renewed.
+//! Tests that expiring certificates are reported in the metrics, in the log and by the doctor, and
+//! that those of `--auto-tls` are renewed.
 
 use std::{
     fs,
@@ -16,7 +17,8 @@ use crate::{Ctl, logged, measured, options};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Describes a certificate that is a year old, and has so many days and a half left.
+/// Returns the parameters of a certificate that is a year old, and expires in `days` days and a
+/// half.
 fn ending(name: &str, days: u32) -> Result<CertificateParams> {
     let mut params = CertificateParams::new(["127.0.0.1".to_owned()])?;
     params.distinguished_name.push(DnType::CommonName, name);
@@ -71,12 +73,12 @@ fn auto_tls_renews_its_certificate_at_the_start_and_while_it_serves() -> Result<
         let member = cluster.member(0);
         let folder = member.data_dir().join("fixtures/client");
         let pair = Pair { cert: folder.join("cert.pem"), key: folder.join("key.pem") };
-        // The tool trusts nothing but the certificate that is in the file at the time.
+        // etcdctl trusts only the certificate that is in the file when it runs.
         let flags = vec![format!("--endpoints={url}"), format!("--cacert={}", pair.cert.display())];
         let ctl = Ctl(member.binary.clone(), flags);
         member.terminate().await?;
         issue(&authority(90)?, &pair, "old", 20)?;
-        // A crash in the middle of a renewal has left the new key beside the old certificate.
+        // Simulate a crash during a renewal, which leaves the new key with the old certificate.
         fs::write(&pair.key, KeyPair::generate()?.serialize_pem())?;
         member.once = vec![format!("--listen-client-urls={url}")];
         member.start()?;

@@ -1,4 +1,5 @@
-//! `etcdctl doctor` with one fault after another. Each printed command is run, and must cure its fault.
+//! Tests `etcdctl doctor` with one fault after another. Each printed command is run, and must fix
+//! its fault.
 
 use std::{fs, time::Duration};
 

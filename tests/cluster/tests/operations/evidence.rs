@@ -1,4 +1,5 @@
-//! The audit log as evidence: it records what happened, and it marks what it has lost.
+//! Tests that the audit log is reliable evidence: it records what actually happened, and marks its
+//! own gaps.
 
 use std::{
     fs::{self, File},

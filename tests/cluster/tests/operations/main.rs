@@ -23,12 +23,13 @@ use cluster::{
     process,
 };
 
-/// Members that do not sync: the doctor would find the disk of a busy machine slow.
+/// Returns members that do not sync, because the doctor would report the disk of a busy machine as
+/// slow.
 fn options(members: usize) -> Result<Options> {
     Ok(Options::of(Binary::under_test()?, members).flag("--unsafe-no-fsync"))
 }
 
-/// etcdctl with the flags that lead to one member.
+/// etcdctl, with the flags that connect it to one member.
 struct Ctl(Binary, Vec<String>);
 
 impl Ctl {

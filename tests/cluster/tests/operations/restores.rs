@@ -1,4 +1,5 @@
-//! Restores and forced restarts that went wrong: the member refuses to start, or the doctor reports it.
+//! Tests mistakes in restores and forced restarts. The member must refuse to start, or the doctor
+//! must report the problem.
 
 use std::{fs, path::Path};
 
@@ -134,11 +135,12 @@ fn a_removed_member_refuses_to_force_a_new_cluster_or_serves() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         until(async || cluster.remove(2).await, READY_LIMIT).await?;
         cluster.member(2).wait_end(READY_LIMIT).await?;
-        // They could tell it again that it was removed, before it has applied their removal.
+        // Otherwise they could notify it of its removal again, before it has applied theirs.
         (0..2).for_each(|slot| cluster.member(slot).kill());
         cluster.member(2).once = vec!["--force-new-cluster".to_owned()];
         cluster.member(2).start()?;
-        // It can exit on the others' word, before its WAL records that the removal was committed.
+        // It may have exited on a peer's notice, before its WAL recorded that the removal was
+        // committed.
         let settled = async || {
             if !cluster.member(2).log().contains("cannot force a new cluster") {
                 cluster.connection(2).put("key", "value").await?;

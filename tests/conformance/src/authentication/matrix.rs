@@ -1,5 +1,5 @@
-//! Every method, called by nobody, with a token that is none, by users with different rights and by
-//! root: what each is answered, as text.
+//! Calls every method as each of several callers with different permissions, and records the
+//! results as text.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -23,21 +23,20 @@ use crate::{
     wire,
 };
 
-/// Who calls: nobody, somebody with a token that is none, a user without rights, one that may write
-/// `work/`, one that may also read it, and root.
+/// The callers: one without a token, one with an invalid token, a user without permissions, one
+/// that may write `work/`, one that may also read it, and root.
 pub const CALLERS: [&str; 6] = ["nobody", "stranger", "idle", "writer", "worker", "root"];
 
-/// A lease with a key in `work/`, and one with a key elsewhere.
+/// Two leases, with a key inside and outside `work/`.
 const WORK_LEASE: i64 = 71;
 const OTHER_LEASE: i64 = 72;
-/// Leases to revoke.
+/// Two more such leases, which the calls revoke.
 const WORK_REVOKED: i64 = 73;
 const OTHER_REVOKED: i64 = 74;
 
-/// What everyone is answered, by call.
+/// For each call, the result that each caller gets.
 pub type Matrix = BTreeMap<String, Vec<String>>;
 
-/// One call.
 struct Row {
     name: &'static str,
     path: String,
@@ -45,7 +44,7 @@ struct Row {
     body: Bytes,
 }
 
-/// Sets a member up and calls everything by everyone. The member is left without authentication.
+/// Sets up a member, and makes every call as every caller. The last call disables authentication.
 pub async fn run(member: &Member) -> Result<Matrix> {
     let mut client = member.client().await;
     set_up(&mut client).await?;
@@ -65,7 +64,7 @@ pub async fn run(member: &Member) -> Result<Matrix> {
     Ok(matrix)
 }
 
-/// A matrix as a text of lines: a call, then each answer with those who are given it.
+/// Formats a matrix. Each call is followed by its results, with the callers that got them.
 pub fn text(matrix: &Matrix) -> String {
     let mut text = String::new();
     for (call, answers) in matrix {
@@ -151,7 +150,7 @@ fn stream(path: &str, name: &'static str, message: &impl Message) -> Row {
 }
 
 fn rows() -> Vec<Row> {
-    // Disabling comes last.
+    // Disabling authentication must come last.
     let groups = [kv(), txns(), watches(), leases(), cluster(), maintenance(), auth(), contest()];
     let disable = row("Auth/AuthDisable", "", &pb::AuthDisableRequest {});
     groups.into_iter().flatten().chain([disable]).collect()
@@ -210,7 +209,7 @@ fn when(op: pb::RequestOp) -> pb::TxnRequest {
     pb::TxnRequest { success: vec![op], ..Default::default() }
 }
 
-/// Never runs its operation: the guard does not hold.
+/// Returns a transaction whose comparison fails, so that `op` never runs.
 fn never(op: pb::RequestOp) -> pb::TxnRequest {
     pb::TxnRequest { compare: vec![guard_on("work/k")], success: vec![op], failure: Vec::new() }
 }

@@ -1,6 +1,7 @@
-//! Sends one random sequence of requests to two servers and compares every answer.
+//! Sends the same random sequence of requests to two servers, and compares every response.
 //!
-//! Exit codes: 0 no difference; 1 the servers differ; 2 a server broke or could not be started.
+//! Exits with 0 if there is no difference, 1 if the servers differ, and 2 if a server crashed or
+//! failed to start.
 
 use std::{path::PathBuf, process::ExitCode, time::Instant};
 
@@ -72,7 +73,8 @@ async fn compare(arguments: &Arguments) -> Result<Summary> {
     Ok(summary)
 }
 
-/// A run that tried little proves little: the sequence must have met what it is there for.
+/// Fails if the run has covered too few kinds of requests, errors, hashes or events to be
+/// meaningful.
 fn check_coverage(summary: &Summary, steps: usize) -> Result<()> {
     ensure!(steps < 3000 || summary.kinds.len() >= 16, "only these kinds: {:?}", summary.kinds);
     ensure!(steps < 3000 || summary.errors.len() >= 12, "only these errors: {:?}", summary.errors);

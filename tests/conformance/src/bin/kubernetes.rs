@@ -1,5 +1,5 @@
-//! Replays the traffic of a Kubernetes API server against one executable, oxetcd or a real etcd,
-//! and fails on the first wrong answer.
+//! Replays the traffic of a Kubernetes API server against oxetcd or a real etcd, and fails on the
+//! first wrong response.
 
 use std::{path::PathBuf, time::Instant};
 

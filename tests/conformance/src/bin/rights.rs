@@ -1,6 +1,8 @@
-//! Sends random changes of roles and requests of their users to two servers and compares every answer.
+//! Sends the same random role changes and user requests to two servers, and compares every
+//! response.
 //!
-//! Exit codes: 0 no difference; 1 the servers differ; 2 a server broke or could not be started.
+//! Exits with 0 if there is no difference, 1 if the servers differ, and 2 if a server crashed or
+//! failed to start.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -50,7 +52,7 @@ async fn compare(arguments: &Arguments) -> Result<Summary> {
     println!("{summary}");
     match &summary.difference {
         Some(difference) => println!("{difference}"),
-        // A run that tried little proves little.
+        // A run without large roles has not covered enough.
         None => ensure!(
             arguments.calls < 5000 || summary.permissions > 12,
             "no role had more than 12 permissions"

@@ -1,9 +1,9 @@
-//! Draws the steps of a run: mostly sound requests over few keys, so that they meet each other,
-//! and a steady part of absurd ones.
+//! Draws the steps of a differential run. Most requests are valid and use few keys, so that they
+//! interact. A steady share is invalid or extreme.
 //!
-//! The generator knows what a client knows: the revision of the last answer, the leases it was
-//! granted, the revisions it compacted. It steers clear of what a real etcd leaves to chance or
-//! dies of, each with a comment where it does.
+//! The generator knows only what a client knows: the last revision, its leases and its compactions.
+//! It avoids requests that are nondeterministic in a real etcd or crash it, with a comment at each
+//! such place.
 
 mod faults;
 mod kv;
@@ -20,15 +20,13 @@ use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::op::{Answer, Op};
 
-/// What the pair of servers allows.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Both servers report one version, so requests that versions treat differently may change
-    /// the store too.
+    /// Whether both servers have the same version. If so, even requests that versions treat
+    /// differently may change the key space.
     pub same_version: bool,
 }
 
-/// Draws steps. See the module.
 pub struct Generator {
     rng: StdRng,
     options: Options,
@@ -36,17 +34,17 @@ pub struct Generator {
     queue: VecDeque<Op>,
     keys: Vec<Bytes>,
     revision: i64,
-    /// Revisions that were compacted at, oldest first.
+    /// The compacted revisions, oldest first.
     compactions: Vec<i64>,
-    /// No compaction is under way.
+    /// Whether all compactions are known to have finished.
     settled: bool,
     leases: BTreeSet<i64>,
-    /// Revisions at which the store may have held no key.
+    /// The revisions at which the key space may have been empty.
     bare: BTreeSet<i64>,
     counter: u64,
 }
 
-/// A key that is put again after every deletion that may have left nothing.
+/// A key that is put again after every deletion that may have emptied the key space.
 const ANCHOR: &str = "!anchor";
 
 /// Every kind of step with its weight.
@@ -66,7 +64,6 @@ const WEIGHTS: &[(Kind, u32)] = &[
     (Kind::Look, 8),
 ];
 
-/// A kind of step.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
     Put,
@@ -85,7 +82,7 @@ enum Kind {
 }
 
 impl Generator {
-    /// A generator whose steps depend on the seed and the answers alone.
+    /// Returns a generator whose steps depend only on the seed and the responses.
     pub fn new(seed: u64, options: Options) -> Generator {
         let mut rng = StdRng::seed_from_u64(seed);
         let keys = pool::keys(&mut rng);
@@ -105,7 +102,6 @@ impl Generator {
         generator
     }
 
-    /// The next step.
     pub fn next_op(&mut self) -> Op {
         if let Some(op) = self.queue.pop_front() {
             return op;
@@ -130,7 +126,7 @@ impl Generator {
         }
     }
 
-    /// Learns from an answer.
+    /// Updates the generator's knowledge from a response.
     pub fn observe(&mut self, op: &Op, answer: &Answer) {
         if let Some(revision) = answer.revision() {
             self.revision = self.revision.max(revision);
@@ -156,8 +152,8 @@ impl Generator {
         }
     }
 
-    /// The store may be empty at this revision. A hash of nothing depends on how far a compaction
-    /// is: remember not to ask for it, and end that state.
+    /// Records that the key space may be empty at this revision, and queues a put. The hash of an
+    /// empty key space depends on the progress of a compaction, so it must never be requested.
     fn bared(&mut self) {
         self.bare.insert(self.revision);
         self.queue_anchor();
@@ -169,12 +165,12 @@ impl Generator {
         self.queue.push_back(Op::Put(put));
     }
 
-    /// The revision below which nothing can be read.
+    /// Returns the oldest revision that can be read.
     fn compact_revision(&self) -> i64 {
         self.compactions.last().copied().unwrap_or(0)
     }
 
-    /// A compaction, after everything that it could disturb is looked at.
+    /// Queues a compaction, after the steps that it could otherwise disturb.
     fn compact(&mut self) -> Op {
         let physical = self.rng.random_bool(0.5);
         let back = self.rng.random_range(0..150);
@@ -186,8 +182,8 @@ impl Generator {
             _ => (self.revision - back).max(self.compact_revision() + 1).min(self.revision),
         };
         let op = Op::Compact(pb::CompactionRequest { revision, physical });
-        // A previous value is looked up when an event is sent, and is gone after the compaction:
-        // standing watchers must have their events before.
+        // Previous values are looked up when an event is sent, and the compaction removes them. The
+        // long-lived watchers must therefore receive their events first.
         self.queue.push_back(op);
         if self.settled {
             return Op::Gather;
@@ -196,14 +192,14 @@ impl Generator {
         Op::Gather
     }
 
-    /// A compaction that fails, but waits for the ones before it.
+    /// Returns a compaction that fails, but only after the earlier ones have finished.
     fn settle(&self) -> Op {
         let revision = self.compact_revision();
         Op::Compact(pb::CompactionRequest { revision, physical: true })
     }
 
-    /// A hash. Whether the hash at an old compaction's revision is still known depends on whether
-    /// the compaction is done, so it must be.
+    /// Draws a hash request. Pending compactions must finish first, because they determine whether
+    /// the hash at a compacted revision is available.
     fn hash(&mut self) -> Op {
         let span = (self.revision - self.compact_revision()).max(1);
         let revision = match self.rng.random_range(0..10) {
@@ -227,7 +223,7 @@ impl Generator {
         self.settle()
     }
 
-    /// Calls that only look.
+    /// Draws a read-only call of the cluster, lease or maintenance service.
     fn look(&mut self) -> Op {
         match self.rng.random_range(0..4) {
             0 => Op::MemberList(pb::MemberListRequest { linearizable: self.rng.random() }),
@@ -240,7 +236,7 @@ impl Generator {
     }
 }
 
-/// `range_end` is a single zero byte: up to the last key.
+/// Returns whether a range extends to the last key.
 fn open_ended(range_end: &[u8]) -> bool {
     range_end == [0]
 }

@@ -1,4 +1,4 @@
-//! Where versions of etcd differ on purpose. Every other difference is a fault.
+//! The intentional differences between versions of etcd. Any other difference is a bug.
 
 use api::{etcdserverpb as pb, kv::KeyValue};
 use tonic::Code;
@@ -9,22 +9,20 @@ use super::{
 };
 use crate::client::decode_one;
 
-/// Major and minor.
+/// The major and minor version.
 pub type Version = (u32, u32);
 
-/// One difference that is no fault.
+/// An intentional difference.
 pub struct Known {
-    /// A short name.
     pub name: &'static str,
-    /// Why the answers differ.
+    /// Why the responses differ.
     pub reason: &'static str,
-    /// The version that brought the change.
+    /// The version that introduced the change.
     since: Version,
-    /// Makes two answers equal when they differ in just this. The first is of the older server.
+    /// Removes this difference from two responses. The first is that of the older server.
     forgive: fn(&Op, &mut Answer, &mut Answer),
 }
 
-/// Every known difference.
 pub const KNOWN: &[Known] = &[
     Known {
         name: "invalid sort option",
@@ -53,8 +51,8 @@ pub const KNOWN: &[Known] = &[
     },
 ];
 
-/// Compares two answers, forgiving known differences; answers the names of those that were met, or
-/// the answers as far as they could be made equal.
+/// Compares two responses, allowing for known differences. Returns the names of those that
+/// occurred, or else the two responses with the known differences removed.
 pub fn compare(
     op: &Op,
     versions: (Version, Version),
@@ -117,7 +115,7 @@ fn forgive_keys_only_lease(op: &Op, older: &mut Answer, newer: &mut Answer) {
     }
 }
 
-/// Takes the leases out of the older answer when the newer has none.
+/// Removes the leases from the older response if the newer one has none.
 fn forget_leases(
     request: &pb::RangeRequest,
     older: &mut pb::RangeResponse,
@@ -144,7 +142,7 @@ fn forgive_hash_revision(op: &Op, older: &mut Answer, newer: &mut Answer) {
     }
 }
 
-/// Both fail; one because of a put, the other because of a range.
+/// Both transactions fail, but one because of a put and the other because of a range.
 fn forgive_check_order(op: &Op, older: &mut Answer, newer: &mut Answer) {
     const OF_PUTS: &[&str] =
         &["etcdserver: key not found", "etcdserver: requested lease not found"];

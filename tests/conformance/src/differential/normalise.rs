@@ -1,5 +1,5 @@
-//! Takes out of an answer what may differ between two servers that behave the same: ids, terms,
-//! addresses, and the order of what etcd leaves unordered.
+//! Removes the parts of a response that may differ between two correct servers: IDs, terms,
+//! addresses, and any order that etcd leaves unspecified.
 
 use api::{
     etcdserverpb::{
@@ -11,22 +11,20 @@ use api::{
 use super::op::{Answer, Op, Watched};
 use crate::client::decode_one;
 
-/// What a server puts into headers.
+/// The values that a server puts into its response headers.
 #[derive(Clone, Copy, Debug)]
 pub struct Identity {
-    /// The cluster.
     pub cluster_id: u64,
-    /// The member.
     pub member_id: u64,
-    /// The term; nothing in a run changes it.
+    /// The term does not change during a run.
     pub raft_term: u64,
 }
 
-/// Stands for a server's own id or term.
+/// The placeholder for a server's own IDs and term.
 const OWN: u64 = 1;
 
 impl Identity {
-    /// Makes the answer to `op` comparable.
+    /// Makes the response to `op` comparable.
     pub fn normalise(&self, op: &Op, answer: &mut Answer) {
         match answer {
             Answer::Range(answer) => {
@@ -55,7 +53,7 @@ impl Identity {
             }
             Answer::LeaseLeases(answer) => {
                 self.header(&mut answer.header);
-                // Ordered by remaining time, which may be equal.
+                // They are ordered by remaining TTL, which can have ties.
                 answer.leases.sort_by_key(|lease| lease.id);
             }
             Answer::MemberList(answer) => {
@@ -72,7 +70,8 @@ impl Identity {
         }
     }
 
-    /// Replaces what is the server's own; a foreign or missing id stays to be seen.
+    /// Replaces the server's own IDs and term. A wrong or missing ID stays, so that it shows as a
+    /// difference.
     fn header(&self, header: &mut Option<pb::ResponseHeader>) {
         let Some(header) = header else { return };
         for (field, own) in [
@@ -84,7 +83,7 @@ impl Identity {
                 *field = OWN;
             }
         }
-        // Alone it leads. Releases before 3.8 do not say so.
+        // A single member is its own leader. Releases before 3.8 do not have this field.
         if header.leader_id == self.member_id {
             header.leader_id = 0;
         }
@@ -128,9 +127,8 @@ pub fn for_each_range(
     }
 }
 
-/// Orders key-values that are equal by the sort target by key: etcd's sort is not stable, so any
-/// order among them is right. Where a limit cuts through such a group, which of them are shown is
-/// open too, and only their number is left to compare.
+/// Sorts ties in the sort target by key, because etcd's sort is not stable. If the limit cuts
+/// through a group of ties, any subset of it is correct, so only its size and sort target are kept.
 pub fn settle_ties(request: &pb::RangeRequest, answer: &mut pb::RangeResponse) {
     let Ok(target) = SortTarget::try_from(request.sort_target) else { return };
     if target == SortTarget::Key {
@@ -138,7 +136,7 @@ pub fn settle_ties(request: &pb::RangeRequest, answer: &mut pb::RangeResponse) {
     }
     let blank = request.keys_only && target == SortTarget::Value;
     let mut kvs: Vec<KeyValue> = answer.kvs.iter().map(decode_one).collect();
-    // Values that are not shown may all be equal, or not: nothing is known of the groups.
+    // With `keys_only`, the values are missing, so all keys have to count as ties.
     let equal = |a: &KeyValue, b: &KeyValue| match target {
         SortTarget::Value => blank || a.value == b.value,
         SortTarget::Version => a.version == b.version,

@@ -1,4 +1,4 @@
-//! What can be asked in a differential run, and what can be answered.
+//! The steps of a differential run, and their outcomes.
 
 use api::{
     etcdserverpb::{self as pb},
@@ -9,56 +9,45 @@ use tonic::Code;
 /// One step of the sequence.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Op {
-    /// `KV.Range`.
     Range(pb::RangeRequest),
-    /// `KV.RangeStream`, its chunks joined; `KV.Range` where the server is older than that call.
+    /// Its chunks are joined. A server that predates the call gets `KV.Range` instead.
     RangeStream(pb::RangeRequest),
-    /// `KV.Put`.
     Put(pb::PutRequest),
-    /// `KV.DeleteRange`.
     DeleteRange(pb::DeleteRangeRequest),
-    /// `KV.Txn`.
     Txn(pb::TxnRequest),
-    /// `KV.Compact`.
     Compact(pb::CompactionRequest),
-    /// `Lease.LeaseGrant` with an id.
+    /// A grant with a given ID.
     LeaseGrant(pb::LeaseGrantRequest),
-    /// `Lease.LeaseGrant` and at once `Lease.LeaseRevoke`, for a lease that is short or whose ID the server chooses.
+    /// A grant that is revoked immediately, for a lease that is short or whose ID the server
+    /// chooses.
     LeaseGrantAndRevoke(pb::LeaseGrantRequest),
-    /// `Lease.LeaseRevoke`.
     LeaseRevoke(pb::LeaseRevokeRequest),
-    /// `Lease.LeaseKeepAlive`, one message.
+    /// A single renewal.
     LeaseKeepAlive(pb::LeaseKeepAliveRequest),
-    /// `Lease.LeaseTimeToLive`.
     LeaseTimeToLive(pb::LeaseTimeToLiveRequest),
-    /// `Lease.LeaseLeases`.
     LeaseLeases,
-    /// `Cluster.MemberList`.
     MemberList(pb::MemberListRequest),
-    /// `Maintenance.Alarm` that reads.
+    /// A `Maintenance.Alarm` call that lists the alarms.
     AlarmGet(pb::AlarmRequest),
-    /// `Maintenance.HashKV`.
     HashKv(pb::HashKvRequest),
-    /// A watcher on a stream of its own, everything it is told up to now, its end.
+    /// Creates a watcher on its own stream, collects its events up to the current revision, and
+    /// closes it.
     Replay(pb::WatchCreateRequest),
-    /// A watcher that stays, in a slot; one that was there ends.
+    /// Creates a long-lived watcher in a slot, replacing the previous one.
     Follow {
-        /// Which of the standing watchers.
         slot: usize,
-        /// What it watches.
         request: pb::WatchCreateRequest,
     },
-    /// The end of a standing watcher.
+    /// Cancels a long-lived watcher.
     Unfollow {
-        /// Which of them.
         slot: usize,
     },
-    /// What the standing watchers were told since the last time.
+    /// Collects the events that the long-lived watchers have received since the last time.
     Gather,
 }
 
 impl Op {
-    /// The name of the kind, for counting.
+    /// Returns the name under which the step is counted.
     pub fn kind(&self) -> &'static str {
         match self {
             Op::Range(_) => "Range",
@@ -83,7 +72,7 @@ impl Op {
     }
 }
 
-/// What a server answered.
+/// The outcome of a step on one server.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
     Range(pb::RangeResponse),
@@ -107,7 +96,7 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// The revision in the header of a success.
+    /// Returns the revision in the header of a successful response.
     pub fn revision(&self) -> Option<i64> {
         let header = match self {
             Answer::Range(answer) => &answer.header,
@@ -125,30 +114,26 @@ impl Answer {
 /// The status of a failed call.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failure {
-    /// The status code.
     pub code: Code,
-    /// The text.
     pub message: String,
 }
 
-/// Everything a watcher was told, without regard to how it was cut into messages.
+/// Everything that a watcher has received, regardless of how it was split into messages.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Watched {
-    /// The message that created the watcher; absent when that was compared before.
+    /// `None` if the created message was compared in an earlier step.
     pub created: Option<pb::WatchResponse>,
     /// Events in the order of arrival.
     pub events: Vec<WatchedEvent>,
-    /// The message that ended the watcher from the server's side.
+    /// The message with which the server canceled the watcher.
     pub cancelled: Option<pb::WatchResponse>,
 }
 
-/// One event, decoded.
+/// A decoded event.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WatchedEvent {
-    /// Put or delete.
+    /// The `mvccpb` event type.
     pub kind: i32,
-    /// The key-value.
     pub kv: Option<KeyValue>,
-    /// What was there before.
     pub prev_kv: Option<KeyValue>,
 }

@@ -1,31 +1,31 @@
-//! Shows where two answers differ, and what a whole run has tried.
+//! Formats the differences between two responses, and the coverage of a run.
 
 use std::{collections::BTreeMap, fmt, fmt::Write};
 
 use super::op::{Answer, Op};
 
-/// How many lines of a request or of a difference are shown.
+/// The maximum number of lines that are shown of a request or a difference.
 const LINES: usize = 60;
 
-/// What was tried in a run, for a reader to judge how much it proves.
+/// The coverage and the differences of a run.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// Steps by kind: all, and those that were answered with an error.
+    /// For each kind, the number of steps and of those that returned an error.
     pub kinds: BTreeMap<&'static str, (usize, usize)>,
-    /// Errors by text.
+    /// The number of errors, by their text.
     pub errors: BTreeMap<String, usize>,
-    /// Known differences that were met.
+    /// How often each known difference occurred.
     pub known: BTreeMap<&'static str, usize>,
-    /// Events that watchers were told.
+    /// The number of watch events.
     pub events: usize,
-    /// Hashes that were equal on both sides.
+    /// The number of hashes that were equal on both servers.
     pub hashes: usize,
     /// Differences, as shown by [`difference`].
     pub differences: Vec<String>,
 }
 
 impl Summary {
-    /// Counts one step that both servers answered alike.
+    /// Counts a step on which both servers agree.
     pub fn count(&mut self, op: &Op, answer: &Answer) {
         let (all, failed) = self.kinds.entry(op.kind()).or_default();
         *all += 1;
@@ -63,12 +63,12 @@ impl fmt::Display for Summary {
     }
 }
 
-/// A step in one line.
+/// Formats a step on one line.
 pub fn brief(op: &Op) -> String {
     cut(&format!("{op:?}"))
 }
 
-/// A difference in words: the step, and the lines of the two answers that are not alike.
+/// Formats a step and the lines in which its two responses differ.
 pub fn difference(number: usize, op: &Op, left: &Answer, right: &Answer) -> String {
     let mut text = format!("step {number}: {}\n", cut(&format!("{op:#?}")));
     let (left, right) = (format!("{left:#?}"), format!("{right:#?}"));
@@ -80,7 +80,7 @@ pub fn difference(number: usize, op: &Op, left: &Answer, right: &Answer) -> Stri
         .zip(right[start..].iter().rev())
         .take_while(|(left, right)| left == right)
         .count();
-    // A few lines before show which field it is.
+    // The preceding lines show which field differs.
     let before = &left[start.saturating_sub(8)..start];
     before.iter().for_each(|line| _ = writeln!(text, "    {line}"));
     for (mark, lines) in
@@ -94,7 +94,7 @@ pub fn difference(number: usize, op: &Op, left: &Answer, right: &Answer) -> Stri
     text
 }
 
-/// Leaves long things out, such as a value of a megabyte.
+/// Truncates long lines and texts, such as a value of a megabyte.
 fn cut(text: &str) -> String {
     let lines: Vec<String> = text
         .lines()

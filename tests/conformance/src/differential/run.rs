@@ -1,4 +1,4 @@
-//! The run: draws steps, sends each to both servers at once, compares.
+//! The main loop of the differential test, which sends each step to both servers concurrently.
 
 use anyhow::{Context, Result, bail};
 
@@ -10,19 +10,17 @@ use super::{
 };
 use crate::member::{Binary, Member};
 
-/// How a run goes.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Decides the sequence.
+    /// Determines the sequence.
     pub seed: u64,
-    /// How many steps.
     pub steps: usize,
-    /// The run ends after so many differences: the states of the servers drift apart.
+    /// The run stops after this many differences, because the servers' states then diverge.
     pub max_differences: usize,
 }
 
-/// Starts both executables, runs, stops them. Differences are in the summary; an error is a server
-/// that broke.
+/// Starts both servers and compares them. Differences are reported in the summary. An error means
+/// that a server crashed or stopped responding.
 pub async fn run(left: &Binary, right: &Binary, config: &Config) -> Result<Summary> {
     let arguments = ["--unsafe-no-fsync"];
     let mut a = Member::start(left, &arguments).await?;

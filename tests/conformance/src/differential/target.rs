@@ -1,4 +1,4 @@
-//! One of the two servers: sends steps, answers them in comparable form.
+//! Executes steps on one of the two servers, and normalizes the responses.
 
 use std::{collections::BTreeMap, time::Instant};
 
@@ -16,7 +16,7 @@ use crate::{
     watching::WatchStream,
 };
 
-/// A connection to a server, with its standing watchers.
+/// A connection to a server, with its long-lived watchers.
 pub struct Target {
     url: String,
     client: Client,
@@ -24,15 +24,15 @@ pub struct Target {
     followers: BTreeMap<usize, Follower>,
     /// For each lease, when its last grant or renewal was sent and when the response arrived.
     renewals: BTreeMap<i64, (Instant, Instant)>,
-    /// `RangeStream` exists since 3.7.
+    /// Whether the server has `RangeStream`, which was added in 3.7.
     streams_ranges: bool,
 }
 
-/// A standing watcher.
+/// A long-lived watcher.
 struct Follower {
     stream: WatchStream,
     id: i64,
-    /// From where on it watches; before that there is nothing to gather.
+    /// Its start revision, before which there is nothing to gather.
     start: i64,
 }
 
@@ -51,7 +51,8 @@ impl Target {
         Ok(Target { url, client, identity, followers, renewals, streams_ranges })
     }
 
-    /// Sends one step. An error is a server that does not answer, not an answer that is an error.
+    /// Executes one step. An error status counts as a response, so this fails only if the server
+    /// does not respond.
     pub async fn execute(&mut self, op: &Op) -> Result<Answer> {
         let sent = Instant::now();
         let mut answer = match op {
@@ -153,7 +154,7 @@ impl Target {
         })
     }
 
-    /// Joins the chunks of a streamed range: only the last one says more than key-values.
+    /// Joins the chunks of a streamed range. Only the last one may have a header.
     async fn range_stream(
         &mut self,
         request: pb::RangeRequest,
@@ -177,7 +178,7 @@ impl Target {
     async fn replay(&mut self, request: pb::WatchCreateRequest) -> Result<Watched> {
         let mut now = revision(&self.client.status().await?.header);
         if request.start_revision > now {
-            // It cannot say that it saw everything before there is anything to see.
+            // A watcher that starts in the future never reports progress.
             now = 0;
         }
         let (mut stream, created) = WatchStream::create(&self.client, request).await?;
@@ -190,7 +191,7 @@ impl Target {
 
     async fn follow(&mut self, slot: usize, request: pb::WatchCreateRequest) -> Result<Answer> {
         self.followers.remove(&slot);
-        // Its own connection: what it does not read between two gatherings may fill the window.
+        // It gets its own connection, because its unread events can fill the flow control window.
         let client = Client::connect(&self.url).await?;
         let (stream, created) = WatchStream::create(&client, request.clone()).await?;
         if !created.canceled {
@@ -233,7 +234,7 @@ impl Target {
     }
 }
 
-/// Reads all that the only watcher of a stream is told up to revision `now`.
+/// Collects the events of a stream's only watcher, up to revision `now`.
 async fn collect(stream: &mut WatchStream, id: i64, now: i64, watched: &mut Watched) -> Result<()> {
     for mut response in stream.until_progress(now, 1).await? {
         ensure!(response.watch_id == id, "a message for watcher {}", response.watch_id);
@@ -252,7 +253,7 @@ async fn collect(stream: &mut WatchStream, id: i64, now: i64, watched: &mut Watc
     Ok(())
 }
 
-/// An error is an answer, unless it says that the server is gone.
+/// Turns an error status into a response, unless it shows that the server is unreachable.
 fn failure(status: Status) -> Result<Answer> {
     let gone = matches!(status.code(), Code::Unavailable | Code::Cancelled);
     if gone || status.message().contains("transport error") {

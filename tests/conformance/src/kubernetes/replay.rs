@@ -1,4 +1,5 @@
-//! The scenario: a cluster's life in small, with every answer checked.
+//! A scenario with the creations, lists, watches, updates and compactions of a small Kubernetes
+//! cluster.
 
 use std::collections::BTreeMap;
 
@@ -17,22 +18,22 @@ const PODS: &str = "/registry/pods/";
 const EVENTS: &str = "/registry/events/";
 const EVENT_LEASE: i64 = 0x5e_5510;
 
-/// How much traffic.
+/// The size of the scenario.
 #[derive(Clone, Copy, Debug)]
 pub struct Scale {
-    /// Objects to create.
+    /// The number of objects to create.
     pub pods: usize,
-    /// The size of a page.
+    /// The page size of lists.
     pub page: i64,
-    /// Updates and deletions after the first list.
+    /// The number of updates and deletions after the first list.
     pub changes: usize,
 }
 
-/// What the store must hold, by key.
+/// The expected objects, by key.
 type Expected = BTreeMap<String, Object>;
 
-/// Plays the scenario on an otherwise idle, fresh server; fails on the first wrong answer.
-/// `periodic` says that the server sends progress notifications within seconds.
+/// Runs the scenario on a new, otherwise idle server, and fails on the first wrong response.
+/// `periodic` means that the server sends progress notifications within seconds.
 pub async fn replay(client: &Client, scale: Scale, periodic: bool) -> Result<()> {
     let mut store = Store::new(client.clone());
     let mut expected = create_all(&mut store, scale).await.context("create")?;
@@ -48,7 +49,7 @@ pub async fn replay(client: &Client, scale: Scale, periodic: bool) -> Result<()>
     let changes = churn(&mut store, &mut expected, scale).await.context("churn")?;
     follow(&mut watch, &listed, &changes).await.context("watch")?;
 
-    // The first page is old by now; its revision still has the rest of that list.
+    // The remaining pages at the first page's revision must still show the old list.
     let mut old = first_page.objects;
     let mut more = first_page.more;
     while more {
@@ -67,13 +68,13 @@ pub async fn replay(client: &Client, scale: Scale, periodic: bool) -> Result<()>
     Ok(())
 }
 
-/// Creates every object; each is a revision of its own.
+/// Creates every object, each at its own revision.
 async fn create_all(store: &mut Store, scale: Scale) -> Result<Expected> {
     let mut expected = Expected::new();
     let (absent, mut last) = store.get(PODS).await?;
     ensure!(absent.is_none(), "the store is not empty");
     for i in 0..scale.pods {
-        // Not in key order, over several namespaces.
+        // The keys are spread over several namespaces, and are not created in order.
         let key = format!("{PODS}ns-{}/pod-{:06}", i % 7, i.wrapping_mul(7919) % scale.pods);
         let value = Bytes::from(format!("{{\"pod\":{i},\"pad\":\"{}\"}}", "x".repeat(i % 300)));
         let Write::Done(at) = store.create(&key, value.clone(), 0).await? else {
@@ -87,7 +88,7 @@ async fn create_all(store: &mut Store, scale: Scale) -> Result<Expected> {
     Ok(expected)
 }
 
-/// Conditional writes that must fail, with what their failure branch must answer.
+/// Checks that stale conditional writes fail, and return the current object.
 async fn conflicts(store: &mut Store, expected: &mut Expected) -> Result<()> {
     let object = expected.values().next().context("nothing was created")?.clone();
     let (_, before) = store.get(&object.key).await?;
@@ -106,14 +107,14 @@ async fn conflicts(store: &mut Store, expected: &mut Expected) -> Result<()> {
     Ok(())
 }
 
-/// A change as the watch must show it; no value stands for a deletion.
+/// An expected watch event. `value` is `None` for a deletion.
 struct Change {
     key: String,
     value: Option<Bytes>,
     revision: i64,
 }
 
-/// Updates and deletes, and creates again what an earlier turn deleted.
+/// Updates and deletes objects, and recreates those that were deleted.
 async fn churn(store: &mut Store, expected: &mut Expected, scale: Scale) -> Result<Vec<Change>> {
     let keys: Vec<String> = expected.keys().cloned().collect();
     let mut changes = Vec::new();
@@ -142,7 +143,7 @@ async fn churn(store: &mut Store, expected: &mut Expected, scale: Scale) -> Resu
     Ok(changes)
 }
 
-/// Every change arrives once, in order, with the value that it replaced.
+/// Checks that every change arrives once, in order, with its previous value.
 async fn follow(watch: &mut WatchStream, listed: &[Object], changes: &[Change]) -> Result<()> {
     let mut present: BTreeMap<&str, Bytes> =
         listed.iter().map(|object| (object.key.as_str(), object.value.clone())).collect();
@@ -162,14 +163,14 @@ async fn follow(watch: &mut WatchStream, listed: &[Object], changes: &[Change]) 
             None => present.remove(change.key.as_str()),
         };
         ensure!(before == replaced, "{event:?} must carry {replaced:?}");
-        // How a reflector tells an addition from a modification.
+        // A reflector distinguishes additions from modifications in this way.
         let created = !deleted && kv.create_revision == kv.mod_revision;
         ensure!(created == replaced.is_none(), "{event:?}");
     }
     Ok(())
 }
 
-/// Events of Kubernetes live on a shared lease; when it ends they go together.
+/// Checks that Kubernetes Events, which share a lease, are deleted together when it is revoked.
 async fn leased_events(client: &Client, store: &mut Store) -> Result<()> {
     let mut client = client.clone();
     client.grant(EVENT_LEASE, 3600).await?;
@@ -198,7 +199,8 @@ async fn leased_events(client: &Client, store: &mut Store) -> Result<()> {
     Ok(())
 }
 
-/// A watch cache learns from progress that it is fresh although nothing below its prefix changed.
+/// Checks progress notifications, from which a watch cache learns that it is current although its
+/// prefix has not changed.
 async fn progress(watch: &mut WatchStream, client: &Client, periodic: bool) -> Result<()> {
     let mut client = client.clone();
     let at = client.put("/registry/elsewhere", "x").await?;
@@ -217,7 +219,8 @@ async fn progress(watch: &mut WatchStream, client: &Client, periodic: bool) -> R
     }
 }
 
-/// Two API servers take turns; then reads and watches of the past say that it is compacted.
+/// Lets two API servers compete for the compaction, and checks that older reads and watches then
+/// fail.
 async fn compaction(client: &Client, store: &mut Store, old: i64) -> Result<()> {
     let mut other = Store::new(client.clone());
     let (turn, target) = store.compact(0, 0).await?;

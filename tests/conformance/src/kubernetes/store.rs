@@ -1,4 +1,5 @@
-//! The storage layer of an API server: each operation is the request that Kubernetes sends.
+//! A small version of the API server's storage layer. Each operation sends the same request as
+//! Kubernetes.
 
 use anyhow::{Result, bail};
 use api::{
@@ -14,71 +15,64 @@ use crate::{
     requests::op,
 };
 
-/// The key that API servers share to agree on who compacts.
+/// The key on which API servers coordinate their compactions.
 const COMPACT_KEY: &str = "compact_rev_key";
 
-/// One stored object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// The whole key.
     pub key: String,
-    /// The serialised object.
     pub value: Bytes,
-    /// Its resource version: the revision of its last change.
+    /// The resource version, which is the revision of the last change.
     pub revision: i64,
 }
 
-/// What came of a conditional write.
+/// The result of a conditional write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// It happened, at this revision.
+    /// It succeeded at this revision.
     Done(i64),
-    /// It did not: the object is another by now (or absent), as the failure branch read it.
+    /// The comparison failed. This is the current object, if there is one.
     Conflict(Option<Object>),
 }
 
 /// One page of a list.
 #[derive(Clone, Debug)]
 pub struct Page {
-    /// The objects of this page.
     pub objects: Vec<Object>,
-    /// The revision that the whole list is at; further pages are read at it.
+    /// The revision of the whole list, at which further pages are read.
     pub revision: i64,
-    /// How many objects there are from the start of this page on.
+    /// The number of objects from the start of this page to the end of the list.
     pub count: i64,
-    /// Whether a further page is needed.
     pub more: bool,
 }
 
-/// An API server's view of the store.
 #[derive(Clone)]
 pub struct Store {
     client: Client,
 }
 
 impl Store {
-    /// A store over this connection.
     pub fn new(client: Client) -> Store {
         Store { client }
     }
 
-    /// Creates an object when its key is free: a transaction on `mod_revision` 0.
+    /// Creates an object if its key does not exist, with a comparison of `mod_revision` to 0.
     pub async fn create(&mut self, key: &str, value: Bytes, lease: i64) -> Result<Write> {
         self.put_if(key, value, lease, 0).await
     }
 
-    /// Replaces an object that is still at `expected`; else answers what is there now.
+    /// Replaces an object if it is still at revision `expected`.
     pub async fn update(&mut self, key: &str, value: Bytes, expected: i64) -> Result<Write> {
         self.put_if(key, value, 0, expected).await
     }
 
-    /// Deletes an object that is still at `expected`; else answers what is there now.
+    /// Deletes an object if it is still at revision `expected`.
     pub async fn delete(&mut self, key: &str, expected: i64) -> Result<Write> {
         let delete = pb::DeleteRangeRequest { key: key.to_owned().into(), ..Default::default() };
         self.conditional(key, Request::RequestDeleteRange(delete), expected).await
     }
 
-    /// Reads one object and the revision that the store is at.
+    /// Returns an object and the current revision.
     pub async fn get(&mut self, key: &str) -> Result<(Option<Object>, i64)> {
         let request = pb::RangeRequest { key: key.to_owned().into(), ..Default::default() };
         let answer = self.client.range(request).await?;
@@ -86,7 +80,8 @@ impl Store {
         Ok((objects(&answer.kvs).pop(), at))
     }
 
-    /// One page of the objects below `prefix`, from `start` on, at `at` (0: now).
+    /// Reads one page of the objects under `prefix`, from key `start` on, at revision `at` (0 for
+    /// the current one).
     pub async fn page(
         &mut self,
         prefix: &str,
@@ -110,7 +105,7 @@ impl Store {
         })
     }
 
-    /// The whole list, page by page, all at the revision of the first page.
+    /// Reads all pages of a list at the revision of the first one.
     pub async fn list(&mut self, prefix: &str, limit: i64) -> Result<(Vec<Object>, i64)> {
         let mut page = self.page(prefix, prefix, limit, 0).await?;
         let at = page.revision;
@@ -130,7 +125,7 @@ impl Store {
         }
     }
 
-    /// How many objects there are below `prefix`.
+    /// Returns the number of objects under `prefix`.
     pub async fn count(&mut self, prefix: &str) -> Result<i64> {
         let request = pb::RangeRequest {
             key: prefix.to_owned().into(),
@@ -141,7 +136,8 @@ impl Store {
         Ok(self.client.range(request).await?.count)
     }
 
-    /// The watch that follows a list at `from`: previous values, progress, fragments allowed.
+    /// Returns the watch that follows a list at revision `from`, with previous values and progress
+    /// notifications.
     pub fn watch_request(prefix: &str, from: i64) -> pb::WatchCreateRequest {
         pb::WatchCreateRequest {
             start_revision: from + 1,
@@ -151,8 +147,8 @@ impl Store {
         }
     }
 
-    /// One turn of the compactor: whoever finds the shared key at `turn` moves it on and compacts
-    /// at `target`; the others learn where it stands. Answers the turn and revision after it.
+    /// Runs one round of the compactor. If the shared key still has version `turn`, this increments
+    /// it and compacts at `target`. Returns the key's version and the revision afterwards.
     pub async fn compact(&mut self, turn: i64, target: i64) -> Result<(i64, i64)> {
         let put = pb::PutRequest {
             key: COMPACT_KEY.into(),

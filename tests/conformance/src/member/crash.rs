@@ -1,7 +1,6 @@
-//! Tells the text of a crash from the other lines of a server's log.
+//! Finds crashes in a server's log.
 
-/// What a line holds when the process is about to end by its own fault: Rust's and Go's panics,
-/// Go's runtime errors, and log lines of a level that ends the process.
+/// The texts that indicate a crash: Rust and Go panics, Go runtime errors, and fatal log levels.
 const MARKS: &[&str] = &[
     "panicked at",
     "panic: ",
@@ -13,10 +12,10 @@ const MARKS: &[&str] = &[
     "\"level\":\"dpanic\"",
 ];
 
-/// How many lines are shown from the first one on.
+/// The number of lines to show.
 const SHOWN: usize = 20;
 
-/// The first line that tells of a crash, and some after it.
+/// Returns the first line of a crash and the lines after it.
 pub(super) fn find(log: &str) -> Option<String> {
     let lines = log.lines().skip_while(|line| !MARKS.iter().any(|mark| line.contains(mark)));
     let shown: Vec<&str> = lines.take(SHOWN).collect();

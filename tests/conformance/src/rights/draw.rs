@@ -1,7 +1,7 @@
-//! Draws changes of roles, and requests of the users who have them.
+//! Draws role changes, and requests of the users that have those roles.
 //!
-//! Keys are few, so that permissions join, overlap and share their starts, and each user has a part
-//! of them. What is drawn depends on the seed alone.
+//! There are few keys, so that permissions touch, overlap and share start keys, and each user can
+//! access only some of them. The calls depend only on the seed.
 
 use std::{collections::VecDeque, fmt};
 
@@ -14,22 +14,20 @@ use bytes::Bytes;
 use prost::Message;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
-/// Those with random rights; their passwords are their names.
+/// The users with random permissions. Their passwords are their names.
 pub const USERS: [&str; 4] = ["ada", "ben", "cleo", "dan"];
 const ROLES: [&str; 6] = ["r0", "r1", "r2", "r3", "r4", "r5"];
-/// A role that has more permissions is dropped and begins anew.
+/// A role with more permissions than this is deleted and created again.
 const PERMISSIONS_MAX: usize = 70;
-/// The lease of some keys.
+/// The lease that some keys are attached to.
 const LEASE: i64 = 7;
-/// Levels of transactions below the outermost one.
+/// The number of transaction levels below the outermost one.
 const DEPTH: usize = 2;
 
-/// One call of a user.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Call {
-    /// Who calls.
     pub user: &'static str,
-    /// Service and method.
+    /// The service and the method, such as `KV/Range`.
     pub method: &'static str,
     /// The encoded request.
     pub body: Bytes,
@@ -46,7 +44,7 @@ impl Call {
         Call { user, method, body, shown }
     }
 
-    /// Whether the method takes or gives a stream.
+    /// Returns whether the method is a streaming one.
     pub fn streams(&self) -> bool {
         ["Watch/Watch", "KV/RangeStream", "Lease/LeaseKeepAlive"].contains(&self.method)
     }
@@ -58,10 +56,9 @@ impl fmt::Display for Call {
     }
 }
 
-/// Draws calls. See the module.
 pub struct Generator {
     rng: StdRng,
-    /// Both sides are of 3.7 or later.
+    /// Whether both servers are 3.7 or later.
     is_3_7: bool,
     /// Calls that must come next.
     queue: VecDeque<Call>,
@@ -70,10 +67,10 @@ pub struct Generator {
 }
 
 impl Generator {
-    /// A generator whose calls depend on the seed and on whether both servers are of 3.7 or later:
-    /// the releases before it have no `RangeStream`, let those watch all keys from one on who may read
-    /// that one, and keep permissions in a tree of another shape, on which the answer hangs for ranges
-    /// without a key in them.
+    /// Returns a generator for a seed. Unless `is_3_7` is set, it avoids three differences of
+    /// earlier releases: they lack `RangeStream`, they allow an open-ended watch to a user who may
+    /// read only its first key, and their permission tree has a different shape, which affects
+    /// empty ranges.
     pub fn new(seed: u64, is_3_7: bool) -> Generator {
         let rng = StdRng::seed_from_u64(seed);
         let granted = std::array::from_fn(|_| Vec::new());
@@ -88,12 +85,11 @@ impl Generator {
         generator
     }
 
-    /// How many permissions the role with the most of them has.
+    /// Returns the largest number of permissions in one role.
     pub fn largest_role(&self) -> usize {
         self.granted.iter().map(Vec::len).max().unwrap_or(0)
     }
 
-    /// The next call.
     pub fn next_call(&mut self) -> Call {
         if let Some(call) = self.queue.pop_front() {
             return call;
@@ -125,7 +121,7 @@ impl Generator {
         USERS.choose(&mut self.rng).expect("there are users")
     }
 
-    /// Queues a change by root, and a look at what became of it.
+    /// Queues a change by root, followed by a read of the role.
     fn change(&mut self) {
         let number = self.rng.random_range(0..ROLES.len());
         let role = ROLES[number];
@@ -135,7 +131,7 @@ impl Generator {
                 let (key, range_end) = self.permission_range();
                 self.grant(number, key, range_end);
             }
-            // Raises or lowers one that is there.
+            // Changes the type of an existing permission.
             45..70 if !self.granted[number].is_empty() => {
                 let (key, range_end) = self.granted_range(number);
                 self.grant(number, key, range_end);
@@ -185,7 +181,7 @@ impl Generator {
         self.give_role(user, role);
     }
 
-    /// A user that goes, comes back without roles and logs in.
+    /// Deletes a user, adds it again, and logs it in.
     fn replace_user(&mut self) {
         let user = self.user();
         let name = user.to_owned();
@@ -220,7 +216,8 @@ impl Generator {
         self.granted[number].choose(&mut self.rng).expect("the caller looked").clone()
     }
 
-    /// Of sixteen letters; some are followed by another byte, so that keys lie between them.
+    /// Draws one of sixteen letters, sometimes with a second byte, so that some keys lie between
+    /// the letters.
     fn key(&mut self) -> Bytes {
         let mut key = vec![self.rng.random_range(b'a'..=b'p')];
         if self.rng.random_bool(0.4) {
@@ -229,7 +226,7 @@ impl Generator {
         key.into()
     }
 
-    /// Mostly narrow: users shall not have everything.
+    /// Draws a range for a permission. Most are narrow, so that users cannot access everything.
     fn permission_range(&mut self) -> (Bytes, Bytes) {
         let key = self.key();
         match self.rng.random_range(0..20) {
@@ -244,7 +241,7 @@ impl Generator {
         }
     }
 
-    /// Of every shape, those too that end where they start, or before.
+    /// Draws a range of any shape. With 3.7, it may end at or before its start.
     fn any_range(&mut self) -> (Bytes, Bytes) {
         match self.range_of_any_shape() {
             (key, end) if !self.is_3_7 && end <= key && end[..] != [0] => (key, Bytes::new()),

@@ -1,8 +1,8 @@
-//! Roles with many permissions of one start, and what a server makes of them.
+//! Records how a server evaluates roles in which many permissions share a start key.
 //!
-//! `crates/state/auth/testdata/roles.txt` has what etcd 3.7.1 made of them. Each case is four lines: the
-//! grants, one after the other (`a-c:2` is type 2 on the range from a to c); the role as it is then;
-//! and the ranges that its user may read, and may not.
+//! `crates/state/auth/testdata/roles.txt` has the results of etcd 3.7.1. Each case has four lines:
+//! the grants in order (`a-c:2` is type 2 on the range from a to c), the resulting role, the ranges
+//! that its user may read, and those that it may not.
 
 use std::fmt::Write as _;
 
@@ -23,7 +23,7 @@ use crate::{
 const CASES: usize = 48;
 const QUESTIONS: usize = 24;
 
-/// Plays every case against a member and writes what it says.
+/// Runs every case on a member, and returns the results in the format of that file.
 pub async fn record(member: &Member) -> Result<String> {
     let mut client = member.client().await;
     add_user(&mut client, "ada").await?;
@@ -57,7 +57,8 @@ pub async fn record(member: &Member) -> Result<String> {
     Ok(text)
 }
 
-/// Asks for ranges, most of which end before they start.
+/// Reads random ranges, most of which end before they start. Returns the allowed and the refused
+/// ones.
 async fn questions(client: &mut Client, rng: &mut StdRng, token: &str) -> Result<(String, String)> {
     let (mut allowed, mut refused) = (String::new(), String::new());
     for _ in 0..QUESTIONS {
@@ -80,7 +81,7 @@ fn letter(rng: &mut StdRng) -> char {
     char::from(rng.random_range(b'b'..=b'y'))
 }
 
-/// Five starts, so that most permissions share theirs.
+/// Draws a permission with one of only five start keys.
 fn permission(rng: &mut StdRng) -> Permission {
     let key = *['d', 'h', 'm', 'q', 'u'].choose(rng).expect("not empty");
     let end = char::from_u32(key as u32 + rng.random_range(0..9)).expect("a letter");

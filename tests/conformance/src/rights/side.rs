@@ -1,4 +1,4 @@
-//! One of the two servers: the tokens of its users, and answers in comparable form.
+//! Sends calls to one of the two servers with its users' tokens, and normalizes the responses.
 
 use std::collections::HashMap;
 
@@ -16,14 +16,13 @@ use crate::{
     wire,
 };
 
-/// A server with users that can log in.
 pub(super) struct Side {
     client: Client,
     tokens: HashMap<String, String>,
 }
 
 impl Side {
-    /// Adds the users and turns authentication on.
+    /// Adds the users and enables authentication.
     pub(super) async fn new(member: &Member) -> Result<Side> {
         let mut client = member.client().await;
         for user in USERS {
@@ -33,7 +32,8 @@ impl Side {
         Ok(Side { client, tokens: HashMap::new() })
     }
 
-    /// Sends a call. An error is a server that is gone, not an answer that is one.
+    /// Sends a call, and returns its response or error status as text. Fails only if the server is
+    /// unreachable.
     pub(super) async fn answer(&mut self, call: &Call) -> Result<String> {
         let channel = self.client.channel.clone();
         let path = format!("/etcdserverpb.{}", call.method);
@@ -60,8 +60,8 @@ impl Side {
     }
 }
 
-/// An answer without what two servers need not share: ids, terms, the seconds that a lease has left,
-/// and the order of its keys.
+/// Formats a response without the parts that may differ between servers: IDs, terms, the remaining
+/// TTL of a lease, and the order of its keys.
 fn comparable(method: &str, body: Bytes) -> Result<String> {
     fn tidy(header: &mut Option<pb::ResponseHeader>) {
         let revision = header.map_or(0, |header| header.revision);

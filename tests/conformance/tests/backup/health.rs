@@ -78,7 +78,7 @@ async fn an_empty_restart_is_a_conflict_until_it_is_accepted() -> Result<()> {
     let status = at_terminal(&shipped, &["backup", "status"], "")?;
     ensure!(status.contains(": unhealthy") && status.contains("  restore point  "), "{status}");
 
-    // A script is not asked.
+    // Without a terminal, there is no confirmation prompt.
     ensure!(findings.contains("`etcdctl backup now --accept-timeline --endpoints="), "{findings}");
     let accepted = shipped.run(&accept)?;
     ensure!(accepted.contains("will expire") && !accepted.contains("[y/N]"), "{accepted}");

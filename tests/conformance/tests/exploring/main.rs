@@ -1,9 +1,9 @@
-//! What etcdctl has beyond etcd's: the shell and its verbs, decoded values, history and diff,
-//! against a keyspace that looks like a Kubernetes cluster's.
+//! Tests the etcdctl commands that etcd lacks, on keys like those of a Kubernetes cluster: the
+//! shell, decoded values, history and diff.
 //!
-//! `docs/operate/shell.md` has a recorded session, `transcripts/exploring.txt` single commands; both are
-//! what the tool prints: `UPDATE=1 cargo test -p conformance --test exploring` writes them anew.
-//! With `OXETCD_BIN` the server may be a real etcd; the tool is always ours.
+//! The output is compared with the session in `docs/operate/shell.md` and the commands in
+//! `transcripts/exploring.txt`. `UPDATE=1 cargo test -p conformance --test exploring` records both
+//! again. `OXETCD_BIN` may select a real etcd as the server, but the client is always oxetcd's.
 
 mod objects;
 
@@ -28,7 +28,8 @@ fn below_repository(path: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
 }
 
-/// Compares a file's recording with what was printed, or writes it.
+/// Compares the recorded part of a file with the actual output. With `UPDATE`, rewrites that part
+/// instead.
 fn judge(path: PathBuf, recorded: &str, printed: &str, whole: &str) -> Result<()> {
     if std::env::var_os("UPDATE").is_some() {
         return Ok(std::fs::write(path, whole.replacen(recorded, printed, 1))?);
@@ -69,7 +70,7 @@ async fn commands_print_what_was_recorded() -> Result<()> {
     judge(path, &recorded, &found, &recorded)
 }
 
-/// Words between blanks, or in single quotes.
+/// Splits a line at whitespace, except inside single quotes.
 fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     for (at, part) in line.split('\'').enumerate() {
@@ -106,7 +107,7 @@ async fn the_shell_of_a_user_with_few_rights() -> Result<()> {
     assert_eq!(shell("dev:d", "/registry/pods", "ls ../secrets")?, denied);
     assert_eq!(shell("dev:d", "/registry/pods", "mv shop/web-2kfzl /x")?, denied);
     assert_eq!(shell("dev:d", "/registry/pods", "rm -f shop/web-2kfzl")?, "1 key deleted\n");
-    // A shell that may not see where keys begin still opens.
+    // The shell still opens for a user who may not read the whole key space.
     let output = etcdctl(&member, &["--user", "dev:d", "shell", "-c", "pwd"], b"")?;
     assert_eq!(printed(&output), "(all keys)\n");
     Ok(())

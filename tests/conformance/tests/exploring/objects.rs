@@ -1,6 +1,6 @@
-//! Keys and values as an API server of Kubernetes writes them.
+//! Builds keys and values in the format in which a Kubernetes API server stores them.
 
-/// A field with text, bytes or a message.
+/// Encodes a length-delimited field.
 fn bytes(number: u32, value: impl AsRef<[u8]>) -> Vec<u8> {
     let value = value.as_ref();
     let mut out = Vec::new();
@@ -10,7 +10,7 @@ fn bytes(number: u32, value: impl AsRef<[u8]>) -> Vec<u8> {
     out
 }
 
-/// A field with an integer.
+/// Encodes an integer field.
 fn varint(number: u32, value: u64) -> Vec<u8> {
     let mut out = Vec::new();
     prost::encoding::encode_varint(u64::from(number) << 3, &mut out);
@@ -22,19 +22,19 @@ fn message(parts: &[Vec<u8>]) -> Vec<u8> {
     parts.concat()
 }
 
-/// An entry of a map.
+/// Encodes an entry of a map field.
 fn entry(number: u32, key: &str, value: impl AsRef<[u8]>) -> Vec<u8> {
     bytes(number, message(&[bytes(1, key), bytes(2, value)]))
 }
 
-/// The envelope of stored objects.
+/// Wraps an object in Kubernetes' storage envelope.
 fn object(api_version: &str, kind: &str, parts: &[Vec<u8>]) -> Vec<u8> {
     let meta = message(&[bytes(1, api_version), bytes(2, kind)]);
     let body = message(&[bytes(1, meta), bytes(2, message(parts)), bytes(3, ""), bytes(4, "")]);
     [b"k8s\0", &body[..]].concat()
 }
 
-/// `metadata`, with the record of who set which field.
+/// Encodes `metadata`, including managed fields.
 fn metadata(name: &str, namespace: &str, labels: &[(&str, &str)]) -> Vec<u8> {
     let created = bytes(8, message(&[varint(1, 1_767_225_600), varint(2, 0)]));
     let manager = bytes(17, message(&[bytes(1, "kube-apiserver"), bytes(2, "Update")]));
@@ -102,14 +102,14 @@ fn order() -> (String, Vec<u8>) {
     ("/registry/shop.example.com/orders/shop/o-1".to_owned(), value.into())
 }
 
-/// A kind that no table has.
+/// Returns an object of a kind that the decoder has no table for.
 fn widget() -> (String, Vec<u8>) {
     let spec = bytes(2, message(&[varint(1, 3), bytes(2, "blue"), bytes(3, [0xff, 0])]));
     let value = object("example.com/v1", "Widget", &[metadata("w", "shop", &[]), spec]);
     ("/registry/example.com/widgets/shop/w".to_owned(), value)
 }
 
-/// The puts of a small cluster's first minutes, in order; the first makes revision 2.
+/// Returns the writes of a small cluster's first minutes, in order. The first creates revision 2.
 pub(crate) fn puts() -> Vec<(String, Vec<u8>)> {
     let pods = [
         ("kube-system", "coredns", "x2x9k"),

@@ -1,8 +1,8 @@
-//! The search: depth first over orders, with a list from which placed operations are lifted.
+//! The depth-first search for a linearization.
 //!
-//! Calls and returns of answered operations form one list in time. A call before the first return
-//! of the list may come next; placing it lifts both its entries out, undoing puts them back.
-//! Invariant: the list without the lifted entries is in the order of time.
+//! The calls and returns of the completed operations form a doubly linked list, which is always
+//! ordered by time. Any call that precedes the first return in the list may be placed next. Placing
+//! an operation unlinks both of its nodes, and backtracking relinks them.
 
 use std::{
     collections::HashMap,
@@ -11,22 +11,20 @@ use std::{
 
 use super::{Limits, Model, Timed};
 
-/// How a search ended.
 pub(super) enum Outcome {
     Order,
     None,
     Limit(String),
 }
 
-/// A search and the longest order it had.
 pub(super) struct Searched {
     pub(super) outcome: Outcome,
-    /// The most operations placed at once, in order; filled only when asked for.
+    /// The longest partial order that was reached. It is only recorded on request.
     pub(super) longest: Vec<usize>,
 }
 
-/// Judges the beginning of a history up to `end`: what was answered later counts as unanswered.
-/// The longest order is remembered when `record` asks for it.
+/// Checks the prefix of a history up to the time `end`. Operations that returned later count as
+/// having no response. With `record`, the longest partial order is returned too.
 pub(super) fn run<M: Model>(
     model: &M,
     operations: &[Timed<'_, M::Op>],
@@ -40,66 +38,65 @@ pub(super) fn run<M: Model>(
     Searched { outcome, longest: search.longest }
 }
 
-/// A place in the list of calls and returns; 0 is the head.
+/// A node of the list of calls and returns. Node 0 is the head.
 #[derive(Clone, Copy)]
 struct Node {
     before: usize,
     after: usize,
-    /// The operation (as a slot), and whether this is its call.
+    /// The index of the operation in `Search::answered`.
     slot: usize,
     is_call: bool,
     time: u64,
 }
 
-/// Where to look for the next operation to place.
+/// The position from which to look for the next operation to place.
 #[derive(Clone, Copy)]
 enum Cursor {
-    /// This node of the list.
+    /// An index into the list of nodes.
     Answered(usize),
-    /// This one of the unanswered operations.
+    /// An index into the operations without a response.
     Unanswered(usize),
 }
 
-/// An operation to place: of which kind, which slot.
 #[derive(Clone, Copy)]
 struct Candidate {
     answered: bool,
     slot: usize,
-    /// Where to go on when it does not fit.
+    /// Where to continue if it does not fit.
     then: Cursor,
 }
 
 struct Frame<S> {
     placed: Candidate,
-    /// The state before it.
+    /// The state before the operation.
     before: S,
-    /// Other states that it may leave behind.
+    /// The resulting states that have not been tried yet.
     others: Vec<S>,
-    /// The highest answered slot that was placed before.
+    /// The value of `Search::highest` before the operation was placed.
     highest: usize,
 }
 
-/// Which answered operations were placed, and the state they left.
+/// The set of completed operations that have been placed, and the resulting state.
 #[derive(PartialEq, Eq, Hash)]
 struct Configuration<S> {
     placed: Box<[u64]>,
     state: S,
 }
 
-/// For each configuration that was met, the sets of unanswered operations that had been placed. One
-/// that contains another has fewer operations to go on with and the same to explain: it is no
-/// better, and not looked at.
+/// For each visited configuration, the sets of pending operations that had been placed. A superset
+/// of a visited set is skipped, because it has to explain the same responses with fewer operations
+/// left.
 type Met<S> = HashMap<Configuration<S>, Vec<Box<[u64]>>, BuildHasherDefault<DefaultHasher>>;
 
 struct Search<'a, M: Model> {
     model: &'a M,
     operations: &'a [Timed<'a, M::Op>],
     limits: Limits,
-    /// Slot to operation, in the order of calls.
+    /// Maps slots to operations, in the order of their calls.
     answered: Vec<usize>,
     unanswered: Vec<usize>,
     nodes: Vec<Node>,
-    /// Call and return of each answered slot.
+    /// The call node and the return node of each completed operation.
     places: Vec<(usize, usize)>,
     answered_bits: Bits,
     unanswered_bits: Bits,
@@ -192,7 +189,7 @@ impl<'a, M: Model> Search<'a, M> {
         Outcome::Order
     }
 
-    /// The next operation that may come next in time, from `cursor` on.
+    /// Returns the first operation from `cursor` on that real time allows to be placed next.
     fn candidate(&self, cursor: Cursor) -> Option<Candidate> {
         let from = match cursor {
             Cursor::Answered(at) => {
@@ -216,7 +213,8 @@ impl<'a, M: Model> Search<'a, M> {
         (invoked <= first_return).then_some(Candidate { answered: false, slot, then })
     }
 
-    /// The time of the first return in the list: nothing sent later can come before it.
+    /// Returns the time of the first return in the list. No operation that was sent later can
+    /// precede it.
     fn first_return(&self) -> u64 {
         let mut at = self.nodes[0].after;
         while self.nodes[at].is_call {
@@ -225,8 +223,8 @@ impl<'a, M: Model> Search<'a, M> {
         self.nodes[at].time
     }
 
-    /// Fills `next` with the states that the candidate may leave behind and that, with what is
-    /// then placed, were not met before.
+    /// Fills `next` with the states that the candidate can produce, omitting visited
+    /// configurations.
     fn try_step(&mut self, state: &M::State, candidate: Candidate, next: &mut Vec<M::State>) {
         let Candidate { answered, slot, .. } = candidate;
         let index = if answered { self.answered[slot] } else { self.unanswered[slot] };
@@ -257,8 +255,8 @@ impl<'a, M: Model> Search<'a, M> {
         if answered { &mut self.answered_bits } else { &mut self.unanswered_bits }
     }
 
-    /// Which answered ones are placed, in few words: all slots below a word's bound are, so that word's index and
-    /// the words up to the highest slot tell everything.
+    /// Encodes the set of placed completed operations compactly. The leading words of the bit set
+    /// are full and the trailing ones are empty, so only the words between them are stored.
     fn placed_key(&self, highest: usize) -> Box<[u64]> {
         let words = &self.answered_bits.words;
         let base = self.answered_bits.full;
@@ -283,7 +281,7 @@ impl<'a, M: Model> Search<'a, M> {
         self.stack.push(frame);
     }
 
-    /// Takes back operations until another state or candidate is to be tried.
+    /// Undoes placed operations until there is another state or candidate to try.
     fn backtrack(&mut self) -> Option<(M::State, Cursor)> {
         if self.record && self.stack.len() > self.longest.len() {
             let placed = self.stack.iter().map(|frame| self.index(frame.placed));
@@ -325,7 +323,7 @@ impl<'a, M: Model> Search<'a, M> {
     }
 }
 
-/// A set of slots that knows how many of its first words are full.
+/// A bit set of slots that tracks how many of its leading words are full.
 struct Bits {
     words: Vec<u64>,
     full: usize,
@@ -336,7 +334,7 @@ impl Bits {
         Bits { words: vec![0; slots.div_ceil(64)], full: 0 }
     }
 
-    /// The words up to the last that is not zero.
+    /// Returns the words without the trailing zeros.
     fn used(&self) -> Box<[u64]> {
         let last = self.words.iter().rposition(|&word| word != 0);
         self.words[..last.map_or(0, |last| last + 1)].into()
@@ -360,21 +358,21 @@ impl Bits {
     }
 }
 
-/// Whether all bits of `small` are in `large`; both without zero words at the end.
+/// Returns whether all bits of `small` are set in `large`. Neither may have trailing zero words.
 fn is_subset(small: &[u64], large: &[u64]) -> bool {
     small.len() <= large.len() && small.iter().zip(large).all(|(small, large)| small & !large == 0)
 }
 
-/// Slots by rank: only such of the lowest rank that is not placed may come next.
+/// Tracks the lowest rank that is not placed yet. Only slots of that rank, or without one, may come
+/// next.
 struct Ranks {
-    /// The rank of each slot.
     of: Vec<Option<u64>>,
-    /// Slots with a rank, by rank.
+    /// The slots that have a rank, sorted by it.
     order: Vec<usize>,
-    /// The place of each slot in `order`.
+    /// The position of each slot in `order`.
     place: Vec<usize>,
     placed: Vec<bool>,
-    /// The first place in `order` that is not placed.
+    /// The first position in `order` that is not placed.
     lowest: usize,
 }
 

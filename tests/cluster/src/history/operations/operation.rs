@@ -1,8 +1,8 @@
-//! Operations: what clients asked for, with the moments they were sent and answered.
+//! The recorded key-value requests, with their responses and times.
 //!
-//! Every request is a transaction here; a put is one without comparisons and with one step. What
-//! was refused for certain (nothing was proposed) is not part of a history. What has no answer is:
-//! it may take effect at any time after it was sent, or never.
+//! Every request is represented as a transaction. A put, for example, has no comparisons and one
+//! step. Requests that were definitely rejected are not recorded. Requests without a response are,
+//! because they may take effect at any time after they were sent, or never.
 
 use std::fmt;
 
@@ -11,104 +11,80 @@ use bytes::Bytes;
 /// One version of one key, as in `mvccpb.KeyValue`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Kv {
-    /// The key.
     pub key: Bytes,
-    /// The value.
     pub value: Bytes,
-    /// Revision of the put that began this generation.
     pub create_revision: i64,
-    /// Revision of this version.
     pub mod_revision: i64,
-    /// Count of puts in this generation.
     pub version: i64,
-    /// The lease it is attached to, or 0.
     pub lease: i64,
 }
 
 /// A change of one key at a revision.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Event {
-    /// What was put; of a deletion only `key` and `mod_revision` are set.
+    /// For a deletion, only `key` and `mod_revision` are set.
     pub kv: Kv,
-    /// Whether the key was deleted.
     pub deleted: bool,
 }
 
 impl Event {
-    /// A deletion.
     pub fn delete(key: Bytes, revision: i64) -> Event {
         Event { kv: Kv { key, mod_revision: revision, ..Kv::default() }, deleted: true }
     }
 
-    /// A put.
     pub fn put(kv: Kv) -> Event {
         Event { kv, deleted: false }
     }
 
-    /// Its revision.
     pub fn revision(&self) -> i64 {
         self.kv.mod_revision
     }
 }
 
-/// One step of a transaction. An empty `end` means the one key, `"\0"` all from `key` on.
+/// One step of a transaction. An empty `end` selects only `key`, and `"\0"` selects all keys from
+/// `key` on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Reads keys in `[key, end)`.
     Range {
-        /// First key.
         key: Bytes,
-        /// First key behind the range.
         end: Bytes,
     },
-    /// Writes one key.
     Put {
-        /// The key.
         key: Bytes,
-        /// The value.
         value: Bytes,
-        /// The lease to attach to, or 0.
         lease: i64,
     },
     /// Deletes keys in `[key, end)`.
     Delete {
-        /// First key.
         key: Bytes,
-        /// First key behind the range.
         end: Bytes,
     },
 }
 
-/// What a comparison looks at and compares with.
+/// The field that a comparison reads, with the value to compare it to. The numeric fields of an
+/// absent key are 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// Count of puts of the generation; 0 for an absent key.
     Version(i64),
-    /// Revision of the creation; 0 for an absent key.
     Create(i64),
-    /// Revision of the last change; 0 for an absent key.
     Mod(i64),
-    /// The value; nothing compares true with that of an absent key.
+    /// Every comparison with the value of an absent key fails.
     Value(Bytes),
-    /// The lease; 0 for an absent key.
     Lease(i64),
 }
 
-/// How a comparison compares: what is stored, relation, what was given.
+/// The operator of a comparison. The stored value is its left operand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Relation {
-    /// Equal.
     Equal,
-    /// Greater than.
     Greater,
-    /// Less than.
     Less,
-    /// Not equal.
     NotEqual,
 }
 
 impl Relation {
-    /// Whether the relation holds for two things in this order.
+    /// Returns whether the relation holds for two operands that compare as `order`.
     pub fn holds(self, order: std::cmp::Ordering) -> bool {
         match self {
             Relation::Equal => order.is_eq(),
@@ -119,64 +95,56 @@ impl Relation {
     }
 }
 
-/// One comparison of a transaction, of one key.
+/// A comparison on a single key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compare {
-    /// The key.
     pub key: Bytes,
-    /// What is compared.
     pub target: Target,
-    /// How.
     pub relation: Relation,
 }
 
-/// What a read promises.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Consistency {
-    /// As new as anything acknowledged before.
+    /// Reflects every write that was acknowledged before the read was sent.
     #[default]
     Linearizable,
-    /// The state of some moment, perhaps an old one.
+    /// Reflects the state at some moment, which may be stale.
     Serializable,
-    /// The state at a revision.
+    /// Reflects the state at this revision.
     At(i64),
 }
 
-/// A request: comparisons and the steps for either outcome.
+/// A transaction: comparisons, and the steps for either outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
-    /// All must hold for `success`.
+    /// `success` runs if all of these hold, and `failure` otherwise.
     pub compares: Vec<Compare>,
-    /// Steps when they hold.
     pub success: Vec<Step>,
-    /// Steps when they do not.
     pub failure: Vec<Step>,
-    /// For requests that only read.
+    /// Applies only to read-only requests.
     pub consistency: Consistency,
 }
 
 impl Request {
-    /// A linearizable read of one key.
     pub fn get(key: impl Into<Bytes>) -> Request {
         Request::of(Step::Range { key: key.into(), end: Bytes::new() })
     }
 
-    /// A put without a lease.
     pub fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Request {
         Request::of(Step::Put { key: key.into(), value: value.into(), lease: 0 })
     }
 
-    /// A deletion of one key.
     pub fn delete(key: impl Into<Bytes>) -> Request {
         Request::of(Step::Delete { key: key.into(), end: Bytes::new() })
     }
 
-    /// One step without conditions.
+    /// Returns a request with one step and no comparisons.
     pub fn of(step: Step) -> Request {
         Request { success: vec![step], ..Request::default() }
     }
 
-    /// Puts `value` if the key is still at `mod_revision`, else reads it.
+    /// Returns a request that puts `value` if the key is still at `mod_revision`, and otherwise
+    /// reads it.
     pub fn compare_and_put(
         key: impl Into<Bytes>,
         mod_revision: i64,
@@ -195,48 +163,42 @@ impl Request {
         }
     }
 
-    /// The steps for this outcome of the comparisons.
     pub fn branch(&self, succeeded: bool) -> &[Step] {
         if succeeded { &self.success } else { &self.failure }
     }
 
-    /// Whether either branch can change anything.
+    /// Returns whether either branch contains a write.
     pub fn may_write(&self) -> bool {
         let writes = |step: &Step| !matches!(step, Step::Range { .. });
         self.success.iter().any(writes) || self.failure.iter().any(writes)
     }
 }
 
-/// What one step was answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StepResult {
-    /// The keys of a range, in order.
     Range(Vec<Kv>),
-    /// A put; the pair before it when that was asked for.
     Put {
-        /// `None`: not asked for. `Some(None)`: there was none.
+        /// The previous key-value: `None` if it was not requested, and `Some(None)` if there was
+        /// none.
         prev: Option<Option<Kv>>,
     },
-    /// A deletion.
     Delete {
-        /// How many keys.
         deleted: i64,
     },
 }
 
-/// The answer to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
-    /// The revision of the header: that of the write, or of the state that was read.
+    /// The revision in the header, which is that of the write or of the state that was read.
     pub revision: i64,
-    /// Which branch was taken; true without comparisons.
+    /// Whether the `success` branch was taken, which is always the case without comparisons.
     pub succeeded: bool,
-    /// The results of the branch's steps.
+    /// One result for each step of that branch.
     pub results: Vec<StepResult>,
 }
 
 impl Response {
-    /// Whether the request changed the store, by what the answer says.
+    /// Returns whether the response shows that the key space has changed.
     pub fn wrote(&self) -> bool {
         self.results.iter().any(|result| match result {
             StepResult::Range(_) => false,
@@ -246,40 +208,32 @@ impl Response {
     }
 }
 
-/// What is known of how an operation ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Answered.
     Done(Response),
-    /// Not answered, yet others saw that it happened at this revision.
+    /// There was no response, but watchers saw the changes at this revision.
     Seen {
-        /// The revision of its changes.
         revision: i64,
     },
-    /// Not answered: it may happen at any time after it was sent, or never.
+    /// There was no response. It may take effect at any time after it was sent, or never.
     Unknown,
-    /// Not answered, and it had no effect: all changes are known and none is its.
+    /// There was no response and no effect: all changes are known, and it caused none of them.
     Never,
 }
 
-/// One request of one client.
 #[derive(Clone, Debug)]
 pub struct Operation {
-    /// Who; one client sends one request at a time.
+    /// Each client has at most one request in flight.
     pub client: u32,
-    /// When it was sent.
     pub invoked: u64,
-    /// When it was answered, or first seen to have happened; `u64::MAX` for
+    /// When the response arrived or the effect was first seen. It is `u64::MAX` for
     /// [`Outcome::Unknown`] and [`Outcome::Never`].
     pub returned: u64,
-    /// What was asked for.
     pub request: Request,
-    /// How it ended.
     pub outcome: Outcome,
 }
 
 impl Operation {
-    /// The answer, when there is one.
     pub fn response(&self) -> Option<&Response> {
         match &self.outcome {
             Outcome::Done(response) => Some(response),
@@ -297,7 +251,7 @@ pub fn in_range(key: &[u8], start: &[u8], end: &[u8]) -> bool {
     }
 }
 
-/// Text of a key or value for messages.
+/// Converts a key or value to text for messages.
 pub fn show(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

@@ -1,4 +1,5 @@
-//! Revisions against real time: what is known at a moment binds everything sent after it.
+//! Checks revisions against real time. Once a revision has been observed, no later request may
+//! report an older one.
 
 use crate::history::{
     operations::{Consistency, History, Operation},
@@ -6,11 +7,11 @@ use crate::history::{
     verdict::{Violation, Violations},
 };
 
-/// Somebody knew at `at` that the store had reached `revision`.
+/// At time `at`, a client knew that the cluster had reached `revision`.
 struct Known {
     at: u64,
     revision: i64,
-    /// The operation whose answer told; `None`: a watcher's message.
+    /// The operation whose response revealed it, or `None` for a watch message.
     operation: Option<usize>,
 }
 

@@ -1,4 +1,5 @@
-//! The replay: every revision's changes applied in order, every answer compared.
+//! Replays the changes of every revision in order, and compares each response with the resulting
+//! state.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,7 +11,6 @@ use crate::history::{
     verdict::Violation,
 };
 
-/// Replays all that is known.
 pub(super) fn run(history: &History, seen: BTreeMap<i64, Seen>, serial: &mut Serial) {
     let mut replay = Replay::new(history, seen, serial);
     let last = replay.last();
@@ -30,15 +30,16 @@ struct Replay<'a> {
     history: &'a History,
     serial: &'a mut Serial,
     seen: BTreeMap<i64, Seen>,
-    /// Answered writes by revision.
+    /// The acknowledged writes, by revision.
     writers: BTreeMap<i64, usize>,
-    /// Other answers by the revision of the state they tell, in order.
+    /// The other responses, sorted by the revision of the state that they report.
     readers: Vec<(i64, usize)>,
     read: usize,
-    /// Writes without an answer, by what could be seen of them.
+    /// The writes without a response, indexed by the events that they would cause.
     open_puts: HashMap<(Bytes, Bytes), Vec<usize>>,
     open_deletes: HashMap<Bytes, Vec<usize>>,
-    /// Those that delete ranges: their first key need not be one that is deleted.
+    /// The range deletions without a response. They cannot be indexed, because their start key may
+    /// not exist.
     open_ranges: Vec<usize>,
     used: Vec<bool>,
 }
@@ -70,7 +71,7 @@ impl<'a> Replay<'a> {
         replay
     }
 
-    /// The last revision that anything tells of.
+    /// Returns the highest revision in any response or event.
     fn last(&self) -> i64 {
         let seen = self.seen.keys().next_back().copied().unwrap_or(1);
         let written = self.writers.keys().next_back().copied().unwrap_or(1);
@@ -109,7 +110,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Makes the changes of a revision; false when nothing is known of it.
+    /// Applies the changes of a revision. Returns false if they are unknown.
     fn change_at(&mut self, revision: i64) -> bool {
         let seen = self.seen.remove(&revision);
         let first = seen.as_ref().map_or(u64::MAX, |seen| seen.first);
@@ -124,7 +125,8 @@ impl<'a> Replay<'a> {
         true
     }
 
-    /// The changes of an answered write, after a comparison with its answer and what was seen.
+    /// Checks an acknowledged write against the state and the observed events, and returns its
+    /// changes.
     fn answered(&mut self, writer: usize, observed: &[Event], first: u64) -> Vec<Event> {
         let operation = &self.history.operations[writer];
         let response = operation.response().expect("writers have answers");
@@ -143,12 +145,13 @@ impl<'a> Replay<'a> {
                 self.serial.violations.push(violation.with(&[writer]));
             }
         }
-        // When the two disagree watchers are believed: they saw what was stored.
+        // If the two disagree, continue with the watchers' version, which is what was stored.
         let disagree = observed.iter().any(|event| !plan.events.contains(event));
         if disagree || plan.events.is_empty() { observed.to_vec() } else { plan.events }
     }
 
-    /// Finds who made the changes of a revision that no answer tells of.
+    /// Finds the operation or lease expiry that caused a revision without a response, and returns
+    /// its changes.
     fn unanswered(&mut self, revision: i64, observed: Vec<Event>, first: u64) -> Vec<Event> {
         for candidate in self.candidates(&observed) {
             let operation = &self.history.operations[candidate];
@@ -179,14 +182,14 @@ impl<'a> Replay<'a> {
         observed
     }
 
-    /// Operations without an answer that could have made these changes, the oldest first.
+    /// Returns the operations without a response that could have caused these events, oldest first.
     fn candidates(&self, observed: &[Event]) -> Vec<usize> {
         let of_event = |event: &Event| {
             let of_put = self.open_puts.get(&(event.kv.key.clone(), event.kv.value.clone()));
             let of_delete = self.open_deletes.get(&event.kv.key);
             if event.deleted { of_delete } else { of_put }
         };
-        // All changes of a revision are of one operation: any of them tells it.
+        // All events of a revision come from one operation, so any of them identifies it.
         let by_key = observed.iter().find_map(of_event).into_iter().flatten();
         let all = by_key.chain(&self.open_ranges).copied();
         let mut found: Vec<usize> = all.filter(|&i| !self.used[i]).collect();
@@ -204,7 +207,7 @@ impl<'a> Replay<'a> {
         all.then_some(Expiry { lease, revision, seen: first })
     }
 
-    /// A write that had this effect already, for the message.
+    /// Finds a request that puts the same key and value, for the error message.
     fn origin(&self, observed: &[Event]) -> Option<(usize, &'static str)> {
         let event = observed.iter().find(|event| !event.deleted)?;
         let writes = |operation: &Operation| {
@@ -218,7 +221,7 @@ impl<'a> Replay<'a> {
         Some((index, "this asked for it, yet had its effect elsewhere or was sent later"))
     }
 
-    /// Compares the answers that tell of the state at a revision.
+    /// Checks the responses that report the state at a revision.
     fn answers_at(&mut self, revision: i64) {
         while let Some(&(at, reader)) = self.readers.get(self.read) {
             if at > revision {
@@ -231,7 +234,7 @@ impl<'a> Replay<'a> {
             self.serial.answers += 1;
             let mut expected = plan.response;
             if operation.request.consistency != Consistency::Linearizable {
-                // A read at a revision tells the newest one in its header.
+                // The header of a read at a past revision has the current revision.
                 expected.revision = response.revision;
             }
             if !plan.events.is_empty() || !same_answer(response, &expected) {
@@ -248,7 +251,8 @@ impl<'a> Replay<'a> {
         self.serial.violations.push(violation.with(&[index]));
     }
 
-    /// Every change is explained: an operation without one had none.
+    /// Marks the remaining operations without a response as ineffective, once all changes are
+    /// explained.
     fn rest_never_happened(&mut self) {
         for (i, operation) in self.history.operations.iter().enumerate() {
             if operation.outcome == Outcome::Unknown && !self.used[i] {
@@ -258,7 +262,7 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// The revision of the state that an answer tells of.
+/// Returns the revision of the state that a response reports.
 fn state_of(operation: &Operation, response: &Response) -> i64 {
     match operation.request.consistency {
         Consistency::At(revision) if revision > 0 => revision,
@@ -266,7 +270,7 @@ fn state_of(operation: &Operation, response: &Response) -> i64 {
     }
 }
 
-/// Whether an answer is the expected one; what was not asked for is not compared.
+/// Compares two responses, ignoring previous key-values that were not requested.
 fn same_answer(given: &Response, expected: &Response) -> bool {
     let same_result = |(given, expected): (&StepResult, &StepResult)| match (given, expected) {
         (StepResult::Put { prev: None }, StepResult::Put { .. }) => true,

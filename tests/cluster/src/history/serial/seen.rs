@@ -1,4 +1,4 @@
-//! What watchers were told, put together by revision.
+//! Merges the events of all watchers by revision.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,8 @@ pub(super) struct Seen {
     pub(super) first: u64,
 }
 
-/// Joins the records; two watchers that were told different things are a violation.
+/// Merges the records, and reports a violation if two watchers received different events for a key
+/// and revision.
 pub(super) fn collect(records: &[Record], violations: &mut Violations) -> BTreeMap<i64, Seen> {
     let mut all: BTreeMap<i64, Seen> = BTreeMap::new();
     for record in records {

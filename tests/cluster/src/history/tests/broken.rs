@@ -1,4 +1,5 @@
-//! Small histories by hand: what a correct store may do, and one fault each.
+//! Small hand-written histories: some that a correct server may produce, and some with exactly one
+//! fault.
 
 use super::*;
 use crate::history::{
@@ -201,9 +202,8 @@ fn the_search_finds_unanswered_writes_without_watchers() {
             .done(7, 8, get("a"), last)
             .check()
     };
-    // Delete and put both happened between, so that the comparison met version 1 at revision 3?
-    // No: the put at revision 3 must be the newest, hence the deletion came after the comparison's
-    // revision or never, and revision 4 belongs to another key.
+    // The comparison shows that the unacknowledged put took effect at revision 3, and the deletion
+    // did not follow it. Revision 4 then belongs to another key.
     let report = open(read(5, &[kv("a", "3", 2, 5, 3)]));
     assert!(report.linear.verdict().is_ok(), "{report}");
     let report = open(read(5, &[kv("a", "3", 2, 5, 7)]));
@@ -217,7 +217,7 @@ fn revisions_may_not_run_backwards_across_keys() {
         .done(2, 3, put("b", "1"), ok(3))
         .done(4, 5, get("a"), read(2, &[kv("a", "1", 2, 2, 1)]))
         .check();
-    // Each key alone is fine; together the read is stale.
+    // Each key is linearizable alone, but the read is stale with respect to the other key.
     assert!(report.linear.verdict().is_ok(), "{report}");
     assert!(!report.serial.violations.is_empty(), "{report}");
 }

@@ -1,11 +1,12 @@
-//! Histories of a correct store under concurrent clients pass; with one answer changed they fail.
+//! Random histories of a correct server pass, and fail if one response is modified.
 
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use super::*;
 use crate::history::{linear::Limits, operations::Consistency, store::Store};
 
-/// Runs random requests through a store, each taking effect at one moment of its interval.
+/// Generates a history of random concurrent requests, each of which takes effect at one moment
+/// within its interval.
 fn run(seed: u64, count: u64, keys: u32) -> History {
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut store = Store::default();
@@ -85,8 +86,8 @@ fn a_changed_answer_is_found() {
         missed[0] += usize::from(report.serial.violations.is_empty());
         missed[1] += usize::from(report.linear.violations.is_empty());
     }
-    // A put that claims a revision far ahead leaves a gap for the one and may be the last of its
-    // key for the other; a search may meet its limit.
+    // Some modifications are missed. A put with a much higher revision leaves a gap for the replay,
+    // and may be the last write of its key for the search. The search can also reach its limit.
     assert!(missed[0] <= 10, "by revisions missed {} of 40", missed[0]);
     assert!(missed[1] <= 10, "by search missed {} of 40", missed[1]);
 }

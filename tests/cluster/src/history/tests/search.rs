@@ -1,4 +1,4 @@
-//! The search against all permutations, on small histories of a register.
+//! Compares the search with brute force, on small histories of a register.
 
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
@@ -30,7 +30,7 @@ impl Model for Register {
     }
 }
 
-/// Tries everything.
+/// Returns whether a linearization exists, by trying all permutations.
 fn exists(operations: &[Timed<'_, Op>], state: u8, placed: u32) -> bool {
     let open = |i: &usize| placed >> i & 1 == 0;
     let rest: Vec<usize> = (0..operations.len()).filter(open).collect();
@@ -72,7 +72,7 @@ fn agrees_with_trying_everything() {
     assert!(refused > 300, "only {refused} histories were to be refused");
 }
 
-/// The beginning up to `end` has no order, every shorter one has.
+/// Asserts that the prefix up to `end` is not linearizable, but that the next shorter one is.
 fn shortest(timed: &[Timed<'_, Op>], end: u64) {
     let cut = |limit: u64| -> Vec<Timed<'_, Op>> {
         let begun = timed.iter().filter(|op| op.invoked <= limit);
@@ -84,7 +84,7 @@ fn shortest(timed: &[Timed<'_, Op>], end: u64) {
 
 #[test]
 fn limits_end_a_search() {
-    // Many concurrent writes without answers, then a read that nothing explains.
+    // Many concurrent writes are followed by a read that none of them explains.
     let writes: Vec<Op> = (1..40).map(Op::Write).collect();
     let read = Op::Read(77);
     let mut timed: Vec<Timed<'_, Op>> =
@@ -98,7 +98,7 @@ fn limits_end_a_search() {
 
 #[test]
 fn long_histories_take_little() {
-    // One key, a handful of operations at a time, now and then one without an answer.
+    // A few operations are concurrent at any time, and some have no response.
     let mut rng = SmallRng::seed_from_u64(2);
     let mut ops = Vec::new();
     let mut value = 0;

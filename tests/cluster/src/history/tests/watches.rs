@@ -1,4 +1,4 @@
-//! What watchers may and may not be sent.
+//! Tests the watch checker.
 
 use super::*;
 use crate::history::{
@@ -6,7 +6,8 @@ use crate::history::{
     verdict::Violations,
 };
 
-/// Three revisions: `a`; `a` and `b` in one; `a` deleted.
+/// Returns the events of three revisions: a put of `a`, a put of `a` and `b`, and a deletion of
+/// `a`.
 fn events() -> Vec<Event> {
     vec![
         Event::put(kv("a", "1", 2, 2, 1)),
@@ -16,7 +17,7 @@ fn events() -> Vec<Event> {
     ]
 }
 
-/// Judges one more stream of all keys beside one that saw everything.
+/// Checks a stream of all keys, alongside a correct stream that saw everything.
 fn judge(start_revision: i64, messages: Vec<Message>) -> Violations {
     let record = Record { messages, start_revision, ..everything() };
     judge_record(record)

@@ -1,4 +1,4 @@
-//! What a loss of power may leave, and what it may not.
+//! Tests what a simulated power loss may keep and drop.
 
 use rand::SeedableRng;
 
@@ -55,7 +55,7 @@ fn names_and_contents_are_synced_apart() {
         tree.rename((ROOT, name("file.tmp")), (ROOT, name("file")), true).unwrap();
         let lost = tree.lose_power(&mut SmallRng::seed_from_u64(seed));
         assert_eq!(lost.unsynced, 2);
-        // The rename is one change: there is always one of the two.
+        // The rename is atomic, so the file is always either the old one or the new one.
         match &content(&tree, "file").unwrap()[..] {
             b"old" => without += 1,
             b"new" => with += 1,
@@ -64,7 +64,7 @@ fn names_and_contents_are_synced_apart() {
         assert!(tree.lookup(ROOT, name("file")).unwrap() > new);
     }
     assert!(with > 5 && without > 5);
-    // A name that was synced, of content that was not: a file without it.
+    // If the name was synced but the contents were not, the file is empty.
     let mut tree = Tree::new();
     let file = tree.create(ROOT, name("a"), false, 0o600).unwrap();
     tree.sync_dir(ROOT).unwrap();

@@ -1,4 +1,4 @@
-//! Requests that must fail, each with its own error.
+//! Draws invalid requests, each of which must fail with a specific error.
 
 use api::etcdserverpb::{self as pb, request_op::Request};
 use bytes::Bytes;
@@ -11,7 +11,6 @@ use crate::{
 };
 
 impl Generator {
-    /// A request with one fault.
     pub(super) fn fault(&mut self) -> Op {
         match self.rng.random_range(0..60) {
             0..5 => self.without_key(),
@@ -20,7 +19,7 @@ impl Generator {
             14..17 => self.unknown_lease(),
             17..21 => self.ignoring(),
             21..24 => Op::Txn(success(vec![pb::RequestOp { request: None }])),
-            // Large requests cost time: few of them.
+            // Large requests are slow, so they are rare.
             24 => self.large(1_573_500),
             25 => self.large(2_097_200),
             26 => self.large(1_570_000),
@@ -30,8 +29,8 @@ impl Generator {
                 Op::Range(range)
             }
             33..36 => {
-                // Unknown orders are read by one version and refused by the next; the pair of
-                // answers is a known difference.
+                // 3.5 accepts an unknown sort order and 3.6 rejects it, which is a known
+                // difference.
                 let mut range = self.range(false);
                 range.sort_order = [3, -1, i32::MAX][self.rng.random_range(0..3)];
                 Op::Range(range)
@@ -62,7 +61,7 @@ impl Generator {
         }
     }
 
-    /// Two changes of a key in one transaction.
+    /// Returns a transaction that changes one key twice.
     fn overlapping(&mut self) -> pb::TxnRequest {
         let put = op(Request::RequestPut(pb::PutRequest {
             key: self.key(),
@@ -89,7 +88,7 @@ impl Generator {
         }
     }
 
-    /// At the limit of 128 operations, and one beyond.
+    /// Returns a transaction just below, at or above the limit of 128 operations.
     fn crowded(&mut self) -> pb::TxnRequest {
         let count = self.rng.random_range(127..130);
         let range = || {
@@ -132,13 +131,13 @@ impl Generator {
         })
     }
 
-    /// A value of about so many bytes.
     fn large(&mut self, size: usize) -> Op {
         let key = self.key();
         Op::Put(pb::PutRequest { key, value: vec![b'L'; size].into(), ..Default::default() })
     }
 
-    /// A transaction whose chosen branch cannot be executed: nothing of it may happen.
+    /// Returns a transaction in which an operation of either branch fails, so that it must have no
+    /// effect.
     fn failing_inside(&mut self) -> pb::TxnRequest {
         let mut txn = self.txn();
         let request = match self.rng.random_range(0..3) {
@@ -158,7 +157,7 @@ impl Generator {
                 ..Default::default()
             }),
         };
-        // Both kinds of branch must be free of deletions up to the last key, as puts are in them.
+        // Puts are added to both branches, so neither may have an open-ended deletion.
         if super::deletes_to_the_end(&txn) {
             txn = pb::TxnRequest { compare: txn.compare, ..Default::default() };
         }

@@ -1,4 +1,4 @@
-//! Single reads and writes.
+//! Draws single reads and writes.
 
 use api::etcdserverpb as pb;
 use rand::Rng;
@@ -6,7 +6,7 @@ use rand::Rng;
 use super::Generator;
 
 impl Generator {
-    /// A put with any flags; most are sound.
+    /// Draws a put with random flags. Most are valid.
     pub(super) fn put(&mut self) -> pb::PutRequest {
         let mut put = pb::PutRequest {
             key: self.key(),
@@ -18,7 +18,7 @@ impl Generator {
             0..4 => put.lease = self.some_lease(),
             4 => {
                 put.ignore_value = true;
-                // A value beside the flag is an error; keep most sound.
+                // A value together with this flag is an error, so usually clear it.
                 if self.rng.random_bool(0.9) {
                     put.value.clear();
                 }
@@ -44,7 +44,6 @@ impl Generator {
         put
     }
 
-    /// A deletion of one key or some.
     pub(super) fn delete_range(&mut self) -> pb::DeleteRangeRequest {
         let prev_kv = self.rng.random_bool(0.3);
         let (key, range_end) = match self.rng.random_range(0..40) {
@@ -55,8 +54,9 @@ impl Generator {
         pb::DeleteRangeRequest { key, range_end, prev_kv }
     }
 
-    /// A range with any options. Sort enumerations without a name only where they do no harm:
-    /// 3.5 dies of an unknown target, and 3.6 refuses what 3.5 executes.
+    /// Draws a range with random options. The sort target is always valid, because an unknown one
+    /// crashes 3.5. The order may be unknown only with `unnamed_order`, because 3.6 rejects what
+    /// 3.5 executes.
     pub(super) fn range(&mut self, unnamed_order: bool) -> pb::RangeRequest {
         let (key, range_end) = self.key_range();
         let mut range = pb::RangeRequest {
@@ -82,7 +82,7 @@ impl Generator {
         range
     }
 
-    /// A range as `RangeStream` takes it: default order, no filters.
+    /// Draws a range that `RangeStream` supports, with the default order and no filters.
     pub(super) fn streamed_range(&mut self) -> pb::RangeRequest {
         let mut range = self.range(false);
         range.sort_order = if self.rng.random_bool(0.2) { 1 } else { 0 };

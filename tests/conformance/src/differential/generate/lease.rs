@@ -1,5 +1,5 @@
-//! Leases. Terms are so long that none ends during a run: when a lease ends is for the clock, not
-//! for the sequence. The ones that are too short are revoked at once.
+//! Draws lease requests. Expiry would depend on timing, so the TTLs outlast a run, and short leases
+//! are revoked immediately.
 
 use api::etcdserverpb as pb;
 use rand::{Rng, seq::IndexedRandom};
@@ -7,11 +7,10 @@ use rand::{Rng, seq::IndexedRandom};
 use super::Generator;
 use crate::differential::op::Op;
 
-/// How many leases there may be.
+/// The maximum number of leases.
 const LEASES: usize = 40;
 
 impl Generator {
-    /// A step of the lease service.
     pub(super) fn lease(&mut self) -> Op {
         match self.rng.random_range(0..20) {
             0..5 if self.leases.len() < LEASES => self.grant(),
@@ -37,7 +36,7 @@ impl Generator {
             2 => -self.rng.random_range(1..1_000_000),
             _ => self.rng.random_range(1..i64::MAX),
         };
-        // 0 lets the server choose, and another id is chosen on the other side.
+        // With ID 0, each server would choose a different ID.
         let id = if id == 0 { 1 } else { id };
         let ttl = match self.rng.random_range(0..10) {
             0 => 9_000_000_000,
@@ -47,7 +46,7 @@ impl Generator {
         Op::LeaseGrant(pb::LeaseGrantRequest { ttl, id })
     }
 
-    /// A TTL that the server raises to its minimum.
+    /// Draws a grant with a TTL that the server raises to its minimum.
     fn grant_short(&mut self) -> Op {
         let id = self.rng.random_range(1 << 50..1 << 51);
         let ttl = *[0, -1, 1, i64::MIN].choose(&mut self.rng).expect("not empty");

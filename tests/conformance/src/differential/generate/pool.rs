@@ -1,4 +1,4 @@
-//! Keys, values and numbers to draw from: few enough to meet again, odd enough to hurt.
+//! Draws keys, values and numbers. There are few enough to collide, and they include edge cases.
 
 use api::range::prefix_end;
 use bytes::Bytes;
@@ -6,7 +6,6 @@ use rand::{Rng, RngCore, rngs::StdRng, seq::IndexedRandom};
 
 use super::Generator;
 
-/// The keys of a run.
 pub(super) fn keys(rng: &mut StdRng) -> Vec<Bytes> {
     let mut keys: Vec<Bytes> = Vec::new();
     for directory in ["a", "b", "registry/pods", "registry/nodes"] {
@@ -14,7 +13,7 @@ pub(super) fn keys(rng: &mut StdRng) -> Vec<Bytes> {
             keys.push(format!("{directory}/{i:03}").into());
         }
     }
-    // Neighbours and prefixes of each other, ends of the key space, bytes that are no text.
+    // Adjacent keys, prefixes of other keys, the ends of the key space, and invalid UTF-8.
     for odd in ["a", "a/", "a/0", "b/000\0", "\0", "\0\0", "\u{1}", "~", "key with spaces", "ключ"]
     {
         keys.push(Bytes::from_static(odd.as_bytes()));
@@ -32,7 +31,7 @@ pub(super) fn keys(rng: &mut StdRng) -> Vec<Bytes> {
 }
 
 impl Generator {
-    /// Any key of the pool; a quarter of them is drawn most of the time.
+    /// Draws a key. A quarter of the pool gets most of the draws.
     pub(super) fn key(&mut self) -> Bytes {
         let among = if self.rng.random_bool(0.7) { self.keys.len() / 4 } else { self.keys.len() };
         // A stride spreads the preferred quarter over the whole pool.
@@ -40,7 +39,7 @@ impl Generator {
         self.keys[index].clone()
     }
 
-    /// A key and a range end: single keys, prefixes, spans, all, none.
+    /// Draws a key and a range end: a single key, a prefix, a span, all keys, or an empty range.
     pub(super) fn key_range(&mut self) -> (Bytes, Bytes) {
         let key = self.key();
         match self.rng.random_range(0..20) {
@@ -63,13 +62,13 @@ impl Generator {
         }
     }
 
-    /// A range that does not reach to the last key.
+    /// Draws a range that is not open-ended.
     pub(super) fn bounded_range(&mut self) -> (Bytes, Bytes) {
         let (key, end) = self.key_range();
         if super::open_ended(&end) { (key, Bytes::new()) } else { (key, end) }
     }
 
-    /// A value: often one of a few, so that values are equal.
+    /// Draws a value. Many come from a small set, so that comparisons find equal values.
     pub(super) fn value(&mut self) -> Bytes {
         self.counter += 1;
         match self.rng.random_range(0..20) {
@@ -88,7 +87,8 @@ impl Generator {
         }
     }
 
-    /// A revision to read at: mostly now or a little ago, at times out of reach.
+    /// Draws a revision to read at. It is usually current or recent, and sometimes compacted or in
+    /// the future.
     pub(super) fn read_revision(&mut self) -> i64 {
         let back = self.rng.random_range(0..60);
         match self.rng.random_range(0..30) {
@@ -102,7 +102,7 @@ impl Generator {
         }
     }
 
-    /// A revision to compare with or to filter by; 0 is none.
+    /// Draws a revision for a comparison or a filter, where 0 disables the filter.
     pub(super) fn near_revision(&mut self) -> i64 {
         let back = self.rng.random_range(0..800);
         match self.rng.random_range(0..20) {
@@ -113,13 +113,13 @@ impl Generator {
         }
     }
 
-    /// The numbers that programs forget.
+    /// Draws a negative or very large number.
     pub(super) fn extreme(&mut self) -> i64 {
         let extremes = [-1, -2, i64::MIN, i64::MAX, i64::MAX - 1, i64::MIN + 1, 1 << 32];
         *extremes.choose(&mut self.rng).expect("not empty")
     }
 
-    /// A lease that was granted, or 0, or now and then one that was not.
+    /// Draws an existing lease, and occasionally 0 or an unknown one.
     pub(super) fn some_lease(&mut self) -> i64 {
         if self.leases.is_empty() || self.rng.random_bool(0.02) {
             return if self.rng.random_bool(0.9) { 0 } else { 987_654_321 };
@@ -128,7 +128,7 @@ impl Generator {
         *self.leases.iter().nth(index).expect("below the length")
     }
 
-    /// A number that an enumeration of `named` values may or may not have.
+    /// Draws one of the `named` values of an enumeration, and occasionally an unknown one.
     pub(super) fn any_enum(&mut self, named: i32) -> i32 {
         if self.rng.random_bool(0.03) {
             *[-1, 7, 100, i32::MAX, i32::MIN].choose(&mut self.rng).expect("not empty")

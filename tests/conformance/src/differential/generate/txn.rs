@@ -1,19 +1,18 @@
-//! Transactions, up to three levels deep.
+//! Draws transactions that are nested up to three levels deep.
 
 use api::etcdserverpb::{self as pb, compare::TargetUnion, request_op::Request};
 use rand::Rng;
 
 use super::Generator;
 
-/// Levels below the outermost transaction.
+/// The number of levels below the outermost transaction.
 const DEPTH: usize = 2;
 
 impl Generator {
-    /// A transaction.
     pub(super) fn txn(&mut self) -> pb::TxnRequest {
-        // A deletion up to the last key is not seen to overlap a put of the same transaction. Both
-        // changes of one key in one revision then make etcd lose a key at the next compaction, or
-        // die when the put reuses the deleted value: no transaction has both.
+        // etcd does not detect that an open-ended deletion overlaps a put in the same transaction.
+        // Changing a key twice in one revision then makes etcd lose it at the next compaction, or
+        // crash if the put reuses the deleted value. So no transaction gets both.
         let puts = self.rng.random_bool(0.85);
         self.txn_level(DEPTH, puts)
     }
@@ -51,7 +50,8 @@ impl Generator {
 
     fn txn_range(&mut self) -> pb::RangeRequest {
         let mut range = self.range(self.options.same_version);
-        // One range that cannot be read fails the whole transaction: let most succeed.
+        // A single unreadable revision fails the whole transaction, so most ranges read the current
+        // one.
         if self.rng.random_bool(0.85) {
             range.revision = 0;
         }
@@ -68,7 +68,8 @@ impl Generator {
         pb::DeleteRangeRequest { key, range_end, prev_kv }
     }
 
-    /// A compare with any target and result; the value may be of another target, or missing.
+    /// Draws a comparison with any target and operator. Its value may belong to another target, or
+    /// be missing.
     pub(super) fn compare(&mut self) -> pb::Compare {
         let (key, range_end) = if self.rng.random_bool(0.15) {
             self.key_range()

@@ -1,4 +1,4 @@
-//! Watchers: short ones that read history, and standing ones.
+//! Draws watchers: short ones that replay history, and long-lived ones.
 
 use api::etcdserverpb as pb;
 use rand::Rng;
@@ -6,11 +6,11 @@ use rand::Rng;
 use super::Generator;
 use crate::differential::op::Op;
 
-/// How many standing watchers there may be.
+/// The maximum number of long-lived watchers.
 const SLOTS: usize = 8;
 
 impl Generator {
-    /// A watcher that reads what happened up to now.
+    /// Draws a watcher that replays the events up to the current revision.
     pub(super) fn replay(&mut self) -> pb::WatchCreateRequest {
         let span = (self.revision - self.compact_revision()).max(1);
         let start_revision = match self.rng.random_range(0..12) {
@@ -25,11 +25,11 @@ impl Generator {
         pb::WatchCreateRequest { start_revision, ..self.watcher() }
     }
 
-    /// A standing watcher comes or goes.
+    /// Creates or cancels a long-lived watcher.
     pub(super) fn standing(&mut self) -> Op {
         let slot = self.rng.random_range(0..SLOTS);
         if self.rng.random_bool(0.2) {
-            // What it was not yet told would be lost to the comparison.
+            // Gather its pending events first, or they would never be compared.
             self.queue.push_back(Op::Unfollow { slot });
             return Op::Gather;
         }
@@ -39,7 +39,7 @@ impl Generator {
             _ => 0,
         };
         let request = pb::WatchCreateRequest { start_revision, ..self.watcher() };
-        // Which revision a created message tells is certain only while nothing is written.
+        // The revision in the created message is deterministic only because no write is in flight.
         Op::Follow { slot, request }
     }
 
