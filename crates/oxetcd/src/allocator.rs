@@ -51,7 +51,7 @@ pub(crate) fn retain_for(millis: u16) {
 
 /// Returns whether mimalloc gives a block of this size the alignment by default. Blocks below
 /// [`ALIGN_MAX`] are aligned to 8 bytes, or to the largest power of two that divides their size.
-fn is_usual(size: usize, align: usize) -> bool {
+fn is_aligned_by_default(size: usize, align: usize) -> bool {
     align <= ALIGN_MAX && align <= size
 }
 
@@ -66,7 +66,7 @@ unsafe impl GlobalAlloc for Allocator {
         // SAFETY: mimalloc accepts any size and any alignment that is a power of two, which
         // `Layout` guarantees. It returns null if it is out of memory.
         unsafe {
-            match is_usual(size, align) {
+            match is_aligned_by_default(size, align) {
                 true => mi::mi_malloc(size).cast(),
                 false => mi::mi_malloc_aligned(size, align).cast(),
             }
@@ -78,7 +78,7 @@ unsafe impl GlobalAlloc for Allocator {
         in_use::count(size as isize);
         // SAFETY: as in `alloc`, `Layout` guarantees that the alignment is a power of two.
         unsafe {
-            match is_usual(size, align) {
+            match is_aligned_by_default(size, align) {
                 true => mi::mi_zalloc(size).cast(),
                 false => mi::mi_zalloc_aligned(size, align).cast(),
             }
@@ -98,7 +98,7 @@ unsafe impl GlobalAlloc for Allocator {
         // SAFETY: the caller guarantees that the block came from this allocator, with this
         // alignment.
         unsafe {
-            match is_usual(size, align) {
+            match is_aligned_by_default(size, align) {
                 true => mi::mi_realloc(block.cast(), size).cast(),
                 false => mi::mi_realloc_aligned(block.cast(), size, align).cast(),
             }
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_are_aligned_however_they_are_asked_for() {
+    fn blocks_are_aligned_for_every_kind_of_allocation() {
         for align in (0..=12).map(|power| 1 << power) {
             for size in [1, 7, 8, 9, 15, 16, 17, 24, 40, 48, 100, 1000, 1025, 1272, 5000, 70_000] {
                 let layout = Layout::from_size_align(size, align).unwrap();

@@ -29,11 +29,11 @@ enum Role {
 }
 
 fn main() -> ExitCode {
-    resolver::keep_to_built_in();
-    pipe::end_quietly_when_closed();
+    resolver::use_built_in_sources();
+    pipe::exit_quietly_when_closed();
     let (role, args) = role(std::env::args_os().collect());
     match role {
-        Role::Unnamed if overview::answer(&args) => ExitCode::SUCCESS,
+        Role::Unnamed if overview::print_if_requested(&args) => ExitCode::SUCCESS,
         Role::Server | Role::Unnamed => {
             let allocator = server::Allocator {
                 give_back: allocator::give_back,
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_decides_before_the_first_word() {
+    fn the_program_name_takes_precedence_over_the_first_argument() {
         assert_eq!(of(&["/usr/bin/etcd", "--name", "x"]), (Role::Server, 2));
         assert_eq!(of(&["etcdctl", "server"]), (Role::Ctl, 1));
         assert_eq!(of(&["oxetcd", "utl", "version"]), (Role::Utl, 1));

@@ -19,7 +19,7 @@ etcdctl, etcdutl or sh, it behaves as that program.
 
 /// Prints the overview if the first argument asks for help or is an unknown command. Returns
 /// whether the process should then exit. After `--help`, the server still prints its flags.
-pub(crate) fn answer(args: &[OsString]) -> bool {
+pub(crate) fn print_if_requested(args: &[OsString]) -> bool {
     let first = args.first().and_then(|word| word.to_str()).unwrap_or_default();
     match first {
         "help" | "--help" | "-help" | "-h" => println!("{OVERVIEW}"),

@@ -10,13 +10,13 @@ const BROKEN_PIPE: i32 = 141;
 ///
 /// The default action of SIGPIPE is not an option, because a closed connection would then kill the
 /// process too.
-pub(crate) fn end_quietly_when_closed() {
-    let others = panic::take_hook();
+pub(crate) fn exit_quietly_when_closed() {
+    let previous_hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         let text = panic.payload().downcast_ref::<String>().map_or("", String::as_str);
         if text.starts_with("failed printing to std") && text.contains("Broken pipe") {
             process::exit(BROKEN_PIPE);
         }
-        others(panic);
+        previous_hook(panic);
     }));
 }

@@ -5,7 +5,7 @@
 
 /// Limits a static binary to `/etc/hosts` and DNS, which are built into glibc since 2.34. etcd's
 /// static binaries use the same two sources.
-pub(crate) fn keep_to_built_in() {
+pub(crate) fn use_built_in_sources() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if cfg!(target_feature = "crt-static") {
         use std::ffi::{c_char, c_int};

@@ -42,7 +42,7 @@ fn help_names_the_programs_before_the_flags_of_the_server() {
 }
 
 #[test]
-fn an_unknown_flag_ends_with_2() {
+fn an_unknown_flag_exits_with_code_2() {
     let output = run(&["--no-such-flag"]);
     assert_eq!(output.status.code(), Some(2));
     let stderr = text(&output.stderr);
@@ -50,7 +50,7 @@ fn an_unknown_flag_ends_with_2() {
 }
 
 #[test]
-fn memory_that_may_not_be_locked_stops_the_start() {
+fn a_failure_to_lock_memory_prevents_startup() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("d");
     let mut command = oxetcd();

@@ -15,7 +15,7 @@ struct Cluster(Process);
 
 /// The outputs and the exit code of a command.
 #[derive(Debug, PartialEq, Eq)]
-struct Seen {
+struct Output {
     stdout: String,
     stderr: String,
     code: Option<i32>,
@@ -29,20 +29,20 @@ impl Cluster {
     fn command(&self, line: &str) -> Command {
         let mut command = oxetcd();
 
-        let folder = self.0.dir.path().to_str().unwrap();
+        let directory = self.0.dir.path().to_str().unwrap();
         command.args(["ctl", "--endpoints", &self.0.address()]).envs(PATIENT_ETCDCTL);
-        command.args(line.split(' ').map(|word| word.replace("{TMP}", folder)));
+        command.args(line.split(' ').map(|word| word.replace("{TMP}", directory)));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 
-    fn run(&self, line: &str) -> Seen {
+    fn run(&self, line: &str) -> Output {
         self.run_with(line, "")
     }
 
-    fn run_with(&self, line: &str, stdin: &str) -> Seen {
+    fn run_with(&self, line: &str, stdin: &str) -> Output {
         let output = process::run(&mut self.command(line), stdin.as_bytes()).unwrap();
-        Seen {
+        Output {
             stdout: String::from_utf8(output.stdout).unwrap(),
             stderr: String::from_utf8(output.stderr).unwrap(),
             code: output.status.code(),
@@ -159,7 +159,7 @@ fn leases_locks_and_watches() {
 
 /// Repeats a command until it prints `stdout`.
 #[track_caller]
-fn await_answer(cluster: &Cluster, line: &str, stdout: &str) {
+fn await_output(cluster: &Cluster, line: &str, stdout: &str) {
     poll(|| {
         let seen = cluster.run(line);
         if seen.stdout == stdout { Ok(()) } else { Err(format!("{line}: {seen:?}")) }
@@ -178,12 +178,12 @@ fn a_mirror_copies_what_is_there_and_follows_changes() {
     from.check("del m/1000", "1\n");
     let line = format!("make-mirror --prefix m/ --dest-prefix n/ 127.0.0.1:{}", to.0.port());
     let mut mirror = from.spawn(&line);
-    await_answer(&to, "get n/2099", "n/2099\nv99\n");
+    await_output(&to, "get n/2099", "n/2099\nv99\n");
 
     // A transaction is mirrored atomically, without its changes outside the prefix.
     let ops = "\nput m/a 1\nput m/b 2\nput other 2\ndel m/2099\n\n\n";
     assert_eq!(from.run_with("txn", ops).code, Some(0));
-    await_answer(&to, "get n/b", "n/b\n2\n");
+    await_output(&to, "get n/b", "n/b\n2\n");
     let of = |key: &str| {
         let lines = to.run(&format!("get {key} -w fields")).stdout;
         let line =
@@ -193,7 +193,7 @@ fn a_mirror_copies_what_is_there_and_follows_changes() {
     assert_eq!(of("n/a"), of("n/b"));
     to.check("get n/2099", "");
     from.check("put m/a 3", "OK\n");
-    await_answer(&to, "get n/a", "n/a\n3\n");
+    await_output(&to, "get n/a", "n/a\n3\n");
     let there = to.run("get a --from-key --keys-only").stdout;
     let mut expected: Vec<String> = (10..21)
         .flat_map(|group| (0..100).map(move |at| format!("n/{group}{at:02}")))
@@ -207,7 +207,7 @@ fn a_mirror_copies_what_is_there_and_follows_changes() {
     to.check("del n/ --prefix", "1100\n");
     let line = format!("make-mirror --prefix m/ --rev 14 127.0.0.1:{}", to.0.port());
     let _from_then = from.spawn(&line);
-    await_answer(&to, "get a b --keys-only", "a\n\n");
+    await_output(&to, "get a b --keys-only", "a\n\n");
     to.check("get 1 --prefix --keys-only", "");
 }
 
@@ -249,27 +249,27 @@ fn a_member_can_be_added_again_right_after_its_removal() {
 }
 
 #[test]
-fn a_snapshot_goes_into_what_is_no_file() {
+fn a_snapshot_can_be_saved_to_a_special_file() {
     let cluster = Cluster::start();
     cluster.check("put a 1", "OK\n");
-    let folder = cluster.0.dir.path();
+    let directory = cluster.0.dir.path();
     let is_whole = |snapshot: &[u8]| {
-        std::fs::write(folder.join("copy"), snapshot).unwrap();
+        std::fs::write(directory.join("copy"), snapshot).unwrap();
         let status = cluster.run("snapshot status {TMP}/copy -w json");
         assert!(status.stdout.contains("\"totalKey\":1,"), "{status:?}");
     };
     // This link has the same target as /dev/stdout.
-    let link = folder.join("stdout");
+    let link = directory.join("stdout");
     std::os::unix::fs::symlink("/proc/self/fd/1", &link).unwrap();
     for target in ["-", "{TMP}/stdout"] {
         let output = cluster.command(&format!("snapshot save {target}")).output().unwrap();
         is_whole(&output.stdout);
-        let told = String::from_utf8(output.stderr).unwrap();
-        assert!(told.contains("\nSnapshot saved at ") && output.status.success(), "{told}");
+        let message = String::from_utf8(output.stderr).unwrap();
+        assert!(message.contains("\nSnapshot saved at ") && output.status.success(), "{message}");
     }
-    assert!(link.is_symlink() && !folder.join("-").exists());
+    assert!(link.is_symlink() && !directory.join("-").exists());
 
-    let pipe = folder.join("pipe");
+    let pipe = directory.join("pipe");
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let reader = std::thread::spawn({
         let pipe = pipe.clone();
@@ -292,23 +292,24 @@ fn commands_are_understood_as_runbooks_write_them() {
     let script = "mod(n) > 0\n\nput text 'two\n\nlines'\n# else\n\ndelete n";
     assert_eq!(cluster.run_with("txn", script).stdout, "SUCCESS\n\nOK\n");
     cluster.check("get text --print-value-only", "two\n\nlines\n");
-    let told = "Error: put command needs 1 argument and input from stdin or 2 arguments";
+    let message = "Error: put command needs 1 argument and input from stdin or 2 arguments";
     let seen = cluster.run_with("txn", "\nput k\n\n\n");
-    assert_eq!((seen.stderr.trim_end(), seen.code), (told, Some(128)));
+    assert_eq!((seen.stderr.trim_end(), seen.code), (message, Some(128)));
     let seen = cluster.run("member list write out=table");
     assert!(seen.stderr.contains("did you mean --write-out=table?"), "{}", seen.stderr);
     // The Kubernetes documentation puts the flag before the command.
     assert_eq!(cluster.run("snapshot save {TMP}/s.db").code, Some(0));
-    let folder = cluster.0.dir.path();
+    let directory = cluster.0.dir.path();
     let mut restore = oxetcd();
-    restore.args(["utl", "--data-dir"]).arg(folder.join("restored"));
-    let restored = restore.args(["snapshot", "restore"]).arg(folder.join("s.db")).output().unwrap();
+    restore.args(["utl", "--data-dir"]).arg(directory.join("restored"));
+    let restored =
+        restore.args(["snapshot", "restore"]).arg(directory.join("s.db")).output().unwrap();
     assert!(restored.status.success(), "{restored:?}");
-    assert!(folder.join("restored/member/snap/db").exists());
+    assert!(directory.join("restored/member/snap/db").exists());
 }
 
 #[test]
-fn a_tool_ends_quietly_when_nobody_reads_its_output() {
+fn a_tool_exits_quietly_when_its_output_is_closed() {
     for line in [
         "ctl help",
         "ctl --nope",

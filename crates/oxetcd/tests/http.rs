@@ -59,7 +59,7 @@ fn version_options_and_unknown_paths() {
 }
 
 #[test]
-fn metrics_move() {
+fn metrics_change_with_requests() {
     let member = Process::member(&["--listen-metrics-urls=http://127.0.0.1:{1}"]);
     let metrics = member.ports[1];
     let (code, text) = get(metrics, "/metrics");
@@ -81,7 +81,7 @@ fn metrics_move() {
 }
 
 #[test]
-fn the_log_says_what_it_runs_with_and_who_leads() {
+fn the_log_shows_the_configuration_and_the_leader() {
     // Only the permissions of the data directory are checked, not those of the WAL's parent.
     let shared = tempfile::tempdir().unwrap();
     fs::set_permissions(shared.path(), fs::Permissions::from_mode(0o755)).unwrap();
@@ -127,16 +127,16 @@ fn the_log_says_what_it_runs_with_and_who_leads() {
     let attributes = format!("{{Name:default ClientURLs:[{client}]}}");
     assert!(published.contains(&format!("\"local-member-attributes\":\"{attributes}\"")), "{log}");
     let id = published.split("\"local-member-id\":\"").nth(1).unwrap().split('"').next().unwrap();
-    for said in [
+    for entry in [
         line(&format!("{id} became leader at term 2")),
         line(&format!("raft.node: {id} elected leader {id} at term 2")),
     ] {
-        assert!(said.contains("\"logger\":\"raft\""), "{said}");
+        assert!(entry.contains("\"logger\":\"raft\""), "{entry}");
     }
 }
 
 #[test]
-fn a_signal_ends_it_gracefully_and_it_comes_back() {
+fn a_signal_stops_the_server_gracefully_and_it_restarts() {
     let mut member = Process::member(&[]);
     assert_eq!(fs::metadata(member.path("data")).unwrap().permissions().mode() & 0o777, 0o700);
     assert!(stopped_gracefully(member.terminate()));

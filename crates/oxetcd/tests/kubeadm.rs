@@ -10,7 +10,7 @@ use crate::process::{Process, ask, poll, testdata};
 const MANIFEST: &str = include_str!("../../../packaging/kubeadm-etcd.yaml");
 
 /// Copies client and peer certificates to the file names that kubeadm uses.
-fn certificates(folder: &Path) {
+fn certificates(directory: &Path) {
     for (from, to) in [
         ("kubeadm-server.crt", "server.crt"),
         ("kubeadm-server.key", "server.key"),
@@ -18,14 +18,14 @@ fn certificates(folder: &Path) {
         ("kubeadm-server.key", "peer.key"),
         ("bundle.crt", "ca.crt"),
     ] {
-        std::fs::copy(testdata(from), folder.join(to)).unwrap();
+        std::fs::copy(testdata(from), directory.join(to)).unwrap();
     }
 }
 
 #[test]
-fn the_flags_of_the_manifest_start_a_member_whose_probes_are_answered() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = folder.path().join("pki");
+fn the_flags_of_the_manifest_start_a_member_whose_probes_succeed() {
+    let directory = tempfile::tempdir().unwrap();
+    let pki = directory.path().join("pki");
     std::fs::create_dir(&pki).unwrap();
     certificates(&pki);
     let flags = MANIFEST.lines().filter_map(|line| line.trim().strip_prefix("- --")).map(|flag| {
@@ -53,14 +53,14 @@ fn the_flags_of_the_manifest_start_a_member_whose_probes_are_answered() {
     }
     let mut member = Process::begin(arguments, "");
     let port = member.ports[2];
-    let is_well = |path: &str| ask(port, "GET", path).is_ok_and(|answer| answer.code == 200);
+    let is_healthy = |path: &str| ask(port, "GET", path).is_ok_and(|response| response.code == 200);
 
     // The manifest uses /readyz for the startup and readiness probes, and /livez for liveness.
     poll(|| {
         assert!(member.child.status().unwrap().is_none(), "it exited: {}", member.log());
-        if is_well("/readyz") { Ok(()) } else { Err(format!("not ready: {}", member.log())) }
+        if is_healthy("/readyz") { Ok(()) } else { Err(format!("not ready: {}", member.log())) }
     });
-    assert!(is_well("/livez"));
+    assert!(is_healthy("/livez"));
     // As in etcd, a probe that arrives before there is a leader is logged as an error.
     let log = member.log();
     let mut errors = log.lines().filter(|line| line.contains("\"level\":\"error\""));

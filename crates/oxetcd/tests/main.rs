@@ -3,6 +3,7 @@
 mod advice;
 mod cli;
 mod ctl;
+mod export;
 mod http;
 mod kubeadm;
 mod offline;
@@ -15,4 +16,3 @@ mod secrets;
 mod sh;
 mod systemd;
 mod tls;
-mod way_back;

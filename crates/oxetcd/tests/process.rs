@@ -231,7 +231,7 @@ impl Process {
     }
 }
 
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) code: u16,
     /// The status line and the headers, in lower case.
     pub(crate) head: String,
@@ -239,18 +239,18 @@ pub(crate) struct Answer {
 }
 
 /// Sends a request without TLS. Fails if nothing listens on the port.
-pub(crate) fn ask(port: u16, method: &str, path: &str) -> io::Result<Answer> {
+pub(crate) fn ask(port: u16, method: &str, path: &str) -> io::Result<Response> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     write!(stream, "{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let (head, body) = response.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
     let code = head.split(' ').nth(1).unwrap().parse().unwrap();
-    Ok(Answer { code, head: head.to_lowercase(), body: body.to_owned() })
+    Ok(Response { code, head: head.to_lowercase(), body: body.to_owned() })
 }
 
 /// Sends a GET request, and returns the status and the body.
 pub(crate) fn get(port: u16, path: &str) -> (u16, String) {
-    let answer = ask(port, "GET", path).unwrap();
-    (answer.code, answer.body)
+    let response = ask(port, "GET", path).unwrap();
+    (response.code, response.body)
 }

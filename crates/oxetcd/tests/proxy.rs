@@ -29,7 +29,7 @@ async fn client_of(process: &Process) -> Client {
     Client::new(Config::new(vec![Endpoint::parse(&process.address())])).await.unwrap()
 }
 
-/// Returns a client that logs in as the root user that [`turn_authentication_on`] creates.
+/// Returns a client that logs in as the root user that [`enable_auth`] creates.
 async fn root_of(process: &Process) -> Client {
     let (name, password) = ("root".to_owned(), "pw".to_owned());
     let config = Config {
@@ -39,7 +39,7 @@ async fn root_of(process: &Process) -> Client {
     Client::new(config).await.unwrap()
 }
 
-async fn turn_authentication_on(client: &Client) {
+async fn enable_auth(client: &Client) {
     let (name, password) = ("root".to_owned(), "pw".to_owned());
     let user = AuthUserAddRequest { name: name.clone(), password, ..Default::default() };
     client.user_add(user).await.unwrap();
@@ -59,8 +59,8 @@ fn read(key: &str, serializable: bool) -> RangeRequest {
 }
 
 async fn value(client: &Client, key: &str, serializable: bool) -> String {
-    let answer = client.range(read(key, serializable)).await.unwrap();
-    let kv = answer.kvs.first().map(|kv| kv.decode().unwrap());
+    let response = client.range(read(key, serializable)).await.unwrap();
+    let kv = response.kvs.first().map(|kv| kv.decode().unwrap());
     String::from_utf8(kv.map(|kv| kv.value.to_vec()).unwrap_or_default()).unwrap()
 }
 
@@ -69,7 +69,7 @@ async fn follow(watcher: &mut Watcher, first: i64, last: i64) {
     let mut next = first;
     while next <= last {
         let response = tokio::time::timeout(PATIENCE, watcher.next()).await;
-        let response = response.expect("events come").expect("the watch goes on");
+        let response = response.expect("events come").expect("the watch stays open");
         assert_eq!(response.error(), None);
         for event in &response.events {
             assert_eq!(event.kv.as_ref().unwrap().decode().unwrap().mod_revision, next);
@@ -106,7 +106,7 @@ fn wait_for_series(port: u16, path: &str, line: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_passes_connections_on_and_leaves_out_who_fails() {
+async fn a_gateway_forwards_connections_and_skips_failed_endpoints() {
     let member = Process::member(&[]);
     let [nobody] = free_ports();
     let endpoints = format!("http://127.0.0.1:{nobody},{}", member.address());
@@ -170,7 +170,7 @@ async fn watchers_of_one_range_share_one_watch_of_the_member() {
         let mut revisions = Vec::new();
         while revisions.len() < 51 {
             let next = tokio::time::timeout(PATIENCE, watcher.next()).await;
-            let response = next.expect("events come").expect("the watch goes on");
+            let response = next.expect("events come").expect("the watch stays open");
             assert_eq!(response.error(), None);
             let kvs = response.events.iter().map(|event| event.kv.as_ref().unwrap());
             revisions.extend(kvs.map(|kv| kv.decode().unwrap().mod_revision));
@@ -244,7 +244,7 @@ async fn a_large_revision_is_fragmented_for_watchers_that_ask() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_does_not_read_delays_nobody_and_loses_nothing() {
+async fn a_client_that_does_not_read_delays_no_other_client_and_loses_no_events() {
     const PUTS: i64 = 1500;
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &["--debug"]);
@@ -281,7 +281,7 @@ async fn a_client_that_does_not_read_delays_nobody_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watches_and_calls_go_on_when_the_member_comes_back() {
+async fn watches_and_calls_resume_when_the_member_restarts() {
     let mut member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
     let client = client_of(&proxy).await;
@@ -301,7 +301,7 @@ async fn watches_and_calls_go_on_when_the_member_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_that_want_a_leader_end_without_one() {
+async fn streams_that_require_a_leader_close_without_one() {
     let [one, other] = Process::pair();
     let proxy = proxy_of(&one.address(), &[]);
     let client = client_of(&proxy).await;
@@ -311,11 +311,14 @@ async fn streams_that_want_a_leader_end_without_one() {
     client.put(put("a", "1")).await.unwrap();
     for watcher in [&mut wanting, &mut patient] {
         let response = tokio::time::timeout(PATIENCE, watcher.next()).await;
-        assert_eq!(response.expect("an event comes").expect("the watch goes on").events.len(), 1);
+        assert_eq!(
+            response.expect("an event comes").expect("the watch stays open").events.len(),
+            1
+        );
     }
     drop(other);
     let end = tokio::time::timeout(PATIENCE, wanting.next()).await.expect("the watch ends");
-    let end = end.expect("the end is told");
+    let end = end.expect("the watch is cancelled");
     assert!(end.failure.is_some_and(|failure| failure.is(api::error::Error::NoLeader)));
     let more = tokio::time::timeout(Duration::from_millis(300), patient.next()).await;
     assert!(more.is_err(), "{more:?}");
@@ -324,20 +327,20 @@ async fn streams_that_want_a_leader_end_without_one() {
 /// The proxy has no credentials, so the member rejects the request with which it checks for a
 /// leader.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proxy_that_begins_with_authentication_on_knows_the_leader() {
+async fn a_proxy_started_with_authentication_enabled_knows_the_leader() {
     let [one, other] = Process::pair();
-    turn_authentication_on(&client_of(&one).await).await;
+    enable_auth(&client_of(&one).await).await;
     let proxy = proxy_of(&one.address(), &[]);
     let client = root_of(&proxy).await;
     let request = WatchCreateRequest { key: "a".into(), ..WatchCreateRequest::default() };
     let mut watcher = watch_with_leader(&client, &request).await;
     client.put(put("a", "1")).await.unwrap();
     let response = tokio::time::timeout(PATIENCE, watcher.next()).await;
-    let response = response.expect("an event comes").expect("the watch goes on");
+    let response = response.expect("an event comes").expect("the watch stays open");
     assert_eq!((response.error(), response.events.len()), (None, 1));
     drop(other);
     let end = tokio::time::timeout(PATIENCE, watcher.next()).await.expect("the watch ends");
-    let failure = end.expect("the end is told").failure;
+    let failure = end.expect("the watch is cancelled").failure;
     assert!(
         failure.as_ref().is_some_and(|failure| failure.is(api::error::Error::NoLeader)),
         "{failure:?}"
@@ -387,8 +390,8 @@ async fn renewals_of_a_lease_reach_the_member_until_it_ends() {
     let renew_twice = async || {
         let mut keep_alive = client.keep_alive(id);
         for _ in 0..2 {
-            let answer: Option<LeaseKeepAliveResponse> = keep_alive.next().await;
-            assert_eq!(answer.map(|answer| answer.ttl), Some(TTL));
+            let response: Option<LeaseKeepAliveResponse> = keep_alive.next().await;
+            assert_eq!(response.map(|response| response.ttl), Some(TTL));
         }
     };
     // A client that closes its side gets a response, and the stream ends.
@@ -399,7 +402,7 @@ async fn renewals_of_a_lease_reach_the_member_until_it_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn registered_proxies_stand_for_the_members() {
+async fn registered_proxies_are_listed_as_members() {
     let member = Process::member(&[]);
     let flags = ["--resolver-prefix", "proxies", "--resolver-ttl", "60"];
     let proxies = [proxy_of(&member.address(), &flags), proxy_of(&member.address(), &flags)];
@@ -425,12 +428,12 @@ async fn registered_proxies_stand_for_the_members() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_reach_the_member_and_answers_are_kept_apart() {
+async fn tokens_are_forwarded_and_responses_are_not_shared_between_users() {
     let member = Process::member(&[]);
     let proxy = proxy_of(&member.address(), &[]);
     let direct = client_of(&member).await;
     direct.put(put("a", "secret")).await.unwrap();
-    turn_authentication_on(&direct).await;
+    enable_auth(&direct).await;
     let root = root_of(&proxy).await;
     assert_eq!(value(&root, "a", true).await, "secret");
     assert_eq!(value(&root, "a", true).await, "secret");
@@ -473,7 +476,7 @@ async fn both_sides_may_have_tls() {
 }
 
 #[test]
-fn wrong_arguments_are_told_in_etcds_words() {
+fn invalid_arguments_get_etcds_error_messages() {
     let run = |arguments: &[&str]| {
         let output = oxetcd().args(arguments).output().unwrap();
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();

@@ -34,7 +34,8 @@ pub(crate) fn output(words: &str, api: Option<&str>) -> String {
     let mut words_left = words.split(' ');
     let mut command = oxetcd();
     command.arg0(words_left.next().expect("a program")).args(words_left).env_clear();
-    let output = command.envs(api.map(|api| ("ETCDCTL_API", api))).output().expect("it starts");
+    let output =
+        command.envs(api.map(|api| ("ETCDCTL_API", api))).output().expect("the binary starts");
     assert!(output.status.success() && !output.stdout.is_empty(), "{words}: {output:?}");
     String::from_utf8(output.stdout).expect("help is UTF-8")
 }
@@ -84,7 +85,7 @@ fn describe(page: &mut String, words: &str, api: Option<&str>) {
 }
 
 #[test]
-fn the_page_of_commands_is_fresh() {
+fn the_command_reference_is_up_to_date() {
     let mut page = format!("{INTRODUCTION}\n");
     for (title, ..) in PROGRAMS {
         page += &format!("- [{title}](#{})\n", title.to_lowercase().replace(' ', "-"));

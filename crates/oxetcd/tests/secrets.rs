@@ -79,8 +79,8 @@ fn no_flag_of_any_program_repeats_a_secret_that_was_given_in_place_of_a_path() {
         let mut command = oxetcd();
         command.arg0(words.next().unwrap()).args(words).args(extra).stdin(Stdio::null());
         let output = command.envs(variables.iter().copied()).current_dir(&dir).output().unwrap();
-        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        assert!(!said.contains(HIDDEN) && !output.status.success(), "{command:?}: {said}");
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(!text.contains(HIDDEN) && !output.status.success(), "{command:?}: {text}");
     };
     // A flag that names a key gets every kind of contents, and the others get one kind each.
     let contents = |number: usize, flag: &str| match flag.trim_end_matches("-file").ends_with("key")

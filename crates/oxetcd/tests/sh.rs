@@ -11,9 +11,9 @@ use cluster::process::PATIENT_ETCDCTL;
 
 use crate::process::{Process, oxetcd};
 
-fn sh(folder: &Path) -> Command {
+fn sh(directory: &Path) -> Command {
     let mut command = oxetcd();
-    command.arg0("/bin/sh").env_clear().env("PATH", folder).current_dir(folder);
+    command.arg0("/bin/sh").env_clear().env("PATH", directory).current_dir(directory);
     command.envs(PATIENT_ETCDCTL);
     command
 }
@@ -70,10 +70,10 @@ fn output_and_exit_code_are_those_of_the_shell_of_the_system() {
 
 #[track_caller]
 fn compare_with_system(line: &str) {
-    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let mut system = Command::new("/bin/sh");
-    system.env_clear().env("PATH", "/usr/bin:/bin").current_dir(&folders[0]);
-    let (theirs, ours) = (run(system, line), run(sh(folders[1].path()), line));
+    system.env_clear().env("PATH", "/usr/bin:/bin").current_dir(&directories[0]);
+    let (theirs, ours) = (run(system, line), run(sh(directories[1].path()), line));
     assert_eq!((ours.0, ours.2), (theirs.0, theirs.2), "{line}\n{}", ours.1);
 }
 
@@ -113,9 +113,9 @@ fn date_agrees_with_the_system() {
         }
         compare_with_system(&script);
     }
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let now = || std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
-    let (before, (output, ..), after) = (now(), run(sh(folder.path()), "date +%s"), now());
+    let (before, (output, ..), after) = (now(), run(sh(directory.path()), "date +%s"), now());
     assert!((before..=after).contains(&output.trim().parse().unwrap()), "{output}");
 }
 
@@ -160,11 +160,11 @@ const PLACES: &[&str] = &[
 
 #[test]
 fn an_unavailable_command_is_refused_before_anything_runs() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (command, message) in UNAVAILABLE {
         for place in PLACES {
             let line = format!("echo first; {}; echo last", place.replace("CMD", command));
-            let (output, errors, code) = run(sh(folder.path()), &line);
+            let (output, errors, code) = run(sh(directory.path()), &line);
             assert_eq!((output.as_str(), code), ("", 127), "{line}");
             assert!(errors.contains(message) && errors.contains("nothing was run"), "{errors}");
         }
@@ -173,15 +173,15 @@ fn an_unavailable_command_is_refused_before_anything_runs() {
 
 #[test]
 fn an_unavailable_command_from_a_variable_stops_the_script() {
-    let folder = tempfile::tempdir().unwrap();
-    let kept = folder.path().join("kept");
+    let directory = tempfile::tempdir().unwrap();
+    let kept = directory.path().join("kept");
     std::fs::write(&kept, "backup").unwrap();
     let more = [("./none", "not found"), (r"grep \d", "unsupported pattern")];
     for (command, message) in UNAVAILABLE.iter().chain(&more) {
         for place in PLACES {
             let line =
                 format!("C='{command}'; echo first; {}; echo last", place.replace("CMD", "$C"));
-            let (output, errors, code) = run(sh(folder.path()), &line);
+            let (output, errors, code) = run(sh(directory.path()), &line);
             assert_eq!((output.as_str(), code), ("first\n", 127), "{line}");
             assert!(errors.contains(message), "{line}: {errors}");
             assert_eq!(std::fs::read(&kept).unwrap(), b"backup", "{line}");
@@ -191,12 +191,12 @@ fn an_unavailable_command_from_a_variable_stops_the_script() {
 
 #[test]
 fn failures_that_show_only_at_run_time_stop_the_script() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     // Another process writes the script: a descriptor inherited from this one would make it "busy".
-    run(sh(folder.path()), "echo '#!/no/such/bash' >script");
+    run(sh(directory.path()), "echo '#!/no/such/bash' >script");
     let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    std::fs::set_permissions(folder.path().join("script"), executable).unwrap();
-    run(sh(folder.path()), "echo 'echo a' >not-executable");
+    std::fs::set_permissions(directory.path().join("script"), executable).unwrap();
+    run(sh(directory.path()), "echo 'echo a' >not-executable");
     for (command, exit) in [
         ("./script", 127),
         ("sh -c jq", 127),
@@ -206,7 +206,7 @@ fn failures_that_show_only_at_run_time_stop_the_script() {
         ("echo >&3", 2),
     ] {
         let (output, errors, code) =
-            run(sh(folder.path()), &format!("echo $({command}); echo last"));
+            run(sh(directory.path()), &format!("echo $({command}); echo last"));
         assert_eq!((output.as_str(), code), ("", exit), "{command}: {errors}");
     }
 }
@@ -223,7 +223,7 @@ fn a_missing_program_after_a_pipe_fails_the_key_shell() {
 
 #[test]
 fn missing_syntax_is_named_and_nothing_runs() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (line, named) in [
         ("for a in b; do echo; done", "`for`"),
         ("sleep 1 &", "background jobs"),
@@ -232,7 +232,7 @@ fn missing_syntax_is_named_and_nothing_runs() {
         ("echo $((1))", "arithmetic"),
         ("echo ${A%b}", "forms of ${...}"),
     ] {
-        let (output, errors, code) = run(sh(folder.path()), &format!("echo first\n{line}"));
+        let (output, errors, code) = run(sh(directory.path()), &format!("echo first\n{line}"));
         assert_eq!((output.as_str(), code), ("", 2), "{line}");
         assert!(errors.contains(&format!("does not support {named}")), "{errors}");
     }
@@ -240,8 +240,8 @@ fn missing_syntax_is_named_and_nothing_runs() {
 
 #[test]
 fn the_last_program_of_a_script_becomes_the_process() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut sh = sh(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let mut sh = sh(directory.path());
     sh.args(["-uo", "pipefail"]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = sh.spawn().unwrap();
     child.stdin.take().unwrap().write_all(b"false | true || sh -c 'echo $$'\n").unwrap();

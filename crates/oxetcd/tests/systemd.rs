@@ -8,7 +8,7 @@ use cluster::process::{PATIENCE, Process, Signal, stopped_gracefully};
 use crate::process::{free_ports, get, lone_member, oxetcd};
 
 /// Returns the next message that is not a watchdog ping, and counts the pings.
-fn next_news(socket: &UnixDatagram, signs_of_life: &mut u32) -> String {
+fn next_message(socket: &UnixDatagram, pings: &mut u32) -> String {
     let mut buffer = [0; 512];
     loop {
         let len = socket.recv(&mut buffer).expect("a message before the socket's timeout");
@@ -16,12 +16,12 @@ fn next_news(socket: &UnixDatagram, signs_of_life: &mut u32) -> String {
         if message.trim() != "WATCHDOG=1" {
             return message;
         }
-        *signs_of_life += 1;
+        *pings += 1;
     }
 }
 
 #[test]
-fn systemd_sees_ready_signs_of_life_and_stopping() {
+fn systemd_is_notified_of_readiness_liveness_and_stopping() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
@@ -44,8 +44,8 @@ fn systemd_sees_ready_signs_of_life_and_stopping() {
         .stdout(Stdio::null())
         .stderr(Stdio::null());
     let mut child = Process::spawn(command).unwrap();
-    let mut signs_of_life = 0;
-    assert_eq!(next_news(&socket, &mut signs_of_life).trim(), "READY=1");
+    let mut pings = 0;
+    assert_eq!(next_message(&socket, &mut pings).trim(), "READY=1");
     assert!(get(metrics, "/livez").0 == 200);
     assert!(get(metrics, "/readyz").0 == 200);
     for signal in [Signal::USR1, Signal::USR2, Signal::ALARM, Signal::IO] {
@@ -56,6 +56,6 @@ fn systemd_sees_ready_signs_of_life_and_stopping() {
     assert_eq!(&buffer[..len].trim_ascii(), b"WATCHDOG=1");
     assert!(get(metrics, "/livez").0 == 200, "it bears other signals");
     child.signal(Signal::TERM).unwrap();
-    assert_eq!(next_news(&socket, &mut signs_of_life).trim(), "STOPPING=1");
+    assert_eq!(next_message(&socket, &mut pings).trim(), "STOPPING=1");
     assert!(stopped_gracefully(child.wait_blocking().unwrap()));
 }

@@ -25,8 +25,8 @@ fn client(name: Option<&str>) -> Connector {
 /// Sends a GET request and leaves the connection open. Returns the status and the body.
 async fn ask(stream: &mut Stream, path: &str) -> anyhow::Result<(u16, String)> {
     let exchange = Exchange::over(stream, "x", &format!("GET {path}"), &[], Some("")).await?;
-    let answer = exchange.whole().await?;
-    Ok((answer.status, answer.body))
+    let response = exchange.whole().await?;
+    Ok((response.status, response.body))
 }
 
 /// Sends a GET request on a new connection.
@@ -121,8 +121,8 @@ async fn clients_need_a_certificate_that_is_not_revoked() {
     let (good, other) = (client(Some("kubeadm-client")), client(Some("v1-client")));
     for port in [member.ports[0], member.ports[1]] {
         for connector in [&good, &other] {
-            let answer = get(connector, Scheme::Tls, port, "/health").await;
-            assert_eq!(answer, Ok((200, HEALTHY.to_owned())));
+            let response = get(connector, Scheme::Tls, port, "/health").await;
+            assert_eq!(response, Ok((200, HEALTHY.to_owned())));
         }
         let refused = get(&client(None), Scheme::Tls, port, "/health").await.unwrap_err();
         assert!(refused.contains("CertificateRequired"), "{refused}");
@@ -163,8 +163,8 @@ async fn ghsa_3wh4_j44w_pg92_revocation_holds_where_http_has_its_own_listener() 
     ]);
     let [grpc, http, _] = member.ports;
     let (revoked, other) = (client(Some("kubeadm-client")), client(Some("v1-client")));
-    let answer = get(&other, Scheme::Tls, http, "/health").await;
-    assert_eq!(answer, Ok((200, HEALTHY.to_owned())));
+    let response = get(&other, Scheme::Tls, http, "/health").await;
+    assert_eq!(response, Ok((200, HEALTHY.to_owned())));
     assert!(get(&revoked, Scheme::Tls, http, "/health").await.is_err());
     assert!(settings_of(&other, Scheme::Tls, grpc).await.is_ok());
     assert!(settings_of(&revoked, Scheme::Tls, grpc).await.is_err());
@@ -193,10 +193,10 @@ async fn one_port_serves_both_and_http_may_have_its_own() {
     ]);
     let connector = client(None);
     let [both, http, _] = member.ports;
-    let answer = get(&connector, Scheme::Plain, http, "/health").await;
-    assert_eq!(answer, Ok((200, HEALTHY.to_owned())));
-    let answer = get(&connector, Scheme::Plain, http, "/version").await.unwrap();
-    assert!(answer.1.contains("3.7.1"), "{}", answer.1);
+    let response = get(&connector, Scheme::Plain, http, "/health").await;
+    assert_eq!(response, Ok((200, HEALTHY.to_owned())));
+    let response = get(&connector, Scheme::Plain, http, "/version").await.unwrap();
+    assert!(response.1.contains("3.7.1"), "{}", response.1);
     let mut socket = connector.connect_unix(Scheme::Plain, &member.path("socket")).await.unwrap();
     assert_eq!(ask(&mut socket, "/health").await.unwrap(), (200, HEALTHY.to_owned()));
     // The client URLs then serve only gRPC over HTTP/2, with and without TLS.
@@ -216,8 +216,8 @@ async fn pings(stream: &mut Stream, count: usize, is_limited: bool) -> (usize, V
     bytes.extend(b"\0\0\x08\x06\0\0\0\0\0payload.".repeat(count));
     stream.write_all(&bytes).await.unwrap();
     stream.flush().await.unwrap();
-    let (mut answers, mut last) = (0, Vec::new());
-    while answers < count || is_limited {
+    let (mut acks, mut last) = (0, Vec::new());
+    while acks < count || is_limited {
         let mut head = [0; 9];
         if stream.read_exact(&mut head).await.is_err() {
             break;
@@ -225,15 +225,15 @@ async fn pings(stream: &mut Stream, count: usize, is_limited: bool) -> (usize, V
         let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
         last = vec![0; length as usize];
         stream.read_exact(&mut last).await.unwrap();
-        answers += usize::from(head[3] == 6);
+        acks += usize::from(head[3] == 6);
     }
-    (answers, last)
+    (acks, last)
 }
 
 /// etcd's gRPC server limits pings. On a TLS port that also serves HTTP, etcd uses Go's HTTP server
 /// instead, which does not.
 #[tokio::test]
-async fn pings_are_limited_but_where_https_has_other_paths_too() {
+async fn pings_are_limited_except_on_https_ports_that_also_serve_http() {
     let certificate = format!("--cert-file={}", testdata("ec-server.crt"));
     let key = format!("--key-file={}", testdata("ec-server.key"));
     let listen = [
@@ -251,17 +251,17 @@ async fn pings_are_limited_but_where_https_has_other_paths_too() {
     ] {
         let member = Process::listening(arguments);
         let opened = client(None).connect(scheme, "127.0.0.1", member.ports[0]).await;
-        let (answers, last) = pings(&mut opened.unwrap(), 8, limited).await;
+        let (acks, last) = pings(&mut opened.unwrap(), 8, limited).await;
         if limited {
-            assert_eq!(last, b"\0\0\0\0\0\0\0\x0btoo_many_pings", "{answers} {scheme:?}");
+            assert_eq!(last, b"\0\0\0\0\0\0\0\x0btoo_many_pings", "{acks} {scheme:?}");
         } else {
-            assert_eq!((answers, &last[..]), (8, &b"payload."[..]));
+            assert_eq!((acks, &last[..]), (8, &b"payload."[..]));
         }
     }
 }
 
 #[tokio::test]
-async fn certificates_are_made_at_start() {
+async fn certificates_are_generated_at_startup() {
     let member = Process::listening(&[
         "--listen-client-urls=https://127.0.0.1:{0}",
         "--advertise-client-urls=https://127.0.0.1:{0}",
@@ -270,13 +270,13 @@ async fn certificates_are_made_at_start() {
     let cert = member.path("data/fixtures/client/cert.pem");
     let options = ClientOptions { trusted_ca_file: Some(cert), ..ClientOptions::default() };
     let trusting = Connector::new(options).unwrap();
-    let answer = get(&trusting, Scheme::Tls, member.ports[0], "/health").await;
-    assert_eq!(answer, Ok((200, HEALTHY.to_owned())));
+    let response = get(&trusting, Scheme::Tls, member.ports[0], "/health").await;
+    assert_eq!(response, Ok((200, HEALTHY.to_owned())));
     assert!(get(&client(None), Scheme::Tls, member.ports[0], "/health").await.is_err());
 }
 
 #[test]
-fn wrong_certificates_stop_the_start() {
+fn invalid_certificates_prevent_startup() {
     let ends = |arguments: &[&str]| {
         let mut member = Process::begin(lone_member(arguments), "");
         let status = member.wait();
@@ -319,20 +319,20 @@ async fn user(port: u16, certificate: &str, password: Option<&str>) -> client::c
 /// With `--client-cert-auth`, the certificate's common name is the user, unless the request has a
 /// token.
 #[tokio::test]
-async fn certificates_name_users() {
+async fn certificates_identify_users() {
     use api::{
         authpb::{Permission, UserAddOptions},
         etcdserverpb as pb,
     };
-    let authorities = tempfile::NamedTempFile::new().unwrap();
+    let cas = tempfile::NamedTempFile::new().unwrap();
     let each = ["bundle.crt", "nameless-client.crt"].map(|name| fs::read(testdata(name)).unwrap());
-    fs::write(&authorities, each.concat()).unwrap();
+    fs::write(&cas, each.concat()).unwrap();
     let member = Process::listening(&[
         "--listen-client-urls=https://127.0.0.1:{0}",
         "--advertise-client-urls=https://127.0.0.1:{0}",
         &format!("--cert-file={}", testdata("kubeadm-server.crt")),
         &format!("--key-file={}", testdata("kubeadm-server.key")),
-        &format!("--trusted-ca-file={}", authorities.path().display()),
+        &format!("--trusted-ca-file={}", cas.path().display()),
         "--client-cert-auth",
         "--bcrypt-cost=4",
     ]);

@@ -55,7 +55,7 @@ pub struct Plan {
 struct Write {
     began_ms: u64,
     /// `None` if the write failed or timed out.
-    answered_ms: Option<u64>,
+    acknowledged_ms: Option<u64>,
 }
 
 type Writes = BTreeMap<String, Write>;
@@ -63,7 +63,7 @@ type Writes = BTreeMap<String, Write>;
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
     /// The number of acknowledged writes.
-    pub answered: usize,
+    pub acknowledged: usize,
     /// The number of writes that were acknowledged before the restore point.
     pub before: usize,
     /// How many of those are missing after the restore.
@@ -75,15 +75,15 @@ pub struct Summary {
     /// How long it took to restore the data directories of all members.
     pub restore: Duration,
     /// The output of `etcdutl restore` for the last member.
-    pub said: String,
+    pub printed: String,
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Summary { answered, before, missing, extra, lag, restore, said } = self;
+        let Summary { acknowledged, before, missing, extra, lag, restore, printed } = self;
         write!(
             f,
-            "{said}{answered} writes were acknowledged, {before} of them by the moment: {missing} missing, \
+            "{printed}{acknowledged} writes were acknowledged, {before} of them by the moment: {missing} missing, \
              {extra} extra\n\
              the last write was in the bucket after {lag:.1?}; all members restored in {restore:.1?}"
         )
@@ -132,10 +132,10 @@ pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
         std::fs::remove_dir_all(cluster.member(slot).data_dir())?;
     }
     let began = Instant::now();
-    let mut said = String::new();
+    let mut printed = String::new();
     let at = go_text::moment::format(i64::try_from(moment_ms)? * 1_000_000);
     for &slot in &slots {
-        said = restore(cluster, slot, &["--from", &plan.url, "--at", &at])?;
+        printed = restore(cluster, slot, &["--from", &plan.url, "--at", &at])?;
     }
     let restore = began.elapsed();
     for &slot in &slots {
@@ -143,11 +143,11 @@ pub async fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Summary> {
     }
     cluster.wait_ready(READY_LIMIT).await?;
     let connection = cluster.connection(slots[0]);
-    let mut summary = Summary { lag, restore, said, ..Summary::default() };
-    let (keys, listed) = everything(&connection).await?;
+    let mut summary = Summary { lag, restore, printed, ..Summary::default() };
+    let (keys, listed) = list_all(&connection).await?;
     compare(&writes, &keys, moment_ms, &mut summary);
     has_lease(&connection, lease).await?;
-    starts_anew(&connection, newest, listed).await?;
+    check_watch_must_relist(&connection, newest, listed).await?;
     cluster.wait_equal(READY_LIMIT).await?;
     Ok(summary)
 }
@@ -176,12 +176,12 @@ async fn write(
     while !stop.load(Ordering::Relaxed) {
         let key = format!("k/{client}/{:08}", writes.len());
         let began_ms = unix_ms();
-        let answer = connections[at % connections.len()].put(&key, &key).await;
-        let answered_ms = answer.is_ok().then(unix_ms);
-        if answered_ms.is_none() {
+        let response = connections[at % connections.len()].put(&key, &key).await;
+        let acknowledged_ms = response.is_ok().then(unix_ms);
+        if acknowledged_ms.is_none() {
             at += 1;
         }
-        writes.insert(key, Write { began_ms, answered_ms });
+        writes.insert(key, Write { began_ms, acknowledged_ms });
         tokio::time::sleep(pause).await;
     }
     writes
@@ -239,7 +239,7 @@ fn restore(cluster: &mut Cluster, slot: usize, what: &[&str]) -> Result<String> 
 
 /// Lists the clients' keys in pages at one revision, as Kubernetes does. Returns them with that
 /// revision.
-async fn everything(connection: &Connection) -> Result<(Vec<String>, i64)> {
+async fn list_all(connection: &Connection) -> Result<(Vec<String>, i64)> {
     let mut revision = 0;
     let mut keys: Vec<String> = Vec::new();
     let mut kv = connection.kv.clone();
@@ -252,16 +252,16 @@ async fn everything(connection: &Connection) -> Result<(Vec<String>, i64)> {
             revision,
             ..Default::default()
         };
-        let answer = kv.range(request).await?.into_inner();
+        let response = kv.range(request).await?.into_inner();
         if revision == 0 {
-            revision = answer.header.unwrap_or_default().revision;
+            revision = response.header.unwrap_or_default().revision;
         }
-        for kv in &answer.kvs {
+        for kv in &response.kvs {
             let kv = kv.decode().context("a whole pair")?;
             ensure!(kv.key == kv.value, "another value than was written");
             keys.push(String::from_utf8(kv.key.to_vec())?);
         }
-        if !answer.more {
+        if !response.more {
             return Ok((keys, revision));
         }
     }
@@ -271,8 +271,9 @@ fn compare(writes: &Writes, found: &[String], moment_ms: u64, summary: &mut Summ
     let found: std::collections::BTreeSet<&str> = found.iter().map(String::as_str).collect();
     for (key, write) in writes {
         let is_there = found.contains(&**key);
-        let is_before = write.answered_ms.is_some_and(|answered_ms| answered_ms <= moment_ms);
-        summary.answered += usize::from(write.answered_ms.is_some());
+        let is_before =
+            write.acknowledged_ms.is_some_and(|acknowledged_ms| acknowledged_ms <= moment_ms);
+        summary.acknowledged += usize::from(write.acknowledged_ms.is_some());
         summary.before += usize::from(is_before);
         summary.missing += usize::from(is_before && !is_there);
         summary.extra += usize::from(is_there && write.began_ms > moment_ms + SLACK_MS);
@@ -281,14 +282,18 @@ fn compare(writes: &Writes, found: &[String], moment_ms: u64, summary: &mut Summ
 
 async fn has_lease(connection: &Connection, id: i64) -> Result<()> {
     let request = pb::LeaseTimeToLiveRequest { id, keys: true };
-    let answer = connection.lease.clone().lease_time_to_live(request).await?.into_inner();
-    ensure!(answer.ttl > TTL - 60 && answer.keys == ["leased"], "the lease: {answer:?}");
+    let response = connection.lease.clone().lease_time_to_live(request).await?.into_inner();
+    ensure!(response.ttl > TTL - 60 && response.keys == ["leased"], "the lease: {response:?}");
     Ok(())
 }
 
 /// Checks that a watch from a revision before the restore is canceled as compacted, and that a
 /// watch after a new list sees the next write.
-async fn starts_anew(connection: &Connection, remembered: i64, listed: i64) -> Result<()> {
+async fn check_watch_must_relist(
+    connection: &Connection,
+    remembered: i64,
+    listed: i64,
+) -> Result<()> {
     let compacted = watch_after(connection, remembered).await?.compact_revision;
     ensure!(compacted > remembered, "compacted {compacted}, remembered {remembered}");
     let revision = connection.put("k/after", "k/after").await?;
@@ -301,7 +306,7 @@ async fn starts_anew(connection: &Connection, remembered: i64, listed: i64) -> R
 /// Saves and restores a member's snapshot with etcd's own tools from the directory `tools`, and
 /// checks that a real etcd then lists the same keys. Returns the number of keys.
 pub async fn hand_to_etcd(cluster: &mut Cluster, tools: &Path) -> Result<usize> {
-    let ours = everything(&cluster.connection(0)).await?;
+    let ours = list_all(&cluster.connection(0)).await?;
     let file = cluster.directory.join("snapshot.db");
     let save = ["--endpoints", &cluster.server(0).address, "snapshot", "save"];
     stdout_of(command(tools.join("etcdctl")).args(save).arg(&file))?;
@@ -317,7 +322,7 @@ pub async fn hand_to_etcd(cluster: &mut Cluster, tools: &Path) -> Result<usize> 
     etcd.args(arguments);
     let _etcd = Process::start(etcd, &member.log_path())?;
     let same = async || {
-        ensure!(everything(&cluster.connection(0)).await? == ours, "etcd lists other keys");
+        ensure!(list_all(&cluster.connection(0)).await? == ours, "etcd lists other keys");
         Ok(())
     };
     until(same, READY_LIMIT).await?;
@@ -338,14 +343,14 @@ async fn watch_after(connection: &Connection, revision: i64) -> Result<pb::Watch
         tokio_stream::once(request),
         tokio_stream::pending::<pb::WatchRequest>(),
     );
-    let mut answers = connection.watch.clone().watch(requests).await?.into_inner();
-    let told = tokio::time::timeout(READY_LIMIT, async {
-        while let Some(answer) = answers.message().await? {
-            if answer.compact_revision > 0 || !answer.events.is_empty() {
-                return Ok(answer);
+    let mut responses = connection.watch.clone().watch(requests).await?.into_inner();
+    let first = tokio::time::timeout(READY_LIMIT, async {
+        while let Some(response) = responses.message().await? {
+            if response.compact_revision > 0 || !response.events.is_empty() {
+                return Ok(response);
             }
         }
         anyhow::bail!("the watch ended")
     });
-    told.await.context("a watcher was told nothing")?
+    first.await.context("a watcher was told nothing")?
 }

@@ -26,14 +26,14 @@ impl Certificates {
     pub fn make(directory: &Path, addresses: &[String]) -> Result<Certificates> {
         std::fs::create_dir_all(directory)?;
         let made = Certificates { directory: directory.to_owned() };
-        made.authority("client", &["server", "user"], addresses)?;
-        made.authority("peer", &["peer"], addresses)?;
+        made.create_ca("client", &["server", "user"], addresses)?;
+        made.create_ca("peer", &["peer"], addresses)?;
         // No member trusts this CA.
-        made.authority("stranger", &["stranger"], addresses)?;
+        made.create_ca("stranger", &["stranger"], addresses)?;
         Ok(made)
     }
 
-    fn authority(&self, name: &str, holders: &[&str], addresses: &[String]) -> Result<()> {
+    fn create_ca(&self, name: &str, holders: &[&str], addresses: &[String]) -> Result<()> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, format!("{name}-ca"));
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -75,18 +75,18 @@ impl Plan {
 pub fn run(plan: &Plan) -> Result<Summary> {
     let of = plan.clone();
     let (mut summary, evidence) =
-        Cluster::with(plan.options(), async move |cluster| storm(cluster, &of).await)?;
+        Cluster::with(plan.options(), async move |cluster| run_on(cluster, &of).await)?;
     summary.judgement = evidence.judge(plan.directory.as_deref())?;
     Ok(summary)
 }
 
-async fn storm(cluster: &mut Cluster, plan: &Plan) -> Result<(Summary, Evidence)> {
+async fn run_on(cluster: &mut Cluster, plan: &Plan) -> Result<(Summary, Evidence)> {
     let clock = Clock::start();
     let load_plan = load::Plan { seed: plan.seed, ..plan.load };
     let load = Load::start(cluster.servers(), load_plan, clock);
     let mut nemesis = Nemesis::new(plan, clock);
-    nemesis.rage(cluster, &load).await?;
-    nemesis.make_peace(cluster).await?;
+    nemesis.inject_faults(cluster, &load).await?;
+    nemesis.heal_all(cluster).await?;
     cluster.wait_ready(READY_LIMIT).await.context("after all faults ended")?;
     let evidence = Evidence::collect(cluster, load).await;
     let mut summary = nemesis.summary;

@@ -29,7 +29,7 @@ use crate::{
     volatile::Volatile,
 };
 
-pub(crate) use self::member::NOBODY_TO_ASK;
+pub(crate) use self::member::NO_PEER_REACHABLE;
 pub use self::{member::Member, patient::patiently, tool::Output};
 
 /// How long a cluster or a member may take to become ready. Debug builds on a busy machine are
@@ -383,8 +383,8 @@ impl Cluster {
         let look = async || {
             let mut all = Vec::new();
             for slot in self.running() {
-                let answer = self.connection(slot).hash_kv(revision).await?;
-                all.push((slot, answer.compact_revision, answer.hash));
+                let response = self.connection(slot).hash_kv(revision).await?;
+                all.push((slot, response.compact_revision, response.hash));
             }
             let equal = all.windows(2).all(|pair| (pair[0].1, pair[0].2) == (pair[1].1, pair[1].2));
             ensure!(equal, "members differ at {revision} (slot, compacted, hash): {all:?}");
@@ -437,8 +437,8 @@ impl Cluster {
     }
 
     /// Returns how many processes have exited because their disk was full or failing.
-    pub fn ended_for_disk(&self) -> usize {
-        self.members.iter().map(|member| member.ended_for_disk).sum()
+    pub fn exits_for_disk(&self) -> usize {
+        self.members.iter().map(|member| member.exits_for_disk).sum()
     }
 
     /// Prints the end of each member's log to standard error.

@@ -14,14 +14,14 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// A response. Its body is empty until it has been read.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     /// The names are in lower case.
     pub headers: Vec<(String, String)>,
     pub body: String,
 }
 
-impl Answer {
+impl Response {
     /// Returns the first value of a header.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str())
@@ -86,14 +86,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
     }
 
     /// Reads status and headers.
-    pub async fn head(&mut self) -> Result<Answer> {
+    pub async fn head(&mut self) -> Result<Response> {
         let first = self.line().await?;
         let status = first.split(' ').nth(1).with_context(|| format!("status line {first:?}"))?;
-        let mut answer = Answer { status: status.parse()?, headers: vec![], body: String::new() };
+        let mut response =
+            Response { status: status.parse()?, headers: vec![], body: String::new() };
         loop {
             let line = self.line().await?;
-            let Some((name, value)) = line.split_once(':') else { return Ok(answer) };
-            answer.headers.push((name.to_ascii_lowercase(), value.trim().to_owned()));
+            let Some((name, value)) = line.split_once(':') else { return Ok(response) };
+            response.headers.push((name.to_ascii_lowercase(), value.trim().to_owned()));
         }
     }
 
@@ -107,22 +108,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
     }
 
     /// Reads the entire response.
-    pub async fn whole(mut self) -> Result<Answer> {
-        let mut answer = self.head().await?;
-        if answer.header("transfer-encoding") == Some("chunked") {
+    pub async fn whole(mut self) -> Result<Response> {
+        let mut response = self.head().await?;
+        if response.header("transfer-encoding") == Some("chunked") {
             loop {
                 let chunk = self.chunk().await?;
                 if chunk.is_empty() {
-                    return Ok(answer);
+                    return Ok(response);
                 }
-                answer.body.push_str(&chunk);
+                response.body.push_str(&chunk);
             }
         }
-        let Some(length) = answer.header("content-length") else { bail!("an answer without end") };
+        let Some(length) = response.header("content-length") else {
+            bail!("an answer without end")
+        };
         let mut body = vec![0; length.parse()?];
         timeout(LIMIT, self.stream.read_exact(&mut body)).await.context("body in time")??;
-        answer.body = String::from_utf8(body)?;
-        Ok(answer)
+        response.body = String::from_utf8(body)?;
+        Ok(response)
     }
 
     /// Returns the connection, to continue with another protocol after an upgrade.
@@ -132,7 +135,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Exchange<S> {
 }
 
 /// Sends a request to `host:port` and reads its response.
-pub async fn ask(host: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Result<Answer> {
+pub async fn ask(host: &str, line: &str, headers: &[(&str, &str)], body: &str) -> Result<Response> {
     Exchange::open(host, line, headers, Some(body)).await?.whole().await
 }
 

@@ -102,8 +102,8 @@ impl Judgement {
 
 impl fmt::Display for Judgement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (answered, unanswered) = self.requests;
-        writeln!(f, "requests: {answered} answered, {unanswered} unanswered")?;
+        let (completed, pending) = self.requests;
+        writeln!(f, "requests: {completed} answered, {pending} unanswered")?;
         if let Some(report) = &self.report {
             write!(f, "{report}")?;
             writeln!(f, "checked in {:.1?}", self.checked_in)?;

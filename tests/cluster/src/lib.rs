@@ -44,7 +44,7 @@ pub mod measure;
 pub mod network;
 pub mod process;
 pub mod recovery;
+pub mod rollback;
 pub mod torture;
 pub mod upgrade;
 pub mod volatile;
-pub mod way_back;

@@ -105,8 +105,8 @@ struct Shared {
     /// Together, the watchers of all keys have seen every change before this revision.
     watched: AtomicI64,
     compacted: AtomicI64,
-    answered: AtomicU64,
-    unanswered: AtomicU64,
+    completed: AtomicU64,
+    pending: AtomicU64,
     /// Whether some values are large.
     large: AtomicBool,
     /// The number of leases that expired although a client kept renewing them.
@@ -140,8 +140,8 @@ impl Load {
             newest: AtomicI64::new(plan.origin),
             watched: AtomicI64::new(plan.origin),
             compacted: AtomicI64::new(if plan.origin > 1 { plan.origin } else { 0 }),
-            answered: AtomicU64::new(0),
-            unanswered: AtomicU64::new(0),
+            completed: AtomicU64::new(0),
+            pending: AtomicU64::new(0),
             large: AtomicBool::new(false),
             lost_leases: AtomicU64::new(0),
             last_write: AtomicU64::new(clock.now()),
@@ -168,7 +168,7 @@ impl Load {
             watchers.spawn(watchers::everything(shared.clone(), slot));
         }
         for number in 0..plan.watchers {
-            writers.spawn(watchers::come_and_go(shared.clone(), number));
+            writers.spawn(watchers::short_lived(shared.clone(), number));
         }
         Load { shared, writers, watchers, probes: History::default() }
     }
@@ -228,8 +228,8 @@ impl Load {
 
     /// Returns the numbers of requests with and without a response so far.
     pub fn counts(&self) -> (u64, u64) {
-        let Shared { answered, unanswered, .. } = &*self.shared;
-        (answered.load(Ordering::Relaxed), unanswered.load(Ordering::Relaxed))
+        let Shared { completed, pending, .. } = &*self.shared;
+        (completed.load(Ordering::Relaxed), pending.load(Ordering::Relaxed))
     }
 
     /// Makes some of the following values large enough for the backend to store them in pieces.
@@ -280,10 +280,10 @@ impl Load {
         for &slot in slots {
             let connection = Connection::to(&servers[slot], SLOW_CALL_LIMIT)?;
             let invoked = clock.now();
-            let answer = keys::call(&connection, &read, false).await;
-            let answer = answer.with_context(|| format!("read everything at {slot}"))?;
+            let response = keys::call(&connection, &read, false).await;
+            let response = response.with_context(|| format!("read everything at {slot}"))?;
             let client = self.shared.next_client.fetch_add(1, Ordering::Relaxed) as u32;
-            self.shared.record(history, client, invoked, read.clone(), Ok(answer));
+            self.shared.record(history, client, invoked, read.clone(), Ok(response));
         }
         Ok(())
     }
@@ -348,7 +348,7 @@ impl Shared {
         to.kv.compact(pb::CompactionRequest { revision, physical }).await.map(drop)
     }
 
-    fn told(&self, revision: i64) {
+    fn observe_revision(&self, revision: i64) {
         self.newest.fetch_max(revision, Ordering::Relaxed);
     }
 
@@ -365,8 +365,8 @@ impl Shared {
         let returned = self.clock.now();
         let outcome = match result {
             Ok(response) => {
-                self.told(response.revision);
-                self.answered.fetch_add(1, Ordering::Relaxed);
+                self.observe_revision(response.revision);
+                self.completed.fetch_add(1, Ordering::Relaxed);
                 if request.may_write() {
                     let last = self.last_write.fetch_max(returned, Ordering::Relaxed);
                     self.pause.fetch_max(returned.saturating_sub(last), Ordering::Relaxed);
@@ -375,7 +375,7 @@ impl Shared {
             }
             Err(status) if !request.may_write() || refused_for_certain(&status) => return,
             Err(_) => {
-                self.unanswered.fetch_add(1, Ordering::Relaxed);
+                self.pending.fetch_add(1, Ordering::Relaxed);
                 Outcome::Unknown
             }
         };

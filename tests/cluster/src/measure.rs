@@ -78,7 +78,7 @@ pub async fn steady(
     mut stop: watch::Receiver<bool>,
 ) -> Samples {
     let value = Bytes::from(vec![b'v'; size]);
-    let mut under_way = JoinSet::new();
+    let mut in_flight = JoinSet::new();
     let began = Instant::now();
     let mut points = Vec::new();
     let mut failed = 0;
@@ -93,16 +93,16 @@ pub async fn steady(
             _ = stop.wait_for(|stop| *stop) => break,
         }
         let (mut kv, value) = (connection.kv.clone(), value.clone());
-        under_way.spawn(async move {
+        in_flight.spawn(async move {
             let key = format!("steady/{}", number % 1000).into();
             let request = pb::PutRequest { key, value, ..Default::default() };
             kv.put(request).await.map(|_| (due - began, due.elapsed()))
         });
-        while let Some(ended) = under_way.try_join_next() {
+        while let Some(ended) = in_flight.try_join_next() {
             note(ended.expect("a put does not panic"));
         }
     }
-    while let Some(ended) = under_way.join_next().await {
+    while let Some(ended) = in_flight.join_next().await {
         note(ended.expect("a put does not panic"));
     }
     let durations = points.iter().map(|(_, duration)| *duration).collect();

@@ -28,9 +28,9 @@ pub fn etcdutl(
     arguments.extend(slots.iter().map(|&slot| cluster.data_dir_flag(slot)));
     let mut command = process::command(cluster.member(0).binary.path());
     let output = process::run(command.arg("etcdutl").args(&arguments), typed.as_bytes())?;
-    let said = process::all_output(&output);
-    println!("$ etcdutl {}\n{said}", arguments.join(" "));
-    Ok((output.status.success(), said))
+    let printed = process::all_output(&output);
+    println!("$ etcdutl {}\n{printed}", arguments.join(" "));
+    Ok((output.status.success(), printed))
 }
 
 /// Fills a cluster. Returns the slot of a follower, the revision, and its hash.
@@ -63,8 +63,8 @@ pub async fn drill(
     for slot in cluster.running().into_iter().filter(|slot| stopped || *slot != survivor) {
         cluster.member(slot).kill();
     }
-    let (done, said) = etcdutl(cluster, "recover --yes", &[survivor], "")?;
-    ensure!(done && said.contains("Recovered"), "{said}");
+    let (done, printed) = etcdutl(cluster, "recover --yes", &[survivor], "")?;
+    ensure!(done && printed.contains("Recovered"), "{printed}");
     if stopped {
         cluster.member(survivor).start()?;
     }
@@ -157,8 +157,8 @@ pub async fn drill_to_three_voters(
     }
 
     let began = Instant::now();
-    let (done, said) = etcdutl(cluster, "recover --yes", &[survivor], "")?;
-    ensure!(done && said.contains("Recovered"), "{said}");
+    let (done, printed) = etcdutl(cluster, "recover --yes", &[survivor], "")?;
+    ensure!(done && printed.contains("Recovered"), "{printed}");
     if stopped {
         cluster.restart(survivor).await?;
     }

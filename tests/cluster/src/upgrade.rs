@@ -34,7 +34,7 @@ use crate::{
 /// many entries within seconds.
 const SNAPSHOT: (u64, u64) = (300, 1000);
 /// The pause after each step, during which only the clients are active.
-const CALM: Duration = Duration::from_secs(2);
+const STEP_PAUSE: Duration = Duration::from_secs(2);
 /// The longest acceptable gap between writes while one of several members is replaced: two default
 /// election timeouts, plus a margin for a busy machine.
 const PAUSE_LIMIT: Duration = Duration::from_secs(4);
@@ -100,7 +100,7 @@ pub fn run(plan: &Plan) -> Result<Summary> {
         let load = Load::start(cluster.servers(), of.load, Clock::start());
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         let mut run = Run { cluster, load, leader, plan: &of, summary: Summary::default() };
-        tokio::time::sleep(CALM).await;
+        tokio::time::sleep(STEP_PAUSE).await;
         for round in 0..of.rounds {
             if round + 1 == of.rounds {
                 // No downgrade follows this round, so it may write data that the older release
@@ -118,7 +118,7 @@ pub fn run(plan: &Plan) -> Result<Summary> {
         let evidence = Evidence::collect(cluster, load).await;
         summary.faults.extend(cluster.crashes());
         if of.rounds > 1 && of.rounds % 2 == 1 {
-            no_way_back(cluster, &of).await.context("once the way back has ended")?;
+            downgrade_with_newer_data(cluster, &of).await.context("once the way back has ended")?;
         }
         Ok((summary, evidence))
     })?;
@@ -169,7 +169,7 @@ impl Run<'_> {
     /// the member stays down until the leader has to send it a snapshot.
     async fn step(&mut self, what: &str, slot: usize, binary: &Binary, late: bool) -> Result<()> {
         self.load.pause();
-        let (_, unanswered) = self.load.counts();
+        let (_, pending) = self.load.counts();
         let began = Instant::now();
         let log = self.cluster.member(slot).log().len();
         self.cluster.member(slot).terminate().await?;
@@ -185,12 +185,12 @@ impl Run<'_> {
             ensure!(log.contains("applied snapshot"), "member {slot} got no snapshot");
         }
         check_http(self.cluster, slot).await?;
-        tokio::time::sleep(CALM).await;
+        tokio::time::sleep(STEP_PAUSE).await;
         self.cluster.wait_equal_at(self.load.newest(), READY_LIMIT).await?;
         let pause = self.load.pause();
-        let unanswered = self.load.counts().1 - unanswered;
+        let pending = self.load.counts().1 - pending;
         println!(
-            "  {slot}: {what}: {took:.1?}, {unanswered} writes unanswered, none answered for {pause:.1?}"
+            "  {slot}: {what}: {took:.1?}, {pending} writes unanswered, none answered for {pause:.1?}"
         );
         self.summary.replaced += 1;
         self.summary.pause = self.summary.pause.max(pause);
@@ -252,7 +252,7 @@ async fn check_http(cluster: &mut Cluster, slot: usize) -> Result<()> {
     ];
     for (path, wanted) in wanted {
         let asked = async || {
-            let http::Answer { status, body, .. } =
+            let http::Response { status, body, .. } =
                 http::ask(&address, &format!("GET {path}"), &[], "").await?;
             ensure!(status == 200 && body.contains(&wanted), "{path} of {slot}: {status} {body}");
             Ok(())
@@ -264,7 +264,7 @@ async fn check_http(cluster: &mut Cluster, slot: usize) -> Result<()> {
 
 /// Writes a value that the older release may be unable to read, and tests a downgrade of one
 /// member.
-async fn no_way_back(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
+async fn downgrade_with_newer_data(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
     let value = "large ".repeat(5000);
     cluster.connection(0).put("large", &value).await?;
     let before = cluster.wait_equal(READY_LIMIT).await?;
@@ -277,12 +277,12 @@ async fn no_way_back(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
     cluster.member(slot).install(&plan.from);
     let log = cluster.member(slot).log().len();
     cluster.member(slot).start()?;
-    match cluster.member(slot).wait_end(REFUSAL_LIMIT).await {
+    match cluster.member(slot).wait_exit(REFUSAL_LIMIT).await {
         Err(_) => println!("  {slot}: the older release reads what the newer one wrote"),
         Ok(code) => {
-            let told = cluster.member(slot).log().split_off(log);
-            let reason = told.lines().find(|line| line.contains(" has format "));
-            let reason = reason.with_context(|| format!("no reason was told:\n{told}"))?;
+            let log_tail = cluster.member(slot).log().split_off(log);
+            let reason = log_tail.lines().find(|line| line.contains(" has format "));
+            let reason = reason.with_context(|| format!("no reason was told:\n{log_tail}"))?;
             ensure!(code.is_some_and(|code| code != 0), "ended with {code:?}");
             println!("  {slot}: the older release refuses the store: {reason}");
             // A cluster of two has no quorum to replace a member.

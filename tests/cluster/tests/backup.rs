@@ -10,7 +10,7 @@ use cluster::{
 };
 
 #[test]
-fn a_lost_cluster_comes_back_as_it_was_at_a_second() -> Result<()> {
+fn a_lost_cluster_is_restored_to_a_given_second() -> Result<()> {
     let binary = Binary::under_test()?;
     let bucket = tempfile::tempdir()?;
     let url = format!("file://{}/backups", bucket.path().display());

@@ -40,7 +40,7 @@ fn is_survived(plan: &chaos::Plan) -> Result<()> {
 }
 
 #[test]
-fn faults_are_survived_and_planted_ones_are_found() -> Result<()> {
+fn faults_are_survived_and_planted_bugs_are_detected() -> Result<()> {
     is_survived(&plan(3, 12, 5)?)
 }
 
@@ -54,7 +54,7 @@ fn network_faults_and_stalled_disks_are_survived() -> Result<()> {
 /// second member joins and leaves during the run.
 #[test]
 #[ignore = "needs FUSE and network namespaces"]
-fn a_member_on_its_own_loses_nothing_that_it_answered() -> Result<()> {
+fn a_single_member_loses_no_acknowledged_write() -> Result<()> {
     is_survived(&chaos::Plan { wired: true, power_loss: true, ..plan(1, 12, 12)? })
 }
 

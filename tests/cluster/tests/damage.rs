@@ -29,7 +29,7 @@ use crate::advice::{as_root, operator, secured};
 const WRITTEN_BYTES_MAX: usize = 4 << 20;
 
 /// Flips a bit in each copy of `value` in the backend of `data_dir`.
-fn damage(data_dir: &Path, value: &str) -> Result<()> {
+fn corrupt_backend(data_dir: &Path, value: &str) -> Result<()> {
     flip(&data_dir.join("member/snap/oxetcd/data.mdb"), value)
 }
 
@@ -51,7 +51,7 @@ fn flip(path: &Path, value: &str) -> Result<()> {
 }
 
 #[test]
-fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
+fn a_corrupt_member_is_detected_and_rebuilt() -> Result<()> {
     let (options, _directory) = secured(3)?;
     Cluster::with(options.steady().flag("--scrub-interval=1s"), async |cluster| {
         enable_auth_without_passwords(cluster).await?;
@@ -68,24 +68,24 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         let member = cluster.member(victim);
         member.terminate().await?;
         let data_dir = member.data_dir();
-        let (sound, told) = etcdutl(cluster, "check", &[victim], "")?;
-        ensure!(sound, "{told}");
-        damage(&data_dir, "<VALUE 007>")?;
-        damage(&data_dir, "<VALUE 030>")?;
-        let (sound, told) = etcdutl(cluster, "check", &[victim], "")?;
-        ensure!(!sound && told.contains("2 faults found"), "{told}");
-        let checked = command(&told, "rebuild")?;
+        let (is_intact, output) = etcdutl(cluster, "check", &[victim], "")?;
+        ensure!(is_intact, "{output}");
+        corrupt_backend(&data_dir, "<VALUE 007>")?;
+        corrupt_backend(&data_dir, "<VALUE 030>")?;
+        let (is_intact, output) = etcdutl(cluster, "check", &[victim], "")?;
+        ensure!(!is_intact && output.contains("2 faults found"), "{output}");
+        let checked = command(&output, "rebuild")?;
 
         // The member starts, logs the corrupt rows before any client reads them, and serves all
         // other keys.
         cluster.member(victim).start()?;
         cluster.wait_ready(READY_LIMIT).await?;
         let began = Instant::now();
-        let says = |log: &str| {
-            let told = log.matches("a row in the backend is corrupt").count();
-            told >= 2 && log.contains("\"key\":\"key007\"") && log.contains("\"key\":\"key030\"")
+        let is_reported = |log: &str| {
+            let count = log.matches("a row in the backend is corrupt").count();
+            count >= 2 && log.contains("\"key\":\"key007\"") && log.contains("\"key\":\"key030\"")
         };
-        while !says(&cluster.member(victim).log()) {
+        while !is_reported(&cluster.member(victim).log()) {
             ensure!(began.elapsed() < READY_LIMIT, "nothing is said of the damage");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -112,8 +112,8 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
         ensure!(read.is_some_and(|value| value.starts_with("<VALUE 007>")));
         cluster.wait_equal(READY_LIMIT).await?;
         cluster.member(victim).terminate().await?;
-        let (sound, told) = etcdutl(cluster, "check", &[victim], "")?;
-        ensure!(sound, "{told}");
+        let (is_intact, output) = etcdutl(cluster, "check", &[victim], "")?;
+        ensure!(is_intact, "{output}");
         cluster.member(victim).start()?;
         cluster.wait_ready(READY_LIMIT).await?;
         cluster.put_patiently(victim, "last", "1").await?;
@@ -123,7 +123,7 @@ fn a_damaged_member_is_found_out_and_rebuilt() -> Result<()> {
 }
 
 #[test]
-fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
+fn a_member_with_a_corrupt_wal_rejoins_as_a_new_member() -> Result<()> {
     let (options, _directory) = secured(3)?;
     Cluster::with(options.steady(), async |cluster| {
         enable_auth_without_passwords(cluster).await?;
@@ -140,26 +140,26 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         let log = member.wal_dir().context("no WAL directory")?;
         let log = log.join("0000000000000000-0000000000000000.wal");
         flip(&log, "<VALUE 007>")?;
-        let (sound, told) = etcdutl(cluster, "check", &[victim], "")?;
-        ensure!(!sound && told.contains("FAULT: WAL: walpb: crc mismatch"), "{told}");
+        let (is_intact, output) = etcdutl(cluster, "check", &[victim], "")?;
+        ensure!(!is_intact && output.contains("FAULT: WAL: walpb: crc mismatch"), "{output}");
 
         // Corruption before the end of the WAL has destroyed acknowledged entries, so the member
         // must not start.
         let member = cluster.member(victim);
         member.start()?;
-        let code = member.wait_end(READY_LIMIT).await?;
-        let said = member.log_tail(3);
-        ensure!(code == Some(1), "{code:?}: {said}");
-        ensure!(said.contains("failed to read the WAL: walpb: crc mismatch"), "{said}");
-        ensure!(said.contains("0000000000000000-0000000000000000.wal"), "{said}");
+        let code = member.wait_exit(READY_LIMIT).await?;
+        let printed = member.log_tail(3);
+        ensure!(code == Some(1), "{code:?}: {printed}");
+        ensure!(printed.contains("failed to read the WAL: walpb: crc mismatch"), "{printed}");
+        ensure!(printed.contains("0000000000000000-0000000000000000.wal"), "{printed}");
         cluster.put_patiently(leader, "later", "while it was down").await?;
 
         let peer = cluster.member(leader).client_url().to_owned();
         let endpoints = format!("{},{peer}", cluster.member(victim).client_url());
         let rebuild = format!("rebuild --endpoints {endpoints}");
-        let (done, told) = etcdutl(cluster, &rebuild, &[victim], "")?;
-        ensure!(!done && told.contains("crc mismatch"), "{told}");
-        as_root(&operator(cluster)?, &command(&told, "--replace")?).await?.success()?;
+        let (done, output) = etcdutl(cluster, &rebuild, &[victim], "")?;
+        ensure!(!done && output.contains("crc mismatch"), "{output}");
+        as_root(&operator(cluster)?, &command(&output, "--replace")?).await?.success()?;
         let id = cluster.id_of(victim).await?;
         ensure!(id != old_id, "the id is the old one");
         cluster.member(victim).start()?;
@@ -169,8 +169,8 @@ fn a_member_with_a_damaged_log_comes_back_as_a_new_one() -> Result<()> {
         cluster.put_patiently(victim, "last", "1").await?;
         cluster.wait_equal(READY_LIMIT).await?;
         cluster.member(victim).terminate().await?;
-        let (sound, told) = etcdutl(cluster, "check", &[victim], "")?;
-        ensure!(sound, "{told}");
+        let (is_intact, output) = etcdutl(cluster, "check", &[victim], "")?;
+        ensure!(is_intact, "{output}");
         cluster.member(victim).start()?;
         cluster.wait_ready(READY_LIMIT).await?;
         cluster.wait_equal(READY_LIMIT).await?;

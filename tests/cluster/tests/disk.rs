@@ -10,7 +10,7 @@ use cluster::{
 
 #[test]
 #[ignore = "needs loop devices"]
-fn a_leader_whose_disk_hangs_gives_way() -> Result<()> {
+fn a_leader_whose_disk_stalls_is_replaced() -> Result<()> {
     let binary = Binary::under_test()?;
     Cluster::with(Options::of(binary, 3).disks(), async |cluster| {
         let old = cluster.wait_leader(READY_LIMIT).await?;
@@ -53,7 +53,7 @@ async fn hang_until(cluster: &mut Cluster, text: &str) -> Result<()> {
 
 #[test]
 #[ignore = "needs loop devices"]
-fn a_member_says_that_its_disk_hangs_and_recovers_or_ends_at_its_limit() -> Result<()> {
+fn a_member_reports_a_stalled_disk_and_recovers_or_exits_at_its_limit() -> Result<()> {
     Cluster::with(Options::of(Binary::under_test()?, 1).disks(), async |cluster| {
         hang_until(cluster, "disk write is stalled").await?;
         let errors = cluster.connection(0).status().await?.errors;
@@ -67,7 +67,7 @@ fn a_member_says_that_its_disk_hangs_and_recovers_or_ends_at_its_limit() -> Resu
         cluster.restart(0).await?;
         hang_until(cluster, "disk stall exceeded its timeout").await?;
         cluster.member(0).thaw_disk()?;
-        ensure!(cluster.member(0).wait_end(READY_LIMIT).await? == Some(1));
+        ensure!(cluster.member(0).wait_exit(READY_LIMIT).await? == Some(1));
         cluster.restart(0).await?;
         ensure!(cluster.get_patiently(0, "after").await?.as_deref() == Some("3"));
         Ok(())

@@ -21,8 +21,8 @@ const TTL: u64 = 3;
 /// Renews a lease once, and returns the TTL in the response.
 async fn renew(connection: &Connection, id: i64) -> Result<i64> {
     let requests = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
-    let mut answers = connection.lease.clone().lease_keep_alive(requests).await?.into_inner();
-    Ok(answers.message().await?.context("no answer")?.ttl)
+    let mut responses = connection.lease.clone().lease_keep_alive(requests).await?.into_inner();
+    Ok(responses.message().await?.context("no answer")?.ttl)
 }
 
 /// A leader is paused, is replaced, and resumes without knowing that. Any renewal that it
@@ -30,7 +30,7 @@ async fn renew(connection: &Connection, id: i64) -> Result<i64> {
 /// renews leases in memory for up to an election timeout.
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
+fn a_replaced_leader_does_not_renew_leases() -> Result<()> {
     let binary = Binary::under_test()?;
     Cluster::with(Options::of(binary, 3).wired().flag("--unsafe-no-fsync"), async |cluster| {
         let old = cluster.wait_leader(READY_LIMIT).await?;
@@ -68,8 +68,8 @@ fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
             let stale = stale.clone();
             renewals.spawn(async move {
                 let sent = Instant::now();
-                let answer = tokio::time::timeout(Duration::from_secs(2), renew(&stale, 7)).await;
-                matches!(answer, Ok(Ok(ttl)) if ttl > 0).then_some((sent, sent.elapsed()))
+                let response = tokio::time::timeout(Duration::from_secs(2), renew(&stale, 7)).await;
+                matches!(response, Ok(Ok(ttl)) if ttl > 0).then_some((sent, sent.elapsed()))
             });
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -94,7 +94,7 @@ fn a_leader_that_was_replaced_promises_nothing() -> Result<()> {
 /// have expired, but it must not revoke them, because its successor has renewed them.
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_leader_that_was_replaced_ends_nothing() -> Result<()> {
+fn a_replaced_leader_does_not_expire_leases() -> Result<()> {
     Cluster::with(
         Options::of(Binary::under_test()?, 3).wired().flag("--unsafe-no-fsync"),
         async |cluster| {

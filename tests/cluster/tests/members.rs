@@ -48,7 +48,7 @@ fn the_survivors_of_a_killed_leader_accept_writes_and_it_comes_back() -> Result<
 }
 
 #[test]
-fn everything_is_there_after_all_members_were_killed() -> Result<()> {
+fn all_data_survives_when_all_members_are_killed() -> Result<()> {
     Cluster::with(options(3), async |cluster| {
         for i in 0..50 {
             cluster.put_patiently(0, &format!("key{i}"), &format!("value{i}")).await?;
@@ -67,7 +67,7 @@ fn everything_is_there_after_all_members_were_killed() -> Result<()> {
 }
 
 #[test]
-fn five_members_bear_the_loss_of_two() -> Result<()> {
+fn five_members_tolerate_the_loss_of_two() -> Result<()> {
     Cluster::with(options(5), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         let other = follower(cluster, leader);
@@ -92,7 +92,7 @@ fn five_members_bear_the_loss_of_two() -> Result<()> {
 }
 
 #[test]
-fn a_stopping_leader_hands_over() -> Result<()> {
+fn a_stopping_leader_transfers_leadership() -> Result<()> {
     // A slow disk must not take the leadership away first.
     Cluster::with(options(3).steady().flag("--unsafe-no-fsync"), async |cluster| {
         let first = cluster.wait_leader(READY_LIMIT).await?;
@@ -124,7 +124,7 @@ fn the_leadership_moves_on_request() -> Result<()> {
 }
 
 #[test]
-fn a_learner_comes_and_is_promoted_and_a_removed_member_ends() -> Result<()> {
+fn a_learner_joins_and_is_promoted_and_a_removed_member_exits() -> Result<()> {
     Cluster::with(options(3).spare(1), async |cluster| {
         cluster.put_patiently(0, "key", "value").await?;
         until(async || cluster.add(3, true).await, READY_LIMIT).await?;
@@ -137,7 +137,7 @@ fn a_learner_comes_and_is_promoted_and_a_removed_member_ends() -> Result<()> {
         cluster.put_patiently(3, "key", "written at the newcomer").await?;
         let leaving = cluster.wait_leader(READY_LIMIT).await?;
         until(async || cluster.remove(leaving).await, READY_LIMIT).await?;
-        cluster.member(leaving).wait_end(READY_LIMIT).await?;
+        cluster.member(leaving).wait_exit(READY_LIMIT).await?;
         let log = cluster.member(leaving).log();
         ensure!(log.contains("the member has been permanently removed from the cluster"), "{log}");
         cluster.member(leaving).replace()?;
@@ -167,7 +167,7 @@ fn a_wiped_member_is_replaced() -> Result<()> {
 }
 
 #[test]
-fn a_member_that_was_away_too_long_gets_a_snapshot() -> Result<()> {
+fn a_member_that_is_too_far_behind_gets_a_snapshot() -> Result<()> {
     let mut options = options(3);
     options.flags = options.binaries[0].short_log_flags(100, 50);
     Cluster::with(options, async |cluster| {

@@ -15,7 +15,7 @@ fn options(members: usize) -> Result<Options> {
 
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_leader_that_is_cut_off_serves_nothing_and_comes_back() -> Result<()> {
+fn a_partitioned_leader_serves_no_requests_and_rejoins() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         let old = cluster.wait_leader(READY_LIMIT).await?;
         cluster.put_patiently(old, "before", "value").await?;
@@ -37,7 +37,7 @@ fn a_leader_that_is_cut_off_serves_nothing_and_comes_back() -> Result<()> {
 
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_leader_that_hears_nobody_steps_down() -> Result<()> {
+fn a_leader_that_receives_no_messages_steps_down() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         let old = cluster.wait_leader(READY_LIMIT).await?;
         cluster.put_patiently(old, "before", "value").await?;
@@ -56,7 +56,7 @@ fn a_leader_that_hears_nobody_steps_down() -> Result<()> {
 
 #[test]
 #[ignore = "needs network namespaces"]
-fn a_follower_that_was_cut_off_disturbs_nobody_when_it_returns() -> Result<()> {
+fn a_partitioned_follower_does_not_disrupt_the_cluster_when_it_returns() -> Result<()> {
     // The term must not change for another reason, such as a slow disk.
     Cluster::with(options(3)?.steady().flag("--unsafe-no-fsync"), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;

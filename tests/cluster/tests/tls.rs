@@ -13,7 +13,7 @@ use cluster::{
 const LIMIT: Duration = Duration::from_secs(5);
 
 #[test]
-fn members_and_clients_show_certificates() -> Result<()> {
+fn members_and_clients_present_certificates() -> Result<()> {
     let options = Options::of(Binary::under_test()?, 3).tls();
     Cluster::with(options, async |cluster| {
         cluster.put_patiently(0, "key", "value").await?;
@@ -38,13 +38,13 @@ async fn strangers_are_refused(cluster: &mut Cluster) -> Result<()> {
         for slot in 0..3 {
             let server =
                 Server { tls: Some(certificates.connector(holder)?), ..cluster.server(slot) };
-            let answer = Connection::to(&server, LIMIT)?.get("key", false).await;
-            ensure!(answer.is_err(), "{holder:?} was served: {answer:?}");
+            let response = Connection::to(&server, LIMIT)?.get("key", false).await;
+            ensure!(response.is_err(), "{holder:?} was served: {response:?}");
         }
     }
     let plain = Server { tls: None, ..cluster.server(0) };
-    let answer = Connection::to(&plain, LIMIT)?.get("key", false).await;
-    ensure!(answer.is_err(), "served in plain text: {answer:?}");
+    let response = Connection::to(&plain, LIMIT)?.get("key", false).await;
+    ensure!(response.is_err(), "served in plain text: {response:?}");
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use cluster::{
 };
 
 #[test]
-fn a_cluster_of_an_earlier_release_goes_on_whole() -> Result<()> {
+fn a_cluster_of_an_earlier_release_starts_with_all_its_data() -> Result<()> {
     let binary = Binary::under_test()?;
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/30cf536");
     let expected = std::fs::read_to_string(kept.join("expected"))?;
@@ -38,8 +38,8 @@ fn a_cluster_of_an_earlier_release_goes_on_whole() -> Result<()> {
         let leases = lease.lease_leases(pb::LeaseLeasesRequest {}).await?.into_inner().leases;
         let id = leases.first().context("a lease")?.id;
         let request = pb::LeaseTimeToLiveRequest { id, keys: true };
-        let answer = lease.lease_time_to_live(request).await?.into_inner();
-        ensure!(answer.ttl > 900_000 && answer.keys == ["leased"], "{answer:?}");
+        let response = lease.lease_time_to_live(request).await?.into_inner();
+        ensure!(response.ttl > 900_000 && response.keys == ["leased"], "{response:?}");
         cluster.wait_equal(READY_LIMIT).await?;
         Ok(())
     })

@@ -57,8 +57,8 @@ async fn set_up(cluster: &Cluster) -> Result<()> {
 
 async fn login(cluster: &Cluster, slot: usize, name: &str) -> Result<String> {
     let request = pb::AuthenticateRequest { name: name.to_owned(), password: name.to_owned() };
-    let answer = auth(cluster, slot)?.authenticate(request).await;
-    Ok(answer.with_context(|| format!("log in at member {slot}"))?.into_inner().token)
+    let response = auth(cluster, slot)?.authenticate(request).await;
+    Ok(response.with_context(|| format!("log in at member {slot}"))?.into_inner().token)
 }
 
 async fn put(cluster: &Cluster, slot: usize, token: &str, key: &str) -> Result<(), Status> {
@@ -88,7 +88,7 @@ async fn tokens_are_good_everywhere(cluster: &Cluster) -> Result<()> {
 }
 
 #[test]
-fn a_token_is_good_at_every_member() -> Result<()> {
+fn a_token_is_valid_at_every_member() -> Result<()> {
     let options = options()?;
     Cluster::with(options, async |cluster| {
         set_up(cluster).await?;
@@ -112,7 +112,7 @@ fn a_token_is_good_at_every_member() -> Result<()> {
 /// oxetcd and etcd use the same token format.
 #[test]
 #[ignore = "needs etcd"]
-fn a_token_is_good_at_members_that_are_real_etcd() -> Result<()> {
+fn a_token_is_valid_at_members_that_are_real_etcd() -> Result<()> {
     let (ours, theirs) = (Binary::under_test()?, Binary::reference()?);
     let mut options = options()?;
     options.binaries = vec![ours.clone(), theirs, ours];
@@ -179,7 +179,7 @@ fn a_rejected_request_has_no_effect_on_members_that_are_real_etcd() -> Result<()
 }
 
 #[test]
-fn users_come_with_a_snapshot() -> Result<()> {
+fn a_snapshot_includes_the_users() -> Result<()> {
     let binary = Binary::under_test()?;
     let mut options = options()?;
     options.flags.extend(binary.short_log_flags(50, 20));

@@ -20,15 +20,15 @@ fn options(members: usize) -> Options {
 async fn ask(cluster: &Cluster, slot: usize, request: &str, form: &str) -> Result<(u16, String)> {
     let headers = [("Content-Type", "application/x-www-form-urlencoded"), ("Connection", "close")];
     let address = cluster.network.client_endpoint(slot);
-    let answer = http::ask(&address, request, &headers, form).await?;
-    Ok((answer.status, answer.body))
+    let response = http::ask(&address, request, &headers, form).await?;
+    Ok((response.status, response.body))
 }
 
 /// Repeats a put until it is accepted, which it is not during an election.
 async fn put(cluster: &Cluster, slot: usize, key: &str, form: &str) -> Result<()> {
     let put = async || {
-        let answer = ask(cluster, slot, &format!("PUT /v2/keys/{key}"), form).await?;
-        ensure!(matches!(answer.0, 200 | 201), "put {key} at {slot}: {answer:?}");
+        let response = ask(cluster, slot, &format!("PUT /v2/keys/{key}"), form).await?;
+        ensure!(matches!(response.0, 200 | 201), "put {key} at {slot}: {response:?}");
         Ok(())
     };
     patiently(put).await
@@ -75,7 +75,7 @@ fn follower(cluster: &Cluster, leader: usize) -> Result<usize> {
 }
 
 #[test]
-fn what_a_follower_took_survives_its_death() -> Result<()> {
+fn writes_through_a_follower_survive_its_crash() -> Result<()> {
     Cluster::with(options(3), async |cluster| {
         let leader = cluster.wait_leader(READY_LIMIT).await?;
         let follower = follower(cluster, leader)?;
@@ -164,7 +164,7 @@ async fn leave_behind(cluster: &mut Cluster, behind: usize) -> Result<String> {
 }
 
 #[test]
-fn a_snapshot_of_the_leader_brings_the_keys() -> Result<()> {
+fn a_snapshot_from_the_leader_includes_the_keys() -> Result<()> {
     let mut options = options(3);
     options.flags.extend(options.binaries[0].short_log_flags(100, 20));
     Cluster::with(options, async |cluster| {

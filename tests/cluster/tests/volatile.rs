@@ -17,7 +17,7 @@ static CHILDREN: RwLock<()> = RwLock::new(());
 
 #[test]
 #[ignore = "needs FUSE"]
-fn programs_see_what_they_wrote_until_the_power_fails() -> Result<()> {
+fn programs_see_their_writes_until_a_power_loss() -> Result<()> {
     let _shared = CHILDREN.read();
     let directory = tempfile::tempdir()?;
     for seed in 0..10 {
@@ -88,7 +88,7 @@ fn acknowledged_writes_survive_power_losses_of_all_members() -> Result<()> {
 /// process reads from the WAL must be durable before it is used.
 #[test]
 #[ignore = "needs FUSE"]
-fn what_a_failed_sync_left_in_the_page_cache_is_not_believed() -> Result<()> {
+fn data_left_in_the_page_cache_by_a_failed_sync_is_not_trusted() -> Result<()> {
     let _alone = CHILDREN.write();
     use api::{raftpb::Entry, walpb};
     use vfs::{Fs, os::OsFs};

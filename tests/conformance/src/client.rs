@@ -124,9 +124,9 @@ impl Client {
     /// Renews a lease once, on a new stream.
     pub async fn keep_alive(&mut self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
         let request = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
-        let mut answers = self.lease.lease_keep_alive(request).await?.into_inner();
-        let answer = answers.message().await?;
-        answer.ok_or_else(|| Status::internal("the keepalive stream ended without an answer"))
+        let mut responses = self.lease.lease_keep_alive(request).await?.into_inner();
+        let response = responses.message().await?;
+        response.ok_or_else(|| Status::internal("the keepalive stream ended without an answer"))
     }
 }
 

@@ -49,7 +49,7 @@ impl Writer {
     }
 
     /// Writes until a request fails, which happens when the server is killed.
-    pub async fn storm(mut self, mut client: Client) -> Writer {
+    pub async fn write_until_failure(mut self, mut client: Client) -> Writer {
         while self.write_once(&mut client).await.is_ok() {}
         self
     }
@@ -121,8 +121,8 @@ impl Writer {
 pub async fn verify(client: &mut Client, writers: &mut [Writer], since: i64) -> Result<i64> {
     let status = client.status().await?;
     let now = revision(&status.header);
-    let told = writers.iter().flat_map(|writer| &writer.acknowledged);
-    let newest = told.map(|(at, _)| *at).max().unwrap_or(since);
+    let acknowledged = writers.iter().flat_map(|writer| &writer.acknowledged);
+    let newest = acknowledged.map(|(at, _)| *at).max().unwrap_or(since);
     ensure!(now >= newest, "revision went back from {newest} to {now}");
     for writer in writers.iter_mut() {
         writer.check(client).await?;

@@ -33,7 +33,7 @@ pub struct Member {
     process: Option<Process>,
     /// Set once a crash or a failed start has been reported, so that dropping the member does not
     /// panic.
-    log_judged: bool,
+    crash_reported: bool,
 }
 
 impl Member {
@@ -66,10 +66,10 @@ impl Member {
             address: reserve()?,
             peer_address: reserve()?,
             process: None,
-            log_judged: false,
+            crash_reported: false,
         };
         fill(&member.data_dir())?;
-        member.spawn().await.inspect_err(|_| member.log_judged = true)?;
+        member.spawn().await.inspect_err(|_| member.crash_reported = true)?;
         Ok(member)
     }
 
@@ -134,7 +134,7 @@ impl Member {
     }
 
     /// Panics if the log shows a crash.
-    pub fn assert_sound(&mut self) {
+    pub fn assert_no_crash(&mut self) {
         if let Some(crash) = self.take_crash() {
             panic!("{crash}");
         }
@@ -145,7 +145,7 @@ impl Member {
     pub fn take_crash(&mut self) -> Option<String> {
         let log = self.log();
         let crash = crash::find(&log)?;
-        self.log_judged = true;
+        self.crash_reported = true;
         Some(format!("{} crashed:\n{crash}", self.binary.path().display()))
     }
 
@@ -210,8 +210,8 @@ impl Drop for Member {
         self.kill();
         if std::thread::panicking() {
             eprintln!("{}", self.log_tail());
-        } else if !self.log_judged {
-            self.assert_sound();
+        } else if !self.crash_reported {
+            self.assert_no_crash();
         }
     }
 }

@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::member::Member;
 
-pub use cluster::http::{Answer, Exchange};
+pub use cluster::http::{Exchange, Response};
 
 /// The headers that upgrade a connection to a WebSocket, with the sample key of RFC 6455.
 pub const WEBSOCKET_UPGRADE: [(&str, &str); 4] = [
@@ -30,11 +30,11 @@ pub async fn ask(
     line: &str,
     headers: &[(&str, &str)],
     body: &str,
-) -> Result<Answer> {
+) -> Result<Response> {
     open(member, line, headers, Some(body)).await?.whole().await
 }
 
 /// Calls a path of the JSON gateway.
-pub async fn call(member: &Member, path: &str, json: &str) -> Result<Answer> {
+pub async fn call(member: &Member, path: &str, json: &str) -> Result<Response> {
     ask(member, &format!("POST {path}"), &[], json).await
 }

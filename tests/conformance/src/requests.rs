@@ -19,7 +19,7 @@ pub async fn assert_alive(member: &mut Member, expected_revision: i64) -> Result
     let mut client = member.client().await;
     assert_eq!(client.put("alive", "yes").await?, expected_revision);
     assert!(client.get("alive").await?.is_some());
-    member.assert_sound();
+    member.assert_no_crash();
     Ok(())
 }
 

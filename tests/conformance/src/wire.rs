@@ -22,8 +22,8 @@ pub async fn unary_with(
     let mut grpc = tonic::client::Grpc::new(channel).max_decoding_message_size(usize::MAX);
     grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let path = PathAndQuery::try_from(path).expect("the caller gives a path");
-    let answer = grpc.unary(request, path, Plain).await?;
-    Ok(answer.into_inner())
+    let response = grpc.unary(request, path, Plain).await?;
+    Ok(response.into_inner())
 }
 
 /// Sends `bodies` as the messages of a streaming call. Returns the first response message, or

@@ -36,13 +36,13 @@ async fn put_as(client: &mut Client, token: &str, key: &str) -> Result<(), Statu
 
 #[track_caller]
 fn refused<T>(result: Result<T, Status>) -> (Code, String) {
-    let status = result.err().expect("this is refused");
+    let status = result.err().expect("the request is rejected");
     (status.code(), status.message().to_owned())
 }
 
 /// Starts a member with authentication enabled, and the users root and `alice`, who may read and
 /// write `a`.
-async fn guarded(extra: &[&str]) -> Result<(Member, Client)> {
+async fn member_with_auth(extra: &[&str]) -> Result<(Member, Client)> {
     let member = Member::under_test(extra).await;
     let mut client = member.client().await;
     add_user(&mut client, "alice").await?;
@@ -53,7 +53,7 @@ async fn guarded(extra: &[&str]) -> Result<(Member, Client)> {
 
 #[tokio::test]
 async fn a_simple_token_is_letters_and_the_index_of_its_entry() -> Result<()> {
-    let (member, mut client) = guarded(&[CHEAP]).await?;
+    let (member, mut client) = member_with_auth(&[CHEAP]).await?;
     let token = login(&mut client, "alice").await?;
     let (letters, index) = token.split_once('.').expect("two parts");
     assert!(letters.len() == 16 && letters.chars().all(|c| c.is_ascii_alphabetic()), "{token}");
@@ -69,8 +69,8 @@ async fn a_simple_token_is_letters_and_the_index_of_its_entry() -> Result<()> {
 }
 
 #[tokio::test]
-async fn tokens_come_in_two_headers() -> Result<()> {
-    let (_member, mut client) = guarded(&[CHEAP]).await?;
+async fn tokens_are_accepted_in_two_headers() -> Result<()> {
+    let (_member, mut client) = member_with_auth(&[CHEAP]).await?;
     let token = login(&mut client, "alice").await?;
     for value in [token.clone(), format!("Bearer {token}")] {
         let mut request = Request::new(range("a"));
@@ -81,8 +81,8 @@ async fn tokens_come_in_two_headers() -> Result<()> {
 }
 
 #[tokio::test]
-async fn tokens_end_with_what_they_stand_for() -> Result<()> {
-    let (_member, mut client) = guarded(&[CHEAP]).await?;
+async fn tokens_are_invalidated_when_their_credentials_change() -> Result<()> {
+    let (_member, mut client) = member_with_auth(&[CHEAP]).await?;
     add_user(&mut client, "eve").await.expect_err("authentication is on");
     let root = login(&mut client, "root").await?;
     let alice = login(&mut client, "alice").await?;
@@ -97,30 +97,30 @@ async fn tokens_end_with_what_they_stand_for() -> Result<()> {
         ..Default::default()
     };
     client.auth.user_change_password(with_token(change, &root)).await?;
-    let void = (Code::Unauthenticated, "etcdserver: invalid auth token".to_owned());
-    assert_eq!(refused(get_as(&mut client, &alice, "a").await), void);
+    let invalid = (Code::Unauthenticated, "etcdserver: invalid auth token".to_owned());
+    assert_eq!(refused(get_as(&mut client, &alice, "a").await), invalid);
     assert_eq!(refused(login(&mut client, "alice").await).0, Code::InvalidArgument);
     let alice = login_with(&mut client, "alice", "new").await?;
     get_as(&mut client, &alice, "a").await?;
     let delete = pb::AuthUserDeleteRequest { name: "alice".into() };
     client.auth.user_delete(with_token(delete, &root)).await?;
-    assert_eq!(refused(get_as(&mut client, &alice, "a").await), void);
+    assert_eq!(refused(get_as(&mut client, &alice, "a").await), invalid);
     client.auth.auth_disable(with_token(pb::AuthDisableRequest {}, &root)).await?;
     // With authentication disabled, even an invalid token is ignored.
     get_as(&mut client, &alice, "a").await?;
     let off = refused(login(&mut client, "root").await);
     assert_eq!(off, (Code::FailedPrecondition, "etcdserver: authentication is not enabled".into()));
     client.auth.auth_enable(pb::AuthEnableRequest {}).await?;
-    assert_eq!(refused(get_as(&mut client, &root, "a").await), void);
+    assert_eq!(refused(get_as(&mut client, &root, "a").await), invalid);
     Ok(())
 }
 
 /// Watches a key as alice, revokes her role, and returns the next watch message within `limit`.
-async fn watch_without_its_right(
+async fn watch_and_revoke_role(
     extra: &[&str],
     limit: Duration,
 ) -> Result<Option<pb::WatchResponse>> {
-    let (_member, mut client) = guarded(&[&[CHEAP], extra].concat()).await?;
+    let (_member, mut client) = member_with_auth(&[&[CHEAP], extra].concat()).await?;
     let (root, alice) = (login(&mut client, "root").await?, login(&mut client, "alice").await?);
     let create = pb::WatchCreateRequest { key: "a".into(), ..Default::default() };
     let mut stream =
@@ -140,19 +140,19 @@ async fn watch_without_its_right(
 }
 
 #[tokio::test]
-async fn watches_end_with_their_right_if_asked() -> Result<()> {
-    let end = watch_without_its_right(&["--watch-needs-right"], conformance::PATIENCE)
+async fn watches_are_optionally_cancelled_when_their_permission_is_revoked() -> Result<()> {
+    let end = watch_and_revoke_role(&["--watch-needs-right"], conformance::PATIENCE)
         .await?
         .expect("the watch ends");
     let reason = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
     assert!(end.canceled && end.cancel_reason == reason, "{end:?}");
-    assert_eq!(watch_without_its_right(&[], Duration::from_secs(3)).await?, None, "as in etcd");
+    assert_eq!(watch_and_revoke_role(&[], Duration::from_secs(3)).await?, None, "as in etcd");
     Ok(())
 }
 
 #[tokio::test]
-async fn an_unused_token_ends_and_a_used_one_does_not() -> Result<()> {
-    let (_member, mut client) = guarded(&[CHEAP, "--auth-token-ttl=2"]).await?;
+async fn an_unused_token_expires_and_a_used_one_does_not() -> Result<()> {
+    let (_member, mut client) = member_with_auth(&[CHEAP, "--auth-token-ttl=2"]).await?;
     let idle = login(&mut client, "alice").await?;
     let mut last_use = Instant::now();
     let used = login(&mut client, "alice").await?;
@@ -171,7 +171,7 @@ async fn an_unused_token_ends_and_a_used_one_does_not() -> Result<()> {
 
 #[tokio::test]
 async fn users_outlive_a_crash_and_simple_tokens_do_not() -> Result<()> {
-    let (mut member, mut client) = guarded(&[CHEAP]).await?;
+    let (mut member, mut client) = member_with_auth(&[CHEAP]).await?;
     let token = login(&mut client, "alice").await?;
     put_as(&mut client, &token, "a").await?;
     member.kill();
@@ -195,7 +195,7 @@ async fn users_outlive_a_crash_and_simple_tokens_do_not() -> Result<()> {
 /// A token whose index is in the future is refused after a bounded wait.
 #[tokio::test]
 async fn tokens_from_the_future_are_refused() -> Result<()> {
-    let (_member, mut client) = guarded(&[CHEAP]).await?;
+    let (_member, mut client) = member_with_auth(&[CHEAP]).await?;
     let mut waiting = client.clone();
     let future = tokio::spawn(async move {
         get_as(&mut waiting, &format!("abcdefghijklmnop.{}", u64::MAX), "a").await
@@ -224,7 +224,7 @@ async fn signed_tokens_outlive_a_restart_but_not_a_change() -> Result<()> {
         "--auth-token=jwt,sign-method=ES256,priv-key={},pub-key={},ttl=10m",
         keys.0, keys.1
     );
-    let (mut member, mut client) = guarded(&[CHEAP, &flag]).await?;
+    let (mut member, mut client) = member_with_auth(&[CHEAP, &flag]).await?;
     let token = login(&mut client, "alice").await?;
     assert_eq!(token.split('.').count(), 3, "{token}");
     put_as(&mut client, &token, "a").await?;
@@ -248,7 +248,7 @@ async fn signed_tokens_outlive_a_restart_but_not_a_change() -> Result<()> {
 #[tokio::test]
 async fn a_public_key_alone_gives_no_tokens() -> Result<()> {
     let flag = format!("--auth-token=jwt,sign-method=RS256,pub-key={}", testdata("rsa_pub.pem"));
-    let (_member, mut client) = guarded(&[CHEAP, &flag]).await?;
+    let (_member, mut client) = member_with_auth(&[CHEAP, &flag]).await?;
     let refusal = refused(login(&mut client, "alice").await);
     let text = "auth: token signing attempted with verify-only key".to_owned();
     assert_eq!(refusal, (Code::Unknown, text));
@@ -257,8 +257,8 @@ async fn a_public_key_alone_gives_no_tokens() -> Result<()> {
 }
 
 #[tokio::test]
-async fn without_a_provider_nobody_logs_in() -> Result<()> {
-    let (_member, mut client) = guarded(&[CHEAP, "--auth-token="]).await?;
+async fn without_a_token_provider_logins_fail() -> Result<()> {
+    let (_member, mut client) = member_with_auth(&[CHEAP, "--auth-token="]).await?;
     let refusal = refused(login(&mut client, "alice").await);
     let text = "etcdserver: authentication failed, invalid user ID or password".to_owned();
     assert_eq!(refusal, (Code::InvalidArgument, text));
@@ -305,7 +305,7 @@ async fn passwords_have_72_bytes_at_most() -> Result<()> {
 async fn no_password_reaches_the_disk() -> Result<()> {
     const SECRETS: [&str; 4] =
         ["first-password-of-all", "second-one-of-them", "nobody-asked-for-this", "wrong-one-given"];
-    let (mut member, mut client) = guarded(&[CHEAP]).await?;
+    let (mut member, mut client) = member_with_auth(&[CHEAP]).await?;
     let root = login(&mut client, "root").await?;
     for (name, no_password, password) in [("bob", false, SECRETS[0]), ("cert", true, SECRETS[2])] {
         let request = pb::AuthUserAddRequest {
@@ -355,7 +355,8 @@ async fn no_password_reaches_the_disk() -> Result<()> {
 #[tokio::test]
 async fn thousands_of_clients_come_back() -> Result<()> {
     // A login waits for its turn for 5 s and two election timeouts.
-    let (_member, client) = guarded(&["--election-timeout=20000", "--unsafe-no-fsync"]).await?;
+    let (_member, client) =
+        member_with_auth(&["--election-timeout=20000", "--unsafe-no-fsync"]).await?;
     let mut logins = tokio::task::JoinSet::new();
     for _ in 0..2000 {
         let mut client = client.clone();
@@ -371,8 +372,8 @@ async fn thousands_of_clients_come_back() -> Result<()> {
 }
 
 #[tokio::test]
-async fn logins_do_not_hold_up_writes() -> Result<()> {
-    let (_member, mut client) = guarded(&["--unsafe-no-fsync"]).await?;
+async fn logins_do_not_block_writes() -> Result<()> {
+    let (_member, mut client) = member_with_auth(&["--unsafe-no-fsync"]).await?;
     let token = login(&mut client, "alice").await?;
     let mut logins = tokio::task::JoinSet::new();
     for n in 0..50 {
@@ -394,8 +395,8 @@ async fn logins_do_not_hold_up_writes() -> Result<()> {
 
 /// CVE-2026-33413: some methods did not check credentials.
 #[tokio::test]
-async fn cve_2026_33413_members_and_alarms_are_not_for_nobody() -> Result<()> {
-    let (_member, mut client) = guarded(&[CHEAP]).await?;
+async fn cve_2026_33413_members_and_alarms_require_authentication() -> Result<()> {
+    let (_member, mut client) = member_with_auth(&[CHEAP]).await?;
     let alice = login(&mut client, "alice").await?;
     let nobody = (Code::InvalidArgument, "etcdserver: user name is empty".to_owned());
     let list = pb::MemberListRequest { linearizable: false };
@@ -416,8 +417,8 @@ async fn cve_2026_33413_members_and_alarms_are_not_for_nobody() -> Result<()> {
 
 /// CVE-2023-32082: listing the keys of a lease requires permission to read them.
 #[tokio::test]
-async fn cve_2023_32082_keys_of_a_lease_are_for_readers() -> Result<()> {
-    let (_member, mut client) = guarded(&[CHEAP]).await?;
+async fn cve_2023_32082_keys_of_a_lease_require_read_permission() -> Result<()> {
+    let (_member, mut client) = member_with_auth(&[CHEAP]).await?;
     let root = login(&mut client, "root").await?;
     let alice = login(&mut client, "alice").await?;
     for id in [1, 2] {
@@ -441,9 +442,9 @@ async fn cve_2023_32082_keys_of_a_lease_are_for_readers() -> Result<()> {
 
 /// GHSA-xg4h-6gfc-h4m8: permission for one key allowed a watch of all keys after it.
 #[tokio::test]
-async fn ghsa_xg4h_6gfc_h4m8_one_key_is_not_all_that_follow() -> Result<()> {
+async fn ghsa_xg4h_6gfc_h4m8_permission_for_one_key_excludes_the_following_keys() -> Result<()> {
     use pb::watch_request::RequestUnion;
-    let (_member, mut client) = guarded(&[CHEAP]).await?;
+    let (_member, mut client) = member_with_auth(&[CHEAP]).await?;
     let alice = login(&mut client, "alice").await?;
     for (range_end, allowed) in [("", true), ("\0", false), ("b", false), ("a\0", true)] {
         let create = pb::WatchCreateRequest {
@@ -453,9 +454,9 @@ async fn ghsa_xg4h_6gfc_h4m8_one_key_is_not_all_that_follow() -> Result<()> {
         };
         let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         let requests = with_token(tokio_stream::once(create), &alice);
-        let mut answers = client.watch.watch(requests).await?.into_inner();
-        let answer = answers.message().await?.expect("an answer");
-        assert_eq!(answer.canceled, !allowed, "{range_end:?}: {answer:?}");
+        let mut responses = client.watch.watch(requests).await?.into_inner();
+        let response = responses.message().await?.expect("a response");
+        assert_eq!(response.canceled, !allowed, "{range_end:?}: {response:?}");
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ fn transcript() -> PathBuf {
 }
 
 #[tokio::test]
-async fn every_call_is_judged_as_in_etcd_3_7() -> Result<()> {
+async fn every_call_is_authorized_as_in_etcd_3_7() -> Result<()> {
     let member = Member::under_test(&ARGUMENTS).await;
     let found = matrix::text(&matrix::run(&member).await?);
     if std::env::var_os("UPDATE").is_some() {
@@ -66,7 +66,7 @@ const OF_3_5: &[(&str, &str)] = &[
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn only_known_answers_differ_from_etcd_3_5() -> Result<()> {
+async fn only_known_responses_differ_from_etcd_3_5() -> Result<()> {
     let reference = Member::start(&Binary::reference()?, &ARGUMENTS).await?;
     let theirs = matrix::run(&reference).await?;
     let member = Member::under_test(&ARGUMENTS).await;
@@ -82,9 +82,9 @@ async fn only_known_answers_differ_from_etcd_3_5() -> Result<()> {
 
 fn differing_cells(ours: &Matrix, theirs: &Matrix) -> Vec<(String, String)> {
     let mut cells = Vec::new();
-    for (call, answers) in ours {
+    for (call, responses) in ours {
         for (at, caller) in CALLERS.iter().enumerate() {
-            let (ours, theirs) = (&answers[at], &theirs[call][at]);
+            let (ours, theirs) = (&responses[at], &theirs[call][at]);
             if ours != theirs {
                 cells.push((call.clone(), format!("{caller}: {ours:?}, 3.5: {theirs:?}")));
             }

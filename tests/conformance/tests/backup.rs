@@ -89,8 +89,8 @@ impl Shipped {
 
     /// Returns the newest entry in the `base` or `log` directory of the newest timeline.
     fn newest(&self, kind: &str) -> Result<PathBuf> {
-        let last = |folder: PathBuf| {
-            let paths = fs::read_dir(folder)?.flatten().map(|entry| entry.path());
+        let last = |directory: PathBuf| {
+            let paths = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
             // Incomplete uploads have this character in their names.
             paths.filter(|path| !path.to_string_lossy().contains('#')).max().context("an object")
         };
@@ -134,7 +134,7 @@ async fn client_of(member: &Member) -> Result<Client> {
 }
 
 #[tokio::test]
-async fn the_backup_is_seen_and_can_be_restored() -> Result<()> {
+async fn the_backup_is_listed_and_can_be_restored() -> Result<()> {
     let shipped = Shipped::start().await?;
     shipped.run(&["put", "a", "1"])?;
     let now = shipped.json(&["backup", "now"])?;
@@ -171,7 +171,7 @@ async fn the_backup_is_seen_and_can_be_restored() -> Result<()> {
 }
 
 #[tokio::test]
-async fn keys_come_back_as_they_were() -> Result<()> {
+async fn keys_are_returned_unchanged() -> Result<()> {
     let shipped = Shipped::start().await?;
     for (key, value) in [("shop/a", "1"), ("shop/b", "2"), ("shop/c", "3"), ("other", "4")] {
         shipped.run(&["put", key, value])?;
@@ -214,11 +214,11 @@ async fn keys_come_back_as_they_were() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_cannot_be_done_is_said() -> Result<()> {
+async fn impossible_commands_report_the_reason() -> Result<()> {
     let member = Member::under_test(&[]).await;
-    let said = |words: &[&str]| anyhow::Ok(printed(&etcdctl(&member, words, b"")?));
+    let printed_text = |words: &[&str]| anyhow::Ok(printed(&etcdctl(&member, words, b"")?));
     for command in ["status", "now"] {
-        let text = said(&["backup", command])?;
+        let text = printed_text(&["backup", command])?;
         ensure!(
             text.contains("start it with --backup-url") && text.ends_with("exit 1\n"),
             "{text}"
@@ -234,14 +234,14 @@ async fn what_cannot_be_done_is_said() -> Result<()> {
         (&["backup", "get-back", "a", "--yes", "--from", &url], "use --at or --revision"),
         (&["backup", "get-back", "a", "--yes", "--at", "noon"], "invalid --at"),
     ] {
-        let text = said(words)?;
+        let text = printed_text(words)?;
         ensure!(text.contains(expected) && text.contains("exit "), "{words:?}: {text}");
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn with_authentication_on_root_alone_is_told() -> Result<()> {
+async fn with_authentication_enabled_only_root_has_access() -> Result<()> {
     let shipped = Shipped::start().await?;
     for line in [
         "user add root:secret",
@@ -262,7 +262,7 @@ async fn with_authentication_on_root_alone_is_told() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_member_proves_its_backup_by_a_restore() -> Result<()> {
+async fn a_member_verifies_its_backup_by_restoring_it() -> Result<()> {
     let shipped = Shipped::with(&["--backup-verify-interval=1s"]).await?;
     let status = shipped
         .write_until(|status| {
@@ -295,7 +295,7 @@ async fn a_member_proves_its_backup_by_a_restore() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_member_with_a_public_key_merges_and_checks() -> Result<()> {
+async fn a_member_with_only_a_public_key_merges_and_verifies_backups() -> Result<()> {
     let secret = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../crates/recovery/object-storage/src/envelope/testdata/key.txt"
@@ -319,7 +319,7 @@ async fn a_member_with_a_public_key_merges_and_checks() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_restore_passes_a_broken_base_and_brings_v2_keys_back() -> Result<()> {
+async fn a_restore_skips_a_corrupt_base_and_restores_v2_keys() -> Result<()> {
     let mut shipped = Shipped::with(&["--enable-v2"]).await?;
     shipped.http("PUT /v2/keys/old?value=kept").await?;
     shipped.run(&["backup", "now"])?;
@@ -330,10 +330,10 @@ async fn a_restore_passes_a_broken_base_and_brings_v2_keys_back() -> Result<()> 
     // The path has a trailing slash, as after shell completion.
     let data_dir = shipped.member.data_dir().join("");
     fs::remove_dir_all(&data_dir)?;
-    let said = shipped.restore(&data_dir, &["--revision", "9999"])?;
+    let printed_text = shipped.restore(&data_dir, &["--revision", "9999"])?;
     ensure!(
-        said.contains("revision 9999: the backup ends before it") && !data_dir.exists(),
-        "{said}"
+        printed_text.contains("revision 9999: the backup ends before it") && !data_dir.exists(),
+        "{printed_text}"
     );
 
     fs::write(shipped.newest("base")?.join("db"), "")?;
@@ -346,13 +346,19 @@ async fn a_restore_passes_a_broken_base_and_brings_v2_keys_back() -> Result<()> 
     last.retain(|name| name[17..33] == end);
     // Add an empty object that claims to be the merge of all segments.
     fs::write(newest.with_file_name(format!("{:016x}{}", 1, &last[0][16..])), "")?;
-    let said = shipped.restore(&data_dir, &[])?;
-    ensure!(said.matches("skipped: ").count() == 2 && !said.contains("exit "), "{said}");
+    let printed_text = shipped.restore(&data_dir, &[])?;
+    ensure!(
+        printed_text.matches("skipped: ").count() == 2 && !printed_text.contains("exit "),
+        "{printed_text}"
+    );
     assert_eq!(fs::read_dir(&data_dir)?.count(), 1);
 
     last.iter().try_for_each(|name| fs::write(newest.with_file_name(name), ""))?;
-    let said = shipped.any(&["backup", "verify", "--from", &shipped.url])?;
-    ensure!(said.contains("is truncated. To accept a nearby restore point"), "{said}");
+    let printed_text = shipped.any(&["backup", "verify", "--from", &shipped.url])?;
+    ensure!(
+        printed_text.contains("is truncated. To accept a nearby restore point"),
+        "{printed_text}"
+    );
 
     shipped.member.restart().await?;
     let keys = shipped.http("GET /v2/keys").await?;

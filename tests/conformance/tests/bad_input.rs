@@ -70,7 +70,7 @@ async fn contradictory_puts() -> Result<()> {
 }
 
 #[tokio::test]
-async fn requests_have_a_size() -> Result<()> {
+async fn the_size_of_requests_is_limited() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     // This fits in a gRPC message, but exceeds the limit for a proposal.
@@ -102,7 +102,7 @@ async fn requests_have_a_size() -> Result<()> {
 }
 
 #[tokio::test]
-async fn transactions_have_a_length() -> Result<()> {
+async fn the_length_of_transactions_is_limited() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     let code = Code::InvalidArgument;
@@ -142,7 +142,7 @@ async fn transactions_have_a_length() -> Result<()> {
 }
 
 #[tokio::test]
-async fn one_change_of_a_key_in_a_transaction() -> Result<()> {
+async fn a_transaction_may_change_a_key_only_once() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     let code = Code::InvalidArgument;
@@ -185,7 +185,7 @@ async fn one_change_of_a_key_in_a_transaction() -> Result<()> {
 }
 
 #[tokio::test]
-async fn absurd_ranges_are_empty() -> Result<()> {
+async fn inverted_and_zero_length_ranges_are_empty() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     client.put("k", "v").await?;
@@ -195,16 +195,16 @@ async fn absurd_ranges_are_empty() -> Result<()> {
             range_end: range_end.to_owned().into(),
             ..Default::default()
         };
-        let answer = client.range(request).await?;
-        assert_eq!((answer.count, answer.kvs.len(), answer.more), (0, 0, false), "{key:?}");
-        let answer = client.txn(success(vec![delete(key, range_end)])).await?;
-        assert_eq!(revision(&answer.header), 2);
+        let response = client.range(request).await?;
+        assert_eq!((response.count, response.kvs.len(), response.more), (0, 0, false), "{key:?}");
+        let response = client.txn(success(vec![delete(key, range_end)])).await?;
+        assert_eq!(revision(&response.header), 2);
     }
     let all = pb::RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     for limit in [i64::MIN, -1, 0, i64::MAX] {
         let request = pb::RangeRequest { limit, ..all.clone() };
-        let answer = client.range(request).await?;
-        assert_eq!((answer.count, answer.kvs.len(), answer.more), (1, 1, false), "{limit}");
+        let response = client.range(request).await?;
+        assert_eq!((response.count, response.kvs.len(), response.more), (1, 1, false), "{limit}");
     }
     for revision in [i64::MIN, -1] {
         let request = pb::RangeRequest { revision, ..all.clone() };
@@ -250,7 +250,7 @@ async fn compactions_out_of_range() -> Result<()> {
 }
 
 #[tokio::test]
-async fn enumerations_without_that_value() -> Result<()> {
+async fn unknown_enum_values_are_handled_as_in_etcd() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let ours = member.binary.release() >= (3, 6);
     let mut client = member.client().await;
@@ -315,23 +315,23 @@ async fn an_unknown_alarm_action_does_no_harm() -> Result<()> {
 /// etcd's check for duplicate keys takes `range_end` literally, so an open-ended deletion overlaps
 /// no put. Both take effect, in order, within one revision.
 #[tokio::test]
-async fn a_put_and_an_open_deletion_of_one_key() -> Result<()> {
+async fn a_put_and_an_open_ended_deletion_of_one_key_both_apply() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     client.put("b", "old").await?;
     client.put("c", "old").await?;
-    let answer = client.txn(success(vec![put("b"), put("d"), delete("b", "\0")])).await?;
-    assert_eq!(revision(&answer.header), 4);
+    let response = client.txn(success(vec![put("b"), put("d"), delete("b", "\0")])).await?;
+    assert_eq!(revision(&response.header), 4);
     let Some(pb::response_op::Response::ResponseDeleteRange(deleted)) =
-        &answer.responses[2].response
+        &response.responses[2].response
     else {
-        panic!("{answer:?}")
+        panic!("{response:?}")
     };
     assert_eq!(deleted.deleted, 3);
     assert!(client.list("").await?.is_empty());
 
-    let answer = client.txn(success(vec![delete("a", "\0"), put("b"), put("d")])).await?;
-    assert_eq!(revision(&answer.header), 5);
+    let response = client.txn(success(vec![delete("a", "\0"), put("b"), put("d")])).await?;
+    assert_eq!(revision(&response.header), 5);
     client.txn(success(vec![delete("a", "\0"), put("b"), range("b")])).await?;
     let kvs = client.list("").await?;
     let metas: Vec<_> = kvs
@@ -396,7 +396,7 @@ async fn keeping_the_value_of_a_key_that_is_just_deleted() -> Result<()> {
     client = member.client().await;
     assert_eq!(client.list("").await?, before, "the log tells another story");
     client.put("alive", "yes").await?;
-    member.assert_sound();
+    member.assert_no_crash();
     Ok(())
 }
 

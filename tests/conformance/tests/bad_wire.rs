@@ -52,12 +52,12 @@ async fn a_deadline_passes_while_the_message_comes() -> Result<()> {
             .header("te", "trailers")
             .header("grpc-timeout", "200m")
             .body(())?;
-        let (answer, mut body) = client.clone().ready().await?.send_request(request, false)?;
+        let (response, mut body) = client.clone().ready().await?.send_request(request, false)?;
         body.send_data(Bytes::from_static(b"\0\0\0\0\x09part"), false)?;
         // etcd 3.5 resets the stream instead, which makes no difference to a client that has timed
         // out.
-        let passed = match answer.await {
-            Ok(answer) => answer.headers().get("grpc-status").is_some_and(|code| code == "4"),
+        let passed = match response.await {
+            Ok(response) => response.headers().get("grpc-status").is_some_and(|code| code == "4"),
             Err(error) => error.reason() == Some(h2::Reason::CANCEL),
         };
         assert!(passed, "{path}");
@@ -80,15 +80,16 @@ fn nested_chain(depth: usize) -> Bytes {
         let op = 1 + prost::length_delimiter_len(lengths[level]) + lengths[level];
         // TxnRequest.success, then RequestOp.request_txn.
         bytes.push(0x12);
-        prost::encode_length_delimiter(op, &mut bytes).expect("a vector grows");
+        prost::encode_length_delimiter(op, &mut bytes).expect("writing to a vector cannot fail");
         bytes.push(0x22);
-        prost::encode_length_delimiter(lengths[level], &mut bytes).expect("a vector grows");
+        prost::encode_length_delimiter(lengths[level], &mut bytes)
+            .expect("writing to a vector cannot fail");
     }
     bytes.into()
 }
 
 #[tokio::test]
-async fn endless_nesting() -> Result<()> {
+async fn deeply_nested_messages_do_not_crash_the_server() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let channel = member.client().await.channel;
     for depth in [129, 1_000, 10_000, 180_000] {
@@ -163,7 +164,7 @@ async fn garbage_in_place_of_messages() -> Result<()> {
 /// Mutates and truncates a valid message. The result may be valid again and then takes effect, so
 /// this only checks that the server survives.
 #[tokio::test]
-async fn damaged_messages_end_no_server() -> Result<()> {
+async fn corrupt_messages_do_not_crash_the_server() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let Client { channel, .. } = member.client().await;
     let mut rng = StdRng::seed_from_u64(2);
@@ -172,10 +173,10 @@ async fn damaged_messages_end_no_server() -> Result<()> {
         success: vec![put("a"), range("b"), delete("c", "d"), nested(success(vec![put("e")]))],
         failure: vec![range("f")],
     };
-    let sound = txn.encode_to_vec();
-    let mut answered = 0;
+    let valid = txn.encode_to_vec();
+    let mut accepted = 0;
     for _ in 0..1500 {
-        let mut body = sound.clone();
+        let mut body = valid.clone();
         for _ in 0..rng.random_range(1..3) {
             let at = rng.random_range(0..body.len());
             body[at] = rng.random();
@@ -184,14 +185,14 @@ async fn damaged_messages_end_no_server() -> Result<()> {
             body.truncate(rng.random_range(0..body.len()));
         }
         let result = wire::unary(channel.clone(), "/etcdserverpb.KV/Txn", body.into()).await;
-        answered += usize::from(result.is_ok());
+        accepted += usize::from(result.is_ok());
         if let Err(status) = result {
             assert_ne!(status.code(), Code::Unavailable, "{status}");
         }
     }
-    assert!(answered > 50, "the damage is so great that nothing was tried: {answered}");
+    assert!(accepted > 50, "the damage is so great that nothing was tried: {accepted}");
     let mut client = member.client().await;
     client.put("alive", "yes").await?;
-    member.assert_sound();
+    member.assert_no_crash();
     Ok(())
 }

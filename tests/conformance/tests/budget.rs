@@ -143,12 +143,12 @@ async fn a_revision_above_the_budget_is_sent_whole_within_the_budget() -> Result
     while let Ok(data) = stalled.data().await.context("the stream ended without a reset")? {
         stalled.flow_control().release_capacity(data.len())?;
     }
-    member.assert_sound();
+    member.assert_no_crash();
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watchers_resume_at_a_large_revision_or_are_told_to_skip_it() -> Result<()> {
+async fn watchers_resume_at_a_large_revision_or_are_advised_to_skip_it() -> Result<()> {
     let (mut member, mut client) = filled().await?;
     let all = pb::DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
     client.kv.delete_range(all).await?;

@@ -8,7 +8,7 @@ use conformance::member::Member;
 use tonic::{Code, codec::CompressionEncoding::Gzip};
 
 #[tokio::test]
-async fn gzip_is_understood_and_answered_in_kind() -> Result<()> {
+async fn gzip_requests_get_gzip_responses() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let channel = member.client().await.channel;
     let mut kv = KvClient::new(channel.clone()).send_compressed(Gzip).accept_compressed(Gzip);
@@ -26,7 +26,7 @@ async fn gzip_is_understood_and_answered_in_kind() -> Result<()> {
     assert_eq!(got.into_inner().kvs[0].decode()?.value, value);
     // The size limit applies after decompression.
     let refused = kv.put(pb::PutRequest { value: vec![0; 3_000_000].into(), ..put }).await;
-    let refused = refused.expect_err("it is too large");
+    let refused = refused.expect_err("the message is too large");
     assert_eq!(
         (refused.code(), refused.message()),
         (
@@ -43,9 +43,9 @@ async fn gzip_is_understood_and_answered_in_kind() -> Result<()> {
         tokio_stream::once(create),
         tokio_stream::pending::<pb::WatchRequest>(),
     );
-    let mut answers = watch.watch(requests).await?.into_inner();
-    assert!(answers.message().await?.expect("an answer").created);
-    let events = answers.message().await?.expect("an event").events;
+    let mut responses = watch.watch(requests).await?.into_inner();
+    assert!(responses.message().await?.expect("a response").created);
+    let events = responses.message().await?.expect("an event").events;
     assert_eq!(events[0].kv.as_ref().expect("a key").decode()?.value, value);
     Ok(())
 }
@@ -66,19 +66,19 @@ async fn ask(
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    let (answer, mut stream) = client.ready().await?.send_request(request.body(())?, false)?;
+    let (response, mut stream) = client.ready().await?.send_request(request.body(())?, false)?;
     stream.send_data(Bytes::from_static(body), true)?;
-    let answer = answer.await?;
+    let response = response.await?;
     driving.abort();
-    Ok((answer.status().as_u16(), answer.headers().clone()))
+    Ok((response.status().as_u16(), response.headers().clone()))
 }
 
 fn text<'a>(headers: &'a http::HeaderMap, name: &str) -> &'a str {
-    headers.get(name).map_or("", |value| value.to_str().expect("it is text"))
+    headers.get(name).map_or("", |value| value.to_str().expect("the header is text"))
 }
 
 #[tokio::test]
-async fn what_is_nearly_a_call_writes_nothing() -> Result<()> {
+async fn malformed_grpc_requests_write_nothing() -> Result<()> {
     const PUT: &[u8] = b"\0\0\0\0\x06\x0a\x01k\x12\x01v";
     const GRPC: (&str, &str) = ("content-type", "application/grpc");
     let member = Member::under_test(&[]).await;
@@ -93,14 +93,14 @@ async fn what_is_nearly_a_call_writes_nothing() -> Result<()> {
     let message = text(&headers, "grpc-message");
     assert_eq!(message, "grpc: Decompressor is not installed for grpc-encoding \"snappy\"");
     // gRPC is not served over HTTP/1.
-    let answer = conformance::plain::ask(
+    let response = conformance::plain::ask(
         &member,
         "POST /etcdserverpb.KV/Put",
         &[GRPC],
         std::str::from_utf8(PUT)?,
     )
     .await?;
-    assert_eq!((answer.status, answer.body.as_str()), (404, "404 page not found\n"));
+    assert_eq!((response.status, response.body.as_str()), (404, "404 page not found\n"));
     let range = pb::RangeRequest { key: "k".into(), ..Default::default() };
     assert_eq!(member.client().await.kv.range(range).await?.into_inner().count, 0);
     Ok(())

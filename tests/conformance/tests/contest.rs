@@ -39,15 +39,15 @@ async fn campaign(
 ) -> Result<LeaderKey, Status> {
     let (name, value) = (name.to_owned().into(), value.to_owned().into());
     let request = CampaignRequest { name, lease, value };
-    let answer = ElectionClient::new(client.channel.clone()).campaign(request).await?;
-    Ok(answer.into_inner().leader.expect("a leader"))
+    let response = ElectionClient::new(client.channel.clone()).campaign(request).await?;
+    Ok(response.into_inner().leader.expect("a leader"))
 }
 
 /// Returns the key and the value of the leader.
 async fn leader(client: &Client, name: &str) -> Result<(String, String), Status> {
     let request = LeaderRequest { name: name.to_owned().into() };
-    let answer = ElectionClient::new(client.channel.clone()).leader(request).await?.into_inner();
-    let kv = decode_one(&answer.kv.expect("a key"));
+    let response = ElectionClient::new(client.channel.clone()).leader(request).await?.into_inner();
+    let kv = decode_one(&response.kv.expect("a key"));
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     Ok((text(&kv.key), text(&kv.value)))
 }
@@ -65,7 +65,7 @@ async fn keys_below(client: &mut Client, prefix: &str, wanted: usize) -> Result<
 }
 
 #[tokio::test]
-async fn a_lock_goes_to_those_who_wait_in_their_order() -> Result<()> {
+async fn waiters_acquire_a_lock_in_order() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     for lease in [0x10, 0x11, 0x12] {
@@ -93,7 +93,7 @@ async fn a_lock_goes_to_those_who_wait_in_their_order() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_lock_brings_a_lease_of_its_own() -> Result<()> {
+async fn a_lock_creates_its_own_lease() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     let key = lock(&client, "", 0).await?;
@@ -110,7 +110,7 @@ async fn a_lock_brings_a_lease_of_its_own() -> Result<()> {
 }
 
 #[tokio::test]
-async fn who_stops_waiting_leaves_nothing_behind() -> Result<()> {
+async fn a_cancelled_waiter_leaves_no_key() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     for lease in [1, 2, 3] {
@@ -132,7 +132,7 @@ async fn who_stops_waiting_leaves_nothing_behind() -> Result<()> {
 }
 
 #[tokio::test]
-async fn who_loses_its_key_while_waiting_does_not_get_the_lock() -> Result<()> {
+async fn a_waiter_that_loses_its_key_does_not_get_the_lock() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     for lease in [1, 2] {
@@ -144,7 +144,7 @@ async fn who_loses_its_key_while_waiting_does_not_get_the_lock() -> Result<()> {
     keys_below(&mut client, "door/", 2).await?;
     client.revoke(2).await?;
     unlock(&client, held).await?;
-    let status = waiting.await?.expect_err("its session is over");
+    let status = waiting.await?.expect_err("the session has expired");
     assert_eq!((status.code(), status.message()), (Code::Unknown, "mutex: session is expired"));
     Ok(())
 }
@@ -190,19 +190,19 @@ async fn a_candidate_whose_lease_ended_is_not_elected() -> Result<()> {
     keys_below(&mut client, "crown/", 2).await?;
     client.revoke(2).await?;
     client.revoke(1).await?;
-    let status = waiting.await?.expect_err("it is no longer a candidate");
+    let status = waiting.await?.expect_err("the candidate has lost its key");
     assert_eq!((status.code(), status.message()), (Code::Unknown, "election: not leader"));
     Ok(())
 }
 
 #[tokio::test]
-async fn leaders_follow_each_other() -> Result<()> {
+async fn candidates_become_leader_in_turn() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     for lease in [1, 2] {
         client.grant(lease, 600).await?;
     }
-    let nobody = leader(&client, "crown").await.expect_err("nobody campaigned");
+    let nobody = leader(&client, "crown").await.expect_err("there is no candidate");
     assert_eq!((nobody.code(), nobody.message()), (Code::Unknown, "election: no leader"));
     let first = campaign(&client, "crown", 1, "one").await?;
     assert_eq!((&first.name[..], &first.key[..], first.lease), (&b"crown"[..], &b"crown/1"[..], 1));
@@ -222,7 +222,7 @@ async fn leaders_follow_each_other() -> Result<()> {
     elections.resign(ResignRequest { leader: Some(first) }).await?;
     let second = second.await??;
     assert_eq!(leader(&client, "crown").await?, ("crown/2".into(), "two".into()));
-    let late = elections.proclaim(proclaim).await.expect_err("it resigned");
+    let late = elections.proclaim(proclaim).await.expect_err("the leader has resigned");
     assert_eq!((late.code(), late.message()), (Code::Unknown, "election: not leader"));
     // Resigning succeeds even for a caller that is not the leader.
     let other = LeaderKey { rev: second.rev + 1, ..second };
@@ -232,7 +232,7 @@ async fn leaders_follow_each_other() -> Result<()> {
 }
 
 #[tokio::test]
-async fn observers_see_each_leader_and_what_it_says() -> Result<()> {
+async fn observers_see_each_leader_and_its_proclamations() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     for lease in [1, 2] {
@@ -246,11 +246,11 @@ async fn observers_see_each_leader_and_what_it_says() -> Result<()> {
         tokio::join!(observer.observe(request), campaign(&client, "crown", 1, "one"));
     let (mut observed, first) = (observed?.into_inner(), first?);
     let mut next = async || -> Result<(String, i64, i64)> {
-        let answer = observed.message().await?.expect("the stream goes on");
-        let kv = decode_one(&answer.kv.expect("a key"));
+        let response = observed.message().await?.expect("the stream stays open");
+        let kv = decode_one(&response.kv.expect("a key"));
         let text =
             format!("{}={}", String::from_utf8_lossy(&kv.key), String::from_utf8_lossy(&kv.value));
-        Ok((text, kv.mod_revision, revision(&answer.header)))
+        Ok((text, kv.mod_revision, revision(&response.header)))
     };
     let seen = next().await?;
     assert_eq!(seen, ("crown/1=one".into(), first.rev, first.rev));
@@ -268,7 +268,7 @@ async fn observers_see_each_leader_and_what_it_says() -> Result<()> {
 
 /// Both waiting for a lock and cleaning up after a cancellation use the caller's permissions.
 #[tokio::test]
-async fn locks_are_taken_with_the_rights_of_the_caller() -> Result<()> {
+async fn locks_are_acquired_with_the_permissions_of_the_caller() -> Result<()> {
     use api::authpb::permission::Type;
     let member = Member::under_test(&["--bcrypt-cost=4"]).await;
     let mut client = member.client().await;
@@ -282,7 +282,7 @@ async fn locks_are_taken_with_the_rights_of_the_caller() -> Result<()> {
     let alice = login(&mut client, "alice").await?;
     let mut locks = LockClient::new(client.channel.clone());
     let request = |lease| LockRequest { name: "door".into(), lease };
-    let nobody = locks.lock(request(1)).await.expect_err("nobody may");
+    let nobody = locks.lock(request(1)).await.expect_err("permission is denied");
     assert_eq!(
         (nobody.code(), nobody.message()),
         (Code::Unknown, "etcdserver: user name is empty")

@@ -42,7 +42,9 @@ async fn acknowledged_writes_survive_kill_9() -> Result<()> {
         let tasks: Vec<_> = writers
             .drain(..)
             .enumerate()
-            .map(|(i, writer)| tokio::spawn(writer.storm(clients[i % CONNECTIONS].clone())))
+            .map(|(i, writer)| {
+                tokio::spawn(writer.write_until_failure(clients[i % CONNECTIONS].clone()))
+            })
             .collect();
         tokio::time::sleep(Duration::from_millis(rng.random_range(20..500))).await;
         member.kill();
@@ -66,8 +68,10 @@ async fn a_crash_during_recovery_loses_nothing() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let mut writers = vec![Writer::new(0), Writer::new(1)];
     let client = member.client().await;
-    let tasks: Vec<_> =
-        writers.drain(..).map(|writer| tokio::spawn(writer.storm(client.clone()))).collect();
+    let tasks: Vec<_> = writers
+        .drain(..)
+        .map(|writer| tokio::spawn(writer.write_until_failure(client.clone())))
+        .collect();
     tokio::time::sleep(Duration::from_millis(400)).await;
     member.kill();
     for task in tasks {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use conformance::{
     member::{Binary, Kind, Member},
-    plain::{Answer, Exchange, ask, call, open},
+    plain::{Exchange, Response, ask, call, open},
 };
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
@@ -14,8 +14,8 @@ use tokio_tungstenite::{
     tungstenite::{Message, protocol::Role},
 };
 
-fn body(answer: &Answer) -> Value {
-    serde_json::from_str(&answer.body).unwrap_or_else(|error| panic!("{error}: {answer:?}"))
+fn body(response: &Response) -> Value {
+    serde_json::from_str(&response.body).unwrap_or_else(|error| panic!("{error}: {response:?}"))
 }
 
 #[tokio::test]
@@ -74,12 +74,16 @@ async fn errors_have_etcds_statuses() -> Result<()> {
         ("POST /v3/kv/none", "{}", 404, r#"{"code":5,"message":"Not Found"}"#),
         ("GET /v3/kv/range", "", 501, r#"{"code":12,"message":"Method Not Allowed"}"#),
     ] {
-        let answer = ask(&member, request, &[], json).await?;
-        assert_eq!((answer.status, answer.body.as_str()), (status, expected), "{request} {json}");
+        let response = ask(&member, request, &[], json).await?;
+        assert_eq!(
+            (response.status, response.body.as_str()),
+            (status, expected),
+            "{request} {json}"
+        );
     }
     let late = [("Grpc-Timeout", "x")];
-    let answer = ask(&member, "POST /v3/kv/range", &late, "{}").await?;
-    assert_eq!(answer.body, r#"{"code":3,"message":"invalid grpc-timeout: x"}"#);
+    let response = ask(&member, "POST /v3/kv/range", &late, "{}").await?;
+    assert_eq!(response.body, r#"{"code":3,"message":"invalid grpc-timeout: x"}"#);
     let moved = call(&member, "/v3//kv/./range", "{}").await?;
     assert_eq!((moved.status, moved.header("location")), (307, Some("/v3/kv/range")));
     Ok(())
@@ -91,7 +95,7 @@ async fn line(exchange: &mut Exchange) -> Result<Value> {
 }
 
 #[tokio::test]
-async fn a_watch_is_asked_while_it_answers() -> Result<()> {
+async fn a_watch_accepts_requests_while_it_streams_responses() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut watch = open(&member, "POST /v3/watch", &[], None).await?;
     watch.send(r#"{"create_request":{"key":"YQ"#).await?;
@@ -146,7 +150,7 @@ async fn a_websocket_carries_a_watch() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_token_comes_with_the_request() -> Result<()> {
+async fn a_token_is_read_from_the_request() -> Result<()> {
     let member = Member::under_test(&[]).await;
     for (path, json) in [
         ("/v3/auth/user/add", r#"{"name":"root","password":"p"}"#),
@@ -193,9 +197,9 @@ async fn hosts_and_origins_that_are_not_listed() -> Result<()> {
     let other = ask(&member, health, &origin("http://other.example:80"), "").await?;
     assert_eq!((other.status, other.header("access-control-allow-origin")), (200, None));
     let member = Member::under_test(&["--enable-grpc-gateway=false"]).await;
-    let answer = call(&member, "/v3/kv/range", r#"{"key":"YQ"}"#).await?;
-    assert_eq!((answer.status, answer.body.as_str()), (404, "404 page not found\n"));
-    assert_eq!(answer.header("access-control-allow-origin"), Some("*"));
+    let response = call(&member, "/v3/kv/range", r#"{"key":"YQ"}"#).await?;
+    assert_eq!((response.status, response.body.as_str()), (404, "404 page not found\n"));
+    assert_eq!(response.header("access-control-allow-origin"), Some("*"));
     Ok(())
 }
 
@@ -295,27 +299,30 @@ fn without_own(value: &mut Value) {
 }
 
 /// Sends a request, and returns the parts of the response that must be equal in oxetcd and etcd.
-async fn said(member: &Member, request: &str) -> Result<(u16, Option<String>, Vec<Value>)> {
+async fn comparable_response(
+    member: &Member,
+    request: &str,
+) -> Result<(u16, Option<String>, Vec<Value>)> {
     let (line, json) = request.split_once(" | ").unwrap_or((request, ""));
-    let answer = ask(member, line, &[], json).await?;
+    let response = ask(member, line, &[], json).await?;
     let mut values = Vec::new();
     // Go's protobuf library varies this space between builds, to keep users from relying on its
     // error texts.
-    let answer = Answer { body: answer.body.replace("proto:\u{a0}", "proto: "), ..answer };
-    for value in serde_json::Deserializer::from_str(&answer.body).into_iter::<Value>() {
+    let response = Response { body: response.body.replace("proto:\u{a0}", "proto: "), ..response };
+    for value in serde_json::Deserializer::from_str(&response.body).into_iter::<Value>() {
         let Ok(mut value) = value else {
-            values.push(Value::String(answer.body.clone()));
+            values.push(Value::String(response.body.clone()));
             break;
         };
         without_own(&mut value);
         values.push(value);
     }
-    Ok((answer.status, answer.header("content-type").map(str::to_owned), values))
+    Ok((response.status, response.header("content-type").map(str::to_owned), values))
 }
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn a_real_etcd_answers_the_same() -> Result<()> {
+async fn real_etcd_gives_the_same_responses() -> Result<()> {
     let reference = Binary::reference()?;
     let old = reference.kind() == Kind::Etcd && reference.release() < (3, 6);
     let ours = Member::under_test(&[]).await;
@@ -323,7 +330,10 @@ async fn a_real_etcd_answers_the_same() -> Result<()> {
     let requests = REQUESTS.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let mut differ = Vec::new();
     for request in requests {
-        let (ours, theirs) = (said(&ours, request).await?, said(&theirs, request).await?);
+        let (ours, theirs) = (
+            comparable_response(&ours, request).await?,
+            comparable_response(&theirs, request).await?,
+        );
         if ours != theirs && !(old && NEWER.iter().any(|path| request.contains(path))) {
             differ.push(format!("{request}\n  ours: {ours:?}\n  etcd: {theirs:?}"));
         }

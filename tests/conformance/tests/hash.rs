@@ -13,8 +13,8 @@ use tonic::{Code, Status};
 /// Returns the hash and the compacted revision at a revision.
 async fn hash(client: &mut Client, revision: i64) -> Result<(u32, i64), Status> {
     let request = pb::HashKvRequest { revision };
-    let answer = client.maintenance.hash_kv(request).await?.into_inner();
-    Ok((answer.hash, answer.compact_revision))
+    let response = client.maintenance.hash_kv(request).await?.into_inner();
+    Ok((response.hash, response.compact_revision))
 }
 
 async fn compact(client: &mut Client, revision: i64, physical: bool) -> Result<(), Status> {
@@ -23,7 +23,7 @@ async fn compact(client: &mut Client, revision: i64, physical: bool) -> Result<(
 }
 
 #[tokio::test]
-async fn a_hash_is_of_the_past_and_stays() -> Result<()> {
+async fn the_hash_of_a_past_revision_does_not_change() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     for i in 0..20 {

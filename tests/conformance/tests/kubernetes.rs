@@ -7,7 +7,7 @@ use conformance::{
 };
 
 #[tokio::test]
-async fn the_life_of_a_cluster() -> Result<()> {
+async fn cluster_lifecycle() -> Result<()> {
     let flag = Binary::under_test()?.progress_notify_flag("500ms");
     let member = Member::under_test(&[&flag]).await;
     let client = member.client().await;

@@ -64,14 +64,14 @@ async fn gone(client: &mut Client, lease: i64) -> Result<()> {
 }
 
 #[tokio::test]
-async fn granted_terms_have_bounds() -> Result<()> {
+async fn granted_ttls_are_bounded() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     for (asked, granted) in [(0, 2), (-5, 2), (1, 2), (2, 2), (3, 3), (i64::MIN, 2)] {
-        let answer = client.grant(0, asked).await?;
-        assert_eq!(answer.ttl, granted, "asked for {asked}");
-        assert!(answer.id > 0, "a chosen id is positive: {answer:?}");
-        assert_eq!(answer.error, "");
+        let response = client.grant(0, asked).await?;
+        assert_eq!(response.ttl, granted, "asked for {asked}");
+        assert!(response.id > 0, "a chosen id is positive: {response:?}");
+        assert_eq!(response.error, "");
     }
     let longest = client.grant(1, 9_000_000_000).await?;
     assert_eq!((longest.id, longest.ttl), (1, 9_000_000_000));
@@ -88,9 +88,9 @@ async fn ids_are_unique_and_may_be_negative() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     for id in [1, -1, i64::MAX, i64::MIN] {
-        let answer = client.grant(id, 600).await?;
-        assert_eq!((answer.id, answer.ttl), (id, 600));
-        assert_eq!(revision(&answer.header), 1, "a lease makes no revision");
+        let response = client.grant(id, 600).await?;
+        assert_eq!((response.id, response.ttl), (id, 600));
+        assert_eq!(revision(&response.header), 1, "a lease makes no revision");
         let error = client.grant(id, 600).await.unwrap_err();
         assert_eq!(error.code(), Code::FailedPrecondition);
         assert_eq!(error.message(), "etcdserver: lease already exists");
@@ -128,16 +128,19 @@ async fn unknown_leases() -> Result<()> {
     assert_eq!(error.message(), "etcdserver: requested lease not found");
     assert!(client.get("k").await?.is_none());
 
-    let answer = client.time_to_live(42).await?;
-    assert_eq!((answer.id, answer.ttl, answer.granted_ttl, answer.keys.len()), (42, -1, 0, 0));
+    let response = client.time_to_live(42).await?;
+    assert_eq!(
+        (response.id, response.ttl, response.granted_ttl, response.keys.len()),
+        (42, -1, 0, 0)
+    );
 
-    let answer = client.keep_alive(42).await?;
-    assert_eq!((answer.id, answer.ttl), (42, 0));
+    let response = client.keep_alive(42).await?;
+    assert_eq!((response.id, response.ttl), (42, 0));
     Ok(())
 }
 
 #[tokio::test]
-async fn keepalive_restores_the_whole_term() -> Result<()> {
+async fn keepalive_restores_the_full_ttl() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     client.grant(7, 600).await?;
@@ -145,8 +148,8 @@ async fn keepalive_restores_the_whole_term() -> Result<()> {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let renewed = Instant::now();
-    let answer = client.keep_alive(7).await?;
-    assert_eq!((answer.id, answer.ttl), (7, 600));
+    let response = client.keep_alive(7).await?;
+    assert_eq!((response.id, response.ttl), (7, 600));
     let left = client.time_to_live(7).await?;
     assert_eq!(left.granted_ttl, 600);
     // The remaining time is rounded down.
@@ -182,12 +185,12 @@ async fn one_stream_renews_many_leases_in_order() -> Result<()> {
     client.grant(2, 200).await?;
     let wanted = [2, 1, 99, 2, 1];
     let requests = tokio_stream::iter(wanted.map(|id| pb::LeaseKeepAliveRequest { id }));
-    let mut answers = client.lease.lease_keep_alive(requests).await?.into_inner();
+    let mut responses = client.lease.lease_keep_alive(requests).await?.into_inner();
     let mut got = Vec::new();
     // The client closes its side after the last request, and the stream then closes without an
     // error.
-    while let Some(answer) = answers.message().await? {
-        got.push((answer.id, answer.ttl));
+    while let Some(response) = responses.message().await? {
+        got.push((response.id, response.ttl));
     }
     assert_eq!(got, [(2, 200), (1, 100), (99, 0), (2, 200), (1, 100)]);
     Ok(())
@@ -254,7 +257,7 @@ async fn revoke_deletes_the_keys_in_one_revision() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_key_follows_its_last_put() -> Result<()> {
+async fn a_key_has_the_lease_of_its_last_put() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     client.grant(1, 600).await?;
@@ -285,9 +288,9 @@ async fn a_key_follows_its_last_put() -> Result<()> {
     assert_eq!(keys, ["detached", "moved"]);
     // The keys are returned only on request.
     let request = pb::LeaseTimeToLiveRequest { id: 2, keys: false };
-    let answer = client.lease.lease_time_to_live(request).await?.into_inner();
-    assert_eq!(answer.keys.len(), 0);
-    assert!(answer.granted_ttl == 600 && answer.ttl > 300, "{answer:?}");
+    let response = client.lease.lease_time_to_live(request).await?.into_inner();
+    assert_eq!(response.keys.len(), 0);
+    assert!(response.granted_ttl == 600 && response.ttl > 300, "{response:?}");
     Ok(())
 }
 
@@ -312,8 +315,8 @@ async fn leases_survive_restarts() -> Result<()> {
         }
         member.restart().await?;
         client = member.client().await;
-        let answer = client.time_to_live(1).await?;
-        assert!(answer.granted_ttl == 600 && answer.ttl > 300, "{answer:?}");
+        let response = client.time_to_live(1).await?;
+        assert!(response.granted_ttl == 600 && response.ttl > 300, "{response:?}");
         assert_eq!(attached(&mut client, 1).await?, ["a"]);
         assert_eq!(attached(&mut client, -2).await?, ["b"]);
         assert_eq!(client.time_to_live(3).await?.ttl, -1);
@@ -326,7 +329,7 @@ async fn leases_survive_restarts() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_term_that_ends_while_the_server_is_down_still_ends() -> Result<()> {
+async fn a_lease_whose_ttl_passes_while_the_server_is_down_still_expires() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     let granted = grant_with(&mut client, 1, &["k"]).await?;

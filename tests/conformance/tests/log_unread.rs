@@ -23,9 +23,9 @@ fn pipe(path: &Path) -> File {
 }
 
 #[tokio::test]
-async fn a_member_serves_while_nobody_reads_its_log() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let path = folder.path().join("log");
+async fn a_member_serves_while_its_log_is_not_read() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let path = directory.path().join("log");
     let unread = pipe(&path);
     let outputs = format!("--log-outputs={}", path.display());
     // Every put causes a warning that contains its key.

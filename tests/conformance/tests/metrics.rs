@@ -59,10 +59,10 @@ fn parse(text: &str) -> BTreeMap<String, Family> {
 }
 
 async fn scrape(member: &Member) -> Result<BTreeMap<String, Family>> {
-    let answer = ask(member, "GET /metrics", &[], "").await?;
+    let response = ask(member, "GET /metrics", &[], "").await?;
     let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
-    assert_eq!((answer.status, answer.header("content-type")), (200, Some(kind)));
-    Ok(parse(&answer.body))
+    assert_eq!((response.status, response.header("content-type")), (200, Some(kind)));
+    Ok(parse(&response.body))
 }
 
 /// Exercises every feature of a single member. Returns a watch that is still open.
@@ -134,7 +134,7 @@ async fn the_reference_lists_every_metric_of_a_member_with_a_backup() -> Result<
 }
 
 #[tokio::test]
-async fn every_series_is_there_and_moves_as_the_page_says() -> Result<()> {
+async fn every_series_exists_and_changes_as_documented() -> Result<()> {
     let member = Member::under_test(&["--snapshot-count=20", "--metrics=extensive"]).await;
     let before = scrape(&member).await?;
     let _watching = load(&member).await?;
@@ -217,7 +217,7 @@ const MIXIN: &[(&str, &[&str])] = &[
 ];
 
 #[tokio::test]
-async fn dashboards_and_alerts_find_what_they_read() -> Result<()> {
+async fn the_metrics_of_dashboards_and_alerts_exist() -> Result<()> {
     let member = Member::under_test(&["--metrics=extensive"]).await;
     member.client().await.put("a", "b").await?;
     let refused = call(&member, "/v3/kv/range", "{}").await?;
@@ -260,7 +260,7 @@ async fn dashboards_and_alerts_find_what_they_read() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_heap_has_what_the_member_keeps() -> Result<()> {
+async fn the_heap_metric_reflects_the_memory_in_use() -> Result<()> {
     const MIB: usize = 1 << 20;
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
@@ -277,7 +277,7 @@ async fn the_heap_has_what_the_member_keeps() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_scrape_is_compressed_for_those_who_ask() -> Result<()> {
+async fn a_scrape_is_compressed_on_request() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut exchange =
         open(&member, "GET /metrics", &[("Accept-Encoding", "deflate, gzip;q=1.0")], Some(""))

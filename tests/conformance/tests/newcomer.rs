@@ -11,20 +11,20 @@ use conformance::{
 };
 
 #[tokio::test]
-async fn a_newcomer_that_would_found_the_cluster_is_told_how_to_join_it() -> Result<()> {
+async fn a_new_member_that_would_bootstrap_the_cluster_prints_how_to_join_it() -> Result<()> {
     let running = Member::under_test(&[]).await;
     let listed = call(&running, "/v3/cluster/member/list", "{}").await?.body;
     let listed: serde_json::Value = serde_json::from_str(&listed)?;
     let first = listed["members"][0]["peerURLs"][0].as_str().context("a peer URL")?;
     let url = || -> Result<String> { Ok(format!("http://{}", test_ports::reserve()?)) };
     let (client, peer) = (url()?, url()?);
-    let folder = tempfile::tempdir()?;
-    let log = folder.path().join("log");
+    let directory = tempfile::tempdir()?;
+    let log = directory.path().join("log");
     let binary = Binary::under_test()?;
     let mut command = command(binary.path());
     command.args([
         "--name=newcomer".to_owned(),
-        format!("--data-dir={}", folder.path().join("data").display()),
+        format!("--data-dir={}", directory.path().join("data").display()),
         format!("--listen-client-urls={client}"),
         format!("--advertise-client-urls={client}"),
         format!("--listen-peer-urls={peer}"),
@@ -35,14 +35,14 @@ async fn a_newcomer_that_would_found_the_cluster_is_told_how_to_join_it() -> Res
     let _newcomer = Process::start(command, &log)?;
     let deadline = Instant::now() + conformance::PATIENCE;
     // The advice appears once at startup, and in each line about a refused peer request.
-    let told = |text: &str| {
+    let has_advice = |text: &str| {
         let advises = |line: &&str| line.contains("--initial-cluster-state=existing");
         let lines: Vec<&str> = text.lines().filter(advises).collect();
         let refused =
             |line: &&str| line.contains("ignored by remote peer due to cluster ID mismatch");
         lines.iter().any(refused) && lines.iter().any(|line| !refused(line))
     };
-    while !told(&std::fs::read_to_string(&log)?) {
+    while !has_advice(&std::fs::read_to_string(&log)?) {
         ensure!(Instant::now() < deadline, "{}", std::fs::read_to_string(&log)?);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

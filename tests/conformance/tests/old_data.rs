@@ -30,20 +30,25 @@ const LEASE: i64 = 0x1234;
 /// A packed data directory, and the values that the release which wrote it reported.
 struct Kept {
     dir: PathBuf,
-    told: BTreeMap<String, String>,
+    expected_values: BTreeMap<String, String>,
 }
 
 impl Kept {
     fn open(name: &str) -> Result<Kept> {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name);
         let text = fs::read_to_string(dir.join("expected")).context("what is expected")?;
-        let told = text.lines().filter_map(|line| line.rsplit_once(' '));
-        let told = told.map(|(what, value)| (what.to_owned(), value.to_owned())).collect();
-        Ok(Kept { dir, told })
+        let expected_values = text.lines().filter_map(|line| line.rsplit_once(' '));
+        let expected_values =
+            expected_values.map(|(what, value)| (what.to_owned(), value.to_owned())).collect();
+        Ok(Kept { dir, expected_values })
     }
 
     fn number(&self, what: &str) -> Result<i64> {
-        Ok(self.told.get(what).with_context(|| format!("no {what} is expected"))?.parse()?)
+        Ok(self
+            .expected_values
+            .get(what)
+            .with_context(|| format!("no {what} is expected"))?
+            .parse()?)
     }
 
     fn unpack(&self, to: &Path) -> Result<()> {
@@ -60,11 +65,11 @@ async fn start(kept: &Kept) -> Result<Member> {
 /// Compares the hash of each recorded revision, and reads the data that hashes do not cover.
 async fn compare(kept: &Kept, member: &Member) -> Result<()> {
     let mut client = member.client().await;
-    for (what, hash) in &kept.told {
+    for (what, hash) in &kept.expected_values {
         let Some(revision) = what.strip_prefix("hashkv ") else { continue };
         let request = pb::HashKvRequest { revision: revision.parse()? };
-        let answer = client.maintenance.hash_kv(request).await?.into_inner();
-        assert_eq!(answer.hash.to_string(), *hash, "at revision {revision}");
+        let response = client.maintenance.hash_kv(request).await?.into_inner();
+        assert_eq!(response.hash.to_string(), *hash, "at revision {revision}");
     }
     let large = value(&mut client, "large").await?;
     assert!(large.len() == 150_000 && large.starts_with(b"a large value "));
@@ -89,20 +94,20 @@ async fn value(client: &mut Client, key: &str) -> Result<Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_of_format_2_that_was_stopped_opens_whole() -> Result<()> {
+async fn a_store_of_format_2_that_was_stopped_opens_intact() -> Result<()> {
     let kept = Kept::open("store-format-2/stopped")?;
     let mut member = start(&kept).await?;
     let mut client = member.client().await;
     assert_eq!(revision_of(&mut client).await?, kept.number("revision")?);
     let v2 = ask(&member, "GET /v2/keys/dir?recursive=true&sorted=true", &[], "").await?;
-    assert_eq!(v2.body.trim_end(), kept.told["v2"]);
+    assert_eq!(v2.body.trim_end(), kept.expected_values["v2"]);
     compare(&kept, &member).await?;
     member.terminate().await?;
     member.restart().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_of_format_2_that_was_killed_opens_whole() -> Result<()> {
+async fn a_store_of_format_2_that_was_killed_opens_intact() -> Result<()> {
     let kept = Kept::open("store-format-2/killed")?;
     let member = start(&kept).await?;
     let mut client = member.client().await;
@@ -113,7 +118,7 @@ async fn a_store_of_format_2_that_was_killed_opens_whole() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_of_format_4_opens_whole() -> Result<()> {
+async fn a_store_of_format_4_opens_intact() -> Result<()> {
     let kept = Kept::open("store-format-4")?;
     let member = start(&kept).await?;
     let mut client = member.client().await;

@@ -25,7 +25,7 @@ async fn alarms(client: &mut Client) -> Result<Vec<pb::AlarmMember>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_member_refuses_writes_until_there_is_room() -> Result<()> {
+async fn a_full_member_rejects_writes_until_space_is_freed() -> Result<()> {
     let member = Member::under_test(&["--quota-backend-bytes", "2000000"]).await;
     let mut client = member.client().await;
     let mut count = 0;
@@ -75,7 +75,7 @@ async fn gauge(member: &Member, name: &str) -> Result<f64> {
 
 /// Follows the procedure for etcd's alert "database running full": compact, defragment and disarm.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_given_back_counts_at_once() -> Result<()> {
+async fn freed_space_is_available_immediately() -> Result<()> {
     // The first two quotas are the smallest in etcd's own tests.
     for (quota, bytes) in [(65_536, 4_000), (200_000, 20_000), (3_000_000, 100_000)] {
         let member = Member::under_test(&["--quota-backend-bytes", &quota.to_string()]).await;
@@ -130,7 +130,7 @@ async fn an_almost_empty_store_counts_little() -> Result<()> {
 /// A snapshot that its client stops reading keeps freed pages from being reused. The member aborts
 /// it with an error, so that writes continue and the file stays at about twice the quota.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_taken_too_slowly_is_given_up() -> Result<()> {
+async fn a_snapshot_that_is_read_too_slowly_is_aborted() -> Result<()> {
     const QUOTA: u64 = 20_000_000;
     let member = Member::under_test(&["--quota-backend-bytes", &QUOTA.to_string()]).await;
     let mut client = member.client().await;
@@ -200,7 +200,7 @@ async fn a_defragmentation_waits_for_the_compaction_and_shrinks_the_file() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_defragmentation_that_a_snapshot_holds_up_answers_before_the_deadline() -> Result<()> {
+async fn a_defragmentation_blocked_by_a_snapshot_responds_before_the_deadline() -> Result<()> {
     let (member, mut client) = sparse(&[], 16, 8).await?;
     let mut other = member.client().await;
     let mut snapshot = other.maintenance.snapshot(pb::SnapshotRequest {}).await?.into_inner();
@@ -216,7 +216,7 @@ async fn a_defragmentation_that_a_snapshot_holds_up_answers_before_the_deadline(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_stays_mostly_free_shrinks_by_itself() -> Result<()> {
+async fn a_mostly_free_file_shrinks_automatically() -> Result<()> {
     let (member, _) = sparse(&["--auto-defrag-delay=0s"], 70, 1).await?;
     member.log_with(DEFRAGMENTED).await;
     assert!(file_bytes(&member) < 2_000_000, "{}", file_bytes(&member));

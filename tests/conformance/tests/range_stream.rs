@@ -88,7 +88,7 @@ async fn all_chunks_are_of_one_revision() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_it_does_not_do() -> Result<()> {
+async fn unsupported_options_are_rejected() -> Result<()> {
     let mut member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     client.put("k", "v").await?;
@@ -127,6 +127,6 @@ async fn what_it_does_not_do() -> Result<()> {
         let status = stream(&mut client, request.clone()).await.unwrap_err();
         assert_eq!((status.code(), status.message()), (code, message), "{request:?}");
     }
-    member.assert_sound();
+    member.assert_no_crash();
     Ok(())
 }

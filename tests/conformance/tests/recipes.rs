@@ -65,7 +65,7 @@ async fn a_lock_has_one_owner_and_a_queue() {
 }
 
 #[tokio::test]
-async fn a_lock_goes_with_its_session() {
+async fn a_lock_is_released_when_its_session_ends() {
     let member = Member::under_test(&[]).await;
     let client = client(&member).await;
     let lost = Session::new(&client, 600).await.unwrap();
@@ -94,15 +94,15 @@ async fn a_lock_goes_with_its_session() {
 }
 
 #[tokio::test]
-async fn an_election_has_one_leader_after_the_other() {
+async fn an_election_has_one_leader_at_a_time() {
     let member = Member::under_test(&[]).await;
     let client = client(&member).await;
     let (leaders, mut seen) = mpsc::channel(8);
     let observer = client.clone();
     tokio::spawn(async move { election::observe(&observer, "e", leaders).await });
     let mut leader = async || {
-        let answer = timeout(LONG, seen.recv()).await.unwrap().unwrap();
-        String::from_utf8(answer.kvs[0].decode().unwrap().value.to_vec()).unwrap()
+        let response = timeout(LONG, seen.recv()).await.unwrap().unwrap();
+        String::from_utf8(response.kvs[0].decode().unwrap().value.to_vec()).unwrap()
     };
 
     let (one, two) =

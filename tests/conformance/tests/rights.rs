@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use conformance::{member::Member, rights::roles};
+use conformance::{member::Member, permissions::roles};
 
 #[tokio::test]
 async fn permissions_with_one_start_are_those_of_etcd_3_7() -> Result<()> {

@@ -116,7 +116,7 @@ async fn slow_requests_are_logged_as_etcd_does() -> Result<()> {
 }
 
 #[tokio::test]
-async fn quick_requests_are_not() -> Result<()> {
+async fn fast_requests_are_not_logged() -> Result<()> {
     let member =
         Member::under_test(&["--warning-apply-duration=1h", "--warning-unary-request-duration=1h"])
             .await;

@@ -109,7 +109,7 @@ async fn a_snapshot_is_a_database_and_its_hash() -> Result<()> {
 }
 
 #[tokio::test]
-async fn writes_do_not_wait_for_a_reader_that_stands_still() -> Result<()> {
+async fn writes_do_not_wait_for_a_stalled_reader() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     fill(&mut client, 12).await?;
@@ -126,7 +126,7 @@ async fn writes_do_not_wait_for_a_reader_that_stands_still() -> Result<()> {
 }
 
 #[tokio::test]
-async fn readers_that_leave_hold_up_nobody() -> Result<()> {
+async fn abandoned_streams_do_not_block_other_requests() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     fill(&mut client, 12).await?;

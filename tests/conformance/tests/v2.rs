@@ -1,7 +1,7 @@
 //! Tests the v2 HTTP API, mainly by comparing the responses to a few hundred requests with those of
 //! etcd 3.4.
 //!
-//! `transcripts/v2-answers.txt` has etcd 3.4's responses to `transcripts/v2-requests.txt`. To
+//! `transcripts/v2-responses.txt` has etcd 3.4's responses to `transcripts/v2-requests.txt`. To
 //! record it, run `OXETCD_BIN=/path/to/etcd-3.4 UPDATE=1 cargo test -p conformance --test v2
 //! transcript`. Without `UPDATE`, that command checks a real etcd against it.
 
@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use conformance::{
     PATIENCE,
     member::Member,
-    plain::{Answer, Exchange, ask, open},
+    plain::{Exchange, Response, ask, open},
 };
 
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -38,12 +38,12 @@ impl Session {
     async fn new(member: Member) -> Result<Session> {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            let answer = ask(&member, "GET /v2/keys", &[], "").await?;
-            ensure!(Instant::now() < deadline, "the index never was 3: {answer:?}");
-            if answer.header("x-etcd-index") == Some("3") {
+            let response = ask(&member, "GET /v2/keys", &[], "").await?;
+            ensure!(Instant::now() < deadline, "the index never was 3: {response:?}");
+            if response.header("x-etcd-index") == Some("3") {
                 break;
             }
-            ensure!(answer.status == 200 || answer.status == 404, "not served: {answer:?}");
+            ensure!(response.status == 200 || response.status == 404, "not served: {response:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let members = ask(&member, "GET /v2/members", &[], "").await?.body;
@@ -84,10 +84,10 @@ impl Session {
             "gone:" => {
                 let deadline = Instant::now() + PATIENCE;
                 loop {
-                    let answer = self.ask(&format!("GET {rest}"), FORM, "").await?;
-                    ensure!(Instant::now() < deadline, "still there: {answer:?}");
-                    if answer.status == 404 {
-                        break show(&answer, true);
+                    let response = self.ask(&format!("GET {rest}"), FORM, "").await?;
+                    ensure!(Instant::now() < deadline, "still there: {response:?}");
+                    if response.status == 404 {
+                        break show(&response, true);
                     }
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
@@ -101,8 +101,8 @@ impl Session {
             }
             method => {
                 let (path, body) = rest.split_once(' ').unwrap_or((rest, ""));
-                let answer = self.ask(&format!("{method} {path}"), FORM, body).await?;
-                show(&answer, true)
+                let response = self.ask(&format!("{method} {path}"), FORM, body).await?;
+                show(&response, true)
             }
         };
         Ok(Some(self.without_names(&text)))
@@ -112,7 +112,7 @@ impl Session {
         self.watches.front_mut().context("no watch")
     }
 
-    async fn ask(&self, request: &str, kind: &str, body: &str) -> Result<Answer> {
+    async fn ask(&self, request: &str, kind: &str, body: &str) -> Result<Response> {
         let mut headers = vec![("content-type", kind)];
         headers.extend(self.authorization.as_ref().map(|value| ("authorization", value.as_str())));
         if request.starts_with("HEAD") {
@@ -157,20 +157,20 @@ fn replaced(text: &str, mark: &str, with: impl Fn(&str) -> String) -> String {
 }
 
 /// Formats the parts of a response that are compared.
-fn show(answer: &Answer, whole: bool) -> String {
-    let mut text = format!("{}", answer.status);
+fn show(response: &Response, whole: bool) -> String {
+    let mut text = format!("{}", response.status);
     for name in ["allow", "content-type", "x-etcd-index"] {
-        if let Some(value) = answer.header(name) {
+        if let Some(value) = response.header(name) {
             text += &format!(" {name}={value}");
         }
     }
     for name in ["x-etcd-cluster-id", "x-raft-index", "x-raft-term"] {
-        text += if answer.header(name).is_some() { " +" } else { " -" };
+        text += if response.header(name).is_some() { " +" } else { " -" };
         text += name;
     }
     text.push('\n');
     if whole {
-        text += &answer.body;
+        text += &response.body;
     }
     text
 }
@@ -194,18 +194,18 @@ async fn the_transcript_is_that_of_etcd_3_4() -> Result<()> {
     let member = Member::under_test(&["--enable-v2", "--unsafe-no-fsync"]).await;
     let mut session = Session::new(member).await?;
     let requests = std::fs::read_to_string(transcript("v2-requests.txt"))?;
-    let mut answers = String::new();
+    let mut responses = String::new();
     for line in requests.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let came = session.run(line).await.with_context(|| format!("at {line:?}"))?;
         let Some(came) = came else { continue };
-        answers += &format!("> {line}\n{}\n", came.trim_end_matches('\n'));
+        responses += &format!("> {line}\n{}\n", came.trim_end_matches('\n'));
     }
     if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(transcript("v2-answers.txt"), &answers)?;
+        std::fs::write(transcript("v2-answers.txt"), &responses)?;
     }
     let expected = std::fs::read_to_string(transcript("v2-answers.txt"))?;
     let (theirs, ours): (Vec<_>, Vec<_>) =
-        (expected.split("\n> ").collect(), answers.split("\n> ").collect());
+        (expected.split("\n> ").collect(), responses.split("\n> ").collect());
     let differing: Vec<String> = theirs
         .iter()
         .zip(&ours)
@@ -214,11 +214,11 @@ async fn the_transcript_is_that_of_etcd_3_4() -> Result<()> {
         .collect();
     assert!(differing.is_empty(), "{} differ:\n{}", differing.len(), differing.join("\n"));
     ensure!(theirs.len() == ours.len() && ours.len() > 300, "{} answers", ours.len());
-    session.member.assert_sound();
+    session.member.assert_no_crash();
     Ok(())
 }
 
-async fn put(member: &Member, key: &str, value: &str) -> Result<Answer> {
+async fn put(member: &Member, key: &str, value: &str) -> Result<Response> {
     let headers = [("content-type", FORM)];
     ask(member, &format!("PUT /v2/keys/{key}"), &headers, &format!("value={value}")).await
 }
@@ -234,11 +234,12 @@ async fn nothing_acknowledged_is_lost_in_a_crash() -> Result<()> {
     let mut member = Member::under_test(&["--enable-v2", "--snapshot-count=50"]).await;
     for round in 0..3 {
         for key in 0..60 {
-            let answer = put(&member, &format!("r{round}/k{}", key % 20), &key.to_string()).await?;
-            ensure!(answer.status == 200 || answer.status == 201, "{answer:?}");
+            let response =
+                put(&member, &format!("r{round}/k{}", key % 20), &key.to_string()).await?;
+            ensure!(response.status == 200 || response.status == 201, "{response:?}");
         }
-        let answer = ask(&member, "DELETE /v2/keys/r0?recursive=true", &[], "").await?;
-        ensure!(answer.status == if round == 0 { 200 } else { 404 }, "{answer:?}");
+        let response = ask(&member, "DELETE /v2/keys/r0?recursive=true", &[], "").await?;
+        ensure!(response.status == if round == 0 { 200 } else { 404 }, "{response:?}");
         let before = keys(&member).await?;
         member.kill();
         member.restart().await?;
@@ -246,7 +247,7 @@ async fn nothing_acknowledged_is_lost_in_a_crash() -> Result<()> {
     }
     let first = ask(&member, "GET /v2/keys/r1/k0?wait=true&waitIndex=5", &[], "").await?;
     assert!(first.body.starts_with(r#"{"action":"set","node":{"key":"/r1/k0","value":"0","#));
-    member.assert_sound();
+    member.assert_no_crash();
     Ok(())
 }
 
@@ -254,8 +255,8 @@ async fn nothing_acknowledged_is_lost_in_a_crash() -> Result<()> {
 async fn without_the_flag_there_is_no_v2_api() -> Result<()> {
     let member = Member::under_test(&[]).await;
     for path in ["/v2/keys", "/v2/members", "/v2/auth/enable", "/v2/stats/self", "/v2/machines"] {
-        let answer = ask(&member, &format!("GET {path}"), &[], "").await?;
-        assert_eq!((answer.status, &*answer.body), (404, "404 page not found\n"), "{path}");
+        let response = ask(&member, &format!("GET {path}"), &[], "").await?;
+        assert_eq!((response.status, &*response.body), (404, "404 page not found\n"), "{path}");
     }
     let refused = put(&member, "a", "1").await?;
     if refused.status != 404 {
@@ -266,27 +267,27 @@ async fn without_the_flag_there_is_no_v2_api() -> Result<()> {
 
 /// Tests an excessively deep path and an excessively large body.
 #[tokio::test]
-async fn what_is_too_large_is_refused() -> Result<()> {
+async fn oversized_requests_are_rejected() -> Result<()> {
     let mut member = Member::under_test(&["--enable-v2"]).await;
     let path = format!("GET /v2/keys{}", "/a".repeat(2000));
-    let answer = ask(&member, &path, &[], "").await?;
-    assert_eq!(answer.status, 400);
-    let answer = put(&member, "big", &"x".repeat(11 << 20)).await;
+    let response = ask(&member, &path, &[], "").await?;
+    assert_eq!(response.status, 400);
+    let response = put(&member, "big", &"x".repeat(11 << 20)).await;
     // The server may close the connection before the whole body has been sent.
-    if let Ok(answer) = answer {
-        assert_eq!((answer.status, answer.body.contains("http: POST too large")), (400, true));
+    if let Ok(response) = response {
+        assert_eq!((response.status, response.body.contains("http: POST too large")), (400, true));
     }
     let value = "y".repeat(1 << 20);
     assert_eq!(put(&member, "large", &value).await?.status, 201);
     let read = ask(&member, "GET /v2/keys/large", &[], "").await?;
     assert!(read.body.contains(&value));
-    member.assert_sound();
+    member.assert_no_crash();
     Ok(())
 }
 
 /// Permissions apply to the normalized path, however it is spelled.
 #[tokio::test]
-async fn no_spelling_of_a_path_leads_past_the_rights() -> Result<()> {
+async fn no_spelling_of_a_path_bypasses_permissions() -> Result<()> {
     let mut session = Session::new(Member::under_test(&["--enable-v2"]).await).await?;
     for line in [
         "PUT /v2/keys/secret value=kept",
@@ -306,9 +307,9 @@ async fn no_spelling_of_a_path_leads_past_the_rights() -> Result<()> {
     {
         for method in ["GET", "PUT", "DELETE"] {
             let request = format!("{method} /v2/keys/{path}");
-            let answer = session.ask(&request, FORM, "value=taken").await?;
-            ensure!((300..400).contains(&answer.status), "{request}: {answer:?}");
-            assert_eq!(answer.header("location"), Some("/v2/keys/secret"), "{request}");
+            let response = session.ask(&request, FORM, "value=taken").await?;
+            ensure!((300..400).contains(&response.status), "{request}: {response:?}");
+            assert_eq!(response.header("location"), Some("/v2/keys/secret"), "{request}");
         }
     }
     for request in
@@ -317,8 +318,8 @@ async fn no_spelling_of_a_path_leads_past_the_rights() -> Result<()> {
         assert_eq!(session.ask(request, FORM, "").await?.status, 401, "{request}");
     }
     session.run("as root:pw").await?;
-    let answer = session.ask("GET /v2/keys/secret", FORM, "").await?;
-    assert!(answer.body.contains(r#""value":"kept""#), "{answer:?}");
-    session.member.assert_sound();
+    let response = session.ask("GET /v2/keys/secret", FORM, "").await?;
+    assert!(response.body.contains(r#""value":"kept""#), "{response:?}");
+    session.member.assert_no_crash();
     Ok(())
 }

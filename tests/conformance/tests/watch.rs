@@ -41,7 +41,7 @@ fn assert_refused(response: &pb::WatchResponse, reason: &str) {
 }
 
 #[tokio::test]
-async fn ids_are_counted_or_chosen() -> Result<()> {
+async fn watch_ids_are_sequential_or_chosen_by_the_client() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let client = member.client().await;
     let (mut stream, created) = WatchStream::create(&client, watch_key("a")).await?;
@@ -318,7 +318,7 @@ async fn the_empty_key_means_the_zero_byte() -> Result<()> {
 }
 
 #[tokio::test]
-async fn cancel_answers_for_known_ids_only() -> Result<()> {
+async fn cancel_responds_only_to_known_ids() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     let (mut stream, _) = WatchStream::create(&client, watch_key("a")).await?;
@@ -461,7 +461,7 @@ async fn large_messages_are_fragmented_when_asked() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_half_closed_stream_goes_on() -> Result<()> {
+async fn a_half_closed_stream_keeps_sending_events() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     let (mut stream, _) = WatchStream::create(&client, watch_key("a")).await?;
@@ -475,7 +475,7 @@ async fn a_half_closed_stream_goes_on() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_required_leader_is_there() -> Result<()> {
+async fn a_watch_that_requires_a_leader_is_served() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     let create = RequestUnion::CreateRequest(watch_key("a"));
@@ -489,7 +489,7 @@ async fn a_required_leader_is_there() -> Result<()> {
 }
 
 #[tokio::test]
-async fn ending_streams_takes_their_watchers_away() -> Result<()> {
+async fn closing_streams_removes_their_watchers() -> Result<()> {
     let member = Member::under_test(&[]).await;
     let mut client = member.client().await;
     // Open and close many streams. A server that leaked their watchers would grow and slow down.

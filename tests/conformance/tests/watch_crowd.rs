@@ -14,7 +14,7 @@ use conformance::{
 const STREAMS: usize = 20;
 const WATCHERS: usize = 50;
 /// The number of watchers on the unread stream, and of further puts while it is not read.
-const DEAF: usize = 8;
+const UNREAD: usize = 8;
 const FILL: usize = 8000;
 
 /// Receives events until each watcher of the stream has `count` of them, and fails on a gap or a
@@ -41,11 +41,11 @@ async fn a_thousand_watchers_do_not_wait_for_one_that_never_reads() -> Result<()
     let mut client = member.client().await;
 
     // It gets its own connection, so that its full flow control window blocks no other stream.
-    let deaf_client = member.client().await;
-    let (mut deaf, _) = WatchStream::create(&deaf_client, watch_prefix("")).await?;
-    for _ in 1..DEAF {
-        deaf.send_create(watch_prefix(""))?;
-        assert!(deaf.next().await?.created);
+    let unread_client = member.client().await;
+    let (mut unread, _) = WatchStream::create(&unread_client, watch_prefix("")).await?;
+    for _ in 1..UNREAD {
+        unread.send_create(watch_prefix(""))?;
+        assert!(unread.next().await?.created);
     }
     let mut streams = Vec::new();
     for _ in 0..STREAMS / 5 {
@@ -71,9 +71,9 @@ async fn a_thousand_watchers_do_not_wait_for_one_that_never_reads() -> Result<()
     assert!(grown < 160 << 20, "memory grew by {} MiB", grown >> 20);
 
     // The unread stream has still lost no event.
-    let mut next = [2; DEAF];
+    let mut next = [2; UNREAD];
     while next.iter().any(|next| *next < 2 + EVENTS + FILL as i64) {
-        let response = deaf.next().await?;
+        let response = unread.next().await?;
         for event in &response.events {
             let cursor = &mut next[response.watch_id as usize];
             assert_eq!(mod_revision(event), *cursor, "a gap or a repeat");

@@ -2,7 +2,7 @@
 //! Linux it does not subtract what it has returned.
 //!
 //! Each thread keeps a local count, and adds it to the global sum when it grows large and when the
-//! thread exits. The sum is therefore off by at most [`UNSUMMED_MAX`] per thread.
+//! thread exits. The sum is therefore off by at most [`LOCAL_MAX`] per thread.
 //!
 //! Counting adds about a nanosecond to an allocation that is freed at once: 9.3 ns instead of 8.2,
 //! the best of nine rounds each.
@@ -16,7 +16,7 @@ use std::{
 };
 
 /// The limit of a thread's local count, in both directions.
-const UNSUMMED_MAX: isize = 32 * 1024;
+const LOCAL_MAX: isize = 32 * 1024;
 /// The local count of a thread that has not started counting or has exited. No change can bring it
 /// within the limit, so every call takes the slow path.
 const NOT_COUNTING: isize = isize::MIN / 2;
@@ -24,18 +24,18 @@ const NOT_COUNTING: isize = isize::MIN / 2;
 static SUM: AtomicIsize = AtomicIsize::new(0);
 
 thread_local! {
-    static UNSUMMED: Cell<isize> = const { Cell::new(NOT_COUNTING) };
-    static HAS_ENDED: Cell<bool> = const { Cell::new(false) };
-    static END: End = const { End };
+    static LOCAL: Cell<isize> = const { Cell::new(NOT_COUNTING) };
+    static HAS_EXITED: Cell<bool> = const { Cell::new(false) };
+    static FLUSH_ON_EXIT: FlushOnExit = const { FlushOnExit };
 }
 
 /// Adds a thread's local count to the sum when the thread exits.
-struct End;
+struct FlushOnExit;
 
-impl Drop for End {
+impl Drop for FlushOnExit {
     fn drop(&mut self) {
-        HAS_ENDED.set(true);
-        SUM.fetch_add(UNSUMMED.replace(NOT_COUNTING), Ordering::Relaxed);
+        HAS_EXITED.set(true);
+        SUM.fetch_add(LOCAL.replace(NOT_COUNTING), Ordering::Relaxed);
     }
 }
 
@@ -47,9 +47,9 @@ pub(crate) fn bytes() -> u64 {
 /// Records an allocation, or a deallocation if `change` is negative.
 #[inline]
 pub(super) fn count(change: isize) {
-    let unsummed = UNSUMMED.get() + change;
-    if (-UNSUMMED_MAX..=UNSUMMED_MAX).contains(&unsummed) {
-        UNSUMMED.set(unsummed);
+    let local = LOCAL.get() + change;
+    if (-LOCAL_MAX..=LOCAL_MAX).contains(&local) {
+        LOCAL.set(local);
     } else {
         add(change);
     }
@@ -57,17 +57,17 @@ pub(super) fn count(change: isize) {
 
 #[cold]
 fn add(change: isize) {
-    if HAS_ENDED.get() {
+    if HAS_EXITED.get() {
         // Other thread-local destructors can still free memory.
         SUM.fetch_add(change, Ordering::Relaxed);
         return;
     }
-    let unsummed = UNSUMMED.replace(0);
-    if unsummed == NOT_COUNTING {
+    let local = LOCAL.replace(0);
+    if local == NOT_COUNTING {
         SUM.fetch_add(change, Ordering::Relaxed);
-        END.with(|_| ());
+        FLUSH_ON_EXIT.with(|_| ());
     } else {
-        SUM.fetch_add(unsummed + change, Ordering::Relaxed);
+        SUM.fetch_add(local + change, Ordering::Relaxed);
     }
 }
 
@@ -78,13 +78,13 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
     /// Serializes the tests that allocate a lot.
-    static MUCH: Mutex<()> = Mutex::new(());
+    static LARGE_ALLOCATIONS: Mutex<()> = Mutex::new(());
     /// An upper bound of what concurrent tests allocate.
-    const OTHERS: u64 = 8 * MIB;
+    const TOLERANCE: u64 = 8 * MIB;
 
     #[test]
-    fn what_is_taken_is_counted_until_it_is_let_go_of() {
-        let _much = MUCH.lock().unwrap();
+    fn allocations_are_counted_until_they_are_freed() {
+        let _exclusive = LARGE_ALLOCATIONS.lock().unwrap();
         let before = bytes();
         let block = black_box(vec![1_u8; 64 << 20]);
         let during = bytes();
@@ -92,15 +92,15 @@ mod tests {
         let grown = bytes();
         drop(block);
         let after = bytes();
-        assert!(during.abs_diff(before + 64 * MIB) < OTHERS, "{before} {during}");
-        assert!(grown.abs_diff(before + 96 * MIB) < OTHERS, "{before} {grown}");
-        assert!(after.abs_diff(before) < OTHERS, "{before} {after}");
+        assert!(during.abs_diff(before + 64 * MIB) < TOLERANCE, "{before} {during}");
+        assert!(grown.abs_diff(before + 96 * MIB) < TOLERANCE, "{before} {grown}");
+        assert!(after.abs_diff(before) < TOLERANCE, "{before} {after}");
     }
 
     #[test]
-    fn what_threads_leave_behind_is_counted() {
+    fn allocations_of_exited_threads_are_counted() {
         const THREADS: u64 = 1000;
-        let _much = MUCH.lock().unwrap();
+        let _exclusive = LARGE_ALLOCATIONS.lock().unwrap();
         let before = bytes();
         // Each block is too small to reach the sum before its thread exits.
         let left = |_| thread::spawn(|| black_box(vec![1_u8; 30 << 10])).join().unwrap();
@@ -109,7 +109,7 @@ mod tests {
         let during = bytes();
         drop(left);
         let after = bytes();
-        assert!(during.abs_diff(before + all) < OTHERS, "{before} {during}");
-        assert!(after.abs_diff(before) < OTHERS, "{before} {after}");
+        assert!(during.abs_diff(before + all) < TOLERANCE, "{before} {during}");
+        assert!(after.abs_diff(before) < TOLERANCE, "{before} {after}");
     }
 }

@@ -67,7 +67,7 @@ fn a_survivor_without_a_backend_is_recovered_from_its_wal() {
 }
 
 #[test]
-fn a_recovery_needs_a_yes_to_a_plan_that_is_still_current() {
+fn a_recovery_requires_confirmation_of_a_plan_that_is_still_current() {
     let mut members = pair(&FAST_ELECTIONS);
     members.iter_mut().for_each(Process::kill);
     let recover = "etcdutl recover --data-dir data";

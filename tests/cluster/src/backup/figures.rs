@@ -48,7 +48,7 @@ pub async fn lag(cluster: &Cluster, rate: u32, time: Duration) -> Result<bool> {
         tokio::time::sleep(Duration::from_millis(25)).await;
         let stored = metric(&server, "revision").await?;
         let arrived = waiting.partition_point(|(revision, _)| *revision <= stored);
-        lags.extend(waiting.drain(..arrived).map(|(_, answered)| answered.elapsed()));
+        lags.extend(waiting.drain(..arrived).map(|(_, acknowledged)| acknowledged.elapsed()));
     }
     let lags = Samples::of(lags);
     println!("load: {}\nlag of {} (goal: p50 1s, p99 5s)", load.await?.line(), lags.line());
@@ -88,8 +88,8 @@ pub async fn restore(cluster: &mut Cluster, url: &str, megabytes: usize) -> Resu
     fs::remove_dir_all(cluster.member(0).data_dir())?;
 
     let began = Instant::now();
-    let said = super::restore(cluster, 0, &["--from", url])?;
-    let (took, reads) = (began.elapsed(), segments(&said)?);
+    let printed = super::restore(cluster, 0, &["--from", url])?;
+    let (took, reads) = (began.elapsed(), segments(&printed)?);
     cluster.member(0).start()?;
     cluster.wait_ready(FILLED_LIMIT).await?;
     let (key, range_end) = ("k/".into(), "k0".into());
@@ -97,7 +97,7 @@ pub async fn restore(cluster: &mut Cluster, url: &str, megabytes: usize) -> Resu
     let keys = cluster.connection(0).kv.range(request).await?.into_inner().count as usize;
     ensure!(keys == each * CLIENTS, "{keys} keys of {}", each * CLIENTS);
     println!(
-        "{said}{megabytes} MB restored in {took:.1?} (goal: 60s); all {keys} keys served after {:.1?}",
+        "{printed}{megabytes} MB restored in {took:.1?} (goal: 60s); all {keys} keys served after {:.1?}",
         began.elapsed()
     );
     println!("segment reads: {at_once} as the load ended, {reads} after {merged:.0?} (goal: 12)");
@@ -105,8 +105,8 @@ pub async fn restore(cluster: &mut Cluster, url: &str, megabytes: usize) -> Resu
 }
 
 /// Parses the number of segments from the output of `etcdutl restore`.
-fn segments(said: &str) -> Result<usize> {
-    let (_, after) = said.split_once("segments to replay: ").context("a number of segments")?;
+fn segments(printed: &str) -> Result<usize> {
+    let (_, after) = printed.split_once("segments to replay: ").context("a number of segments")?;
     Ok(after.split(';').next().unwrap_or_default().parse()?)
 }
 
@@ -121,7 +121,7 @@ pub async fn cost(
 ) -> Result<bool> {
     let leader = shipper(cluster).await?;
     let (shipping, binary) = (cluster.server(leader).address, cluster.member(0).binary.clone());
-    let beside = async move |plain: &mut Cluster| {
+    let compare_with = async move |plain: &mut Cluster| {
         let leader = plain.wait_leader(READY_LIMIT).await?;
         let endpoints = [plain.server(leader).address, shipping];
         let mut pairs = vec![[[0.0; 2]; 2]; rounds.max(1)];
@@ -143,7 +143,8 @@ pub async fn cost(
         }
         Ok((pairs, memory_mib(plain, leader)?))
     };
-    let (pairs, plain_mib) = tokio::task::spawn_blocking(|| Cluster::with(plain, beside)).await??;
+    let (pairs, plain_mib) =
+        tokio::task::spawn_blocking(|| Cluster::with(plain, compare_with)).await??;
     println!(
         "| {rounds} rounds | without | with | ratio: median (quartiles) | goal |\n|---|---|---|---|---|"
     );

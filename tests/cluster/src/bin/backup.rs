@@ -1,6 +1,8 @@
 //! Tests and measures the continuous backup: `cargo run -p cluster --bin backup -- --help`. Exits
 //! with 1 if a goal is missed.
 
+#![forbid(unsafe_code)]
+
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Result;
@@ -75,9 +77,10 @@ fn main() -> Result<ExitCode> {
         clients,
         calm,
     } = Arguments::parse();
-    let folder = tempfile::tempdir()?;
-    let (_moto, of_moto) = moto.map(|moto| moto::start(&moto, folder.path())).transpose()?.unzip();
-    let url = url.or(of_moto).unwrap_or(format!("file://{}", folder.path().display()));
+    let directory = tempfile::tempdir()?;
+    let (_moto, of_moto) =
+        moto.map(|moto| moto::start(&moto, directory.path())).transpose()?.unzip();
+    let url = url.or(of_moto).unwrap_or(format!("file://{}", directory.path().display()));
     let members = if trial == Trial::Restore { 1 } else { members };
     let plain =
         Options::of(Binary::named(&binary)?, members).flag("--quota-backend-bytes=8000000000");

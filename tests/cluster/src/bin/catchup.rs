@@ -2,6 +2,8 @@
 //!
 //! `cargo run --release -p cluster --bin catchup`
 
+#![forbid(unsafe_code)]
+
 use std::{
     path::PathBuf,
     process::ExitCode,

@@ -4,6 +4,8 @@
 //! the membership while clients read, write and watch. Then it checks the recorded history. Exits
 //! with 1 if it finds a violation.
 
+#![forbid(unsafe_code)]
+
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Result;

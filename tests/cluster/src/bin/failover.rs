@@ -2,6 +2,8 @@
 //!
 //! `cargo run --release -p cluster --bin failover -- --kills 30`
 
+#![forbid(unsafe_code)]
+
 use std::{
     process::ExitCode,
     time::{Duration, Instant},

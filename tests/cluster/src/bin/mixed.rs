@@ -4,6 +4,8 @@
 //! The etcd members start first, and oxetcd then joins them. If a step fails, the reason is printed
 //! and the next step still runs.
 
+#![forbid(unsafe_code)]
+
 use std::{
     process::ExitCode,
     time::{Duration, Instant},
@@ -78,7 +80,7 @@ macro_rules! step {
     ($run:ident, $name:literal, $step:expr) => {{
         let began = Instant::now();
         let result: Result<()> = $step.await;
-        $run.tell($name, began, result).await;
+        $run.report($name, began, result).await;
     }};
 }
 
@@ -104,7 +106,7 @@ impl Run<'_> {
         step!(self, "it is removed and ends by itself", self.removed());
     }
 
-    async fn tell(&mut self, name: &str, began: Instant, result: Result<()>) {
+    async fn report(&mut self, name: &str, began: Instant, result: Result<()>) {
         let took = began.elapsed();
         match result {
             Ok(()) => println!("  works    {name} ({took:.1?})"),
@@ -200,12 +202,12 @@ impl Run<'_> {
         for slot in [0, 1, OURS] {
             let mut lease = self.cluster.connection(slot).lease;
             let request = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
-            let mut answers = lease.lease_keep_alive(request).await?.into_inner();
-            let answer = answers.message().await?.context("no answer to a renewal")?;
-            ensure!(answer.ttl == 30, "renewed at {slot}: {answer:?}");
+            let mut responses = lease.lease_keep_alive(request).await?.into_inner();
+            let response = responses.message().await?.context("no answer to a renewal")?;
+            ensure!(response.ttl == 30, "renewed at {slot}: {response:?}");
             let request = pb::LeaseTimeToLiveRequest { id, keys: true };
-            let answer = lease.lease_time_to_live(request).await?.into_inner();
-            ensure!(answer.granted_ttl == 30, "asked at {slot}: {answer:?}");
+            let response = lease.lease_time_to_live(request).await?.into_inner();
+            ensure!(response.granted_ttl == 30, "asked at {slot}: {response:?}");
         }
         let request = pb::PutRequest {
             key: "leased".into(),
@@ -319,7 +321,7 @@ impl Run<'_> {
         until(async || self.cluster.remove(LEARNER).await, CHANGE_LIMIT)
             .await
             .context("member remove")?;
-        self.cluster.member(LEARNER).wait_end(Duration::from_secs(20)).await?;
+        self.cluster.member(LEARNER).wait_exit(Duration::from_secs(20)).await?;
         self.cluster.member(LEARNER).replace()
     }
 
@@ -350,7 +352,7 @@ impl Run<'_> {
         until(async || self.cluster.remove(OURS).await, CHANGE_LIMIT)
             .await
             .context("member remove")?;
-        self.cluster.member(OURS).wait_end(Duration::from_secs(20)).await?;
+        self.cluster.member(OURS).wait_exit(Duration::from_secs(20)).await?;
         self.cluster.member(OURS).replace()?;
         self.put(0, "without", "it").await?;
         self.equal().await

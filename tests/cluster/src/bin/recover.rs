@@ -4,6 +4,8 @@
 //!
 //! Exits with 1 if that takes a minute or more, or if the history has changed.
 
+#![forbid(unsafe_code)]
+
 use std::time::Duration;
 
 use anyhow::{Result, ensure};

@@ -4,6 +4,8 @@
 //!
 //! The load is that of `oxetcd bench`, so this program needs no optimized build.
 
+#![forbid(unsafe_code)]
+
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
@@ -95,19 +97,19 @@ fn figure(run: &Value, name: &str) -> Option<f64> {
     run["figures"].as_array()?.iter().find(|figure| figure["name"] == name)?["value"].as_f64()
 }
 
-fn slow_disk(folder: &Path, sync_ms: u64) -> Result<Volatile> {
-    let disk = Volatile::make(folder, "log", 1)?;
+fn slow_disk(directory: &Path, sync_ms: u64) -> Result<Volatile> {
+    let disk = Volatile::make(directory, "log", 1)?;
     disk.slow(Duration::from_millis(sync_ms));
     Ok(disk)
 }
 
 fn slow(arguments: &Arguments, sync_ms: &[u64], workloads: &str) -> Result<ExitCode> {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     println!("| disk, ms | workload | server | {} |", COLUMNS.map(|(name, _)| name).join(" | "));
     println!("|{}", "---|".repeat(3 + COLUMNS.len()));
     let mut ratios = Vec::new();
     for &ms in sync_ms {
-        let disk = slow_disk(folder.path(), ms)?;
+        let disk = slow_disk(directory.path(), ms)?;
         let log = format!("--wal-dir={}", disk.path().display());
         let runs = arguments.compare(&["--workloads", workloads, &log])?;
         for run in &runs {

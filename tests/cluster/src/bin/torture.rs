@@ -2,6 +2,8 @@
 //!
 //! Exits with 1 if a check fails, or if the run has tested nothing.
 
+#![forbid(unsafe_code)]
+
 use std::{
     fs,
     path::{Path, PathBuf},

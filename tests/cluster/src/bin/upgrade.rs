@@ -5,6 +5,8 @@
 //!
 //! Exits with 1 if data was lost or another check fails.
 
+#![forbid(unsafe_code)]
+
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Result;

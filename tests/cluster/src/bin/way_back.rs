@@ -2,9 +2,11 @@
 //! way_back`, or `cargo xtask interop way-back` for every release. With `--megabytes 2000`, it
 //! measures an export instead.
 
+#![forbid(unsafe_code)]
+
 use anyhow::Result;
 use clap::Parser;
-use cluster::{binary::Binary, way_back::Programs};
+use cluster::{binary::Binary, rollback::Programs};
 
 /// Members of oxetcd become members of etcd, on their data dirs.
 #[derive(Parser)]
@@ -28,6 +30,6 @@ fn main() -> Result<()> {
     let programs = Programs { etcd: Binary::named(&etcd)?, oxetcd: Binary::named(&oxetcd)? };
     match megabytes {
         Some(megabytes) => programs.all_at_once(1, megabytes),
-        None => programs.all_at_once(3, 1).and_then(|()| programs.journey(rate)),
+        None => programs.all_at_once(3, 1).and_then(|()| programs.migrate_and_roll_back(rate)),
     }
 }

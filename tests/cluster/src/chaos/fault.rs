@@ -122,8 +122,8 @@ pub const OPERATOR: &[Fault] =
 /// consumes exactly one random choice.
 pub fn draw(faults: &[Fault], members: usize, rng: &mut SmallRng) -> Fault {
     loop {
-        let fault = *faults.choose(rng).expect("there are some");
-        if members > 1 || fault.suits_one() {
+        let fault = *faults.choose(rng).expect("there are faults");
+        if members > 1 || fault.applies_to_single_member() {
             return fault;
         }
     }
@@ -132,7 +132,7 @@ pub fn draw(faults: &[Fault], members: usize, rng: &mut SmallRng) -> Fault {
 impl Fault {
     /// Returns whether the fault applies to a single member, and is not the same as another fault
     /// there.
-    pub fn suits_one(self) -> bool {
+    pub fn applies_to_single_member(self) -> bool {
         match self {
             Fault::Kill
             | Fault::Terminate
@@ -225,7 +225,7 @@ mod tests {
     const LISTS: &[&[Fault]] = &[PROCESS, DISK, VOLATILE, NETWORK];
 
     #[test]
-    fn several_members_get_what_a_seed_has_always_given_them() {
+    fn the_faults_of_a_seed_are_stable_for_several_members() {
         for &faults in LISTS.iter().chain(&[OPERATOR]) {
             for members in [2, 3, 5] {
                 let (mut drawn, mut chosen) =
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn one_member_gets_each_fault_that_needs_no_other_and_none_else() {
+    fn a_single_member_gets_exactly_the_faults_that_need_no_peer() {
         let mut rng = SmallRng::seed_from_u64(1);
         let mut drawn = std::collections::BTreeSet::new();
         for &faults in LISTS {

@@ -37,7 +37,7 @@ impl Nemesis<'_> {
             Some(learner) if self.rng.random_bool(0.7) => self.promote(cluster, learner).await,
             learner => self.shrink(cluster, learner).await,
         };
-        self.end_process(cluster)?;
+        self.heal_processes(cluster)?;
         changed
     }
 
@@ -58,9 +58,9 @@ impl Nemesis<'_> {
             if last.is_ok() {
                 break;
             }
-            self.end_network(cluster)?;
+            self.heal_network(cluster)?;
             self.collect_crashes(cluster);
-            self.end_process(cluster)?;
+            self.heal_processes(cluster)?;
             last = cluster.wait_ready(READY_LIMIT / 2).await;
         }
         last.context("before a change of members")
@@ -68,7 +68,7 @@ impl Nemesis<'_> {
 
     /// Returns the slot of the learner in the linearizable member list.
     async fn learner(&mut self, cluster: &mut Cluster) -> Result<Option<usize>> {
-        let members = self.ask_members(cluster).await?;
+        let members = self.member_list(cluster).await?;
         let Some(learner) = members.iter().find(|member| member.is_learner) else {
             return Ok(None);
         };
@@ -81,11 +81,11 @@ impl Nemesis<'_> {
     }
 
     /// Returns the member list. If that fails, heals the network and tries again.
-    async fn ask_members(&mut self, cluster: &mut Cluster) -> Result<Vec<pb::Member>> {
+    async fn member_list(&mut self, cluster: &mut Cluster) -> Result<Vec<pb::Member>> {
         if let Ok(members) = cluster.members().await {
             return Ok(members);
         }
-        self.end_network(cluster)?;
+        self.heal_network(cluster)?;
         self.settle(cluster).await?;
         cluster.members().await.context("ask for the members")
     }
@@ -102,25 +102,25 @@ impl Nemesis<'_> {
     async fn grow(&mut self, cluster: &mut Cluster) -> Result<()> {
         let Some(&newcomer) = cluster.spare().first() else { return Ok(()) };
         self.count(Fault::Grow, &format!("[{newcomer}]"));
-        self.insist(cluster, Change::AddLearner(newcomer)).await?;
+        self.retry_change(cluster, Change::AddLearner(newcomer)).await?;
         cluster.member(newcomer).start()
     }
 
     async fn promote(&mut self, cluster: &mut Cluster, learner: usize) -> Result<()> {
         self.count(Fault::Promote, &format!("[{learner}]"));
-        self.insist(cluster, Change::Promote(learner)).await
+        self.retry_change(cluster, Change::Promote(learner)).await
     }
 
     /// Removes the learner, or else a random one of the two voters.
     async fn shrink(&mut self, cluster: &mut Cluster, learner: Option<usize>) -> Result<()> {
-        self.end_network(cluster)?;
+        self.heal_network(cluster)?;
         let all = cluster.configured();
-        let leaving = learner.unwrap_or(*all.choose(&mut self.rng).expect("there are two"));
+        let leaving = learner.unwrap_or(*all.choose(&mut self.rng).expect("there are two members"));
         let Some(&staying) = all.iter().find(|&&slot| slot != leaving) else { return Ok(()) };
         self.settle(cluster).await?;
         self.count(Fault::Shrink, &format!("[{leaving}]"));
-        self.insist(cluster, Change::Remove(leaving)).await?;
-        self.end_removed(cluster, leaving).await;
+        self.retry_change(cluster, Change::Remove(leaving)).await?;
+        self.await_removed_exit(cluster, leaving).await;
         self.write_alone(cluster, staying).await.context("the other of two was removed")?;
         cluster.member(leaving).replace()
     }

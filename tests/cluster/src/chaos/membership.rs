@@ -21,11 +21,11 @@ impl Nemesis<'_> {
         let Some(&newcomer) = cluster.spare().first() else { return Ok(()) };
         let all = cluster.configured();
         let leaving = *all.choose(&mut self.rng).expect("a cluster has members");
-        self.insist(cluster, Change::AddLearner(newcomer)).await?;
+        self.retry_change(cluster, Change::AddLearner(newcomer)).await?;
         cluster.member(newcomer).start()?;
-        self.say(&format!("learner {newcomer} started"));
-        self.insist(cluster, Change::Promote(newcomer)).await?;
-        self.say(&format!("learner {newcomer} promoted"));
+        self.log(&format!("learner {newcomer} started"));
+        self.retry_change(cluster, Change::Promote(newcomer)).await?;
+        self.log(&format!("learner {newcomer} promoted"));
         self.leave(cluster, leaving).await
     }
 
@@ -37,40 +37,44 @@ impl Nemesis<'_> {
             cluster.member(slot).kill();
         }
         self.leave(cluster, slot).await?;
-        self.insist(cluster, Change::Add(slot)).await?;
+        self.retry_change(cluster, Change::Add(slot)).await?;
         cluster.member(slot).start()?;
-        self.say(&format!("wiped member {slot} is back"));
+        self.log(&format!("wiped member {slot} is back"));
         Ok(())
     }
 
     /// Removes a member, waits for it to exit, and wipes its data.
     async fn leave(&mut self, cluster: &mut Cluster, slot: usize) -> Result<()> {
-        self.insist(cluster, Change::Remove(slot)).await?;
-        self.end_removed(cluster, slot).await;
+        self.retry_change(cluster, Change::Remove(slot)).await?;
+        self.await_removed_exit(cluster, slot).await;
         cluster.member(slot).replace()?;
-        self.say(&format!("member {slot} is gone"));
+        self.log(&format!("member {slot} is gone"));
         Ok(())
     }
 
     /// Waits for a removed member to exit, and kills it if it does not.
-    pub(super) async fn end_removed(&mut self, cluster: &mut Cluster, slot: usize) {
+    pub(super) async fn await_removed_exit(&mut self, cluster: &mut Cluster, slot: usize) {
         let member = cluster.member(slot);
         if member.is_running() {
-            match member.wait_end(REMOVED_LIMIT).await {
-                Ok(_) => self.summary.removed_ended += 1,
+            match member.wait_exit(REMOVED_LIMIT).await {
+                Ok(_) => self.summary.removed_exited += 1,
                 // A partitioned member cannot learn of its removal.
-                Err(_) => self.summary.removed_stayed += 1,
+                Err(_) => self.summary.removed_killed += 1,
             }
         }
         member.kill();
     }
 
     /// Retries a change until it succeeds, and fails after [`CHANGE_LIMIT`].
-    pub(super) async fn insist(&mut self, cluster: &mut Cluster, change: Change) -> Result<()> {
+    pub(super) async fn retry_change(
+        &mut self,
+        cluster: &mut Cluster,
+        change: Change,
+    ) -> Result<()> {
         let (deadline, mut attempt) = (Instant::now() + CHANGE_LIMIT, 0);
         loop {
             if attempt == TRIES_UNDER_FAULTS {
-                self.end_network(cluster)?;
+                self.heal_network(cluster)?;
                 self.start_all_but(cluster, change)?;
             }
             let tried = tokio::time::timeout(Duration::from_secs(20), change.make(cluster)).await;
@@ -82,7 +86,7 @@ impl Nemesis<'_> {
             ensure!(Instant::now() < deadline, "{change:?} fails for {CHANGE_LIMIT:?}: {error}");
             attempt += 1;
             self.summary.failed_changes += 1;
-            self.say(&format!("{change:?}: {error}"));
+            self.log(&format!("{change:?}: {error}"));
             let crashes = cluster.crashes();
             if !crashes.is_empty() {
                 self.summary.crashes.extend(crashes);

@@ -26,7 +26,7 @@ use crate::{
 /// The interval at which the schedules are checked.
 const TICK: Duration = Duration::from_millis(100);
 /// XORed with the plan's seed to seed the defragmentations.
-const UPKEEP: u64 = 0x4755_6b65_6570;
+const DEFRAGMENTATION_SEED: u64 = 0x4755_6b65_6570;
 
 pub(crate) struct Nemesis<'a> {
     pub(super) plan: &'a Plan,
@@ -38,14 +38,14 @@ pub(crate) struct Nemesis<'a> {
     process: Schedule,
     network: Schedule,
     operator: Instant,
-    upkeep: Upkeep,
+    defragmentations: Defragmentations,
 }
 
 /// Schedules defragmentations, which overlap with all faults and have their own random generator.
-struct Upkeep {
+struct Defragmentations {
     rng: SmallRng,
     due: Instant,
-    under_way: JoinSet<()>,
+    in_flight: JoinSet<()>,
 }
 
 /// When the next fault of a class begins, or when the active one is healed.
@@ -76,9 +76,10 @@ impl<'a> Nemesis<'a> {
         let mut rng = SmallRng::seed_from_u64(plan.seed);
         let (process, network) = (Schedule::new(&mut rng), Schedule::new(&mut rng));
         let operator = soon(&mut rng);
-        let mut upkeep = SmallRng::seed_from_u64(plan.seed ^ UPKEEP);
-        let due = soon(&mut upkeep);
-        let upkeep = Upkeep { rng: upkeep, due, under_way: JoinSet::new() };
+        let mut defragmentations = SmallRng::seed_from_u64(plan.seed ^ DEFRAGMENTATION_SEED);
+        let due = soon(&mut defragmentations);
+        let defragmentations =
+            Defragmentations { rng: defragmentations, due, in_flight: JoinSet::new() };
         let summary = Summary::default();
         Nemesis {
             plan,
@@ -89,14 +90,14 @@ impl<'a> Nemesis<'a> {
             process,
             network,
             operator,
-            upkeep,
+            defragmentations,
         }
     }
 
     /// Injects faults for the duration of the plan.
-    pub(super) async fn rage(&mut self, cluster: &mut Cluster, load: &Load) -> Result<()> {
+    pub(super) async fn inject_faults(&mut self, cluster: &mut Cluster, load: &Load) -> Result<()> {
         let began = Instant::now();
-        let mut told = Instant::now();
+        let mut last_report = Instant::now();
         while began.elapsed() < self.plan.duration {
             let now = Instant::now();
             if now >= self.process.due {
@@ -109,44 +110,44 @@ impl<'a> Nemesis<'a> {
                 self.operator(cluster).await?;
                 self.operator = soon(&mut self.rng) + Duration::from_secs(3);
             }
-            if now >= self.upkeep.due {
+            if now >= self.defragmentations.due {
                 self.defragment(cluster);
             }
             self.collect_crashes(cluster);
-            if told.elapsed() > Duration::from_secs(60) {
-                told = Instant::now();
+            if last_report.elapsed() > Duration::from_secs(60) {
+                last_report = Instant::now();
                 let minutes = began.elapsed().as_secs() / 60;
-                let (answered, unanswered) = load.counts();
-                println!("{minutes} min: {answered} answered, {unanswered} unanswered");
+                let (completed, pending) = load.counts();
+                println!("{minutes} min: {completed} answered, {pending} unanswered");
             }
             tokio::time::sleep(TICK).await;
         }
-        self.summary.raged = began.elapsed();
+        self.summary.duration = began.elapsed();
         Ok(())
     }
 
     /// Heals the network and the disks, and makes every member run.
-    pub(super) async fn make_peace(&mut self, cluster: &mut Cluster) -> Result<()> {
-        self.end_network(cluster)?;
-        self.end_process(cluster)?;
+    pub(super) async fn heal_all(&mut self, cluster: &mut Cluster) -> Result<()> {
+        self.heal_network(cluster)?;
+        self.heal_processes(cluster)?;
         self.collect_crashes(cluster);
-        self.end_process(cluster)?;
+        self.heal_processes(cluster)?;
         if self.plan.members < 3 {
             self.promote_last(cluster).await?;
-            self.end_process(cluster)?;
+            self.heal_processes(cluster)?;
         }
-        self.upkeep.under_way.shutdown().await;
+        self.defragmentations.in_flight.shutdown().await;
         Ok(())
     }
 
     /// Starts to defragment one member, and does not wait, so that faults can interrupt it.
     pub(crate) fn defragment(&mut self, cluster: &Cluster) {
-        let Upkeep { rng, due, under_way } = &mut self.upkeep;
+        let Defragmentations { rng, due, in_flight } = &mut self.defragmentations;
         *due = soon(rng) + Duration::from_secs(4);
-        while under_way.try_join_next().is_some() {}
+        while in_flight.try_join_next().is_some() {}
         let Some(&slot) = cluster.running().choose(rng) else { return };
         let mut maintenance = cluster.connection(slot).maintenance;
-        under_way.spawn(async move {
+        in_flight.spawn(async move {
             // A fault can make the request fail.
             let _ = maintenance.defragment(pb::DefragmentRequest {}).await;
         });
@@ -156,9 +157,9 @@ impl<'a> Nemesis<'a> {
     /// Records the members that have crashed, and schedules their restart.
     pub(crate) fn collect_crashes(&mut self, cluster: &mut Cluster) {
         let crashes = cluster.crashes();
-        self.summary.ended_for_disk = cluster.ended_for_disk();
+        self.summary.exits_for_disk = cluster.exits_for_disk();
         for crash in &crashes {
-            self.say(&format!("CRASH {crash}"));
+            self.log(&format!("CRASH {crash}"));
         }
         let ended = cluster.configured().into_iter().any(|slot| {
             let member = cluster.member(slot);
@@ -171,21 +172,21 @@ impl<'a> Nemesis<'a> {
         self.summary.crashes.extend(crashes);
     }
 
-    pub(crate) fn say(&self, what: &str) {
+    pub(crate) fn log(&self, what: &str) {
         if self.plan.verbose {
             println!("{:9.3} s  {what}", self.clock.now() as f64 / 1e9);
         }
     }
 
     pub(super) fn count(&mut self, fault: Fault, about: &str) {
-        self.say(&format!("{fault} {about}"));
+        self.log(&format!("{fault} {about}"));
         *self.summary.faults.entry(fault).or_default() += 1;
     }
 
     /// Injects a process or disk fault, or heals the active one.
     async fn process(&mut self, cluster: &mut Cluster) -> Result<()> {
         if self.process.active {
-            self.end_process(cluster)?;
+            self.heal_processes(cluster)?;
             self.process.due = soon(&mut self.rng);
             return Ok(());
         }
@@ -197,11 +198,15 @@ impl<'a> Nemesis<'a> {
             fault::PROCESS
         };
         let fault = fault::draw(faults, cluster.configured().len(), &mut self.rng);
-        self.strike(cluster, fault).await
+        self.inject_process_fault(cluster, fault).await
     }
 
-    /// Injects a process or disk fault, which lasts until [`Nemesis::end_process`].
-    pub(crate) async fn strike(&mut self, cluster: &mut Cluster, fault: Fault) -> Result<()> {
+    /// Injects a process or disk fault, which lasts until [`Nemesis::heal_processes`].
+    pub(crate) async fn inject_process_fault(
+        &mut self,
+        cluster: &mut Cluster,
+        fault: Fault,
+    ) -> Result<()> {
         let victims = self.victims(cluster, fault).await;
         self.count(fault, &format!("{victims:?}"));
         for slot in victims {
@@ -262,7 +267,7 @@ impl<'a> Nemesis<'a> {
         one.into_iter().collect()
     }
 
-    pub(crate) fn end_process(&mut self, cluster: &mut Cluster) -> Result<()> {
+    pub(crate) fn heal_processes(&mut self, cluster: &mut Cluster) -> Result<()> {
         for slot in cluster.configured() {
             let member = cluster.member(slot);
             member.heal_disk();
@@ -276,7 +281,7 @@ impl<'a> Nemesis<'a> {
             }
         }
         if self.process.active {
-            self.say("processes run");
+            self.log("processes run");
         }
         self.process.active = false;
         Ok(())
@@ -285,16 +290,20 @@ impl<'a> Nemesis<'a> {
     /// Injects a network fault, or heals the active one.
     async fn network(&mut self, cluster: &mut Cluster) -> Result<()> {
         if self.network.active {
-            self.end_network(cluster)?;
+            self.heal_network(cluster)?;
             self.network.due = soon(&mut self.rng);
             return Ok(());
         }
         let fault = fault::draw(fault::NETWORK, cluster.configured().len(), &mut self.rng);
-        self.disturb(cluster, fault).await
+        self.inject_network_fault(cluster, fault).await
     }
 
-    /// Injects a network fault, which lasts until [`Nemesis::end_network`].
-    pub(crate) async fn disturb(&mut self, cluster: &mut Cluster, fault: Fault) -> Result<()> {
+    /// Injects a network fault, which lasts until [`Nemesis::heal_network`].
+    pub(crate) async fn inject_network_fault(
+        &mut self,
+        cluster: &mut Cluster,
+        fault: Fault,
+    ) -> Result<()> {
         let mut all = cluster.configured();
         let leader = cluster.leader().await;
         all.shuffle(&mut self.rng);
@@ -367,10 +376,10 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    pub(crate) fn end_network(&mut self, cluster: &mut Cluster) -> Result<()> {
+    pub(crate) fn heal_network(&mut self, cluster: &mut Cluster) -> Result<()> {
         if self.network.active {
             cluster.network.wire()?.heal();
-            self.say("network whole");
+            self.log("network whole");
         }
         self.network.active = false;
         Ok(())
@@ -395,7 +404,7 @@ impl<'a> Nemesis<'a> {
             Fault::Rotate => self.rotate(cluster).await,
             _ => self.replace(cluster).await,
         };
-        self.end_process(cluster)?;
+        self.heal_processes(cluster)?;
         changed
     }
 
@@ -413,10 +422,10 @@ impl<'a> Nemesis<'a> {
 
     /// Starts all members, which a membership change needs, and heals the network half of the time.
     pub(super) fn prepare_change(&mut self, cluster: &mut Cluster) -> Result<()> {
-        self.end_process(cluster)?;
+        self.heal_processes(cluster)?;
         self.process.due = soon(&mut self.rng);
         if self.rng.random() {
-            self.end_network(cluster)?;
+            self.heal_network(cluster)?;
             self.network.due = soon(&mut self.rng);
         }
         Ok(())

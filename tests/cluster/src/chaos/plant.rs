@@ -49,12 +49,12 @@ pub fn plant(what: Planted, history: &mut History, rng: &mut SmallRng) -> bool {
     match what {
         Planted::StaleRead => stale_read(history, rng),
         Planted::LostWrite => lost_write(history, rng),
-        Planted::WrongRevision => answers(history, rng, |request_writes, response| {
+        Planted::WrongRevision => modify_response(history, rng, |request_writes, response| {
             response.revision += 1;
             request_writes
         }),
         Planted::WrongBranch => wrong_branch(history, rng),
-        Planted::Corruption => answers(history, rng, |_, response| {
+        Planted::Corruption => modify_response(history, rng, |_, response| {
             let kv = response.results.iter_mut().find_map(|result| match result {
                 StepResult::Range(kvs) => kvs.first_mut(),
                 _ => None,
@@ -67,7 +67,7 @@ pub fn plant(what: Planted, history: &mut History, rng: &mut SmallRng) -> bool {
 }
 
 /// Modifies the first response that `change` accepts, searching from a random position.
-fn answers(
+fn modify_response(
     history: &mut History,
     rng: &mut SmallRng,
     change: impl Fn(bool, &mut Response) -> bool,

@@ -12,20 +12,20 @@ pub struct Summary {
     pub members: Vec<String>,
     pub voters: usize,
     /// How long faults were injected.
-    pub raged: Duration,
+    pub duration: Duration,
     pub faults: BTreeMap<Fault, usize>,
     /// Membership changes and leadership transfers that were refused or timed out.
     pub failed_changes: usize,
     /// Removed members that exited on their own.
-    pub removed_ended: usize,
+    pub removed_exited: usize,
     /// Removed members that had to be killed after ten seconds.
-    pub removed_stayed: usize,
+    pub removed_killed: usize,
     /// File system changes that were unsynced at a power loss.
     pub unsynced: usize,
     /// How many of those were lost, entirely or in part.
     pub lost: usize,
     /// Processes that exited, as expected, because their disk was full or failing.
-    pub ended_for_disk: usize,
+    pub exits_for_disk: usize,
     /// The numbers of delivered and dropped packets.
     pub packets: Option<(u64, u64)>,
     /// Panics and unexpected exits.
@@ -44,24 +44,24 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Summary { seed, voters, .. } = self;
         let members = self.members.join(", ");
-        writeln!(f, "chaos: seed {seed}, {voters} members ({members}), {:.0?}", self.raged)?;
+        writeln!(f, "chaos: seed {seed}, {voters} members ({members}), {:.0?}", self.duration)?;
         let faults: usize = self.faults.values().sum();
         writeln!(f, "faults: {faults}")?;
         for (fault, count) in &self.faults {
             writeln!(f, "  {fault:<24} {count}")?;
         }
         writeln!(f, "changes refused or unanswered, then tried again: {}", self.failed_changes)?;
-        let Summary { removed_ended, removed_stayed, .. } = self;
+        let Summary { removed_exited, removed_killed, .. } = self;
         writeln!(
             f,
-            "removed members: {removed_ended} ended by themselves, {removed_stayed} had to be killed"
+            "removed members: {removed_exited} ended by themselves, {removed_killed} had to be killed"
         )?;
-        if self.unsynced + self.ended_for_disk > 0 {
-            let Summary { unsynced, lost, ended_for_disk, .. } = self;
+        if self.unsynced + self.exits_for_disk > 0 {
+            let Summary { unsynced, lost, exits_for_disk, .. } = self;
             writeln!(
                 f,
                 "disks: of {unsynced} changes without a sync {lost} lost with the power; \
-                 {ended_for_disk} processes ended for a full or failing disk"
+                 {exits_for_disk} processes ended for a full or failing disk"
             )?;
         }
         if let Some((carried, dropped)) = self.packets {

@@ -20,7 +20,7 @@ use crate::{
 
 /// The error with which a joining member exits, as in etcd, if none of its peers is running. It
 /// must then be started again.
-pub(crate) const NOBODY_TO_ASK: &str = "cannot fetch cluster info from peer urls";
+pub(crate) const NO_PEER_REACHABLE: &str = "cannot fetch cluster info from peer urls";
 
 /// The message with which a member exits after its removal.
 const REMOVED: &str = "the member has been permanently removed from the cluster";
@@ -65,13 +65,13 @@ pub struct Member {
     pub(super) volatile: Option<Volatile>,
     frozen: bool,
     /// Whether the disk is currently full or failing.
-    faulty: bool,
+    has_disk_fault: bool,
     /// Whether the disk was full or failing while the current process ran, which excuses its exit.
-    ailing: bool,
+    had_disk_fault: bool,
     /// The number of exits that were excused in this way.
-    pub ended_for_disk: usize,
+    pub exits_for_disk: usize,
     /// The length of the log that has been searched for crashes.
-    judged: usize,
+    scanned: usize,
     /// Whether its removal has been requested, with or without a response.
     pub(super) leaving: bool,
     /// Whether it has logged its removal. It exits seconds later, possibly after the next check.
@@ -112,10 +112,10 @@ impl Member {
             disk: None,
             volatile: None,
             frozen: false,
-            faulty: false,
-            ailing: false,
-            ended_for_disk: 0,
-            judged: 0,
+            has_disk_fault: false,
+            had_disk_fault: false,
+            exits_for_disk: 0,
+            scanned: 0,
             leaving: false,
             is_removed: false,
         }
@@ -184,7 +184,7 @@ impl Member {
         let disk = self.volatile()?;
         disk.fill(full);
         disk.fail(!full);
-        (self.faulty, self.ailing) = (true, true);
+        (self.has_disk_fault, self.had_disk_fault) = (true, true);
         Ok(())
     }
 
@@ -201,7 +201,7 @@ impl Member {
             disk.fail(false);
             disk.slow(Duration::ZERO);
         }
-        self.faulty = false;
+        self.has_disk_fault = false;
     }
 
     pub fn log_path(&self) -> PathBuf {
@@ -286,7 +286,7 @@ impl Member {
         self.cgroup = limit.map(Cgroup::with_memory).transpose()?.map(Into::into);
         process::confine(&mut command, self.cgroup.clone(), self.namespace.clone());
         self.process = Some(Process::start(command, &self.log_path())?);
-        self.ailing = self.faulty;
+        self.had_disk_fault = self.has_disk_fault;
         self.paused = false;
         Ok(())
     }
@@ -328,7 +328,7 @@ impl Member {
     }
 
     /// Waits until the process exits, and returns its exit code.
-    pub async fn wait_end(&mut self, limit: Duration) -> Result<Option<i32>> {
+    pub async fn wait_exit(&mut self, limit: Duration) -> Result<Option<i32>> {
         let process = self.process.as_mut().context("the member is not running")?;
         let status = process.wait(limit).await?;
         self.process = None;
@@ -378,28 +378,31 @@ impl Member {
             return Some(format!("{error:#}"));
         }
         let log = self.log();
-        let fresh = log.get(self.judged..).unwrap_or_default();
-        let has_nobody = fresh.contains(NOBODY_TO_ASK);
-        if has_nobody && ended.is_none() {
+        let fresh = log.get(self.scanned..).unwrap_or_default();
+        let found_no_peer = fresh.contains(NO_PEER_REACHABLE);
+        if found_no_peer && ended.is_none() {
             // It is about to exit. The next call sees both the message and the exit.
             return None;
         }
-        self.judged = log.len();
+        self.scanned = log.len();
         let marks: &[&str] = match self.binary.kind() {
             Kind::Oxetcd => &["panicked at", "\"level\":\"panic\"", "\"level\":\"fatal\""],
             Kind::Etcd => &["\npanic: ", "\"level\":\"panic\"", "\"level\":\"fatal\""],
         };
         let mark = marks.iter().find_map(|mark| fresh.find(mark));
         self.is_removed |= fresh.contains(REMOVED);
-        if has_nobody {
+        if found_no_peer {
             return None;
         }
         if ended.is_some() && self.leaving && self.is_removed && mark.is_none() {
             return None;
         }
-        if self.ailing && (ended.is_some() || mark.is_some()) && !fresh.contains("panicked at") {
+        if self.had_disk_fault
+            && (ended.is_some() || mark.is_some())
+            && !fresh.contains("panicked at")
+        {
             // A member that cannot write is expected to log that and exit.
-            self.ended_for_disk += usize::from(ended.is_some());
+            self.exits_for_disk += usize::from(ended.is_some());
             return None;
         }
         let panic = mark.map(|at| {
@@ -417,10 +420,10 @@ impl Member {
         let Some(status) = process.status()? else { return Ok(None) };
         self.process = None;
         let log = self.log();
-        let fresh = log.get(self.judged..).unwrap_or_default();
+        let fresh = log.get(self.scanned..).unwrap_or_default();
         let is_orderly = status.code().is_some() && !fresh.contains("panicked at");
         ensure!(is_orderly, "{} crashed: {status}\n{}", self.name(), self.log_tail(20));
-        self.judged = log.len();
+        self.scanned = log.len();
         Ok(Some(self.log_tail(3)))
     }
 

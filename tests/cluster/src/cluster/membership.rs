@@ -13,7 +13,7 @@ use crate::connection::Connection;
 impl Cluster {
     /// Returns the linearizable member list from the first member that responds.
     pub async fn members(&self) -> Result<Vec<pb::Member>> {
-        self.anyone(async |connection| connection.members().await).await
+        self.try_members(async |connection| connection.members().await).await
     }
 
     /// Returns the ID of the member in a slot, which is found by its peer URL.
@@ -39,7 +39,9 @@ impl Cluster {
         let url = self.members[slot].peer_url().to_owned();
         let request = pb::MemberAddRequest { peer_urls: vec![url], is_learner: learner };
         let added = self
-            .anyone(async |connection| connection.cluster.clone().member_add(request.clone()).await)
+            .try_members(async |connection| {
+                connection.cluster.clone().member_add(request.clone()).await
+            })
             .await;
         let members = self.members().await.context("list members after an addition")?;
         if self.find(&members, slot).is_none() {
@@ -83,7 +85,7 @@ impl Cluster {
         };
         self.members[slot].leaving = true;
         let removed = self
-            .anyone_but(Some(slot), async |connection| {
+            .try_members_except(Some(slot), async |connection| {
                 connection.cluster.clone().member_remove(request).await
             })
             .await;
@@ -106,7 +108,7 @@ impl Cluster {
             let ask = async |mut to: Connection| to.cluster.member_promote(request).await;
             let promoted = match leader {
                 Some(leader) => ask(self.connection(leader)).await.map_err(Into::into),
-                None => self.anyone_but(Some(slot), ask).await,
+                None => self.try_members_except(Some(slot), ask).await,
             };
             // The list fails during an election, and is then read again.
             let members = self.members().await.unwrap_or_default();
@@ -131,19 +133,22 @@ impl Cluster {
     }
 
     /// Tries the running members in turn, and returns the first response or the last error.
-    async fn anyone<T>(&self, ask: impl AsyncFn(Connection) -> Result<T, Status>) -> Result<T> {
-        self.anyone_but(None, ask).await
+    async fn try_members<T>(
+        &self,
+        ask: impl AsyncFn(Connection) -> Result<T, Status>,
+    ) -> Result<T> {
+        self.try_members_except(None, ask).await
     }
 
-    async fn anyone_but<T>(
+    async fn try_members_except<T>(
         &self,
-        but: Option<usize>,
+        except: Option<usize>,
         ask: impl AsyncFn(Connection) -> Result<T, Status>,
     ) -> Result<T> {
         let mut last = None;
-        for slot in self.running().into_iter().filter(|&slot| Some(slot) != but) {
+        for slot in self.running().into_iter().filter(|&slot| Some(slot) != except) {
             match ask(self.connection(slot)).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(status) => last = Some(status),
             }
         }

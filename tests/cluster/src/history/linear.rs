@@ -30,8 +30,14 @@ pub trait Model {
     fn initial(&self) -> Self::State;
 
     /// Adds to `next` every state that can result from applying `op` to `state`, and nothing if its
-    /// response is impossible. If `answered` is false, the response is ignored.
-    fn step(&self, state: &Self::State, op: &Self::Op, answered: bool, next: &mut Vec<Self::State>);
+    /// response is impossible. If `completed` is false, the response is ignored.
+    fn step(
+        &self,
+        state: &Self::State,
+        op: &Self::Op,
+        completed: bool,
+        next: &mut Vec<Self::State>,
+    );
 
     /// Returns a number that orders completed operations, if the model can derive one from their
     /// responses. An operation can never follow one with a higher rank. This prunes orders that
@@ -140,7 +146,7 @@ pub struct Summary {
     /// The number of operations in those groups.
     pub operations: usize,
     /// How many of them had no response.
-    pub unanswered: usize,
+    pub pending: usize,
     /// The groups that are not linearizable.
     pub violations: crate::history::verdict::Violations,
     /// The groups whose search reached a limit, each with the reason.
@@ -190,7 +196,7 @@ fn judge(all: &[Operation], group: &partition::Group, limits: Limits, summary: &
         .collect();
     summary.groups += 1;
     summary.operations += timed.len();
-    summary.unanswered += timed.iter().filter(|op| op.returned.is_none()).count();
+    summary.pending += timed.iter().filter(|op| op.returned.is_none()).count();
     let name = group.name();
     match check(&EtcdModel { group }, &timed, limits) {
         Found::Order => {}

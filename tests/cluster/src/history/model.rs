@@ -51,7 +51,7 @@ pub(crate) struct Compiled<'a> {
 
 pub(crate) fn compile<'a>(operation: &'a Operation, group: &'a Group) -> Compiled<'a> {
     let request = &operation.request;
-    let place = |key: &Bytes| group.position(key).expect("a group has the keys it was made of");
+    let place = |key: &Bytes| group.position(key).expect("the key is in the group");
     let branch = |steps: &[Step]| -> Vec<std::ops::Range<usize>> {
         let places = steps.iter().map(|step| match step {
             Step::Put { key, .. } => place(key)..place(key) + 1,
@@ -84,9 +84,9 @@ impl<'a> Model for EtcdModel<'a> {
         }
     }
 
-    fn step(&self, state: &State, op: &Compiled<'a>, answered: bool, next: &mut Vec<State>) {
+    fn step(&self, state: &State, op: &Compiled<'a>, completed: bool, next: &mut Vec<State>) {
         let unknown = Outcome::Unknown;
-        let outcome = if answered { op.outcome } else { &unknown };
+        let outcome = if completed { op.outcome } else { &unknown };
         match outcome {
             Outcome::Done(response) => {
                 next.extend(op.explain(state, response.succeeded, Some(response), None));
@@ -131,16 +131,16 @@ impl Compiled<'_> {
             Step::Put { .. } => true,
             Step::Delete { .. } => after.cells[places.clone()].iter().any(Option::is_some),
         });
-        let told = response.map(|response| response.revision).or(seen);
+        let reported = response.map(|response| response.revision).or(seen);
         let least = state.floor + i64::from(writes);
-        if told.is_some_and(|revision| revision < least) || (seen.is_some() && !writes) {
+        if reported.is_some_and(|revision| revision < least) || (seen.is_some() && !writes) {
             return None;
         }
         let results = response.map(|response| &response.results[..]);
         if results.is_some_and(|results| results.len() != steps.len()) {
             return None;
         }
-        after.floor = told.unwrap_or(least);
+        after.floor = reported.unwrap_or(least);
         for (i, (step, places)) in steps.iter().zip(places).enumerate() {
             let result = results.map(|results| &results[i]);
             let fits = match (step, result) {
@@ -149,7 +149,7 @@ impl Compiled<'_> {
                     after.read(self, places.clone(), kvs)
                 }
                 (Step::Put { value, lease, .. }, None | Some(StepResult::Put { .. })) => {
-                    after.put(places.start, value, *lease, told.unwrap_or(0), result)
+                    after.put(places.start, value, *lease, reported.unwrap_or(0), result)
                 }
                 (Step::Delete { .. }, None) => {
                     after.delete(places.clone());
@@ -170,11 +170,11 @@ impl Compiled<'_> {
 
 /// The result of a comparison with a value that may be unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Answer {
+enum Comparison {
     Yes,
     No,
     /// The value is unknown, so both results are possible.
-    Open,
+    Unknown,
 }
 
 impl State {
@@ -183,15 +183,15 @@ impl State {
     fn compare(&mut self, compares: &[Compare], places: &[usize], succeeded: bool) -> bool {
         let mut possible = succeeded;
         for (compare, &place) in compares.iter().zip(places) {
-            let answer = answer(compare, self.cells[place].as_ref());
+            let result = evaluate(compare, self.cells[place].as_ref());
             if succeeded {
-                if answer == Answer::No {
+                if result == Comparison::No {
                     return false;
                 }
-                if answer == Answer::Open && compare.relation == Relation::Equal {
+                if result == Comparison::Unknown && compare.relation == Relation::Equal {
                     self.learn(place, &compare.target);
                 }
-            } else if answer != Answer::Yes {
+            } else if result != Comparison::Yes {
                 possible = true;
             }
         }
@@ -272,7 +272,7 @@ impl Cell {
     }
 }
 
-fn answer(compare: &Compare, cell: Option<&Cell>) -> Answer {
+fn evaluate(compare: &Compare, cell: Option<&Cell>) -> Comparison {
     let number = |of: fn(&Cell) -> i64, given: i64| match cell {
         None => Some(0.cmp(&given)),
         // The key exists, but this revision is unknown.
@@ -288,12 +288,12 @@ fn answer(compare: &Compare, cell: Option<&Cell>) -> Answer {
         Target::Value(given) => match cell {
             Some(cell) => Some(cell.value.cmp(given)),
             // An absent key has no value, so every comparison with it fails.
-            None => return Answer::No,
+            None => return Comparison::No,
         },
     };
     match order.map(|order| compare.relation.holds(order)) {
-        Some(true) => Answer::Yes,
-        Some(false) => Answer::No,
-        None => Answer::Open,
+        Some(true) => Comparison::Yes,
+        Some(false) => Comparison::No,
+        None => Comparison::Unknown,
     }
 }

@@ -75,15 +75,15 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [answered, seen, never] = self.outcomes;
+        let [completed, seen, never] = self.outcomes;
         writeln!(
             f,
-            "operations: {answered} answered, {seen} unanswered yet happened, {never} unanswered and not seen"
+            "operations: {completed} answered, {seen} unanswered yet happened, {never} unanswered and not seen"
         )?;
         let Report { serial, linear, watch, lease, .. } = self;
         let counts = [
             format!("{} operations in {} groups of keys", linear.operations, linear.groups),
-            format!("{} answers, {} revisions", serial.answers, serial.timeline.last() - 1),
+            format!("{} answers, {} revisions", serial.responses, serial.timeline.last() - 1),
             format!("{} events on {} streams", watch.events, watch.streams),
             format!("{} leases, {} ended by themselves", lease.leases, lease.expired),
         ];

@@ -82,7 +82,7 @@ pub struct Serial {
     pub fates: Vec<(usize, Fate)>,
     pub expiries: Vec<Expiry>,
     /// The number of responses that were checked.
-    pub answers: usize,
+    pub responses: usize,
 }
 
 impl Serial {

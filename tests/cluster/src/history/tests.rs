@@ -12,26 +12,26 @@ use crate::history::{
 
 /// Builds a history with times in milliseconds.
 #[derive(Default)]
-struct Story {
+struct Builder {
     history: History,
 }
 
-impl Story {
+impl Builder {
     /// Adds a completed operation.
-    fn done(mut self, from: u64, to: u64, request: Request, response: Response) -> Story {
+    fn done(mut self, from: u64, to: u64, request: Request, response: Response) -> Builder {
         self.push(from, to * MS, request, Outcome::Done(response));
         self
     }
 
     /// Adds an operation without a response.
-    fn open(mut self, from: u64, request: Request) -> Story {
+    fn open(mut self, from: u64, request: Request) -> Builder {
         self.push(from, u64::MAX, request, Outcome::Unknown);
         self
     }
 
     /// Adds a watcher of all keys that received these events at time `at`, with one message per
     /// revision.
-    fn watched(mut self, at: u64, events: &[Event]) -> Story {
+    fn watched(mut self, at: u64, events: &[Event]) -> Builder {
         let mut messages = vec![message(at, 1, watch::Kind::Created, &[])];
         for group in events.chunk_by(|a, b| a.revision() == b.revision()) {
             let kind = watch::Kind::Events { more: false };
@@ -111,21 +111,21 @@ fn cas(key: &str, mod_revision: i64, value: &str) -> Request {
     Request::compare_and_put(key.to_owned(), mod_revision, value.to_owned())
 }
 
-fn answer(revision: i64, result: StepResult) -> Response {
+fn succeeded(revision: i64, result: StepResult) -> Response {
     Response { revision, succeeded: true, results: vec![result] }
 }
 
 /// Returns the response to a put.
 fn ok(revision: i64) -> Response {
-    answer(revision, StepResult::Put { prev: None })
+    succeeded(revision, StepResult::Put { prev: None })
 }
 
 fn deleted(revision: i64, deleted: i64) -> Response {
-    answer(revision, StepResult::Delete { deleted })
+    succeeded(revision, StepResult::Delete { deleted })
 }
 
 fn read(revision: i64, kvs: &[Kv]) -> Response {
-    answer(revision, StepResult::Range(kvs.to_vec()))
+    succeeded(revision, StepResult::Range(kvs.to_vec()))
 }
 
 /// Returns the response to a transaction whose comparison failed, and which then read `kvs`.

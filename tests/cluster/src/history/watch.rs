@@ -153,8 +153,8 @@ impl Stream<'_> {
         }
         if revision < self.next || revision < self.last_sent {
             let (next, last) = (self.next, self.last_sent);
-            let told = format!("revision {revision} came after {last}, {next} was due");
-            self.fail("ordered", at, told);
+            let message = format!("revision {revision} came after {last}, {next} was due");
+            self.fail("ordered", at, message);
             return;
         }
         let rule = if self.last_sent == 0 { "resumable" } else { "reliable" };

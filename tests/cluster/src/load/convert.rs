@@ -93,23 +93,23 @@ fn compare(compare: &Compare) -> pb::Compare {
     }
 }
 
-pub(super) fn range_answer(response: pb::RangeResponse) -> Result<Response> {
+pub(super) fn range_response(response: pb::RangeResponse) -> Result<Response> {
     let results = vec![range_result(&response)?];
     Ok(Response { revision: revision(response.header), succeeded: true, results })
 }
 
 /// `prev` is whether the put asked for the previous key-value.
-pub(super) fn put_answer(response: pb::PutResponse, prev: bool) -> Result<Response> {
+pub(super) fn put_response(response: pb::PutResponse, prev: bool) -> Result<Response> {
     let results = vec![put_result(&response, prev)?];
     Ok(Response { revision: revision(response.header), succeeded: true, results })
 }
 
-pub(super) fn delete_answer(response: pb::DeleteRangeResponse) -> Response {
+pub(super) fn delete_response(response: pb::DeleteRangeResponse) -> Response {
     let results = vec![StepResult::Delete { deleted: response.deleted }];
     Response { revision: revision(response.header), succeeded: true, results }
 }
 
-pub(super) fn txn_answer(response: pb::TxnResponse, prev: bool) -> Result<Response> {
+pub(super) fn txn_response(response: pb::TxnResponse, prev: bool) -> Result<Response> {
     let mut results = Vec::new();
     for op in &response.responses {
         results.push(match op.response.as_ref().context("an empty result")? {

@@ -89,10 +89,10 @@ impl Client {
         let connection = self.connection();
         let invoked = self.shared.clock.now();
         let result = call(&connection, &request, prev).await;
-        let answer = result.as_ref().ok().cloned();
+        let response = result.as_ref().ok().cloned();
         let shared = self.shared.clone();
         shared.record(&mut self.history, self.number, invoked, request, result);
-        answer
+        response
     }
 
     /// Returns the revision at which it last saw a key; 0 if the key was absent or never seen.
@@ -188,7 +188,7 @@ impl Client {
             _ => Target::Lease(0),
         };
         let relations = [Relation::Equal, Relation::Greater, Relation::Less, Relation::NotEqual];
-        let relation = *relations.choose(&mut self.rng).expect("there are four");
+        let relation = *relations.choose(&mut self.rng).expect("there are relations");
         let compares = vec![Compare { key: key.clone(), target, relation }];
         let put = Step::Put { key: key.clone(), value, lease: 0 };
         let delete = Step::Delete { key, end: Bytes::new() };
@@ -245,15 +245,15 @@ pub(super) async fn call(
     prev: bool,
 ) -> Result<Response, Status> {
     let mut kv = connection.kv.clone();
-    let answer = match convert::message(request, prev) {
-        Message::Range(range) => convert::range_answer(kv.range(range).await?.into_inner()),
-        Message::Put(put) => convert::put_answer(kv.put(put).await?.into_inner(), prev),
+    let response = match convert::message(request, prev) {
+        Message::Range(range) => convert::range_response(kv.range(range).await?.into_inner()),
+        Message::Put(put) => convert::put_response(kv.put(put).await?.into_inner(), prev),
         Message::Delete(delete) => {
-            Ok(convert::delete_answer(kv.delete_range(delete).await?.into_inner()))
+            Ok(convert::delete_response(kv.delete_range(delete).await?.into_inner()))
         }
-        Message::Txn(txn) => convert::txn_answer(kv.txn(txn).await?.into_inner(), prev),
+        Message::Txn(txn) => convert::txn_response(kv.txn(txn).await?.into_inner(), prev),
     };
-    answer.map_err(|error| Status::internal(format!("the answer cannot be read: {error:#}")))
+    response.map_err(|error| Status::internal(format!("the answer cannot be read: {error:#}")))
 }
 
 /// Runs one client until the load stops.

@@ -117,7 +117,7 @@ impl Life<'_> {
         let invoked = self.shared.clock.now();
         let request = pb::LeaseGrantRequest { ttl, id: self.record.id };
         let kind = match lease.lease_grant(request).await {
-            Ok(answer) => lives(answer.into_inner().ttl),
+            Ok(response) => lives(response.into_inner().ttl),
             Err(_) => Kind::MayLive { ttl: ttl as u64 * SECOND },
         };
         self.add(invoked, kind);
@@ -132,9 +132,9 @@ impl Life<'_> {
     async fn renew(&mut self, ttl: i64) -> bool {
         let lease = self.client.connection().lease;
         let invoked = self.shared.clock.now();
-        let answer = keep_alive(lease, self.record.id);
-        let answer = tokio::time::timeout(self.shared.plan.patience, answer).await;
-        let kind = match answer {
+        let response = keep_alive(lease, self.record.id);
+        let response = tokio::time::timeout(self.shared.plan.patience, response).await;
+        let kind = match response {
             Ok(Some(ttl)) if ttl > 0 => lives(ttl),
             Ok(Some(_)) => Kind::Gone,
             Ok(None) | Err(_) => Kind::MayLive { ttl: ttl as u64 * SECOND },
@@ -149,10 +149,10 @@ impl Life<'_> {
     async fn revoke(&mut self) {
         let mut lease = self.client.connection().lease;
         let invoked = self.shared.clock.now();
-        let answer = lease.lease_revoke(pb::LeaseRevokeRequest { id: self.record.id }).await;
+        let response = lease.lease_revoke(pb::LeaseRevokeRequest { id: self.record.id }).await;
         // The revocation may have taken effect even without a response.
         self.add(invoked, Kind::Revoked);
-        if answer.is_err() {
+        if response.is_err() {
             self.client.move_on().await;
         }
     }
@@ -175,6 +175,6 @@ async fn keep_alive(
     id: i64,
 ) -> Option<i64> {
     let requests = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
-    let mut answers = lease.lease_keep_alive(requests).await.ok()?.into_inner();
-    Some(answers.message().await.ok()??.ttl)
+    let mut responses = lease.lease_keep_alive(requests).await.ok()?.into_inner();
+    Some(responses.message().await.ok()??.ttl)
 }

@@ -17,12 +17,12 @@ use super::{Shared, convert};
 use crate::connection::Connection;
 
 /// How often a watcher checks whether it should stop.
-const NAP: Duration = Duration::from_millis(200);
+const POLL: Duration = Duration::from_millis(200);
 /// A watcher that receives nothing for this long opens a new stream, because its connection may be
 /// dead.
 const SILENCE: Duration = Duration::from_secs(6);
 /// How long the watchers of all keys wait for the final revision.
-const LAST_CALL: Duration = Duration::from_secs(60);
+const FINAL_WAIT: Duration = Duration::from_secs(60);
 
 /// The reason why a watcher left its stream.
 #[derive(PartialEq, Eq)]
@@ -37,7 +37,7 @@ enum End {
 pub(super) async fn everything(shared: Arc<Shared>, slot: usize) -> History {
     let mut history = History::default();
     let mut next = shared.plan.origin + 1;
-    let mut last_call = None;
+    let mut final_deadline = None;
     loop {
         let mut record = Record {
             name: format!("watcher of everything at {}", shared.servers[slot].address),
@@ -61,17 +61,17 @@ pub(super) async fn everything(shared: Arc<Shared>, slot: usize) -> History {
             return history;
         }
         if shared.target.load(Ordering::Relaxed) > 0 {
-            let last_call = *last_call.get_or_insert_with(|| Instant::now() + LAST_CALL);
+            let final_deadline = *final_deadline.get_or_insert_with(|| Instant::now() + FINAL_WAIT);
             if shared.expected.load(Ordering::Relaxed) >> slot & 1 == 0 {
                 return history;
             }
-            if Instant::now() > last_call {
+            if Instant::now() > final_deadline {
                 // An empty record that is marked as complete fails the check.
                 history.watches.push(overdue(&shared, slot, next));
                 return history;
             }
         }
-        tokio::time::sleep(NAP).await;
+        tokio::time::sleep(POLL).await;
     }
 }
 
@@ -106,7 +106,7 @@ fn resume_at(record: &Record, from: i64) -> i64 {
 }
 
 /// Repeatedly creates a watcher with random options on a random member, and follows it for a while.
-pub(super) async fn come_and_go(shared: Arc<Shared>, number: u32) -> History {
+pub(super) async fn short_lived(shared: Arc<Shared>, number: u32) -> History {
     let mut rng = SmallRng::seed_from_u64(shared.plan.seed ^ (4 << 32 | u64::from(number)));
     let mut history = History::default();
     while !shared.stopped() {
@@ -165,13 +165,13 @@ async fn follow(
     let _ = requests.send(create(record, fragment));
     let mut watch = connection.watch.clone();
     let call = watch.watch(UnboundedReceiverStream::new(receiver));
-    let Ok(Ok(answer)) = tokio::time::timeout(shared.plan.patience, call).await else {
+    let Ok(Ok(opened)) = tokio::time::timeout(shared.plan.patience, call).await else {
         return End::Left;
     };
-    let mut stream = answer.into_inner();
+    let mut stream = opened.into_inner();
     let mut last_heard = Instant::now();
     let mut last_revision = record.start_revision - 1;
-    let mut last_call = None;
+    let mut final_deadline = None;
     loop {
         let target = shared.target.load(Ordering::Relaxed);
         if until.is_none() && target > 0 && last_revision >= target {
@@ -180,11 +180,11 @@ async fn follow(
         let over = until.is_some_and(|until| Instant::now() > until || shared.stopped());
         // Progress notifications alone must not keep a stream open that lacks the last events.
         let is_overdue = target > 0
-            && Instant::now() > *last_call.get_or_insert_with(|| Instant::now() + LAST_CALL);
+            && Instant::now() > *final_deadline.get_or_insert_with(|| Instant::now() + FINAL_WAIT);
         if over || is_overdue || last_heard.elapsed() > SILENCE {
             return End::Left;
         }
-        let response = match tokio::time::timeout(NAP, stream.message()).await {
+        let response = match tokio::time::timeout(POLL, stream.message()).await {
             Err(_) => {
                 // A progress request tests the progress guarantee, and detects a dead stream.
                 let ask = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
@@ -200,7 +200,7 @@ async fn follow(
         };
         for watched in &message.events {
             last_revision = last_revision.max(watched.event.revision());
-            shared.told(last_revision);
+            shared.observe_revision(last_revision);
             if until.is_none() {
                 shared.watched.fetch_max(last_revision, Ordering::Relaxed);
             }

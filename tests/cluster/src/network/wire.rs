@@ -63,7 +63,7 @@ struct Late {
 }
 
 /// How long a thread blocks before it checks whether it should stop.
-const NAP: Duration = Duration::from_millis(100);
+const POLL: Duration = Duration::from_millis(100);
 /// The maximum number of delayed packets. Further ones are dropped, as in a router with a full
 /// queue.
 const LATE_LIMIT: usize = 50_000;
@@ -222,7 +222,7 @@ impl Shared {
                     queue = self.late.lock().unwrap_or_else(PoisonError::into_inner);
                 }
                 due => {
-                    let nap = due.map_or(NAP, |due| (due - now).min(NAP));
+                    let nap = due.map_or(POLL, |due| (due - now).min(POLL));
                     let waited = self.late_arrived.wait_timeout(queue, nap);
                     queue = waited.unwrap_or_else(PoisonError::into_inner).0;
                 }
@@ -231,9 +231,9 @@ impl Shared {
     }
 }
 
-/// Waits until the device has a packet, for at most [`NAP`].
+/// Waits until the device has a packet, for at most [`POLL`].
 fn wait_readable(device: &File) {
-    let timeout = Timespec::try_from(NAP).expect("the pause is short");
+    let timeout = Timespec::try_from(POLL).expect("the pause is short");
     // The caller reads again after an error or a timeout.
     let _ = poll(&mut [PollFd::new(device, PollFlags::IN)], Some(&timeout));
 }
@@ -256,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packets_go_to_the_place_of_their_address() {
+    fn packets_are_routed_by_destination_address() {
         let mut packet = [0; 20];
         packet[0] = 0x45;
         packet[16..20].copy_from_slice(&[10, 0, 0, 3]);

@@ -158,7 +158,7 @@ impl Run<'_> {
         };
         let revision: i64 = output.word_after("restored revision ")?.parse()?;
         let start = output.word_after("new revisions start after ")?.parse()?;
-        self.nemesis.say(&format!("restored {target:?} as revision {revision}"));
+        self.nemesis.log(&format!("restored {target:?} as revision {revision}"));
         let refuted = match target {
             Target::Latest => (revision < point.revision).then_some(Claim::BackupStatus),
             Target::Revision(wanted) => (revision != wanted).then_some(Claim::Restore),

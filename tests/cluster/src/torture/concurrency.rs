@@ -49,7 +49,7 @@ impl Run<'_> {
         let outcomes = self.race(requests, leader, voters[0].1).await?;
         for (change, result) in &outcomes {
             let response = result.as_ref().map_or_else(Status::message, |()| "accepted");
-            self.nemesis.say(&format!("{change:x?}: {response}"));
+            self.nemesis.log(&format!("{change:x?}: {response}"));
             self.tally.note(match result {
                 Ok(()) => "a concurrent membership change was accepted",
                 Err(_) => "a concurrent membership change was refused or got no response",

@@ -30,7 +30,7 @@ impl Run<'_> {
     /// Runs the doctor once, whatever faults are active, and checks a healthy verdict.
     pub(super) async fn check_doctor(&mut self) -> Result<()> {
         if let Some(complaints) = self.examine("3s").await? {
-            self.nemesis.say(&format!("the doctor reports {complaints}"));
+            self.nemesis.log(&format!("the doctor reports {complaints}"));
             self.tally.note("the doctor reported a problem");
         }
         Ok(())

@@ -54,7 +54,7 @@ impl Run<'_> {
         self.change(change, through).await?;
         self.crash_from(through)?;
         removed.map_or(Ok(()), |slot| self.retire(slot))?;
-        self.nemesis.say(&format!("crashed after {change:x?} through slot {through}"));
+        self.nemesis.log(&format!("crashed after {change:x?} through slot {through}"));
         let check = async {
             self.settle().await?;
             let members = self.agreed_members().await?;

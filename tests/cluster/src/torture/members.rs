@@ -144,7 +144,10 @@ impl Run<'_> {
                 self.change(&addition, through).await?;
                 self.start_learner(slot).await?;
             } else if voters.len() > size {
-                let (_, id) = voters.iter().find(|(slot, _)| *slot != through).expect("two run");
+                let (_, id) = voters
+                    .iter()
+                    .find(|(slot, _)| *slot != through)
+                    .expect("two voters are running");
                 self.change(&Change::Remove(*id), through).await?;
             } else {
                 return Ok(());

@@ -89,7 +89,7 @@ impl Run<'_> {
             self.crash(survivor)?;
             self.cluster.member(survivor).start()?;
         }
-        self.nemesis.say(&format!("recovered revision {} of {last}", start - bump));
+        self.nemesis.log(&format!("recovered revision {} of {last}", start - bump));
         self.adopt(survivor, before, start - bump, start).await?;
         self.rejoin_all(survivor, &slots, &ids).await?;
         self.open_epoch(start);

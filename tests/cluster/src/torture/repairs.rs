@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     binary::Kind,
-    cluster::{NOBODY_TO_ASK, until},
+    cluster::{NO_PEER_REACHABLE, until},
 };
 
 impl Run<'_> {
@@ -48,7 +48,7 @@ impl Run<'_> {
             self.tally.note("a WAL did not have the value to corrupt");
             return Ok(());
         }
-        self.nemesis.say(&format!("corrupted slot {slot}"));
+        self.nemesis.log(&format!("corrupted slot {slot}"));
         self.repair(slot, old, in_wal).await.context(Claim::Repair)?;
         self.tally.held(Claim::Repair);
         Ok(())
@@ -98,7 +98,9 @@ impl Run<'_> {
         let url = self.cluster.member(slot).peer_url().to_owned();
         loop {
             match self.cluster.member(slot).expected_exit()? {
-                Some(log) if log.contains(NOBODY_TO_ASK) => self.cluster.member(slot).start()?,
+                Some(log) if log.contains(NO_PEER_REACHABLE) => {
+                    self.cluster.member(slot).start()?
+                }
                 Some(log) => return Ok(Some(log)),
                 None => {}
             }
@@ -179,7 +181,7 @@ impl Run<'_> {
         let mut slots = self.members_of(Kind::Etcd);
         slots.shuffle(&mut self.nemesis.rng);
         for slot in slots.into_iter().skip(kept) {
-            self.nemesis.say(&format!("oxetcd takes over slot {slot}"));
+            self.nemesis.log(&format!("oxetcd takes over slot {slot}"));
             match self.chance(0.5) {
                 true => self.cluster.member(slot).kill(),
                 false => self.cluster.member(slot).terminate().await?,

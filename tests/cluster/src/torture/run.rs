@@ -80,7 +80,7 @@ impl<'a> Run<'a> {
             is_reversible: matches!(scenario.config.origin, Origin::Etcd | Origin::Reversible),
         };
         run.nemesis.spares_etcd = true;
-        run.nemesis.say(&format!("the time is {}", run.wall_time(0)));
+        run.nemesis.log(&format!("the time is {}", run.wall_time(0)));
         run.open_epoch(1);
         run
     }
@@ -121,7 +121,7 @@ impl<'a> Run<'a> {
             Action::Fault(Fault::Promote | Fault::Shrink | Fault::Freeze | Fault::FreezeLeader) => {
                 false
             }
-            Action::Fault(it) if members == 1 && !it.suits_one() => false,
+            Action::Fault(it) if members == 1 && !it.applies_to_single_member() => false,
             Action::Fault(it) if fault::NETWORK.contains(&it) => wired,
             Action::Fault(it) if fault::VOLATILE.contains(&it) => volatile,
             Action::Fault(_) | Action::Drill(Drill::Compact | Drill::Doctor) => true,
@@ -154,9 +154,9 @@ impl<'a> Run<'a> {
                 nemesis.operate(cluster, fault).await.map(|()| false)
             }
             _ if fault::NETWORK.contains(&fault) => {
-                nemesis.disturb(cluster, fault).await.map(|()| true)
+                nemesis.inject_network_fault(cluster, fault).await.map(|()| true)
             }
-            _ => nemesis.strike(cluster, fault).await.map(|()| true),
+            _ => nemesis.inject_process_fault(cluster, fault).await.map(|()| true),
         }
     }
 
@@ -202,7 +202,7 @@ impl<'a> Run<'a> {
     /// Waits until the doctor and the backup report health, checks their claims, and checks the
     /// history.
     pub(super) async fn finish(&mut self) -> Result<()> {
-        self.nemesis.say("final checks");
+        self.nemesis.log("final checks");
         if self.scenario.config.backup {
             let point = self.await_backup().await?;
             self.test_restore(&point, false).await?;
@@ -231,11 +231,11 @@ impl<'a> Run<'a> {
 
     /// Ends all faults, and waits until every member serves.
     pub(super) async fn settle(&mut self) -> Result<()> {
-        self.nemesis.end_network(self.cluster)?;
+        self.nemesis.heal_network(self.cluster)?;
         let deadline = Instant::now() + PATIENCE;
         loop {
             self.ensure_no_crash()?;
-            self.nemesis.end_process(self.cluster)?;
+            self.nemesis.heal_processes(self.cluster)?;
             match self.cluster.wait_ready(Duration::from_secs(20)).await {
                 Ok(()) => return Ok(()),
                 Err(error) if Instant::now() > deadline => {
@@ -277,7 +277,7 @@ impl<'a> Run<'a> {
         };
         self.tally.held(Claim::History);
         self.tally.requests += judgement.requests.0;
-        self.nemesis.say(&format!(
+        self.nemesis.log(&format!(
             "{} requests up to revision {revision} are consistent",
             judgement.requests.0
         ));

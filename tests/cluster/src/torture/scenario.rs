@@ -96,7 +96,7 @@ impl Scenario {
                     break;
                 }
                 begun += 1;
-                run.nemesis.say(&format!("step {begun}: {step}"));
+                run.nemesis.log(&format!("step {begun}: {step}"));
                 timeout(STEP_LIMIT, run.step(step)).await.context("the step has stalled")??;
             }
             timeout(STEP_LIMIT, run.finish()).await.context("the final checks have stalled")??;

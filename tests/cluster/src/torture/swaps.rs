@@ -13,7 +13,7 @@ use super::{
 use crate::{binary::Kind, chaos::fault::Fault, cluster::until, connection::Connection};
 
 /// The polling interval for states that last only milliseconds.
-const GLANCE: Duration = Duration::from_millis(2);
+const FAST_POLL: Duration = Duration::from_millis(2);
 /// What both programs log when they begin to install a snapshot from the leader.
 const INSTALLING: &str = "applying snapshot";
 /// The file in `member/snap` that becomes `db` at the end of a renewal.
@@ -76,7 +76,7 @@ impl Run<'_> {
             let watch = async {
                 for &exists in ends {
                     while file.exists() != exists {
-                        sleep(GLANCE).await;
+                        sleep(FAST_POLL).await;
                     }
                 }
             };
@@ -111,7 +111,7 @@ impl Run<'_> {
         member.start()?;
         let installs = async {
             while !member.log()[from..].contains(INSTALLING) {
-                sleep(5 * GLANCE).await;
+                sleep(5 * FAST_POLL).await;
             }
         };
         let serves = until(async || Ok(connection.get("ready", false).await.map(drop)?), PATIENCE);
@@ -252,7 +252,7 @@ impl Run<'_> {
             }
             self.cluster.member(slot).install(next);
         }
-        self.nemesis.say(&format!("{slots:?}: {}", swapped.join(", ")));
+        self.nemesis.log(&format!("{slots:?}: {}", swapped.join(", ")));
         slots.iter().try_for_each(|&slot| self.cluster.member(slot).start())?;
         self.may_conflict = true;
         Ok((swapped, was_renewing && next.kind() == Kind::Etcd))

@@ -84,7 +84,7 @@ impl Mounted {
     fn entry(&self, reply: ReplyEntry, work: impl FnOnce(&mut Tree) -> Result<u64, Number>) {
         let found = self.with(|tree| {
             let ino = work(tree)?;
-            tree.told(ino);
+            tree.add_reference(ino);
             Mounted::attr(tree, ino)
         });
         match found {
@@ -203,7 +203,7 @@ impl Filesystem for Mounted {
     ) {
         let made = self.with(|tree| {
             let ino = tree.create(parent.0, name, false, mode)?;
-            tree.told(ino);
+            tree.add_reference(ino);
             Mounted::attr(tree, ino)
         });
         match made {

@@ -160,7 +160,7 @@ impl Tree {
     }
 
     /// Counts a reference that was given to the kernel.
-    pub(super) fn told(&mut self, ino: u64) {
+    pub(super) fn add_reference(&mut self, ino: u64) {
         if let Some(node) = self.nodes.get_mut(&ino) {
             node.lookups += 1;
         }

@@ -76,7 +76,7 @@ fn printed_commands_lead_from_a_lost_quorum_to_three_voters_without_a_password()
 
         // The first member learns of the recovery when it starts.
         cluster.member(1).start()?;
-        ensure!(cluster.member(1).wait_end(READY_LIMIT).await? == Some(1));
+        ensure!(cluster.member(1).wait_exit(READY_LIMIT).await? == Some(1));
         let logged = command(&cluster.member(1).log_tail(5), "--replace")?;
         // Root has no password, so each refusal repeats the command that works.
         for words in ["export", "rebuild"] {

@@ -7,7 +7,7 @@ use cluster::{
     recovery::{drill, etcdutl},
 };
 
-use super::{damage, flip};
+use super::{corrupt_backend, flip};
 
 pub(super) const VALUE: &str = "<a value to be damaged>";
 pub(super) const LOG: &str = "member/wal/0000000000000000-0000000000000000.wal";
@@ -18,13 +18,13 @@ fn members(count: usize) -> Result<Options> {
 
 /// Checks whether a command has succeeded, and that its output contains all of `texts`.
 pub(super) fn expect(
-    (succeeded, said): (bool, String),
+    (succeeded, printed): (bool, String),
     success: bool,
     texts: &[&str],
 ) -> Result<()> {
     ensure!(
-        succeeded == success && texts.iter().all(|text| said.contains(text)),
-        "{texts:?}: {said}"
+        succeeded == success && texts.iter().all(|text| printed.contains(text)),
+        "{texts:?}: {printed}"
     );
     Ok(())
 }
@@ -49,9 +49,9 @@ pub(super) async fn has(cluster: &Cluster, slot: usize, key: &str, value: &str) 
 }
 
 async fn is_refused(cluster: &mut Cluster, slot: usize) -> Result<()> {
-    let code = cluster.member(slot).wait_end(READY_LIMIT).await?;
-    let said = cluster.member(slot).log_tail(5);
-    ensure!(code == Some(1) && said.contains("was recovered without it"), "{code:?}: {said}");
+    let code = cluster.member(slot).wait_exit(READY_LIMIT).await?;
+    let printed = cluster.member(slot).log_tail(5);
+    ensure!(code == Some(1) && printed.contains("was recovered without it"), "{code:?}: {printed}");
     Ok(())
 }
 
@@ -96,7 +96,7 @@ fn a_running_survivor_of_three_is_recovered_and_the_old_members_are_refused() ->
 }
 
 #[test]
-fn a_learner_goes_on_when_the_five_voters_are_gone_damaged_or_behind() -> Result<()> {
+fn a_learner_is_recovered_when_the_five_voters_are_lost_corrupt_or_behind() -> Result<()> {
     Cluster::with(members(5)?.spare(1), async |cluster| {
         until(async || cluster.add(5, true).await, READY_LIMIT).await?;
         cluster.member(5).start()?;
@@ -107,7 +107,7 @@ fn a_learner_goes_on_when_the_five_voters_are_gone_damaged_or_behind() -> Result
         spread(cluster, "third", "lost").await?;
         cluster.member(1).terminate().await?;
         (2..5).for_each(|slot| cluster.member(slot).kill());
-        damage(&cluster.member(1).data_dir(), VALUE)?;
+        corrupt_backend(&cluster.member(1).data_dir(), VALUE)?;
         expect(etcdutl(cluster, "recover --yes", &[2, 3, 4], "")?, false, &["which is a quorum"])?;
         expect(etcdutl(cluster, "recover --yes", &[1], "")?, false, &["--drop-corrupt-rows"])?;
 
@@ -135,7 +135,8 @@ fn a_learner_goes_on_when_the_five_voters_are_gone_damaged_or_behind() -> Result
 }
 
 #[test]
-fn of_two_running_survivors_of_five_with_tls_the_better_goes_on_and_the_other_ends() -> Result<()> {
+fn of_two_running_survivors_of_five_with_tls_the_better_is_recovered_and_the_other_exits()
+-> Result<()> {
     Cluster::with(members(5)?.tls(), async |cluster| {
         spread(cluster, "first", "1").await?;
         cluster.member(0).terminate().await?;
@@ -185,14 +186,14 @@ async fn is_healed(cluster: &mut Cluster, slot: usize, old: u64) -> Result<()> {
 }
 
 #[test]
-fn damaged_members_heal_but_not_while_the_quorum_needs_them() -> Result<()> {
+fn corrupt_members_heal_but_not_while_the_quorum_needs_them() -> Result<()> {
     let options = Options::of(Binary::under_test()?, 3).flag("--self-heal");
     Cluster::with(options, async |cluster| {
         spread(cluster, "key", VALUE).await?;
         spread(cluster, "later", "1").await?;
         let old = [cluster.id_of(0).await?, cluster.id_of(1).await?];
         cluster.member(0).terminate().await?;
-        damage(&cluster.member(0).data_dir(), VALUE)?;
+        corrupt_backend(&cluster.member(0).data_dir(), VALUE)?;
         cluster.member(2).kill();
         cluster.member(0).start()?;
         let waits = async || {
@@ -213,7 +214,7 @@ fn damaged_members_heal_but_not_while_the_quorum_needs_them() -> Result<()> {
 }
 
 #[test]
-fn a_replacement_goes_on_after_the_removal_and_after_the_addition() -> Result<()> {
+fn a_replacement_resumes_after_the_removal_and_after_the_addition() -> Result<()> {
     Cluster::with(members(3)?.steady(), async |cluster| {
         spread(cluster, "key", VALUE).await?;
         for (slot, was_added) in [(1, false), (2, true)] {

@@ -13,7 +13,7 @@ use cluster::{
 };
 
 use super::{
-    damage, flip,
+    corrupt_backend, flip,
     recovery::{LOG, VALUE, expect, has, spread},
 };
 
@@ -23,10 +23,13 @@ fn healing() -> Result<Options> {
 
 /// Waits until a member exits with an error that contains all of these texts, and returns the error.
 async fn exits(cluster: &mut Cluster, slot: usize, texts: &[&str]) -> Result<String> {
-    let code = cluster.member(slot).wait_end(READY_LIMIT).await?;
-    let said = cluster.member(slot).log_tail(1);
-    ensure!(code == Some(1) && texts.iter().all(|text| said.contains(text)), "{code:?}: {said}");
-    Ok(said)
+    let code = cluster.member(slot).wait_exit(READY_LIMIT).await?;
+    let printed = cluster.member(slot).log_tail(1);
+    ensure!(
+        code == Some(1) && texts.iter().all(|text| printed.contains(text)),
+        "{code:?}: {printed}"
+    );
+    Ok(printed)
 }
 
 /// Runs the `etcdutl` command that an error recommends and that contains `word`, as it is printed.
@@ -87,7 +90,7 @@ fn healing_and_rejoining_continue_after_a_kill_at_each_step() -> Result<()> {
         spread(cluster, "key", VALUE).await?;
         let old = cluster.id_of(2).await?;
         cluster.member(2).terminate().await?;
-        damage(&cluster.member(2).data_dir(), VALUE)?;
+        corrupt_backend(&cluster.member(2).data_dir(), VALUE)?;
         let (removed, moved) =
             (r#""change":"ConfChangeRemoveNode""#, r#""change":"ConfChangeUpdateNode""#);
         let steps = ["data is corrupt", STAGED, ADDED, removed, moved, LATER[0], LATER[1]];
@@ -190,7 +193,7 @@ fn a_member_that_cannot_heal_keeps_serving_and_one_that_waits_blocks_no_recovery
         spread(cluster, "later", "1").await?;
         let (old, dir) = (cluster.id_of(2).await?, cluster.member(2).data_dir());
         cluster.member(2).terminate().await?;
-        damage(&dir, VALUE)?;
+        corrupt_backend(&dir, VALUE)?;
         let (wal, elsewhere) = (dir.join("member/wal"), dir.join("elsewhere"));
         std::fs::rename(&wal, &elsewhere)?;
         std::os::unix::fs::symlink(&elsewhere, &wal)?;

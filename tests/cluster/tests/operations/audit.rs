@@ -52,7 +52,7 @@ fn no_value_password_or_token_is_logged_through_grpc_the_gateway_or_v2() -> Resu
         http::ask(&address, "PUT /v2/auth/users/old", &[], &user).await?;
         for line in [&format!("user add root:{SECRET}"), "user grant-role root root", "auth enable"]
         {
-            ctl.says(line, 0, &[]).await?;
+            ctl.prints(line, 0, &[]).await?;
         }
         let login = |name: &str, password: &str| pb::AuthenticateRequest {
             name: name.into(),
@@ -121,7 +121,7 @@ fn no_value_password_or_token_is_logged_through_grpc_the_gateway_or_v2() -> Resu
         let delete =
             pb::DeleteRangeRequest { key: put.key.clone(), prev_kv: true, ..Default::default() };
         both!(c.kv, delete_range, "/etcdserverpb.KV/DeleteRange", "kv/deleterange", delete, {"revision": 6});
-        ctl.says(&format!("lease grant 600 --user=root:{SECRET}"), 0, &[]).await?;
+        ctl.prints(&format!("lease grant 600 --user=root:{SECRET}"), 0, &[]).await?;
         let grant = pb::LeaseGrantRequest { id: 26, ttl: 600 };
         both!(c.lease, lease_grant, "/etcdserverpb.Lease/LeaseGrant", "lease/grant", grant, {"lease": "1a"});
         let campaign = CampaignRequest { name: "/e".into(), lease: 26, value: SECRET.into() };
@@ -159,7 +159,7 @@ fn no_value_password_or_token_is_logged_through_grpc_the_gateway_or_v2() -> Resu
         both!(c.kv, put, "/etcdserverpb.KV/Put", "kv/put", put, {"client": "addr:127.0.0.1", "code": "Unauthenticated"});
         let malformed = format!(r#"{{"key": "{SECRET}!", "value": {SECRET}"#);
         ensure!(http::ask(&address, "POST /v3/kv/put", &[], &malformed).await?.status == 400);
-        ctl.says(&format!("watch /w --user=u:{SECRET}"), 5, &[]).await?;
+        ctl.prints(&format!("watch /w --user=u:{SECRET}"), 5, &[]).await?;
 
         // A member that stops writes its last records.
         cluster.member(0).terminate().await?;
@@ -244,13 +244,13 @@ fn a_log_that_cannot_be_written_rejects_audited_requests_only_if_that_is_the_pol
                     ensure!(refused.is_err_and(|it| it.code() == tonic::Code::FailedPrecondition));
                 }
                 c.put("/leases/k", "").await?;
-                Ctl::at(cluster, 0)?.says("endpoint health", 0, &[]).await?;
+                Ctl::at(cluster, 0)?.prints("endpoint health", 0, &[]).await?;
                 ensure!(
                     c.get("k", false).await?.as_deref()
                         == Some(if rejected { "first" } else { "second" })
                 );
                 Ctl::at(cluster, 0)?
-                    .says("doctor", 10, &["cannot write its audit log: No space left"])
+                    .prints("doctor", 10, &["cannot write its audit log: No space left"])
                     .await
             },
         )?;

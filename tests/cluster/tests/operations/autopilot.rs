@@ -23,12 +23,12 @@ async fn replace_the_third(cluster: &mut Cluster) -> Result<()> {
     measured(&addresses(cluster), &[&silent, "oxetcd_cluster_failure_tolerance 0"]).await?;
     logged(cluster, &["member is not in sync", &format!("{dead:x}"), "silent"]).await?;
     add_learner(cluster, 3).await?;
-    ctl.says(LIST, 0, &["voter, silent", "no, because it has not started"]).await?;
+    ctl.prints(LIST, 0, &["voter, silent", "no, because it has not started"]).await?;
     cluster.member(3).start()?;
-    ctl.says(LIST, 0, &[&format!("{}, voter", cluster.member(3).name())]).await?;
+    ctl.prints(LIST, 0, &[&format!("{}, voter", cluster.member(3).name())]).await?;
     let members = cluster.members().await?;
     ensure!(members.len() == 3 && members.iter().all(|it| it.id != dead), "{members:?}");
-    ctl.says("doctor", 0, &["3 of 3 voting members are serving"]).await?;
+    ctl.prints("doctor", 0, &["3 of 3 voting members are serving"]).await?;
     ensure!(cluster.get_patiently(3, "key").await?.as_deref() == Some("value"));
     Ok(())
 }
@@ -46,16 +46,16 @@ fn a_learner_takes_the_place_of_a_dead_member() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd"]
-fn members_of_etcd_bear_the_settings_and_are_replaced() -> Result<()> {
+fn etcd_members_tolerate_the_settings_and_are_replaced() -> Result<()> {
     let etcd = Binary::reference()?;
     let binaries = vec![Binary::under_test()?, etcd.clone(), etcd.clone(), etcd];
     Cluster::with(Options { binaries, ..options(3)?.steady().spare(1) }, async |cluster| {
         until(async || cluster.move_leader(0).await, READY_LIMIT).await?;
-        Ctl::at(cluster, 1)?.says("autopilot enable", 1, &["it is etcd"]).await?;
-        Ctl::at(cluster, 0)?.says("autopilot enable --dead-after=5s", 0, &["is on"]).await?;
+        Ctl::at(cluster, 1)?.prints("autopilot enable", 1, &["it is etcd"]).await?;
+        Ctl::at(cluster, 0)?.prints("autopilot enable --dead-after=5s", 0, &["is on"]).await?;
         replace_the_third(cluster).await?;
         cluster.wait_equal(READY_LIMIT).await?;
-        Ctl::at(cluster, 1)?.says("doctor", 0, &["3 of 3 voting members are serving"]).await
+        Ctl::at(cluster, 1)?.prints("doctor", 0, &["3 of 3 voting members are serving"]).await
     })
 }
 
@@ -63,28 +63,28 @@ fn members_of_etcd_bear_the_settings_and_are_replaced() -> Result<()> {
 fn settings_made_at_run_time_last_and_decide_about_learners() -> Result<()> {
     Cluster::with(options(1)?.spare(2), async |cluster| {
         let (ctl, name) = (Ctl::at(cluster, 0)?, cluster.member(2).name());
-        ctl.says("autopilot status", 0, &["is off: dead after 5m0s"]).await?;
-        ctl.says("autopilot enable --dead-after=1s", 1, &["at least 5s"]).await?;
+        ctl.prints("autopilot status", 0, &["is off: dead after 5m0s"]).await?;
+        ctl.prints("autopilot enable --dead-after=1s", 1, &["at least 5s"]).await?;
         add_learner(cluster, 1).await?;
         ensure!(cluster.add(2, true).await.is_err(), "the first learner does not block the next");
         let enable = format!("autopilot enable --start-within=5s --permanent-learners={name}");
-        ctl.says(&enable, 0, &["is on"]).await?;
+        ctl.prints(&enable, 0, &["is on"]).await?;
         cluster.member(0).terminate().await?;
         cluster.member(0).start()?;
         logged(cluster, &["autopilot removed a member that never started"]).await?;
-        ctl.says("autopilot enable --start-within=1h", 0, &["1h0m0s", &name]).await?;
+        ctl.prints("autopilot enable --start-within=1h", 0, &["1h0m0s", &name]).await?;
 
         add_learner(cluster, 2).await?;
         cluster.member(2).start()?;
         let (learner, status) = (Ctl::at(cluster, 2)?, "endpoint status --replication -w table");
-        learner.says(status, 0, &["in_sync", "no, because it is a permanent learner"]).await?;
+        learner.prints(status, 0, &["in_sync", "no, because it is a permanent learner"]).await?;
         measured(&[cluster.server(2).address], &["oxetcd_autopilot_enabled 1"]).await?;
-        ctl.says("autopilot reset", 0, &["is off", "none"]).await?;
+        ctl.prints("autopilot reset", 0, &["is off", "none"]).await?;
         learner
-            .says("doctor", 0, &["has caught up; run `etcdctl member promote", "hashes match"])
+            .prints("doctor", 0, &["has caught up; run `etcdctl member promote", "hashes match"])
             .await?;
-        ctl.says("autopilot enable --permanent-learners=", 0, &["is on", "none"]).await?;
-        ctl.says(LIST, 0, &[&format!("{name}, voter")]).await?;
-        ctl.says("autopilot disable", 0, &["is off"]).await
+        ctl.prints("autopilot enable --permanent-learners=", 0, &["is on", "none"]).await?;
+        ctl.prints(LIST, 0, &[&format!("{name}, voter")]).await?;
+        ctl.prints("autopilot disable", 0, &["is off"]).await
     })
 }

@@ -21,7 +21,7 @@ fn a_member_without_the_key_is_reported_and_uploads_only_with_consent() -> Resul
         options.flag(&format!("--backup-encryption-key={KEYS}/key.txt")),
         async |cluster| {
             let (ctl, verify) = (Ctl::at(cluster, 0)?, format!("backup verify --from={url}"));
-            ctl.says("backup status --cluster --check", 0, &[]).await?;
+            ctl.prints("backup status --cluster --check", 0, &[]).await?;
             cluster.member(1).once = vec![
                 format!("--backup-encryption-key={KEYS}/other.txt"),
                 "--max-txn-ops=64".to_owned(),
@@ -29,12 +29,12 @@ fn a_member_without_the_key_is_reported_and_uploads_only_with_consent() -> Resul
             cluster.restart(1).await?;
             let differences =
                 ["--backup-encryption-key differs", "--max-txn-ops differs", "\"64\" on"];
-            ctl.says("doctor", 10, &differences).await?;
+            ctl.prints("doctor", 10, &differences).await?;
 
             cluster.member(1).once =
                 ["--backup-encryption-key=", "--leader-priority=1"].map(Into::into).into();
             cluster.restart(1).await?;
-            ctl.says("doctor", 10, &["is encrypted, but", "not set on", "emergency.md"]).await?;
+            ctl.prints("doctor", 10, &["is encrypted, but", "not set on", "emergency.md"]).await?;
             let leads = async || {
                 ensure!(
                     cluster.leader().await == Some(1),
@@ -43,8 +43,8 @@ fn a_member_without_the_key_is_reported_and_uploads_only_with_consent() -> Resul
                 Ok(())
             };
             until(leads, READY_LIMIT).await?;
-            ctl.says("backup now", 1, &["--allow-unencrypted"]).await?;
-            ctl.says(&verify, 1, &["encrypt"]).await?;
+            ctl.prints("backup now", 1, &["--allow-unencrypted"]).await?;
+            ctl.prints(&verify, 1, &["encrypt"]).await?;
 
             // Neither the loss of the backup nor a restart counts as consent.
             for slot in 0..2 {
@@ -53,12 +53,12 @@ fn a_member_without_the_key_is_reported_and_uploads_only_with_consent() -> Resul
             }
             fs::remove_dir_all(bucket.path().join("v1"))?;
             (0..2).try_for_each(|slot| cluster.member(slot).start())?;
-            ctl.says("backup now", 1, &["--allow-unencrypted"]).await?;
+            ctl.prints("backup now", 1, &["--allow-unencrypted"]).await?;
             ensure!(!bucket.path().join("v1").exists(), "a member uploaded without consent");
             ctl.remedy("backup-unencrypted").await?.follow("").await?;
-            ctl.says("doctor", 0, &["healthy: 2 of 2"]).await?;
+            ctl.prints("doctor", 0, &["healthy: 2 of 2"]).await?;
             let verify = format!("{verify} --encryption-key={KEYS}/key.txt");
-            ctl.says(&verify, 0, &["can be restored", "is not encrypted"]).await
+            ctl.prints(&verify, 0, &["can be restored", "is not encrypted"]).await
         },
     )
 }
@@ -69,21 +69,21 @@ fn a_backup_that_has_vanished_is_unhealthy_until_the_printed_command_is_run() ->
     let url = |name| format!("--backup-url=file://{}", bucket.path().join(name).display());
     Cluster::with(options(1)?.flag(&url("first")), async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
-        ctl.says("backup status --check", 0, &[]).await?;
+        ctl.prints("backup status --check", 0, &[]).await?;
         cluster.member(0).terminate().await?;
         fs::remove_dir_all(bucket.path().join("first"))?;
         cluster.member(0).start()?;
-        ctl.says("backup status --check", 1, &[", shipping, ", "has vanished"]).await?;
+        ctl.prints("backup status --check", 1, &[", shipping, ", "has vanished"]).await?;
         let series = ["oxetcd_backup_healthy 0", "oxetcd_backup_lost_total 1"];
         measured(&[cluster.server(0).address], &series).await?;
         cluster.restart(0).await?;
         ctl.remedy("backup-vanished").await?.follow("").await?;
-        ctl.says("doctor", 0, &["no action is needed"]).await?;
+        ctl.prints("doctor", 0, &["no action is needed"]).await?;
 
         // A new URL is not a loss.
         cluster.member(0).once = vec![url("second")];
         cluster.restart(0).await?;
-        ctl.says("backup status --check -w json", 0, &["/second"]).await
+        ctl.prints("backup status --check -w json", 0, &["/second"]).await
     })
 }
 
@@ -93,26 +93,26 @@ fn a_verification_that_fails_elsewhere_is_reported_until_one_succeeds() -> Resul
     let url = format!("file://{}", bucket.path().display());
     Cluster::with(options(1)?.flag(&format!("--backup-url={url}")), async |cluster| {
         let (ctl, verify) = (Ctl::at(cluster, 0)?, format!("backup verify --from={url}"));
-        ctl.says("backup status --check", 0, &[]).await?;
+        ctl.prints("backup status --check", 0, &[]).await?;
         cluster.member(0).terminate().await?;
-        ctl.says(&format!("{verify} --max-age=1h"), 0, &[]).await?;
-        ctl.says(&format!("{verify} --max-age=1ms"), 1, &["more than --max-age"]).await?;
+        ctl.prints(&format!("{verify} --max-age=1h"), 0, &[]).await?;
+        ctl.prints(&format!("{verify} --max-age=1ms"), 1, &["more than --max-age"]).await?;
         for timeline in fs::read_dir(bucket.path().join("v1"))? {
             for base in fs::read_dir(timeline?.path().join("base"))? {
                 fs::write(base?.path().join("db"), "corrupt")?;
             }
         }
-        ctl.says(&verify, 1, &["cannot restore"]).await?;
+        ctl.prints(&verify, 1, &["cannot restore"]).await?;
 
         cluster.member(0).start()?;
-        ctl.says("backup status --check", 1, &["the last verification failed"]).await?;
+        ctl.prints("backup status --check", 1, &["the last verification failed"]).await?;
         let series = ["oxetcd_backup_healthy 0", "oxetcd_backup_verify_failed 1"];
         measured(&[cluster.server(0).address], &series).await?;
         let verified = ctl.remedy_with("backup-fails", &[("URL", &url)]).await?.follow("").await?;
         ensure!(verified.contains("The backup can be restored"), "{verified}");
         // An idle leader lists the backup only twice a minute.
-        ctl.says("put key value", 0, &[]).await?;
-        ctl.says("doctor", 0, &["no action is needed"]).await
+        ctl.prints("put key value", 0, &[]).await?;
+        ctl.prints("doctor", 0, &["no action is needed"]).await
     })
 }
 
@@ -122,13 +122,13 @@ fn the_commands_for_a_conflict_and_for_a_missing_backup_work_as_printed() -> Res
     let flag = format!("--backup-url=file://{}", bucket.path().display());
     Cluster::with(options(1)?.tls().flag(&flag), async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
-        ctl.says("put key value", 0, &[]).await?;
-        ctl.says("backup now", 0, &[]).await?;
+        ctl.prints("put key value", 0, &[]).await?;
+        ctl.prints("backup now", 0, &[]).await?;
         cluster.member(0).kill();
         fs::remove_dir_all(cluster.member(0).data_dir())?;
         cluster.member(0).start()?;
         ctl.remedy("backup-conflict").await?.follow("").await?;
-        ctl.says("backup status --check", 0, &[]).await?;
+        ctl.prints("backup status --check", 0, &[]).await?;
 
         cluster.member(0).once = vec!["--backup-url=file:///dev/null/backup".to_owned()];
         cluster.restart(0).await?;

@@ -19,7 +19,7 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Returns the parameters of a certificate that is a year old, and expires in `days` days and a
 /// half.
-fn ending(name: &str, days: u32) -> Result<CertificateParams> {
+fn expiring(name: &str, days: u32) -> Result<CertificateParams> {
     let mut params = CertificateParams::new(["127.0.0.1".to_owned()])?;
     params.distinguished_name.push(DnType::CommonName, name);
     params.not_before = (SystemTime::now() - 365 * DAY).into();
@@ -27,8 +27,8 @@ fn ending(name: &str, days: u32) -> Result<CertificateParams> {
     Ok(params)
 }
 
-fn authority(days: u32) -> Result<CertifiedIssuer<'static, KeyPair>> {
-    let mut params = ending("authority", days)?;
+fn new_ca(days: u32) -> Result<CertifiedIssuer<'static, KeyPair>> {
+    let mut params = expiring("authority", days)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     Ok(CertifiedIssuer::self_signed(params, KeyPair::generate()?)?)
 }
@@ -36,28 +36,27 @@ fn authority(days: u32) -> Result<CertifiedIssuer<'static, KeyPair>> {
 fn issue(by: &CertifiedIssuer<'_, KeyPair>, pair: &Pair, name: &str, days: u32) -> Result<()> {
     let key = KeyPair::generate()?;
     fs::write(&pair.key, key.serialize_pem())?;
-    Ok(fs::write(&pair.cert, ending(name, days)?.signed_by(&key, by)?.pem())?)
+    Ok(fs::write(&pair.cert, expiring(name, days)?.signed_by(&key, by)?.pem())?)
 }
 
 #[test]
-fn near_ends_are_told_until_the_file_is_replaced() -> Result<()> {
+fn expiring_certificates_are_reported_until_the_file_is_replaced() -> Result<()> {
     Cluster::with(options(1)?.spare(1).tls(), async |cluster| {
         let all = cluster.certificates().expect("the cluster has TLS").clone();
-        let (ctl, issuer, metrics) =
-            (Ctl::at(cluster, 0)?, authority(25)?, cluster.server(1).address);
+        let (ctl, issuer, metrics) = (Ctl::at(cluster, 0)?, new_ca(25)?, cluster.server(1).address);
         cluster.member(0).terminate().await?;
         fs::write(all.ca("client"), issuer.pem())?;
         issue(&issuer, &all.pair("server"), "server", 3)?;
         issue(&issuer, &all.pair("user"), "user", 12)?;
         cluster.member(0).once = vec![format!("--listen-metrics-urls=http://{metrics}")];
         cluster.member(0).start()?;
-        ctl.says("doctor", 20, &["server.crt", "(3 days left)", "(25 days left)"]).await?;
+        ctl.prints("doctor", 20, &["server.crt", "(3 days left)", "(25 days left)"]).await?;
         logged(cluster, &["expires within 7 days", "server.crt"]).await?;
         logged(cluster, &["expires within 30 days", "client-ca.crt"]).await?;
         issue(&issuer, &all.pair("server"), "server", 90)?;
         let days = ["\"own\"} 90\n", "\"authority\"} 25\n", "\"client\"} 12\n", "peer.crt"];
         measured(&[metrics], &days).await?;
-        ctl.says("doctor", 10, &["client \"user\"", "(12 days left)"]).await?;
+        ctl.prints("doctor", 10, &["client \"user\"", "(12 days left)"]).await?;
         ensure!(
             cluster.member(0).log().matches("\"kind\":\"authority\"").count() == 1,
             "warned twice"
@@ -71,25 +70,25 @@ fn auto_tls_renews_its_certificate_at_the_start_and_while_it_serves() -> Result<
     Cluster::with(options(1)?.flag("--auto-tls"), async |cluster| {
         let url = format!("https://{}", cluster.server(0).address);
         let member = cluster.member(0);
-        let folder = member.data_dir().join("fixtures/client");
-        let pair = Pair { cert: folder.join("cert.pem"), key: folder.join("key.pem") };
+        let directory = member.data_dir().join("fixtures/client");
+        let pair = Pair { cert: directory.join("cert.pem"), key: directory.join("key.pem") };
         // etcdctl trusts only the certificate that is in the file when it runs.
         let flags = vec![format!("--endpoints={url}"), format!("--cacert={}", pair.cert.display())];
         let ctl = Ctl(member.binary.clone(), flags);
         member.terminate().await?;
-        issue(&authority(90)?, &pair, "old", 20)?;
+        issue(&new_ca(90)?, &pair, "old", 20)?;
         // Simulate a crash during a renewal, which leaves the new key with the old certificate.
         fs::write(&pair.key, KeyPair::generate()?.serialize_pem())?;
         member.once = vec![format!("--listen-client-urls={url}")];
         member.start()?;
-        ctl.says("doctor", 0, &["healthy"]).await?;
-        issue(&authority(90)?, &pair, "old", 20)?;
+        ctl.prints("doctor", 0, &["healthy"]).await?;
+        issue(&new_ca(90)?, &pair, "old", 20)?;
         let renewed_again = async || {
             // A check between the writes of the key and the certificate causes one more renewal.
             ensure!(member.log().matches("renewed the self-signed certificate").count() >= 2);
             Ok(())
         };
         until(renewed_again, READY_LIMIT).await?;
-        ctl.says("doctor", 0, &["healthy"]).await
+        ctl.prints("doctor", 0, &["healthy"]).await
     })
 }

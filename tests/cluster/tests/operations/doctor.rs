@@ -27,20 +27,20 @@ async fn cut_off(cluster: &mut Cluster, slot: usize) -> Result<()> {
 fn lost_members_are_reported_until_the_printed_recovery_restores_quorum() -> Result<()> {
     Cluster::with(options(3)?.tls(), async |cluster| {
         let (ctl, third) = (Ctl::at(cluster, 0)?, cluster.member(2).name());
-        ctl.says("doctor", 0, &["healthy: 3 of 3 voting members", "failure tolerance is 1"])
+        ctl.prints("doctor", 0, &["healthy: 3 of 3 voting members", "failure tolerance is 1"])
             .await?;
         cluster.member(2).terminate().await?;
-        ctl.says("doctor", 10, &[&third, "is down", "will cause a loss of quorum"]).await?;
+        ctl.prints("doctor", 10, &[&third, "is down", "will cause a loss of quorum"]).await?;
         cut_off(cluster, 2).await?;
-        ctl.says("doctor", 10, &[&third, "has not responded to the leader"]).await?;
+        ctl.prints("doctor", 10, &[&third, "has not responded to the leader"]).await?;
         cluster.member(1).kill();
-        ctl.says("doctor", 20, &["2 of 3 voting members respond, but no leader"]).await?;
+        ctl.prints("doctor", 20, &["2 of 3 voting members respond, but no leader"]).await?;
         cluster.member(2).kill();
         ctl.remedy("no-quorum").await?.follow("yes").await?;
-        ctl.says("put key value", 0, &["OK"]).await?;
-        ctl.says("doctor", 10, &["was recovered", &third]).await?;
+        ctl.prints("put key value", 0, &["OK"]).await?;
+        ctl.prints("doctor", 10, &["was recovered", &third]).await?;
         cluster.member(0).kill();
-        ctl.says("doctor", 2, &["no voting member responded", "connection refused"]).await
+        ctl.prints("doctor", 2, &["no voting member responded", "connection refused"]).await
     })
 }
 
@@ -50,15 +50,15 @@ fn a_removed_member_among_the_endpoints_is_reported_and_rejoins_as_printed() -> 
         let (ctl, third) = (Ctl::at(cluster, 0)?, Ctl::at(cluster, 2)?);
         cluster.member(2).terminate().await?;
         ctl.remedy("down").await?.follow("").await?;
-        ctl.says("doctor", 0, &["healthy: 2 of 2"]).await?;
+        ctl.prints("doctor", 0, &["healthy: 2 of 2"]).await?;
         cut_off(cluster, 2).await?;
         let both = format!("doctor --endpoints={}", cluster.member(2).client_url());
-        ctl.says(&both, 10, &["is no longer a member"]).await?;
+        ctl.prints(&both, 10, &["is no longer a member"]).await?;
         let remedy = third.remedy("removed-member").await?;
         cluster.member(2).terminate().await?;
         remedy.follow("").await?;
         cluster.member(2).start()?;
-        third.says("doctor", 0, &["healthy", "hashes match"]).await?;
+        third.prints("doctor", 0, &["healthy", "hashes match"]).await?;
         ensure!(patiently(async || cluster.members().await).await?.len() == 3);
         Ok(())
     })
@@ -72,9 +72,9 @@ fn a_suspended_member_is_not_reported_as_down_and_the_wait_is_announced() -> Res
         follower.pause()?;
         let waiting = format!("waiting for a response from {}", follower.client_url());
         let texts = ["accepts connections but does not respond", &waiting];
-        ctl.says("doctor --command-timeout=2s", 10, &texts).await?;
+        ctl.prints("doctor --command-timeout=2s", 10, &texts).await?;
         follower.resume()?;
-        ctl.says("doctor", 0, &["healthy: 3 of 3"]).await
+        ctl.prints("doctor", 0, &["healthy: 3 of 3"]).await
     })
 }
 
@@ -86,7 +86,7 @@ fn a_stalled_disk_is_never_reported_as_a_dead_member() -> Result<()> {
         let (ctl, follower) = (Ctl::at(cluster, leader)?, (leader + 1) % 3);
         cluster.member(follower).freeze_disk()?;
         cluster.put_patiently(leader, "key", "value").await?;
-        ctl.says("doctor", 20, &["is running, but its disk is stalled"]).await?;
+        ctl.prints("doctor", 20, &["is running, but its disk is stalled"]).await?;
         cluster.member(follower).thaw_disk()?;
         cluster.wait_equal(READY_LIMIT).await.map(drop)
     })
@@ -100,7 +100,7 @@ fn the_commands_for_alarms_the_quota_and_learners_work_as_printed() -> Result<()
         let (ctl, mut connection) = (Ctl::at(cluster, 0)?, cluster.connection(0));
         add_learner(cluster, 1).await?;
         ctl.remedy("unstarted").await?.follow("").await?;
-        ctl.says("doctor", 0, &["healthy: 1 of 1"]).await?;
+        ctl.prints("doctor", 0, &["healthy: 1 of 1"]).await?;
 
         let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Corrupt.into());
         let member_id = cluster.id_of(0).await?;
@@ -113,24 +113,24 @@ fn the_commands_for_alarms_the_quota_and_learners_work_as_printed() -> Result<()
         }
         let sizes = ctl.remedy("quota-near").await?.follow("").await?;
         ensure!(sizes.contains("1 key  total"), "{sizes}");
-        ctl.says("doctor", 0, &["healthy: "]).await?;
+        ctl.prints("doctor", 0, &["healthy: "]).await?;
 
         for command in [&format!("user add root:{PASSWORD}"), "user add guest:guest"] {
-            ctl.says(command, 0, &[]).await?;
+            ctl.prints(command, 0, &[]).await?;
         }
         while connection.put("key", &value).await.is_ok() {}
-        ctl.says("auth enable", 0, &[]).await?;
+        ctl.prints("auth enable", 0, &[]).await?;
         // etcdctl rejects a flag whose environment variable is set, so the commands must not repeat it.
         let variables = [("ETCDCTL_ENDPOINTS", cluster.member(0).client_url())];
         let root = Ctl(Binary::under_test()?, vec![format!("--user=root:{PASSWORD}")]);
         root.remedy_with("no-space", &variables).await?.follow(PASSWORD).await?;
-        ctl.says(&format!("put key value --user=root:{PASSWORD}"), 0, &["OK"]).await?;
+        ctl.prints(&format!("put key value --user=root:{PASSWORD}"), 0, &["OK"]).await?;
 
-        ctl.says("doctor", 2, &["authenticate with --user"]).await?;
+        ctl.prints("doctor", 2, &["authenticate with --user"]).await?;
         let partly = ["healthy as far as checked", "certificates of m1"];
-        ctl.says("doctor --user=guest:guest", 0, &partly).await?;
-        ctl.says("autopilot enable --user=guest:guest", 1, &["permission denied"]).await?;
-        ctl.says(&format!("autopilot enable --user=root:{PASSWORD}"), 0, &["is on"]).await
+        ctl.prints("doctor --user=guest:guest", 0, &partly).await?;
+        ctl.prints("autopilot enable --user=guest:guest", 1, &["permission denied"]).await?;
+        ctl.prints(&format!("autopilot enable --user=root:{PASSWORD}"), 0, &["is on"]).await
     })
 }
 
@@ -147,7 +147,7 @@ async fn corrupt(cluster: &mut Cluster, slot: usize, text: &str) -> Result<()> {
 }
 
 #[test]
-fn a_corrupt_row_that_only_the_hash_meets_is_reported_in_the_same_run() -> Result<()> {
+fn a_corrupt_row_that_only_hashing_detects_is_reported_in_the_same_run() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
         cluster.put_patiently(0, "key", "never-read").await?;
@@ -159,24 +159,27 @@ fn a_corrupt_row_that_only_the_hash_meets_is_reported_in_the_same_run() -> Resul
             ensure!(text.contains("corrupt"), "{text}");
             Ok(text)
         };
-        let said = until(first_mention, READY_LIMIT).await?;
-        ensure!(said.starts_with("critical: ") && said.contains("`etcdutl rebuild "), "{said}");
+        let printed = until(first_mention, READY_LIMIT).await?;
+        ensure!(
+            printed.starts_with("critical: ") && printed.contains("`etcdutl rebuild "),
+            "{printed}"
+        );
         Ok(())
     })
 }
 
 #[test]
-fn corrupt_rows_of_the_only_member_are_cured_as_printed() -> Result<()> {
+fn corrupt_rows_of_the_only_member_are_repaired_as_printed() -> Result<()> {
     Cluster::with(options(1)?.spare(1), async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
         for (is_overwritten, value) in [(true, "an-old-revision"), (false, "a-current-revision")] {
-            ctl.says(&format!("put {value} {value}-value"), 0, &[]).await?;
+            ctl.prints(&format!("put {value} {value}-value"), 0, &[]).await?;
             let revision = match is_overwritten {
                 true => cluster.put_patiently(0, value, "new").await? - 1,
                 false => 0,
             };
             corrupt(cluster, 0, &format!("{value}-value")).await?;
-            ctl.says(&format!("get {value} --rev={revision}"), 1, &["corrupt"]).await?;
+            ctl.prints(&format!("get {value} --rev={revision}"), 1, &["corrupt"]).await?;
             ctl.remedy("damaged").await?.follow("").await?;
             if !is_overwritten {
                 let remedy = ctl.remedy("damaged").await?;
@@ -184,27 +187,27 @@ fn corrupt_rows_of_the_only_member_are_cured_as_printed() -> Result<()> {
                 remedy.follow("yes").await?;
                 cluster.member(0).start()?;
             }
-            ctl.says("doctor", 0, &["healthy: 1 of 1"]).await?;
+            ctl.prints("doctor", 0, &["healthy: 1 of 1"]).await?;
         }
-        ctl.says("get an-old-revision", 0, &["new"]).await?;
+        ctl.prints("get an-old-revision", 0, &["new"]).await?;
 
         // With an intact learner, the remedy loses nothing.
-        ctl.says("put shared on-both-members", 0, &[]).await?;
+        ctl.prints("put shared on-both-members", 0, &[]).await?;
         add_learner(cluster, 1).await?;
         cluster.member(1).start()?;
-        Ctl::at(cluster, 1)?.says("get shared --consistency=s", 0, &["on-both-members"]).await?;
+        Ctl::at(cluster, 1)?.prints("get shared --consistency=s", 0, &["on-both-members"]).await?;
         corrupt(cluster, 0, "on-both-members").await?;
-        ctl.says("get shared", 1, &["corrupt"]).await?;
+        ctl.prints("get shared", 1, &["corrupt"]).await?;
         let mut promotion = ctl.remedy("damaged").await?;
         let rebuild = promotion.split_last()?;
         ensure!(promotion.follow("").await?.contains("promoted"));
         // Only a member that knows of its promotion serves linearizable reads.
-        Ctl::at(cluster, 1)?.says("get shared", 0, &["on-both-members"]).await?;
+        Ctl::at(cluster, 1)?.prints("get shared", 0, &["on-both-members"]).await?;
         cluster.member(0).terminate().await?;
         rebuild.follow("").await?;
         cluster.member(0).start()?;
-        ctl.says("doctor", 0, &["healthy: 2 of 2", "hashes match"]).await?;
-        ctl.says("get shared", 0, &["on-both-members"]).await
+        ctl.prints("doctor", 0, &["healthy: 2 of 2", "hashes match"]).await?;
+        ctl.prints("get shared", 0, &["on-both-members"]).await
     })
 }
 
@@ -242,16 +245,16 @@ fn compare_under_load(options: Options) -> Result<()> {
                 let text = String::from_utf8(ctl.run("doctor", &[]).await?.stdout)?;
                 ensure!(!text.contains("different data"), "{text}");
             }
-            ctl.says("doctor", 0, &["hashes match"]).await
+            ctl.prints("doctor", 0, &["hashes match"]).await
         };
         tokio::select! {
             checked = checks => checked?,
             () = load => {}
         }
         let revision = cluster.put_patiently(0, "last", "value").await?;
-        ctl.says(&format!("compaction {revision}"), 0, &[]).await?;
-        ctl.says("doctor", 0, &["hashes match"]).await?;
-        ctl.says("doctor --skip-hashes", 0, &["healthy as far as checked"]).await
+        ctl.prints(&format!("compaction {revision}"), 0, &[]).await?;
+        ctl.prints("doctor", 0, &["hashes match"]).await?;
+        ctl.prints("doctor --skip-hashes", 0, &["healthy as far as checked"]).await
     })
 }
 
@@ -262,7 +265,7 @@ fn the_commands_for_a_migration_skipped_hashes_and_autopilot_flags_work_as_print
         // etcd 3.6 has no v2 API, so this member cannot keep a database for it.
         cluster.member(1).once = vec!["--enable-v2".to_owned()];
         cluster.restart(1).await?;
-        ctl.says("doctor", 10, &["the v2 API is enabled"]).await?;
+        ctl.prints("doctor", 10, &["the v2 API is enabled"]).await?;
         let mut export = ctl.remedy("swap-needs-export").await?;
         // The last command is the alternative, which ends the migration.
         export.split_last()?;
@@ -270,13 +273,13 @@ fn the_commands_for_a_migration_skipped_hashes_and_autopilot_flags_work_as_print
         export.follow("").await?;
         ensure!(cluster.member(1).data_dir().join("member/snap/db").exists());
         cluster.member(1).start()?;
-        ctl.says("doctor", 0, &["healthy: 2 of 2"]).await?;
+        ctl.prints("doctor", 0, &["healthy: 2 of 2"]).await?;
         ctl.remedy("reversible").await?.follow("").await?;
         let partial = Ctl::at(cluster, 0)?.with("--skip-hashes").remedy("unchecked").await?;
         partial.follow("").await?;
         cluster.member(1).once = vec!["--autopilot".to_owned()];
         cluster.restart(1).await?;
         ctl.remedy("autopilot-differs").await?.follow("").await?;
-        ctl.says("doctor", 0, &["healthy: 2 of 2"]).await
+        ctl.prints("doctor", 0, &["healthy: 2 of 2"]).await
     })
 }

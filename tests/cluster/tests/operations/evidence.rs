@@ -127,20 +127,20 @@ fn a_write_whose_client_has_left_is_attributed_when_it_is_applied() -> Result<()
 }
 
 #[test]
-fn a_client_without_credentials_adds_little_and_its_calls_are_counted() -> Result<()> {
+fn unauthenticated_calls_are_counted_and_add_few_audit_records() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let path = dir.path().join("audit.log");
     Cluster::with(audited(1, &path)?.flag("--bcrypt-cost=4"), async |cluster| {
         let (ctl, mut c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
         for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
-            ctl.says(line, 0, &[]).await?;
+            ctl.prints(line, 0, &[]).await?;
         }
         let txn =
             TxnRequest { success: vec![delete(&"\x01".repeat(1024)); 4], ..Default::default() };
         for _ in 0..200 {
             ensure!(c.kv.txn(txn.clone()).await.is_err());
         }
-        ctl.says("put /after v --user=root:pw", 0, &[]).await?;
+        ctl.prints("put /after v --user=root:pw", 0, &[]).await?;
         cluster.member(0).terminate().await?;
         let (all, bytes) = (records(&path)?, fs::metadata(&path)?.len());
         ensure!(bytes < 128 << 10, "the log has {bytes} bytes");

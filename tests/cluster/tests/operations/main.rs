@@ -51,17 +51,17 @@ impl Ctl {
     }
 
     /// Runs a command until it exits with `code` and has printed all of `texts`.
-    async fn says(&self, line: &str, code: i32, texts: &[&str]) -> Result<()> {
+    async fn prints(&self, line: &str, code: i32, texts: &[&str]) -> Result<()> {
         let began = Instant::now();
         let attempt = async || {
             // Only the doctor waits for members that are down. It gets longer if the machine is slow.
             let seconds =
                 if line.starts_with("doctor") { 1 + began.elapsed().as_secs() / 4 } else { 30 };
             let output = self.run(&format!("--command-timeout {seconds}s {line}"), &[]).await?;
-            let said = process::all_output(&output);
-            let transcript = format!("$ etcdctl {line}\n{said}[{}]", output.status);
+            let printed = process::all_output(&output);
+            let transcript = format!("$ etcdctl {line}\n{printed}[{}]", output.status);
             let fits =
-                output.status.code() == Some(code) && texts.iter().all(|it| said.contains(it));
+                output.status.code() == Some(code) && texts.iter().all(|it| printed.contains(it));
             ensure!(fits, "expected {code} and {texts:?}:\n{transcript}");
             println!("{transcript}");
             Ok(())

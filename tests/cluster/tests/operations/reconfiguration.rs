@@ -58,7 +58,7 @@ fn parallel_removals_of_all_voters_leave_one_that_serves() -> Result<()> {
         let removed = [removed.0, removed.1, removed.2];
         ensure!(removed.iter().any(Result::is_ok), "{removed:?}");
         let members = patiently(async || cluster.members().await).await?;
-        let survivor = ids.iter().position(|id| *id == members[0].id).expect("it is a founder");
+        let survivor = ids.iter().position(|id| *id == members[0].id).expect("an initial member");
         cluster.put_patiently(survivor, "key", "value").await.map(drop)
     })
 }
@@ -70,7 +70,7 @@ fn the_learner_limit_of_the_member_that_gets_the_request_applies_everywhere() ->
         |cluster: &mut Cluster| cluster.member(0).oxetcd_flags.push("--max-learners=2".to_owned());
     Cluster::with_prepared(options, prepare, async |cluster| {
         add(cluster, 1, "a", true).await?;
-        let refused = add(cluster, 1, "b", true).await.expect_err("its limit is 1");
+        let refused = add(cluster, 1, "b", true).await.expect_err("the learner limit is 1");
         ensure!(refused.to_string().contains("too many learner members"), "{refused}");
         add(cluster, 0, "c", true).await?;
         for slot in 0..3 {
@@ -89,7 +89,8 @@ fn a_certificate_promotes_a_learner_through_a_follower() -> Result<()> {
         until(async || cluster.add(2, true).await, READY_LIMIT).await?;
         let request = pb::MemberPromoteRequest { id: cluster.id_of(2).await? };
         let mut follower = cluster.connection(1 - cluster.wait_leader(READY_LIMIT).await?).cluster;
-        let refused = follower.member_promote(request).await.expect_err("it has not started");
+        let refused =
+            follower.member_promote(request).await.expect_err("the learner has not started");
         ensure!(refused.message().contains("in sync with leader"), "{refused}");
         cluster.member(2).start()?;
         let promoted = patiently(async || Ok(follower.member_promote(request).await?)).await?;

@@ -33,25 +33,25 @@ fn a_member_that_was_restored_from_another_snapshot_is_found_and_rebuilt_as_prin
     Cluster::with(options(3)?.steady().tls().flag("--bcrypt-cost=4"), async |cluster| {
         let ctl = Ctl::at(cluster, 0)?.with(&format!("--user=root:{PASSWORD}"));
         for command in [&format!("user add root:{PASSWORD}"), "auth enable"] {
-            ctl.says(command, 0, &[]).await?;
+            ctl.prints(command, 0, &[]).await?;
         }
         let [old, new] = ["old", "new"].map(|name| cluster.directory.join(name));
         for (value, file) in [("old", &old), ("new", &new)] {
-            ctl.says(&format!("put key {value}"), 0, &[]).await?;
-            ctl.says(&format!("snapshot save {}", file.display()), 0, &[]).await?;
+            ctl.prints(&format!("put key {value}"), 0, &[]).await?;
+            ctl.prints(&format!("snapshot save {}", file.display()), 0, &[]).await?;
         }
         for (slot, file) in [&old, &new, &new].into_iter().enumerate() {
             restore(cluster, slot, file, true)?;
         }
         (0..3).try_for_each(|slot| cluster.member(slot).start())?;
         let first = cluster.member(0).name();
-        ctl.says("doctor", 20, &[&format!("critical: {first}"), "only revision 2"]).await?;
+        ctl.prints("doctor", 20, &[&format!("critical: {first}"), "only revision 2"]).await?;
         let remedy = ctl.remedy("data-differs").await?;
         cluster.member(0).terminate().await?;
         remedy.follow(PASSWORD).await?;
         cluster.member(0).start()?;
-        ctl.says("doctor", 0, &["healthy: 3 of 3", "hashes match"]).await?;
-        ctl.says("get key", 0, &["new"]).await
+        ctl.prints("doctor", 0, &["healthy: 3 of 3", "hashes match"]).await?;
+        ctl.prints("get key", 0, &["new"]).await
     })
 }
 
@@ -60,7 +60,7 @@ fn members_that_were_restored_without_cluster_flags_are_found_and_joined_as_prin
 {
     Cluster::with(options(2)?, async |cluster| {
         let (ctl, file) = (Ctl::at(cluster, 0)?, cluster.directory.join("snapshot"));
-        ctl.says(&format!("snapshot save {}", file.display()), 0, &[]).await?;
+        ctl.prints(&format!("snapshot save {}", file.display()), 0, &[]).await?;
         (0..2).try_for_each(|slot| restore(cluster, slot, &file, false))?;
         (0..2).try_for_each(|slot| cluster.member(slot).start())?;
         logged(cluster, &["differs from the peer URLs in the membership", "localhost:2380"])
@@ -83,18 +83,18 @@ fn members_that_were_restored_without_cluster_flags_are_found_and_joined_as_prin
         second.join_as(listed.context("no settings")?.trim_matches('"'), "existing");
         second.start()?;
         ctl.remedy("learner-ready").await?.follow("").await?;
-        both.says("doctor", 0, &["healthy: 2 of 2", "hashes match"]).await
+        both.prints("doctor", 0, &["healthy: 2 of 2", "hashes match"]).await
     })
 }
 
 #[test]
-fn endpoints_of_clusters_with_different_ids_are_told_apart() -> Result<()> {
+fn endpoints_of_clusters_with_different_ids_are_distinguished() -> Result<()> {
     Cluster::with(options(1)?.spare(1), async |cluster| {
         let stray = cluster.member(1);
         stray.join_as(&stray.initial_entry(), "new");
         stray.start()?;
         let both = format!("doctor --endpoints={}", stray.client_url());
-        Ctl::at(cluster, 0)?.says(&both, 20, &["clients that use both see different data"]).await
+        Ctl::at(cluster, 0)?.prints(&both, 20, &["clients that use both see different data"]).await
     })
 }
 
@@ -108,23 +108,23 @@ fn an_old_wal_dir_does_not_undo_a_restore() -> Result<()> {
             cluster.member(0).once = vec![format!("--wal-dir={}", wal_dir.display())];
             cluster.member(0).start()
         };
-        ctl.says("put key value", 0, &[]).await?;
-        ctl.says(&format!("snapshot save {}", file.display()), 0, &[]).await?;
+        ctl.prints("put key value", 0, &[]).await?;
+        ctl.prints(&format!("snapshot save {}", file.display()), 0, &[]).await?;
         cluster.member(0).terminate().await?;
         fs::rename(&own, &wal_dir)?;
         start(cluster)?;
         // The second time, the old WAL itself begins with a restore.
         for evidence in ["this WAL has no record of that", "this WAL has later writes"] {
-            ctl.says("del key", 0, &[]).await?;
+            ctl.prints("del key", 0, &[]).await?;
             restore(cluster, 0, &file, true)?;
             start(cluster)?;
-            ensure!(cluster.member(0).wait_end(READY_LIMIT).await? == Some(1));
+            ensure!(cluster.member(0).wait_exit(READY_LIMIT).await? == Some(1));
             logged(cluster, &["different histories", evidence, "put that directory in its place"])
                 .await?;
             fs::remove_dir_all(&wal_dir)?;
             fs::rename(&own, &wal_dir)?;
             start(cluster)?;
-            ctl.says("get key", 0, &["value"]).await?;
+            ctl.prints("get key", 0, &["value"]).await?;
         }
         Ok(())
     })
@@ -134,7 +134,7 @@ fn an_old_wal_dir_does_not_undo_a_restore() -> Result<()> {
 fn a_removed_member_refuses_to_force_a_new_cluster_or_serves() -> Result<()> {
     Cluster::with(options(3)?, async |cluster| {
         until(async || cluster.remove(2).await, READY_LIMIT).await?;
-        cluster.member(2).wait_end(READY_LIMIT).await?;
+        cluster.member(2).wait_exit(READY_LIMIT).await?;
         // Otherwise they could notify it of its removal again, before it has applied theirs.
         (0..2).for_each(|slot| cluster.member(slot).kill());
         cluster.member(2).once = vec!["--force-new-cluster".to_owned()];

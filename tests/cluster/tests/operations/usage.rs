@@ -42,7 +42,7 @@ pub(crate) async fn fill(connection: &Connection, key: &str) -> Result<usize> {
 
 /// Waits until a member rejects a put to `key` that would fit in an empty prefix.
 async fn rejects(cluster: &mut Cluster, slot: usize, key: &str) -> Result<()> {
-    Ctl::at(cluster, slot)?.says("quota list", 0, &["/events/ uses 9.4 kB of 10 kB"]).await?;
+    Ctl::at(cluster, slot)?.prints("quota list", 0, &["/events/ uses 9.4 kB of 10 kB"]).await?;
     ensure!(fill(&cluster.connection(slot), key).await? == 0);
     Ok(())
 }
@@ -56,7 +56,7 @@ fn txn(op: Op) -> TxnRequest {
 fn a_full_prefix_rejects_only_its_own_puts_until_it_is_compacted() -> Result<()> {
     Cluster::with(options(1)?.flag("--quota-prefixes=/t/*/=5kB,/t/big/=20kB"), async |cluster| {
         let (ctl, mut c) = (Ctl::at(cluster, 0)?, cluster.connection(0));
-        ctl.says("quota list", 0, &["/t/*/ uses 0 B of 5.0 kB (0%): ok, set by flag"]).await?;
+        ctl.prints("quota list", 0, &["/t/*/ uses 0 B of 5.0 kB (0%): ok, set by flag"]).await?;
         let filled =
             [fill(&c, "/t/a/k").await?, fill(&c, "/t/b/k").await?, fill(&c, "/t/big/k").await?];
         ensure!(filled == [4, 4, 19], "{filled:?}");
@@ -66,7 +66,8 @@ fn a_full_prefix_rejects_only_its_own_puts_until_it_is_compacted() -> Result<()>
         ensure!(c.kv.txn(nested).await.is_err_and(|status| is_full(&status)));
         c.put("/other", &"v".repeat(50_000)).await?;
         ensure!(c.maintenance.alarm(AlarmRequest::default()).await?.into_inner().alarms.is_empty());
-        ctl.says("doctor", 10, &["puts under /t/a/ are rejected", "quota set /t/a/ 10000"]).await?;
+        ctl.prints("doctor", 10, &["puts under /t/a/ are rejected", "quota set /t/a/ 10000"])
+            .await?;
         let series =
             [r#"oxetcd_prefix_quota_bytes{prefix="/t/*/"} 5000"#, "quota_rejections_total 4"];
         measured(&[cluster.server(0).address], &series).await?;
@@ -91,12 +92,12 @@ fn a_full_prefix_rejects_only_its_own_puts_until_it_is_compacted() -> Result<()>
             PutRequest { key: "/t/copy/k".into(), ignore_value: true, ..Default::default() };
         ensure!(c.kv.put(again).await.is_err_and(|status| is_full(&status)));
 
-        ctl.says("quota set /t/a 1x", 128, &["not a valid size"]).await?;
-        ctl.says("quota set /t/* 1", 1, &["whole path segment"]).await?;
-        ctl.says("quota remove /t/big/", 1, &["set it to 0"]).await?;
-        ctl.says("quota set /t/a/ 0", 0, &["unlimited, set by etcdctl"]).await?;
+        ctl.prints("quota set /t/a 1x", 128, &["not a valid size"]).await?;
+        ctl.prints("quota set /t/* 1", 1, &["whole path segment"]).await?;
+        ctl.prints("quota remove /t/big/", 1, &["set it to 0"]).await?;
+        ctl.prints("quota set /t/a/ 0", 0, &["unlimited, set by etcdctl"]).await?;
         c.put("/t/a/k", &"v".repeat(50_000)).await?;
-        ctl.says("quota remove /t/a/", 0, &["Removed"]).await?;
+        ctl.prints("quota remove /t/a/", 0, &["Removed"]).await?;
         ensure!(fill(&c, "/t/a/k").await? == 0);
         Ok(())
     })
@@ -112,7 +113,7 @@ fn a_quota_set_at_run_time_counts_existing_data_and_survives_restarts_and_snapsh
         for _ in 0..9 {
             c.put("/events/k", &"v".repeat(990)).await?;
         }
-        ctl.says("quota set /events/ 10kB", 0, &["/events/ uses"]).await?;
+        ctl.prints("quota set /events/ 10kB", 0, &["/events/ uses"]).await?;
         rejects(cluster, 0, "/events/new").await?;
         cluster.restart(0).await?;
         rejects(cluster, 0, "/events/new").await?;
@@ -125,14 +126,14 @@ fn a_quota_set_at_run_time_counts_existing_data_and_survives_restarts_and_snapsh
         cluster.member(1).start()?;
         cluster.promote(1, READY_LIMIT).await?;
         logged(cluster, &["applied snapshot"]).await?;
-        ctl.says("doctor", 10, &["/events/"]).await?;
-        Ctl::at(cluster, 1)?.says("get /other", 0, &[]).await?;
+        ctl.prints("doctor", 10, &["/events/"]).await?;
+        Ctl::at(cluster, 1)?.prints("get /other", 0, &[]).await?;
         rejects(cluster, 1, "/events/new").await?;
         let top = ctl.remedy("prefix-full").await?.follow("").await?;
         ensure!(top.contains("REFUSED CLIENT") && top.contains("addr:127.0.0.1"), "{top}");
-        ctl.says("put /events/new v", 0, &["OK"]).await?;
+        ctl.prints("put /events/new v", 0, &["OK"]).await?;
         cluster.member(1).kill();
-        ctl.says(
+        ctl.prints(
             "top --command-timeout=3s",
             0,
             &["1 of 2 members", "is not included (unreachable)", "/events/"],
@@ -147,14 +148,14 @@ fn members_that_run_etcd_ignore_quotas_and_are_listed_as_such() -> Result<()> {
     let binaries = vec![Binary::under_test()?, Binary::reference()?];
     Cluster::with(Options { binaries, ..options(2)?.steady() }, async |cluster| {
         let ctl = Ctl::at(cluster, 0)?;
-        Ctl::at(cluster, 1)?.says("quota set /events/ 5kB", 1, &["it is etcd"]).await?;
-        ctl.says("quota set /events/ 5kB", 0, &["ok, set by etcdctl", "does not enforce quotas"])
+        Ctl::at(cluster, 1)?.prints("quota set /events/ 5kB", 1, &["it is etcd"]).await?;
+        ctl.prints("quota set /events/ 5kB", 0, &["ok, set by etcdctl", "does not enforce quotas"])
             .await?;
         ensure!(fill(&cluster.connection(0), "/events/k").await? == 4);
         cluster.connection(1).put("/events/k", &"v".repeat(5000)).await?;
         cluster.wait_equal(READY_LIMIT).await?;
         let texts = ["1 of 2 members", "(not-supported): it runs etcd", "9.3 kB"];
-        Ctl::at(cluster, 1)?.says("top", 0, &texts).await
+        Ctl::at(cluster, 1)?.prints("top", 0, &texts).await
     })
 }
 
@@ -204,27 +205,31 @@ fn top_attributes_load_watchers_leases_and_writes_and_requires_root() -> Result<
         ensure!(writers == [(revision, "KV/Put")], "{writers:?}");
 
         c.put("/\x1b[2J\n/x/y", "").await?;
-        ctl.says("top --limit=99", 0, &["1 of 1 members", r"/\x1b[2J\n/x/", "SLOW REQUEST"])
+        ctl.prints("top --limit=99", 0, &["1 of 1 members", r"/\x1b[2J\n/x/", "SLOW REQUEST"])
             .await?;
-        ctl.says("top -w json --sort-by=leases", 0, &[r#""prefixes":[{"name":"/registry/pods/""#])
-            .await?;
-        ctl.says("quota set /full/ 1", 0, &[]).await?;
+        ctl.prints(
+            "top -w json --sort-by=leases",
+            0,
+            &[r#""prefixes":[{"name":"/registry/pods/""#],
+        )
+        .await?;
+        ctl.prints("quota set /full/ 1", 0, &[]).await?;
         ensure!(fill(&c, "/full/k").await? == 0);
         for line in ["user add root:r", "user add u:u", "user grant-role root root", "auth enable"]
         {
-            ctl.says(line, 0, &[]).await?;
+            ctl.prints(line, 0, &[]).await?;
         }
-        ctl.says("top --user=u:u", 1, &["permission denied", "root role"]).await?;
-        ctl.says("quota set /a 1 --user=u:u", 1, &["permission denied"]).await?;
-        ctl.says("quota set /a 1 --user=root:r", 0, &[]).await?;
-        ctl.says("put /a v --user=u:u", 1, &["permission denied"]).await?;
-        ctl.says("quota list", 1, &["user name is empty"]).await?;
+        ctl.prints("top --user=u:u", 1, &["permission denied", "root role"]).await?;
+        ctl.prints("quota set /a 1 --user=u:u", 1, &["permission denied"]).await?;
+        ctl.prints("quota set /a 1 --user=root:r", 0, &[]).await?;
+        ctl.prints("put /a v --user=u:u", 1, &["permission denied"]).await?;
+        ctl.prints("quota list", 1, &["user name is empty"]).await?;
         ensure!(usage.watchers(WatchersRequest::default()).await.is_err());
         ensure!(usage.writers(WritersRequest::default()).await.is_err());
-        ctl.says("top --user=root:r", 0, &["user:root"]).await?;
+        ctl.prints("top --user=root:r", 0, &["user:root"]).await?;
 
         // The doctor names the client that was refused last, and its command lists the other one too.
-        ctl.says("put /full/k v --user=root:r", 1, &["database space exceeded"]).await?;
+        ctl.prints("put /full/k v --user=root:r", 1, &["database space exceeded"]).await?;
         let mut shell = Shell::new()?;
         shell.environment.push(("ETCDCTL_USER".to_owned(), "root:r".to_owned()));
         let doctor = shell.run(&format!("etcdctl doctor {}", ctl.1.join(" ")), "").await?.stdout;

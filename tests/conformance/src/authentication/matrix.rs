@@ -54,12 +54,12 @@ pub async fn run(member: &Member) -> Result<Matrix> {
     }
     let mut matrix = Matrix::new();
     for row in rows() {
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         for token in &tokens {
-            answers.push(call(&client, &row, token.as_deref()).await);
+            results.push(call(&client, &row, token.as_deref()).await);
         }
         let method = row.path.trim_start_matches('/').replace("etcdserverpb.", "");
-        matrix.insert(format!("{method} {}", row.name), answers);
+        matrix.insert(format!("{method} {}", row.name), results);
     }
     Ok(matrix)
 }
@@ -67,17 +67,18 @@ pub async fn run(member: &Member) -> Result<Matrix> {
 /// Formats a matrix. Each call is followed by its results, with the callers that got them.
 pub fn text(matrix: &Matrix) -> String {
     let mut text = String::new();
-    for (call, answers) in matrix {
-        writeln!(text, "{call}").expect("a string grows");
-        let mut by_answer: Vec<(&str, Vec<&str>)> = Vec::new();
-        for (caller, answer) in CALLERS.iter().zip(answers) {
-            match by_answer.last_mut() {
-                Some((last, callers)) if last == answer => callers.push(caller),
-                _ => by_answer.push((answer, vec![caller])),
+    for (call, results) in matrix {
+        writeln!(text, "{call}").expect("writing to a string cannot fail");
+        let mut by_result: Vec<(&str, Vec<&str>)> = Vec::new();
+        for (caller, result) in CALLERS.iter().zip(results) {
+            match by_result.last_mut() {
+                Some((last, callers)) if last == result => callers.push(caller),
+                _ => by_result.push((result, vec![caller])),
             }
         }
-        for (answer, callers) in by_answer {
-            writeln!(text, "    {}: {answer}", callers.join(" ")).expect("a string grows");
+        for (result, callers) in by_result {
+            writeln!(text, "    {}: {result}", callers.join(" "))
+                .expect("writing to a string cannot fail");
         }
     }
     text
@@ -113,18 +114,18 @@ async fn call(client: &Client, row: &Row, token: Option<&str>) -> String {
         let token = token.parse().expect("tokens are ASCII");
         request.metadata_mut().insert("token", token);
     }
-    let answer = if row.streams {
+    let result = if row.streams {
         wire::streaming_with(channel, &row.path, request.map(|body| vec![body])).await
     } else {
         wire::unary_with(channel, &row.path, request).await.map(Some)
     };
-    match answer {
+    match result {
         Err(status) => shown(&status),
         Ok(None) => "end of stream".to_owned(),
         Ok(Some(body)) if row.path.ends_with("/Watch") => {
-            let answer = pb::WatchResponse::decode(body).expect("an answer of Watch");
-            if answer.canceled {
-                format!("canceled: {}", answer.cancel_reason)
+            let result = pb::WatchResponse::decode(body).expect("a watch response");
+            if result.canceled {
+                format!("canceled: {}", result.cancel_reason)
             } else {
                 "ok".into()
             }

@@ -3,6 +3,8 @@
 //! Exits with 0 if there is no difference, 1 if the servers differ, and 2 if a server crashed or
 //! failed to start.
 
+#![forbid(unsafe_code)]
+
 use std::{path::PathBuf, process::ExitCode, time::Instant};
 
 use anyhow::{Result, ensure};

@@ -1,6 +1,8 @@
 //! Replays the traffic of a Kubernetes API server against oxetcd or a real etcd, and fails on the
 //! first wrong response.
 
+#![forbid(unsafe_code)]
+
 use std::{path::PathBuf, time::Instant};
 
 use anyhow::Result;
@@ -40,7 +42,7 @@ async fn main() -> Result<()> {
     let Arguments { pods, page, changes, .. } = arguments;
     let started = Instant::now();
     replay(&client, Scale { pods, page, changes }, true).await?;
-    member.assert_sound();
+    member.assert_no_crash();
     let path = binary.path().display();
     println!(
         "{path}: {pods} objects, {changes} changes, all answers right, {:?}",

@@ -4,13 +4,15 @@
 //! Exits with 0 if there is no difference, 1 if the servers differ, and 2 if a server crashed or
 //! failed to start.
 
+#![forbid(unsafe_code)]
+
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::{Result, ensure};
 use clap::Parser;
 use conformance::{
     member::Binary,
-    rights::{Summary, run},
+    permissions::{Summary, run},
 };
 
 /// What to compare and how long.

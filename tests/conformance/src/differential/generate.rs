@@ -18,7 +18,7 @@ use api::etcdserverpb as pb;
 use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
-use super::op::{Answer, Op};
+use super::op::{Op, Outcome};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
@@ -40,7 +40,7 @@ pub struct Generator {
     settled: bool,
     leases: BTreeSet<i64>,
     /// The revisions at which the key space may have been empty.
-    bare: BTreeSet<i64>,
+    maybe_empty: BTreeSet<i64>,
     counter: u64,
 }
 
@@ -59,9 +59,9 @@ const WEIGHTS: &[(Kind, u32)] = &[
     (Kind::Compact, 8),
     (Kind::Hash, 5),
     (Kind::Replay, 5),
-    (Kind::Standing, 8),
+    (Kind::LongLived, 8),
     (Kind::Gather, 6),
-    (Kind::Look, 8),
+    (Kind::Inspect, 8),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -76,9 +76,9 @@ enum Kind {
     Compact,
     Hash,
     Replay,
-    Standing,
+    LongLived,
     Gather,
-    Look,
+    Inspect,
 }
 
 impl Generator {
@@ -95,7 +95,7 @@ impl Generator {
             compactions: Vec::new(),
             settled: true,
             leases: BTreeSet::new(),
-            bare: BTreeSet::from([1]),
+            maybe_empty: BTreeSet::from([1]),
             counter: 0,
         };
         generator.queue_anchor();
@@ -120,42 +120,44 @@ impl Generator {
             Kind::Compact => self.compact(),
             Kind::Hash => self.hash(),
             Kind::Replay => Op::Replay(self.replay()),
-            Kind::Standing => self.standing(),
+            Kind::LongLived => self.long_lived(),
             Kind::Gather => Op::Gather,
-            Kind::Look => self.look(),
+            Kind::Inspect => self.inspect(),
         }
     }
 
     /// Updates the generator's knowledge from a response.
-    pub fn observe(&mut self, op: &Op, answer: &Answer) {
-        if let Some(revision) = answer.revision() {
+    pub fn observe(&mut self, op: &Op, response: &Outcome) {
+        if let Some(revision) = response.revision() {
             self.revision = self.revision.max(revision);
         }
-        match (op, answer) {
-            (Op::LeaseGrant(request), Answer::LeaseGrant(_)) => {
+        match (op, response) {
+            (Op::LeaseGrant(request), Outcome::LeaseGrant(_)) => {
                 self.leases.insert(request.id);
             }
-            (Op::LeaseRevoke(request), Answer::LeaseRevoke(_)) => {
+            (Op::LeaseRevoke(request), Outcome::LeaseRevoke(_)) => {
                 self.leases.remove(&request.id);
             }
-            (Op::Compact(request), answer) => {
-                if matches!(answer, Answer::Compact(_)) {
+            (Op::Compact(request), response) => {
+                if matches!(response, Outcome::Compact(_)) {
                     self.compactions.push(request.revision);
                     self.settled = request.physical;
                 } else if request.physical {
                     self.settled = true;
                 }
             }
-            (Op::DeleteRange(request), _) if open_ended(&request.range_end) => self.bared(),
-            (Op::Txn(request), _) if deletes_to_the_end(request) => self.bared(),
+            (Op::DeleteRange(request), _) if open_ended(&request.range_end) => {
+                self.mark_maybe_empty()
+            }
+            (Op::Txn(request), _) if deletes_to_the_end(request) => self.mark_maybe_empty(),
             _ => {}
         }
     }
 
     /// Records that the key space may be empty at this revision, and queues a put. The hash of an
     /// empty key space depends on the progress of a compaction, so it must never be requested.
-    fn bared(&mut self) {
-        self.bare.insert(self.revision);
+    fn mark_maybe_empty(&mut self) {
+        self.maybe_empty.insert(self.revision);
         self.queue_anchor();
     }
 
@@ -211,7 +213,7 @@ impl Generator {
             5 | 6 => 0,
             _ => self.revision - self.rng.random_range(0..span),
         };
-        let op = if self.bare.contains(&revision) {
+        let op = if self.maybe_empty.contains(&revision) {
             Op::AlarmGet(pb::AlarmRequest::default())
         } else {
             Op::HashKv(pb::HashKvRequest { revision })
@@ -224,7 +226,7 @@ impl Generator {
     }
 
     /// Draws a read-only call of the cluster, lease or maintenance service.
-    fn look(&mut self) -> Op {
+    fn inspect(&mut self) -> Op {
         match self.rng.random_range(0..4) {
             0 => Op::MemberList(pb::MemberListRequest { linearizable: self.rng.random() }),
             1 => Op::LeaseLeases,
@@ -254,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_seed_is_one_sequence() {
+    fn the_same_seed_gives_the_same_sequence() {
         let options = Options { same_version: true };
         let (mut a, mut b) = (Generator::new(7, options), Generator::new(7, options));
         for _ in 0..2000 {

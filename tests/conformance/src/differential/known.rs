@@ -5,7 +5,7 @@ use tonic::Code;
 
 use super::{
     normalise::for_each_range,
-    op::{Answer, Failure, Op},
+    op::{Failure, Op, Outcome},
 };
 use crate::client::decode_one;
 
@@ -20,7 +20,7 @@ pub struct Known {
     /// The version that introduced the change.
     since: Version,
     /// Removes this difference from two responses. The first is that of the older server.
-    forgive: fn(&Op, &mut Answer, &mut Answer),
+    allow: fn(&Op, &mut Outcome, &mut Outcome),
 }
 
 pub const KNOWN: &[Known] = &[
@@ -28,26 +28,26 @@ pub const KNOWN: &[Known] = &[
         name: "invalid sort option",
         reason: "3.6 refuses sort orders and targets that have no name; 3.5 takes them for none",
         since: (3, 6),
-        forgive: forgive_sort_option,
+        allow: allow_sort_option,
     },
     Known {
         name: "keys_only lease",
         reason: "3.7 answers keys_only from its index, which knows no lease",
         since: (3, 7),
-        forgive: forgive_keys_only_lease,
+        allow: allow_keys_only_lease,
     },
     Known {
         name: "hash_revision",
         reason: "HashKVResponse has this field since 3.6",
         since: (3, 6),
-        forgive: forgive_hash_revision,
+        allow: allow_hash_revision,
     },
     Known {
         name: "order of checks in a transaction",
         reason: "3.5 looks at all puts first and then at all ranges, 3.6 at one operation after the \
                  other, so the first error found may be another",
         since: (3, 6),
-        forgive: forgive_check_order,
+        allow: allow_check_order,
     },
 ];
 
@@ -56,9 +56,9 @@ pub const KNOWN: &[Known] = &[
 pub fn compare(
     op: &Op,
     versions: (Version, Version),
-    left: &Answer,
-    right: &Answer,
-) -> Result<Vec<&'static str>, Box<(Answer, Answer)>> {
+    left: &Outcome,
+    right: &Outcome,
+) -> Result<Vec<&'static str>, Box<(Outcome, Outcome)>> {
     if left == right {
         return Ok(Vec::new());
     }
@@ -71,9 +71,9 @@ pub fn compare(
         }
         let before = (left.clone(), right.clone());
         if versions.0 <= versions.1 {
-            (known.forgive)(op, &mut left, &mut right);
+            (known.allow)(op, &mut left, &mut right);
         } else {
-            (known.forgive)(op, &mut right, &mut left);
+            (known.allow)(op, &mut right, &mut left);
         }
         if before != (left.clone(), right.clone()) {
             met.push(known.name);
@@ -82,10 +82,10 @@ pub fn compare(
     if left == right { Ok(met) } else { Err(Box::new((left, right))) }
 }
 
-fn forgive_sort_option(op: &Op, older: &mut Answer, newer: &mut Answer) {
+fn allow_sort_option(op: &Op, older: &mut Outcome, newer: &mut Outcome) {
     let Op::Range(request) = op else { return };
     let named = (0..=2).contains(&request.sort_order) && (0..=4).contains(&request.sort_target);
-    let refused = Answer::Error(Failure {
+    let refused = Outcome::Error(Failure {
         code: Code::InvalidArgument,
         message: "etcdserver: invalid sort option".to_owned(),
     });
@@ -94,19 +94,19 @@ fn forgive_sort_option(op: &Op, older: &mut Answer, newer: &mut Answer) {
     }
 }
 
-fn forgive_keys_only_lease(op: &Op, older: &mut Answer, newer: &mut Answer) {
+fn allow_keys_only_lease(op: &Op, older: &mut Outcome, newer: &mut Outcome) {
     match (op, older, newer) {
         (
             Op::Range(request) | Op::RangeStream(request),
-            Answer::Range(older),
-            Answer::Range(newer),
+            Outcome::Range(older),
+            Outcome::Range(newer),
         ) => forget_leases(request, older, newer),
-        (Op::Txn(request), Answer::Txn(older), Answer::Txn(newer)) => {
-            let mut answers = Vec::new();
-            for_each_range(request, newer, &mut |_, answer| answers.push(answer.clone()));
-            let mut answers = answers.iter();
+        (Op::Txn(request), Outcome::Txn(older), Outcome::Txn(newer)) => {
+            let mut responses = Vec::new();
+            for_each_range(request, newer, &mut |_, response| responses.push(response.clone()));
+            let mut responses = responses.iter();
             for_each_range(request, older, &mut |request, older| {
-                if let Some(newer) = answers.next() {
+                if let Some(newer) = responses.next() {
                     forget_leases(request, older, newer);
                 }
             });
@@ -130,8 +130,8 @@ fn forget_leases(
     }
 }
 
-fn forgive_hash_revision(op: &Op, older: &mut Answer, newer: &mut Answer) {
-    let (Op::HashKv(request), Answer::HashKv(older), Answer::HashKv(newer)) = (op, older, newer)
+fn allow_hash_revision(op: &Op, older: &mut Outcome, newer: &mut Outcome) {
+    let (Op::HashKv(request), Outcome::HashKv(older), Outcome::HashKv(newer)) = (op, older, newer)
     else {
         return;
     };
@@ -143,14 +143,14 @@ fn forgive_hash_revision(op: &Op, older: &mut Answer, newer: &mut Answer) {
 }
 
 /// Both transactions fail, but one because of a put and the other because of a range.
-fn forgive_check_order(op: &Op, older: &mut Answer, newer: &mut Answer) {
+fn allow_check_order(op: &Op, older: &mut Outcome, newer: &mut Outcome) {
     const OF_PUTS: &[&str] =
         &["etcdserver: key not found", "etcdserver: requested lease not found"];
     const OF_RANGES: &[&str] = &[
         "etcdserver: mvcc: required revision is a future revision",
         "etcdserver: mvcc: required revision has been compacted",
     ];
-    let (Op::Txn(_), Answer::Error(put), Answer::Error(range)) = (op, &*older, &*newer) else {
+    let (Op::Txn(_), Outcome::Error(put), Outcome::Error(range)) = (op, &*older, &*newer) else {
         return;
     };
     if OF_PUTS.contains(&put.message.as_str()) && OF_RANGES.contains(&range.message.as_str()) {
@@ -165,12 +165,12 @@ mod tests {
     const OLD: Version = (3, 5);
     const NEW: Version = (3, 7);
 
-    fn hash(hash: u32, hash_revision: i64) -> Answer {
-        Answer::HashKv(pb::HashKvResponse { hash, hash_revision, ..Default::default() })
+    fn hash(hash: u32, hash_revision: i64) -> Outcome {
+        Outcome::HashKv(pb::HashKvResponse { hash, hash_revision, ..Default::default() })
     }
 
     #[test]
-    fn forgives_between_the_versions_that_differ() {
+    fn a_known_difference_is_allowed_only_between_its_versions() {
         let op = Op::HashKv(pb::HashKvRequest { revision: 7 });
         let met = compare(&op, (OLD, NEW), &hash(1, 0), &hash(1, 7)).unwrap();
         assert_eq!(met, ["hash_revision"]);
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn forgives_nothing_beside_the_difference() {
+    fn a_known_difference_hides_no_other_difference() {
         let op = Op::HashKv(pb::HashKvRequest { revision: 7 });
         assert!(compare(&op, (OLD, NEW), &hash(1, 0), &hash(2, 7)).is_err());
         assert!(compare(&op, (OLD, NEW), &hash(1, 0), &hash(1, 8)).is_err());

@@ -8,7 +8,7 @@ use api::{
     kv::{KeyValue, RawKeyValue},
 };
 
-use super::op::{Answer, Op, Watched};
+use super::op::{Op, Outcome, Watched};
 use crate::client::decode_one;
 
 /// The values that a server puts into its response headers.
@@ -25,48 +25,48 @@ const OWN: u64 = 1;
 
 impl Identity {
     /// Makes the response to `op` comparable.
-    pub fn normalise(&self, op: &Op, answer: &mut Answer) {
-        match answer {
-            Answer::Range(answer) => {
-                self.header(&mut answer.header);
+    pub fn normalise(&self, op: &Op, response: &mut Outcome) {
+        match response {
+            Outcome::Range(response) => {
+                self.header(&mut response.header);
                 if let Op::Range(request) | Op::RangeStream(request) = op {
-                    settle_ties(request, answer);
+                    settle_ties(request, response);
                 }
             }
-            Answer::Put(answer) => self.header(&mut answer.header),
-            Answer::DeleteRange(answer) => self.header(&mut answer.header),
-            Answer::Txn(answer) => {
-                self.header(&mut answer.header);
+            Outcome::Put(response) => self.header(&mut response.header),
+            Outcome::DeleteRange(response) => self.header(&mut response.header),
+            Outcome::Txn(response) => {
+                self.header(&mut response.header);
                 if let Op::Txn(request) = op {
-                    for_each_range(request, answer, &mut |request, answer| {
-                        settle_ties(request, answer);
+                    for_each_range(request, response, &mut |request, response| {
+                        settle_ties(request, response);
                     });
                 }
             }
-            Answer::Compact(answer) => self.header(&mut answer.header),
-            Answer::LeaseGrant(answer) => self.header(&mut answer.header),
-            Answer::LeaseRevoke(answer) => self.header(&mut answer.header),
-            Answer::LeaseKeepAlive(answer) => self.header(&mut answer.header),
-            Answer::LeaseTimeToLive(answer) => {
-                self.header(&mut answer.header);
-                answer.keys.sort();
+            Outcome::Compact(response) => self.header(&mut response.header),
+            Outcome::LeaseGrant(response) => self.header(&mut response.header),
+            Outcome::LeaseRevoke(response) => self.header(&mut response.header),
+            Outcome::LeaseKeepAlive(response) => self.header(&mut response.header),
+            Outcome::LeaseTimeToLive(response) => {
+                self.header(&mut response.header);
+                response.keys.sort();
             }
-            Answer::LeaseLeases(answer) => {
-                self.header(&mut answer.header);
+            Outcome::LeaseLeases(response) => {
+                self.header(&mut response.header);
                 // They are ordered by remaining TTL, which can have ties.
-                answer.leases.sort_by_key(|lease| lease.id);
+                response.leases.sort_by_key(|lease| lease.id);
             }
-            Answer::MemberList(answer) => {
-                self.header(&mut answer.header);
-                answer.members.iter_mut().for_each(|member| self.member(member));
+            Outcome::MemberList(response) => {
+                self.header(&mut response.header);
+                response.members.iter_mut().for_each(|member| self.member(member));
             }
-            Answer::Alarm(answer) => self.header(&mut answer.header),
-            Answer::HashKv(answer) => self.header(&mut answer.header),
-            Answer::Watched(watched) => self.watched(watched),
-            Answer::Gathered(all) => {
+            Outcome::Alarm(response) => self.header(&mut response.header),
+            Outcome::HashKv(response) => self.header(&mut response.header),
+            Outcome::Watched(watched) => self.watched(watched),
+            Outcome::Gathered(all) => {
                 all.iter_mut().for_each(|(_, watched)| self.watched(watched));
             }
-            Answer::Nothing | Answer::Error(_) => {}
+            Outcome::Nothing | Outcome::Error(_) => {}
         }
     }
 
@@ -110,17 +110,17 @@ impl Identity {
 /// Calls `visit` for every range of a transaction's executed branches, with its request.
 pub fn for_each_range(
     request: &pb::TxnRequest,
-    answer: &mut pb::TxnResponse,
+    response: &mut pb::TxnResponse,
     visit: &mut impl FnMut(&pb::RangeRequest, &mut pb::RangeResponse),
 ) {
-    let requests = if answer.succeeded { &request.success } else { &request.failure };
-    for (request, answer) in requests.iter().zip(&mut answer.responses) {
-        match (&request.request, &mut answer.response) {
-            (Some(Request::RequestRange(request)), Some(Response::ResponseRange(answer))) => {
-                visit(request, answer);
+    let requests = if response.succeeded { &request.success } else { &request.failure };
+    for (request, response) in requests.iter().zip(&mut response.responses) {
+        match (&request.request, &mut response.response) {
+            (Some(Request::RequestRange(request)), Some(Response::ResponseRange(response))) => {
+                visit(request, response);
             }
-            (Some(Request::RequestTxn(request)), Some(Response::ResponseTxn(answer))) => {
-                for_each_range(request, answer, visit);
+            (Some(Request::RequestTxn(request)), Some(Response::ResponseTxn(response))) => {
+                for_each_range(request, response, visit);
             }
             _ => {}
         }
@@ -129,13 +129,13 @@ pub fn for_each_range(
 
 /// Sorts ties in the sort target by key, because etcd's sort is not stable. If the limit cuts
 /// through a group of ties, any subset of it is correct, so only its size and sort target are kept.
-pub fn settle_ties(request: &pb::RangeRequest, answer: &mut pb::RangeResponse) {
+pub fn settle_ties(request: &pb::RangeRequest, response: &mut pb::RangeResponse) {
     let Ok(target) = SortTarget::try_from(request.sort_target) else { return };
     if target == SortTarget::Key {
         return;
     }
     let blank = request.keys_only && target == SortTarget::Value;
-    let mut kvs: Vec<KeyValue> = answer.kvs.iter().map(decode_one).collect();
+    let mut kvs: Vec<KeyValue> = response.kvs.iter().map(decode_one).collect();
     // With `keys_only`, the values are missing, so all keys have to count as ties.
     let equal = |a: &KeyValue, b: &KeyValue| match target {
         SortTarget::Value => blank || a.value == b.value,
@@ -147,13 +147,13 @@ pub fn settle_ties(request: &pb::RangeRequest, answer: &mut pb::RangeResponse) {
     let mut groups: Vec<&mut [KeyValue]> = kvs.chunk_by_mut(equal).collect();
     let last = groups.len().saturating_sub(1);
     for (i, group) in groups.iter_mut().enumerate() {
-        if i == last && answer.more {
+        if i == last && response.more {
             group.iter_mut().for_each(|kv| keep_target_only(kv, target));
         } else {
             group.sort_by(|a, b| a.key.cmp(&b.key));
         }
     }
-    answer.kvs = kvs.iter().map(KeyValue::to_raw).collect::<Vec<RawKeyValue>>();
+    response.kvs = kvs.iter().map(KeyValue::to_raw).collect::<Vec<RawKeyValue>>();
 }
 
 fn keep_target_only(kv: &mut KeyValue, target: SortTarget) {
@@ -179,9 +179,9 @@ mod tests {
         let sort_target = SortTarget::Version as i32;
         let request = pb::RangeRequest { sort_target, ..Default::default() };
         let kvs = kvs.iter().map(KeyValue::to_raw).collect();
-        let mut answer = pb::RangeResponse { kvs, more, ..Default::default() };
-        settle_ties(&request, &mut answer);
-        answer.kvs.iter().map(decode_one).collect()
+        let mut response = pb::RangeResponse { kvs, more, ..Default::default() };
+        settle_ties(&request, &mut response);
+        response.kvs.iter().map(decode_one).collect()
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl Op {
 
 /// The outcome of a step on one server.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum Outcome {
     Range(pb::RangeResponse),
     Put(pb::PutResponse),
     DeleteRange(pb::DeleteRangeResponse),
@@ -95,16 +95,16 @@ pub enum Answer {
     Error(Failure),
 }
 
-impl Answer {
+impl Outcome {
     /// Returns the revision in the header of a successful response.
     pub fn revision(&self) -> Option<i64> {
         let header = match self {
-            Answer::Range(answer) => &answer.header,
-            Answer::Put(answer) => &answer.header,
-            Answer::DeleteRange(answer) => &answer.header,
-            Answer::Txn(answer) => &answer.header,
-            Answer::Compact(answer) => &answer.header,
-            Answer::LeaseRevoke(answer) => &answer.header,
+            Outcome::Range(response) => &response.header,
+            Outcome::Put(response) => &response.header,
+            Outcome::DeleteRange(response) => &response.header,
+            Outcome::Txn(response) => &response.header,
+            Outcome::Compact(response) => &response.header,
+            Outcome::LeaseRevoke(response) => &response.header,
             _ => return None,
         };
         header.as_ref().map(|header| header.revision)

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, fmt::Write};
 
-use super::op::{Answer, Op};
+use super::op::{Op, Outcome};
 
 /// The maximum number of lines that are shown of a request or a difference.
 const LINES: usize = 60;
@@ -26,18 +26,18 @@ pub struct Summary {
 
 impl Summary {
     /// Counts a step on which both servers agree.
-    pub fn count(&mut self, op: &Op, answer: &Answer) {
+    pub fn count(&mut self, op: &Op, response: &Outcome) {
         let (all, failed) = self.kinds.entry(op.kind()).or_default();
         *all += 1;
-        match answer {
-            Answer::Error(failure) => {
+        match response {
+            Outcome::Error(failure) => {
                 *failed += 1;
                 let text = format!("{:?} {}", failure.code, failure.message);
                 *self.errors.entry(text).or_default() += 1;
             }
-            Answer::HashKv(_) => self.hashes += 1,
-            Answer::Watched(watched) => self.events += watched.events.len(),
-            Answer::Gathered(all) => {
+            Outcome::HashKv(_) => self.hashes += 1,
+            Outcome::Watched(watched) => self.events += watched.events.len(),
+            Outcome::Gathered(all) => {
                 self.events += all.iter().map(|(_, watched)| watched.events.len()).sum::<usize>();
             }
             _ => {}
@@ -69,7 +69,7 @@ pub fn brief(op: &Op) -> String {
 }
 
 /// Formats a step and the lines in which its two responses differ.
-pub fn difference(number: usize, op: &Op, left: &Answer, right: &Answer) -> String {
+pub fn difference(number: usize, op: &Op, left: &Outcome, right: &Outcome) -> String {
     let mut text = format!("step {number}: {}\n", cut(&format!("{op:#?}")));
     let (left, right) = (format!("{left:#?}"), format!("{right:#?}"));
     let (left, right): (Vec<&str>, Vec<&str>) = (left.lines().collect(), right.lines().collect());

@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 
 use super::{
     normalise::Identity,
-    op::{Answer, Failure, Op, Watched, WatchedEvent},
+    op::{Failure, Op, Outcome, Watched, WatchedEvent},
 };
 use crate::{
     client::{Client, decode_one, revision},
@@ -53,32 +53,32 @@ impl Target {
 
     /// Executes one step. An error status counts as a response, so this fails only if the server
     /// does not respond.
-    pub async fn execute(&mut self, op: &Op) -> Result<Answer> {
+    pub async fn execute(&mut self, op: &Op) -> Result<Outcome> {
         let sent = Instant::now();
-        let mut answer = match op {
-            Op::Replay(request) => Answer::Watched(self.replay(request.clone()).await?),
+        let mut response = match op {
+            Op::Replay(request) => Outcome::Watched(self.replay(request.clone()).await?),
             Op::Follow { slot, request } => self.follow(*slot, request.clone()).await?,
             Op::Unfollow { slot } => self.unfollow(*slot).await?,
             Op::Gather => self.gather().await?,
             call => match self.call(call).await {
-                Ok(answer) => answer,
+                Ok(response) => response,
                 Err(status) => failure(status)?,
             },
         };
-        self.normalise_ttl(op, sent, &mut answer);
-        self.identity.normalise(op, &mut answer);
-        Ok(answer)
+        self.normalise_ttl(op, sent, &mut response);
+        self.identity.normalise(op, &mut response);
+        Ok(response)
     }
 
     /// Replaces a remaining TTL by the granted one if it agrees with the time that has passed on this server.
     /// The other server handles the same requests at other moments, so its figure can differ by any amount.
-    fn normalise_ttl(&mut self, op: &Op, sent: Instant, answer: &mut Answer) {
-        match (op, answer) {
-            (Op::LeaseGrant(pb::LeaseGrantRequest { id, .. }), Answer::LeaseGrant(_))
-            | (Op::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id }), Answer::LeaseKeepAlive(_)) => {
+    fn normalise_ttl(&mut self, op: &Op, sent: Instant, response: &mut Outcome) {
+        match (op, response) {
+            (Op::LeaseGrant(pb::LeaseGrantRequest { id, .. }), Outcome::LeaseGrant(_))
+            | (Op::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id }), Outcome::LeaseKeepAlive(_)) => {
                 self.renewals.insert(*id, (sent, Instant::now()));
             }
-            (_, Answer::LeaseTimeToLive(lease)) if lease.ttl > 0 => {
+            (_, Outcome::LeaseTimeToLive(lease)) if lease.ttl > 0 => {
                 let Some(&(earliest, latest)) = self.renewals.get(&lease.id) else { return };
                 // The server rounds the remaining TTL down.
                 let possible = (sent - latest).as_secs()..=earliest.elapsed().as_secs() + 1;
@@ -110,44 +110,46 @@ impl Target {
         Ok(granted)
     }
 
-    async fn call(&mut self, op: &Op) -> Result<Answer, Status> {
+    async fn call(&mut self, op: &Op) -> Result<Outcome, Status> {
         let Client { kv, lease, cluster, maintenance, .. } = &mut self.client;
         Ok(match op.clone() {
-            Op::Range(request) => Answer::Range(kv.range(request).await?.into_inner()),
+            Op::Range(request) => Outcome::Range(kv.range(request).await?.into_inner()),
             Op::RangeStream(request) if !self.streams_ranges => {
-                Answer::Range(kv.range(request).await?.into_inner())
+                Outcome::Range(kv.range(request).await?.into_inner())
             }
-            Op::RangeStream(request) => Answer::Range(self.range_stream(request).await?),
-            Op::Put(request) => Answer::Put(kv.put(request).await?.into_inner()),
+            Op::RangeStream(request) => Outcome::Range(self.range_stream(request).await?),
+            Op::Put(request) => Outcome::Put(kv.put(request).await?.into_inner()),
             Op::DeleteRange(request) => {
-                Answer::DeleteRange(kv.delete_range(request).await?.into_inner())
+                Outcome::DeleteRange(kv.delete_range(request).await?.into_inner())
             }
-            Op::Txn(request) => Answer::Txn(kv.txn(request).await?.into_inner()),
-            Op::Compact(request) => Answer::Compact(kv.compact(request).await?.into_inner()),
+            Op::Txn(request) => Outcome::Txn(kv.txn(request).await?.into_inner()),
+            Op::Compact(request) => Outcome::Compact(kv.compact(request).await?.into_inner()),
             Op::LeaseGrant(request) => {
-                Answer::LeaseGrant(lease.lease_grant(request).await?.into_inner())
+                Outcome::LeaseGrant(lease.lease_grant(request).await?.into_inner())
             }
             Op::LeaseGrantAndRevoke(request) => {
-                Answer::LeaseGrant(self.grant_and_revoke(request).await?)
+                Outcome::LeaseGrant(self.grant_and_revoke(request).await?)
             }
             Op::LeaseRevoke(request) => {
-                Answer::LeaseRevoke(lease.lease_revoke(request).await?.into_inner())
+                Outcome::LeaseRevoke(lease.lease_revoke(request).await?.into_inner())
             }
             Op::LeaseKeepAlive(request) => {
-                Answer::LeaseKeepAlive(self.client.keep_alive(request.id).await?)
+                Outcome::LeaseKeepAlive(self.client.keep_alive(request.id).await?)
             }
             Op::LeaseTimeToLive(request) => {
-                Answer::LeaseTimeToLive(lease.lease_time_to_live(request).await?.into_inner())
+                Outcome::LeaseTimeToLive(lease.lease_time_to_live(request).await?.into_inner())
             }
             Op::LeaseLeases => {
                 let request = pb::LeaseLeasesRequest {};
-                Answer::LeaseLeases(lease.lease_leases(request).await?.into_inner())
+                Outcome::LeaseLeases(lease.lease_leases(request).await?.into_inner())
             }
             Op::MemberList(request) => {
-                Answer::MemberList(cluster.member_list(request).await?.into_inner())
+                Outcome::MemberList(cluster.member_list(request).await?.into_inner())
             }
-            Op::AlarmGet(request) => Answer::Alarm(maintenance.alarm(request).await?.into_inner()),
-            Op::HashKv(request) => Answer::HashKv(maintenance.hash_kv(request).await?.into_inner()),
+            Op::AlarmGet(request) => Outcome::Alarm(maintenance.alarm(request).await?.into_inner()),
+            Op::HashKv(request) => {
+                Outcome::HashKv(maintenance.hash_kv(request).await?.into_inner())
+            }
             Op::Replay(_) | Op::Follow { .. } | Op::Unfollow { .. } | Op::Gather => {
                 unreachable!("watches are not calls; `execute` keeps them")
             }
@@ -189,7 +191,7 @@ impl Target {
         Ok(watched)
     }
 
-    async fn follow(&mut self, slot: usize, request: pb::WatchCreateRequest) -> Result<Answer> {
+    async fn follow(&mut self, slot: usize, request: pb::WatchCreateRequest) -> Result<Outcome> {
         self.followers.remove(&slot);
         // It gets its own connection, because its unread events can fill the flow control window.
         let client = Client::connect(&self.url).await?;
@@ -198,22 +200,22 @@ impl Target {
             let (id, start) = (created.watch_id, request.start_revision);
             self.followers.insert(slot, Follower { stream, id, start });
         }
-        Ok(Answer::Watched(Watched { created: Some(created), ..Watched::default() }))
+        Ok(Outcome::Watched(Watched { created: Some(created), ..Watched::default() }))
     }
 
-    async fn unfollow(&mut self, slot: usize) -> Result<Answer> {
-        let Some(mut follower) = self.followers.remove(&slot) else { return Ok(Answer::Nothing) };
+    async fn unfollow(&mut self, slot: usize) -> Result<Outcome> {
+        let Some(mut follower) = self.followers.remove(&slot) else { return Ok(Outcome::Nothing) };
         follower.stream.send_cancel(follower.id)?;
         loop {
             let response = follower.stream.next().await?;
             if response.canceled {
                 let watched = Watched { cancelled: Some(response), ..Watched::default() };
-                return Ok(Answer::Watched(watched));
+                return Ok(Outcome::Watched(watched));
             }
         }
     }
 
-    async fn gather(&mut self) -> Result<Answer> {
+    async fn gather(&mut self) -> Result<Outcome> {
         let now = revision(&self.client.status().await?.header);
         let mut gathered = Vec::new();
         for (slot, follower) in &mut self.followers {
@@ -230,7 +232,7 @@ impl Target {
         for (slot, _) in ended {
             self.followers.remove(slot);
         }
-        Ok(Answer::Gathered(gathered))
+        Ok(Outcome::Gathered(gathered))
     }
 }
 
@@ -254,10 +256,10 @@ async fn collect(stream: &mut WatchStream, id: i64, now: i64, watched: &mut Watc
 }
 
 /// Turns an error status into a response, unless it shows that the server is unreachable.
-fn failure(status: Status) -> Result<Answer> {
+fn failure(status: Status) -> Result<Outcome> {
     let gone = matches!(status.code(), Code::Unavailable | Code::Cancelled);
     if gone || status.message().contains("transport error") {
         bail!("the server does not answer: {status}");
     }
-    Ok(Answer::Error(Failure { code: status.code(), message: status.message().to_owned() }))
+    Ok(Outcome::Error(Failure { code: status.code(), message: status.message().to_owned() }))
 }

@@ -75,9 +75,9 @@ impl Store {
     /// Returns an object and the current revision.
     pub async fn get(&mut self, key: &str) -> Result<(Option<Object>, i64)> {
         let request = pb::RangeRequest { key: key.to_owned().into(), ..Default::default() };
-        let answer = self.client.range(request).await?;
-        let at = revision(&answer.header);
-        Ok((objects(&answer.kvs).pop(), at))
+        let response = self.client.range(request).await?;
+        let at = revision(&response.header);
+        Ok((objects(&response.kvs).pop(), at))
     }
 
     /// Reads one page of the objects under `prefix`, from key `start` on, at revision `at` (0 for
@@ -96,12 +96,12 @@ impl Store {
             revision: at,
             ..Default::default()
         };
-        let answer = self.client.range(request).await?;
+        let response = self.client.range(request).await?;
         Ok(Page {
-            objects: objects(&answer.kvs),
-            revision: if at == 0 { revision(&answer.header) } else { at },
-            count: answer.count,
-            more: answer.more,
+            objects: objects(&response.kvs),
+            revision: if at == 0 { revision(&response.header) } else { at },
+            count: response.count,
+            more: response.more,
         })
     }
 
@@ -166,10 +166,10 @@ impl Store {
             success: vec![op(Request::RequestPut(put))],
             failure: vec![op(Request::RequestRange(get))],
         };
-        let answer = self.client.txn(request).await?;
-        let now = revision(&answer.header);
-        if !answer.succeeded {
-            let Some(Response::ResponseRange(range)) = first(answer) else {
+        let response = self.client.txn(request).await?;
+        let now = revision(&response.header);
+        if !response.succeeded {
+            let Some(Response::ResponseRange(range)) = first(response) else {
                 bail!("the failure branch answers with a range")
             };
             let current = range.kvs.first().map(decode_one);
@@ -202,19 +202,19 @@ impl Store {
             success: vec![op(change)],
             failure: vec![op(Request::RequestRange(get))],
         };
-        let answer = self.client.txn(request).await?;
-        if answer.succeeded {
-            return Ok(Write::Done(revision(&answer.header)));
+        let response = self.client.txn(request).await?;
+        if response.succeeded {
+            return Ok(Write::Done(revision(&response.header)));
         }
-        match first(answer) {
+        match first(response) {
             Some(Response::ResponseRange(range)) => Ok(Write::Conflict(objects(&range.kvs).pop())),
             other => bail!("the failure branch answers with a range, not {other:?}"),
         }
     }
 }
 
-fn first(answer: pb::TxnResponse) -> Option<Response> {
-    answer.responses.into_iter().next()?.response
+fn first(response: pb::TxnResponse) -> Option<Response> {
+    response.responses.into_iter().next()?.response
 }
 
 fn objects(kvs: &[RawKeyValue]) -> Vec<Object> {

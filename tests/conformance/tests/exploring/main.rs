@@ -30,7 +30,7 @@ fn below_repository(path: &str) -> PathBuf {
 
 /// Compares the recorded part of a file with the actual output. With `UPDATE`, rewrites that part
 /// instead.
-fn judge(path: PathBuf, recorded: &str, printed: &str, whole: &str) -> Result<()> {
+fn compare_or_record(path: PathBuf, recorded: &str, printed: &str, whole: &str) -> Result<()> {
     if std::env::var_os("UPDATE").is_some() {
         return Ok(std::fs::write(path, whole.replacen(recorded, printed, 1))?);
     }
@@ -51,7 +51,7 @@ async fn the_session_of_the_documentation() -> Result<()> {
     let lines: Vec<_> = lines.collect();
     ensure!(lines.len() > 10, "the recording has no lines that begin with a prompt");
     let output = etcdctl(&member, &["shell", "--echo"], lines.join("\n").as_bytes())?;
-    judge(path, recorded, &printed(&output), &text)
+    compare_or_record(path, recorded, &printed(&output), &text)
 }
 
 #[tokio::test]
@@ -67,7 +67,7 @@ async fn commands_print_what_was_recorded() -> Result<()> {
         found += &format!("{line}\n{}", printed(&output));
     }
     ensure!(!found.is_empty(), "a transcript has commands");
-    judge(path, &recorded, &found, &recorded)
+    compare_or_record(path, &recorded, &found, &recorded)
 }
 
 /// Splits a line at whitespace, except inside single quotes.
@@ -83,7 +83,7 @@ fn words(line: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_shell_of_a_user_with_few_rights() -> Result<()> {
+async fn the_shell_works_for_a_user_with_few_permissions() -> Result<()> {
     let member = cluster().await?;
     for line in [
         "user add root:r --interactive=false",

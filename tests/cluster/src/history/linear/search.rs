@@ -43,7 +43,7 @@ pub(super) fn run<M: Model>(
 struct Node {
     before: usize,
     after: usize,
-    /// The index of the operation in `Search::answered`.
+    /// The index of the operation in `Search::completed`.
     slot: usize,
     is_call: bool,
     time: u64,
@@ -53,14 +53,14 @@ struct Node {
 #[derive(Clone, Copy)]
 enum Cursor {
     /// An index into the list of nodes.
-    Answered(usize),
+    Completed(usize),
     /// An index into the operations without a response.
-    Unanswered(usize),
+    Pending(usize),
 }
 
 #[derive(Clone, Copy)]
 struct Candidate {
-    answered: bool,
+    completed: bool,
     slot: usize,
     /// Where to continue if it does not fit.
     then: Cursor,
@@ -86,25 +86,25 @@ struct Configuration<S> {
 /// For each visited configuration, the sets of pending operations that had been placed. A superset
 /// of a visited set is skipped, because it has to explain the same responses with fewer operations
 /// left.
-type Met<S> = HashMap<Configuration<S>, Vec<Box<[u64]>>, BuildHasherDefault<DefaultHasher>>;
+type Visited<S> = HashMap<Configuration<S>, Vec<Box<[u64]>>, BuildHasherDefault<DefaultHasher>>;
 
 struct Search<'a, M: Model> {
     model: &'a M,
     operations: &'a [Timed<'a, M::Op>],
     limits: Limits,
     /// Maps slots to operations, in the order of their calls.
-    answered: Vec<usize>,
-    unanswered: Vec<usize>,
+    completed: Vec<usize>,
+    pending: Vec<usize>,
     nodes: Vec<Node>,
     /// The call node and the return node of each completed operation.
     places: Vec<(usize, usize)>,
-    answered_bits: Bits,
-    unanswered_bits: Bits,
+    completed_bits: Bits,
+    pending_bits: Bits,
     ranks: Ranks,
     left: usize,
     highest: usize,
     stack: Vec<Frame<M::State>>,
-    met: Met<M::State>,
+    visited: Visited<M::State>,
     memory: usize,
     record: bool,
     longest: Vec<usize>,
@@ -115,19 +115,19 @@ impl<'a, M: Model> Search<'a, M> {
         let mut order: Vec<usize> = (0..operations.len()).collect();
         order.retain(|&i| operations[i].invoked <= end);
         order.sort_by_key(|&i| operations[i].invoked);
-        let is_answered = |&i: &usize| operations[i].returned.is_some_and(|at| at <= end);
-        let (answered, unanswered): (Vec<_>, Vec<_>) = order.into_iter().partition(is_answered);
-        let ranks = Ranks::new(answered.iter().map(|&i| model.rank(operations[i].op)));
-        let mut marks = Vec::with_capacity(answered.len() * 2);
-        for (slot, &i) in answered.iter().enumerate() {
+        let is_completed = |&i: &usize| operations[i].returned.is_some_and(|at| at <= end);
+        let (completed, pending): (Vec<_>, Vec<_>) = order.into_iter().partition(is_completed);
+        let ranks = Ranks::new(completed.iter().map(|&i| model.rank(operations[i].op)));
+        let mut marks = Vec::with_capacity(completed.len() * 2);
+        for (slot, &i) in completed.iter().enumerate() {
             // At equal times calls come before returns: the operations count as concurrent.
             marks.push((operations[i].invoked, 0, slot));
-            marks.push((operations[i].returned.expect("answered"), 1, slot));
+            marks.push((operations[i].returned.expect("the operation has returned"), 1, slot));
         }
         marks.sort_unstable();
         let mut nodes = Vec::with_capacity(marks.len() + 1);
         nodes.push(Node { before: 0, after: 0, slot: usize::MAX, is_call: false, time: 0 });
-        let mut places = vec![(0, 0); answered.len()];
+        let mut places = vec![(0, 0); completed.len()];
         for (at, &(time, kind, slot)) in marks.iter().enumerate() {
             let node = at + 1;
             let is_call = kind == 0;
@@ -140,17 +140,17 @@ impl<'a, M: Model> Search<'a, M> {
             model,
             operations,
             limits,
-            left: answered.len(),
+            left: completed.len(),
             ranks,
-            answered_bits: Bits::new(answered.len()),
-            unanswered_bits: Bits::new(unanswered.len()),
-            answered,
-            unanswered,
+            completed_bits: Bits::new(completed.len()),
+            pending_bits: Bits::new(pending.len()),
+            completed,
+            pending,
             nodes,
             places,
             highest: 0,
             stack: Vec::new(),
-            met: Met::default(),
+            visited: Visited::default(),
             memory: 0,
             record: false,
             longest: Vec::new(),
@@ -159,7 +159,7 @@ impl<'a, M: Model> Search<'a, M> {
 
     fn run(&mut self) -> Outcome {
         let mut state = self.model.initial();
-        let mut cursor = Cursor::Answered(self.nodes[0].after);
+        let mut cursor = Cursor::Completed(self.nodes[0].after);
         let mut steps = 0_u64;
         let mut next = Vec::new();
         while self.left > 0 {
@@ -182,7 +182,7 @@ impl<'a, M: Model> Search<'a, M> {
                     let others = std::mem::take(&mut next);
                     let before = std::mem::replace(&mut state, after);
                     self.place(Frame { placed: candidate, before, others, highest: self.highest });
-                    cursor = Cursor::Answered(self.nodes[0].after);
+                    cursor = Cursor::Completed(self.nodes[0].after);
                 }
             }
         }
@@ -192,25 +192,25 @@ impl<'a, M: Model> Search<'a, M> {
     /// Returns the first operation from `cursor` on that real time allows to be placed next.
     fn candidate(&self, cursor: Cursor) -> Option<Candidate> {
         let from = match cursor {
-            Cursor::Answered(at) => {
+            Cursor::Completed(at) => {
                 let mut at = at;
                 while at != 0 && self.nodes[at].is_call {
                     let Node { slot, after, .. } = self.nodes[at];
                     if self.ranks.is_due(slot) {
-                        let then = Cursor::Answered(after);
-                        return Some(Candidate { answered: true, slot, then });
+                        let then = Cursor::Completed(after);
+                        return Some(Candidate { completed: true, slot, then });
                     }
                     at = after;
                 }
                 0
             }
-            Cursor::Unanswered(slot) => slot,
+            Cursor::Pending(slot) => slot,
         };
         let first_return = self.first_return();
-        let slot = (from..self.unanswered.len()).find(|&slot| !self.unanswered_bits.get(slot))?;
-        let invoked = self.operations[self.unanswered[slot]].invoked;
-        let then = Cursor::Unanswered(slot + 1);
-        (invoked <= first_return).then_some(Candidate { answered: false, slot, then })
+        let slot = (from..self.pending.len()).find(|&slot| !self.pending_bits.get(slot))?;
+        let invoked = self.operations[self.pending[slot]].invoked;
+        let then = Cursor::Pending(slot + 1);
+        (invoked <= first_return).then_some(Candidate { completed: false, slot, then })
     }
 
     /// Returns the time of the first return in the list. No operation that was sent later can
@@ -226,40 +226,40 @@ impl<'a, M: Model> Search<'a, M> {
     /// Fills `next` with the states that the candidate can produce, omitting visited
     /// configurations.
     fn try_step(&mut self, state: &M::State, candidate: Candidate, next: &mut Vec<M::State>) {
-        let Candidate { answered, slot, .. } = candidate;
-        let index = if answered { self.answered[slot] } else { self.unanswered[slot] };
+        let Candidate { completed, slot, .. } = candidate;
+        let index = if completed { self.completed[slot] } else { self.pending[slot] };
         next.clear();
-        self.model.step(state, self.operations[index].op, answered, next);
+        self.model.step(state, self.operations[index].op, completed, next);
         if next.is_empty() {
             return;
         }
-        self.bits(answered).set(slot, true);
-        let highest = if answered { self.highest.max(slot) } else { self.highest };
+        self.bits(completed).set(slot, true);
+        let highest = if completed { self.highest.max(slot) } else { self.highest };
         let placed = self.placed_key(highest);
-        let unanswered = self.unanswered_bits.used();
-        self.bits(answered).set(slot, false);
+        let pending = self.pending_bits.used();
+        self.bits(completed).set(slot, false);
         next.retain(|state| {
             let key = Configuration { placed: placed.clone(), state: state.clone() };
-            let sets = self.met.entry(key).or_default();
-            if sets.iter().any(|set| is_subset(set, &unanswered)) {
+            let sets = self.visited.entry(key).or_default();
+            if sets.iter().any(|set| is_subset(set, &pending)) {
                 return false;
             }
             let key_size = placed.len() * 8 + size_of::<Configuration<M::State>>() + 64;
-            self.memory += unanswered.len() * 8 + if sets.is_empty() { key_size } else { 16 };
-            sets.push(unanswered.clone());
+            self.memory += pending.len() * 8 + if sets.is_empty() { key_size } else { 16 };
+            sets.push(pending.clone());
             true
         });
     }
 
-    fn bits(&mut self, answered: bool) -> &mut Bits {
-        if answered { &mut self.answered_bits } else { &mut self.unanswered_bits }
+    fn bits(&mut self, completed: bool) -> &mut Bits {
+        if completed { &mut self.completed_bits } else { &mut self.pending_bits }
     }
 
     /// Encodes the set of placed completed operations compactly. The leading words of the bit set
     /// are full and the trailing ones are empty, so only the words between them are stored.
     fn placed_key(&self, highest: usize) -> Box<[u64]> {
-        let words = &self.answered_bits.words;
-        let base = self.answered_bits.full;
+        let words = &self.completed_bits.words;
+        let base = self.completed_bits.full;
         let upto = (highest / 64 + 1).clamp(base, words.len());
         let mut key = Vec::with_capacity(2 + upto - base);
         key.extend_from_slice(&[base as u64, upto as u64]);
@@ -268,9 +268,9 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     fn place(&mut self, frame: Frame<M::State>) {
-        let Candidate { answered, slot, .. } = frame.placed;
-        self.bits(answered).set(slot, true);
-        if answered {
+        let Candidate { completed, slot, .. } = frame.placed;
+        self.bits(completed).set(slot, true);
+        if completed {
             let (call, ret) = self.places[slot];
             self.unlink(call);
             self.unlink(ret);
@@ -290,11 +290,11 @@ impl<'a, M: Model> Search<'a, M> {
         let mut frame = self.stack.pop()?;
         if let Some(other) = frame.others.pop() {
             self.stack.push(frame);
-            return Some((other, Cursor::Answered(self.nodes[0].after)));
+            return Some((other, Cursor::Completed(self.nodes[0].after)));
         }
-        let Candidate { answered, slot, then } = frame.placed;
-        self.bits(answered).set(slot, false);
-        if answered {
+        let Candidate { completed, slot, then } = frame.placed;
+        self.bits(completed).set(slot, false);
+        if completed {
             let (call, ret) = self.places[slot];
             self.relink(ret);
             self.relink(call);
@@ -306,8 +306,8 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     fn index(&self, candidate: Candidate) -> usize {
-        let Candidate { answered, slot, .. } = candidate;
-        if answered { self.answered[slot] } else { self.unanswered[slot] }
+        let Candidate { completed, slot, .. } = candidate;
+        if completed { self.completed[slot] } else { self.pending[slot] }
     }
 
     fn unlink(&mut self, at: usize) {

@@ -18,9 +18,7 @@ pub struct Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A successful grant or renewal, with the returned TTL in nanoseconds.
-    Lives {
-        ttl: u64,
-    },
+    Lives { ttl: u64 },
     /// A grant or renewal without a response, which may have taken effect.
     MayLive {
         /// The requested TTL in nanoseconds.

@@ -49,12 +49,12 @@ pub(super) fn check(history: &History, fates: &[(usize, Fate)], violations: &mut
 fn violation(history: &History, op: &Placed, newest: &Known) -> Violation {
     let operation = &history.operations[op.operation];
     let kind = if op.wrote { "write" } else { "read" };
-    let told = match newest.operation {
+    let source = match newest.operation {
         Some(earlier) => format!("the answer of\n    {}", history.operations[earlier]),
         None => "a watcher's message".to_owned(),
     };
     let message = format!(
-        "a {kind} at revision {} was sent after revision {} was known:\n    {operation}\n  from {told}",
+        "a {kind} at revision {} was sent after revision {} was known:\n    {operation}\n  from {source}",
         op.revision, newest.revision
     );
     let mut violation = Violation::new("revisions follow real time", newest.at, message);

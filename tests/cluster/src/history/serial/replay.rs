@@ -14,14 +14,14 @@ use crate::history::{
 pub(super) fn run(history: &History, seen: BTreeMap<i64, Seen>, serial: &mut Serial) {
     let mut replay = Replay::new(history, seen, serial);
     let last = replay.last();
-    replay.answers_at(1);
+    replay.check_reads_at(1);
     for revision in 2..=last {
         if !replay.change_at(revision) {
             replay.serial.undecided =
                 Some(format!("nothing is known of revision {revision} of {last}"));
             return;
         }
-        replay.answers_at(revision);
+        replay.check_reads_at(revision);
     }
     replay.rest_never_happened();
 }
@@ -116,9 +116,9 @@ impl<'a> Replay<'a> {
         let first = seen.as_ref().map_or(u64::MAX, |seen| seen.first);
         let observed = seen.map_or_else(Vec::new, |seen| seen.events);
         let events = match self.writers.get(&revision) {
-            Some(&writer) => self.answered(writer, &observed, first),
+            Some(&writer) => self.acknowledged_changes(writer, &observed, first),
             None if observed.is_empty() => return false,
-            None => self.unanswered(revision, observed, first),
+            None => self.unacknowledged_changes(revision, observed, first),
         };
         self.serial.state.commit(revision, &events);
         self.serial.timeline.changes.push(Change { events, seen: first });
@@ -127,13 +127,18 @@ impl<'a> Replay<'a> {
 
     /// Checks an acknowledged write against the state and the observed events, and returns its
     /// changes.
-    fn answered(&mut self, writer: usize, observed: &[Event], first: u64) -> Vec<Event> {
+    fn acknowledged_changes(
+        &mut self,
+        writer: usize,
+        observed: &[Event],
+        first: u64,
+    ) -> Vec<Event> {
         let operation = &self.history.operations[writer];
-        let response = operation.response().expect("writers have answers");
+        let response = operation.response().expect("the write has a response");
         let plan = self.serial.state.plan(&operation.request);
-        self.serial.answers += 1;
-        if !same_answer(response, &plan.response) {
-            self.wrong_answer(writer, &plan.response);
+        self.serial.responses += 1;
+        if !same_response(response, &plan.response) {
+            self.report_wrong_response(writer, &plan.response);
         }
         for event in observed {
             if !plan.events.contains(event) {
@@ -152,7 +157,12 @@ impl<'a> Replay<'a> {
 
     /// Finds the operation or lease expiry that caused a revision without a response, and returns
     /// its changes.
-    fn unanswered(&mut self, revision: i64, observed: Vec<Event>, first: u64) -> Vec<Event> {
+    fn unacknowledged_changes(
+        &mut self,
+        revision: i64,
+        observed: Vec<Event>,
+        first: u64,
+    ) -> Vec<Event> {
         for candidate in self.candidates(&observed) {
             let operation = &self.history.operations[candidate];
             let plan = self.serial.state.plan(&operation.request);
@@ -173,8 +183,8 @@ impl<'a> Replay<'a> {
             message.push_str(&format!(" {event}"));
         }
         let mut operations = Vec::new();
-        if let Some((index, told)) = self.origin(&observed) {
-            message.push_str(&format!("; {told}\n    {}", self.history.operations[index]));
+        if let Some((index, hint)) = self.origin(&observed) {
+            message.push_str(&format!("; {hint}\n    {}", self.history.operations[index]));
             operations.push(index);
         }
         let violation = Violation::new("changes are those of writes", first, message);
@@ -222,28 +232,28 @@ impl<'a> Replay<'a> {
     }
 
     /// Checks the responses that report the state at a revision.
-    fn answers_at(&mut self, revision: i64) {
+    fn check_reads_at(&mut self, revision: i64) {
         while let Some(&(at, reader)) = self.readers.get(self.read) {
             if at > revision {
                 return;
             }
             self.read += 1;
             let operation = &self.history.operations[reader];
-            let response = operation.response().expect("readers have answers");
+            let response = operation.response().expect("the read has a response");
             let plan = self.serial.state.plan(&operation.request);
-            self.serial.answers += 1;
+            self.serial.responses += 1;
             let mut expected = plan.response;
             if operation.request.consistency != Consistency::Linearizable {
                 // The header of a read at a past revision has the current revision.
                 expected.revision = response.revision;
             }
-            if !plan.events.is_empty() || !same_answer(response, &expected) {
-                self.wrong_answer(reader, &expected);
+            if !plan.events.is_empty() || !same_response(response, &expected) {
+                self.report_wrong_response(reader, &expected);
             }
         }
     }
 
-    fn wrong_answer(&mut self, index: usize, expected: &Response) {
+    fn report_wrong_response(&mut self, index: usize, expected: &Response) {
         let operation = &self.history.operations[index];
         let message = format!("\n    {operation}\n  should have been answered\n    {expected}");
         let mut violation = Violation::new("answers fit revisions", operation.returned, message);
@@ -271,7 +281,7 @@ fn state_of(operation: &Operation, response: &Response) -> i64 {
 }
 
 /// Compares two responses, ignoring previous key-values that were not requested.
-fn same_answer(given: &Response, expected: &Response) -> bool {
+fn same_response(given: &Response, expected: &Response) -> bool {
     let same_result = |(given, expected): (&StepResult, &StepResult)| match (given, expected) {
         (StepResult::Put { prev: None }, StepResult::Put { .. }) => true,
         (given, expected) => given == expected,

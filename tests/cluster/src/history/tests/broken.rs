@@ -11,8 +11,8 @@ use crate::history::{
 };
 
 #[test]
-fn a_plain_life_of_a_key_passes() {
-    Story::default()
+fn a_simple_key_lifecycle_passes() {
+    Builder::default()
         .done(0, 1, get("a"), read(1, &[]))
         .done(2, 5, put("a", "1"), ok(2))
         .done(3, 4, get("a"), read(1, &[]))
@@ -28,7 +28,7 @@ fn a_plain_life_of_a_key_passes() {
 
 #[test]
 fn a_stale_read_fails() {
-    let report = Story::default()
+    let report = Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(2, 3, put("a", "2"), ok(3))
         .done(4, 5, get("a"), read(2, &[kv("a", "1", 2, 2, 1)]))
@@ -41,13 +41,13 @@ fn a_stale_read_fails() {
 #[test]
 fn the_same_read_passes_while_the_write_is_under_way_or_when_it_is_serializable() {
     let stale = || read(2, &[kv("a", "1", 2, 2, 1)]);
-    Story::default()
+    Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(2, 5, put("a", "2"), ok(3))
         .done(4, 6, get("a"), stale())
         .passes();
     let serializable = Request { consistency: Consistency::Serializable, ..get("a") };
-    Story::default()
+    Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(2, 3, put("a", "2"), ok(3))
         .done(4, 5, serializable, stale())
@@ -55,9 +55,9 @@ fn the_same_read_passes_while_the_write_is_under_way_or_when_it_is_serializable(
 }
 
 #[test]
-fn a_serializable_read_of_what_never_was_fails() {
+fn a_serializable_read_of_a_state_that_never_existed_fails() {
     let request = Request { consistency: Consistency::Serializable, ..get("a") };
-    let report = Story::default()
+    let report = Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(4, 5, request, read(2, &[kv("a", "9", 2, 2, 1)]))
         .check();
@@ -66,12 +66,12 @@ fn a_serializable_read_of_what_never_was_fails() {
 
 #[test]
 fn a_lost_write_fails() {
-    Story::default().done(0, 1, put("a", "1"), ok(2)).done(2, 3, get("a"), read(2, &[])).fails();
+    Builder::default().done(0, 1, put("a", "1"), ok(2)).done(2, 3, get("a"), read(2, &[])).fails();
 }
 
 #[test]
 fn a_write_lost_after_a_failover_fails_even_when_its_revision_is_used_again() {
-    Story::default()
+    Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(2, 3, put("a", "2"), ok(2))
         .done(4, 5, get("a"), read(2, &[kv("a", "2", 2, 2, 1)]))
@@ -80,7 +80,7 @@ fn a_write_lost_after_a_failover_fails_even_when_its_revision_is_used_again() {
 
 #[test]
 fn a_write_applied_twice_fails() {
-    Story::default()
+    Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(2, 3, get("a"), read(3, &[kv("a", "1", 2, 3, 2)]))
         .watched(4, &[Event::put(kv("a", "1", 2, 2, 1)), Event::put(kv("a", "1", 2, 3, 2))])
@@ -89,7 +89,7 @@ fn a_write_applied_twice_fails() {
 
 #[test]
 fn a_dirty_read_of_a_write_that_failed_for_certain_fails() {
-    Story::default()
+    Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(2, 3, get("a"), read(3, &[kv("a", "never", 2, 3, 2)]))
         .watched(4, &[Event::put(kv("a", "1", 2, 2, 1)), Event::put(kv("a", "never", 2, 3, 2))])
@@ -98,7 +98,7 @@ fn a_dirty_read_of_a_write_that_failed_for_certain_fails() {
 
 #[test]
 fn two_winners_of_one_comparison_fail() {
-    Story::default()
+    Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(2, 9, cas("a", 2, "x"), ok(3))
         .done(2, 9, cas("a", 2, "y"), ok(4))
@@ -106,8 +106,8 @@ fn two_winners_of_one_comparison_fail() {
 }
 
 #[test]
-fn a_comparison_that_fails_against_the_truth_fails() {
-    Story::default()
+fn a_comparison_with_the_wrong_result_fails() {
+    Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(2, 3, cas("a", 2, "x"), lost(2, &[kv("a", "1", 2, 2, 1)]))
         .fails();
@@ -130,20 +130,20 @@ fn half_a_transaction_fails() {
     let put_results = vec![StepResult::Put { prev: None }, StepResult::Put { prev: None }];
     let wrote = Response { revision: 2, succeeded: true, results: put_results };
     let (a, b) = (kv("a", "1", 2, 2, 1), kv("b", "1", 2, 2, 1));
-    Story::default()
+    Builder::default()
         .done(0, 1, put_both("a", "b", "1"), wrote.clone())
         .done(2, 3, both.clone(), response(std::slice::from_ref(&a), &[b]))
         .passes();
-    Story::default()
+    Builder::default()
         .done(0, 1, put_both("a", "b", "1"), wrote)
         .done(2, 3, both, response(&[a], &[]))
         .fails();
 }
 
 #[test]
-fn an_unanswered_write_may_happen_late_or_never_but_once() {
+fn a_write_without_a_response_may_apply_late_or_never_but_at_most_once() {
     let seen = kv("a", "2", 2, 4, 3);
-    Story::default()
+    Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .open(2, put("a", "2"))
         .done(5, 6, put("a", "3"), ok(3))
@@ -157,13 +157,13 @@ fn an_unanswered_write_may_happen_late_or_never_but_once() {
             ],
         )
         .passes();
-    Story::default()
+    Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .open(2, put("a", "2"))
         .done(7, 8, get("a"), read(2, &[kv("a", "1", 2, 2, 1)]))
         .passes();
     let twice = kv("a", "2", 2, 5, 4);
-    Story::default()
+    Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .open(2, put("a", "2"))
         .done(3, 4, get("a"), read(3, &[kv("a", "2", 2, 3, 2)]))
@@ -182,8 +182,8 @@ fn an_unanswered_write_may_happen_late_or_never_but_once() {
 }
 
 #[test]
-fn an_unanswered_write_may_not_happen_before_it_was_sent() {
-    Story::default()
+fn a_write_without_a_response_may_not_apply_before_it_was_sent() {
+    Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(2, 3, get("a"), read(3, &[kv("a", "2", 2, 3, 2)]))
         .open(4, put("a", "2"))
@@ -192,9 +192,9 @@ fn an_unanswered_write_may_not_happen_before_it_was_sent() {
 }
 
 #[test]
-fn the_search_finds_unanswered_writes_without_watchers() {
+fn the_search_finds_writes_that_have_no_response_and_no_watcher() {
     let open = |last: Response| {
-        Story::default()
+        Builder::default()
             .done(0, 1, put("a", "1"), ok(2))
             .open(2, put("a", "2"))
             .open(2, delete("a"))
@@ -212,7 +212,7 @@ fn the_search_finds_unanswered_writes_without_watchers() {
 
 #[test]
 fn revisions_may_not_run_backwards_across_keys() {
-    let report = Story::default()
+    let report = Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(2, 3, put("b", "1"), ok(3))
         .done(4, 5, get("a"), read(2, &[kv("a", "1", 2, 2, 1)]))
@@ -223,18 +223,20 @@ fn revisions_may_not_run_backwards_across_keys() {
 }
 
 #[test]
-fn a_gap_in_what_is_known_is_said() {
-    let report =
-        Story::default().done(0, 1, put("a", "1"), ok(2)).done(2, 3, put("a", "2"), ok(4)).check();
+fn a_gap_in_the_known_revisions_is_reported() {
+    let report = Builder::default()
+        .done(0, 1, put("a", "1"), ok(2))
+        .done(2, 3, put("a", "2"), ok(4))
+        .check();
     assert!(matches!(report.serial.verdict(), crate::history::Verdict::Unknown(_)), "{report}");
 }
 
 #[test]
-fn leases_end_in_time() {
+fn leases_expire_on_time() {
     let attached = |lease: i64| Step::Put { key: "l".into(), value: "v".into(), lease };
     let with_lease = Kv { lease: 7, ..kv("l", "v", 2, 2, 1) };
-    let story = |gone_at: u64| {
-        let mut story = Story::default()
+    let builder = |gone_at: u64| {
+        let mut builder = Builder::default()
             .done(1, 2, Request::of(attached(7)), ok(2))
             .watched(3, &[Event::put(with_lease.clone())]);
         if gone_at > 0 {
@@ -249,20 +251,21 @@ fn leases_end_in_time() {
                     &[Event::delete("l".into(), 3)],
                 ),
             ];
-            story.history.watches.push(record);
+            builder.history.watches.push(record);
         }
         let lives = |from: u64| Action {
             invoked: from * MS,
             returned: (from + 1) * MS,
             kind: lease::Kind::Lives { ttl: 2000 * MS },
         };
-        story.history.leases = vec![lease::Record { id: 7, actions: vec![lives(0), lives(1000)] }];
+        builder.history.leases =
+            vec![lease::Record { id: 7, actions: vec![lives(0), lives(1000)] }];
         let leases = Deadline { calm: 0, slack: 1000 * MS, end: 10_000 * MS };
-        check(&mut story.history, Options { leases, ..Options::default() })
+        check(&mut builder.history, Options { leases, ..Options::default() })
     };
-    let in_time = story(3200);
+    let in_time = builder(3200);
     assert!(in_time.is_ok(), "{in_time}");
     assert_eq!(in_time.lease.expired, 1);
-    assert!(!story(2500).lease.violations.is_empty(), "the renewal counts");
-    assert!(!story(0).lease.violations.is_empty(), "still there after all this time");
+    assert!(!builder(2500).lease.violations.is_empty(), "the renewal counts");
+    assert!(!builder(0).lease.violations.is_empty(), "still there after all this time");
 }

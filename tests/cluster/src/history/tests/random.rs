@@ -10,27 +10,27 @@ use crate::history::{linear::Limits, operations::Consistency, store::Store};
 fn run(seed: u64, count: u64, keys: u32) -> History {
     let mut rng = SmallRng::seed_from_u64(seed);
     let mut store = Store::default();
-    let mut story = Story::default();
-    let mut told: Vec<Event> = Vec::new();
+    let mut builder = Builder::default();
+    let mut events: Vec<Event> = Vec::new();
     for i in 0..count {
         let moment = i * 10;
         let (before, after) = (rng.random_range(0..200), rng.random_range(1..200));
         let request = request(&mut rng, &store, i, keys);
         let plan = store.plan(&request);
-        let unanswered = rng.random_bool(0.05);
-        let happens = !unanswered || rng.random();
+        let pending = rng.random_bool(0.05);
+        let happens = !pending || rng.random();
         if happens && !plan.events.is_empty() {
             store.commit(plan.response.revision, &plan.events);
-            told.extend(plan.events);
+            events.extend(plan.events);
         }
         let from = moment - before.min(moment);
-        story = if unanswered {
-            story.open(from, request)
+        builder = if pending {
+            builder.open(from, request)
         } else {
-            story.done(from, moment + after, request, plan.response)
+            builder.done(from, moment + after, request, plan.response)
         };
     }
-    story.watched(count * 10 + 1000, &told).history
+    builder.watched(count * 10 + 1000, &events).history
 }
 
 fn request(rng: &mut SmallRng, store: &Store, unique: u64, keys: u32) -> Request {
@@ -65,16 +65,16 @@ fn correct_histories_pass() {
 }
 
 #[test]
-fn a_changed_answer_is_found() {
+fn a_changed_response_is_detected() {
     let mut missed = [0, 0];
     for seed in 0..40 {
         let mut rng = SmallRng::seed_from_u64(seed);
         let mut history = run(seed, 300, 4);
-        let answered: Vec<usize> = (0..history.operations.len())
+        let completed: Vec<usize> = (0..history.operations.len())
             .filter(|&i| history.operations[i].response().is_some())
             .filter(|&i| history.operations[i].request.consistency == Consistency::Linearizable)
             .collect();
-        let victim = answered[rng.random_range(0..answered.len())];
+        let victim = completed[rng.random_range(0..completed.len())];
         let Outcome::Done(response) = &mut history.operations[victim].outcome else { continue };
         match &mut response.results[0] {
             StepResult::Range(kvs) if kvs.is_empty() => kvs.push(kv("k0", "ghost", 1, 1, 1)),

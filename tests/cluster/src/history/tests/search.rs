@@ -21,10 +21,10 @@ impl Model for Register {
         0
     }
 
-    fn step(&self, state: &u8, op: &Op, answered: bool, next: &mut Vec<u8>) {
+    fn step(&self, state: &u8, op: &Op, completed: bool, next: &mut Vec<u8>) {
         match op {
             Op::Write(value) => next.push(*value),
-            Op::Read(value) if value == state || !answered => next.push(*state),
+            Op::Read(value) if value == state || !completed => next.push(*state),
             Op::Read(_) => {}
         }
     }
@@ -44,7 +44,7 @@ fn exists(operations: &[Timed<'_, Op>], state: u8, placed: u32) -> bool {
 }
 
 #[test]
-fn agrees_with_trying_everything() {
+fn agrees_with_an_exhaustive_search() {
     let mut rng = SmallRng::seed_from_u64(1);
     let mut refused = 0;
     for _ in 0..3000 {
@@ -97,7 +97,7 @@ fn limits_end_a_search() {
 }
 
 #[test]
-fn long_histories_take_little() {
+fn long_histories_are_cheap_to_check() {
     // A few operations are concurrent at any time, and some have no response.
     let mut rng = SmallRng::seed_from_u64(2);
     let mut ops = Vec::new();

@@ -25,7 +25,7 @@ fn judge(start_revision: i64, messages: Vec<Message>) -> Violations {
 
 fn judge_record(record: Record) -> Violations {
     let both = vec![StepResult::Put { prev: None }, StepResult::Put { prev: None }];
-    let mut story = Story::default()
+    let mut builder = Builder::default()
         .done(0, 1, put("a", "1"), ok(2))
         .done(
             2,
@@ -35,8 +35,8 @@ fn judge_record(record: Record) -> Violations {
         )
         .done(4, 5, delete("a"), deleted(4, 1))
         .watched(6, &events());
-    story.history.watches.push(record);
-    let report = story.check();
+    builder.history.watches.push(record);
+    let report = builder.check();
     assert!(report.serial.violations.is_empty() || report.watch.violations.count() > 0);
     report.watch.violations
 }
@@ -84,7 +84,7 @@ fn batches_fragments_filters_and_bookmarks_pass() {
 }
 
 #[test]
-fn each_promise_can_be_broken() {
+fn a_violation_of_each_guarantee_is_detected() {
     let all = events();
     breaks("ordered", 1, vec![sent(2, &all[..1]), sent(4, &all[3..]), sent(4, &all[1..3])]);
     breaks("unique", 1, vec![sent(2, &all[..1]), sent(2, &all[..1])]);
@@ -115,7 +115,7 @@ fn a_stream_that_must_be_complete_and_is_not_fails() {
 }
 
 #[test]
-fn pairs_before_changes_are_compared() {
+fn previous_key_values_are_compared() {
     let all = events();
     let with_prev = |prev: Option<Kv>| {
         let mut messages = vec![sent(4, &all[3..])];
@@ -128,10 +128,10 @@ fn pairs_before_changes_are_compared() {
 }
 
 #[test]
-fn watchers_that_are_told_different_things_fail() {
-    let mut story = Story::default().done(0, 1, put("a", "1"), ok(2));
-    story = story.watched(3, &[Event::put(kv("a", "1", 2, 2, 1))]);
-    story = story.watched(3, &[Event::put(kv("a", "other", 2, 2, 1))]);
-    let report = story.check();
+fn watchers_that_receive_different_events_fail() {
+    let mut builder = Builder::default().done(0, 1, put("a", "1"), ok(2));
+    builder = builder.watched(3, &[Event::put(kv("a", "1", 2, 2, 1))]);
+    builder = builder.watched(3, &[Event::put(kv("a", "other", 2, 2, 1))]);
+    let report = builder.check();
     assert!(!report.serial.violations.is_empty(), "{report}");
 }

@@ -14,7 +14,7 @@ fn content(tree: &Tree, at: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn what_was_synced_stays_and_the_rest_may_go() {
+fn synced_data_survives_and_unsynced_data_may_be_lost() {
     let (mut all, mut none, mut torn) = (0, 0, 0);
     for seed in 0..200 {
         let mut tree = Tree::new();
@@ -41,7 +41,7 @@ fn what_was_synced_stays_and_the_rest_may_go() {
 }
 
 #[test]
-fn names_and_contents_are_synced_apart() {
+fn names_and_contents_are_synced_separately() {
     let (mut with, mut without) = (0, 0);
     for seed in 0..60 {
         let mut tree = Tree::new();
@@ -78,7 +78,7 @@ fn names_and_contents_are_synced_apart() {
 }
 
 #[test]
-fn a_full_disk_takes_what_needs_no_room() {
+fn a_full_disk_accepts_writes_that_need_no_space() {
     let mut tree = Tree::new();
     let file = tree.create(ROOT, name("a"), false, 0o600).unwrap();
     tree.write(file, 0, &[1; 100], false).unwrap();

@@ -125,7 +125,7 @@ impl Generator {
             return if self.rng.random_bool(0.9) { 0 } else { 987_654_321 };
         }
         let index = self.rng.random_range(0..self.leases.len());
-        *self.leases.iter().nth(index).expect("below the length")
+        *self.leases.iter().nth(index).expect("the index is in range")
     }
 
     /// Draws one of the `named` values of an enumeration, and occasionally an unknown one.

@@ -26,7 +26,7 @@ impl Generator {
     }
 
     /// Creates or cancels a long-lived watcher.
-    pub(super) fn standing(&mut self) -> Op {
+    pub(super) fn long_lived(&mut self) -> Op {
         let slot = self.rng.random_range(0..SLOTS);
         if self.rng.random_bool(0.2) {
             // Gather its pending events first, or they would never be compared.

@@ -213,7 +213,7 @@ impl Generator {
     }
 
     fn granted_range(&mut self, number: usize) -> (Bytes, Bytes) {
-        self.granted[number].choose(&mut self.rng).expect("the caller looked").clone()
+        self.granted[number].choose(&mut self.rng).expect("checked by the caller").clone()
     }
 
     /// Draws one of sixteen letters, sometimes with a second byte, so that some keys lie between

@@ -12,7 +12,7 @@ fn with_a_key() -> Process {
     member
 }
 
-fn is_of_etcd(member: &Process) -> bool {
+fn is_in_etcd_format(member: &Process) -> bool {
     member.path("data/member/snap/db").exists() && !member.path("data/member/snap/oxetcd").exists()
 }
 
@@ -24,12 +24,12 @@ fn an_export_can_be_repeated_lowered_and_taken_back() {
     member.terminate();
     member.check(&format!("{export} --target-version 3.8"), 1, "cannot export for etcd 3.8");
     member.check(&format!("{export} --wal-dir none"), 1, "no WAL found in none");
-    assert!(!is_of_etcd(&member));
+    assert!(!is_in_etcd_format(&member));
     member.check(export, 0, "Exported for etcd 3.7");
     member.check(export, 0, "already in the format of etcd 3.7");
     member.check(&format!("{export} --target-version 3.5"), 0, "Exported for etcd 3.5");
     member.check(export, 0, "already in the format of etcd 3.5");
-    assert!(is_of_etcd(&member) && member.path("data/member/snap/oxetcd.exported").exists());
+    assert!(is_in_etcd_format(&member) && member.path("data/member/snap/oxetcd.exported").exists());
     member.restart();
     member.check("ctl get a", 0, "kept");
 }
@@ -54,7 +54,11 @@ fn a_member_that_stops_during_a_downgrade_leaves_a_data_dir_of_etcd() {
     for target in ["3.6", "3.5"] {
         member.check(&format!("ctl downgrade enable {target}"), 0, "success");
         member.wait_for("The server is ready to downgrade");
-        assert!(stopped_gracefully(member.terminate()) && is_of_etcd(&member), "{}", member.log());
+        assert!(
+            stopped_gracefully(member.terminate()) && is_in_etcd_format(&member),
+            "{}",
+            member.log()
+        );
         member.check(
             "utl export --data-dir data",
             0,
@@ -66,5 +70,5 @@ fn a_member_that_stops_during_a_downgrade_leaves_a_data_dir_of_etcd() {
     member.check("ctl downgrade cancel", 0, "success");
     member.wait_for("cluster version is updated");
     member.terminate();
-    assert!(!is_of_etcd(&member));
+    assert!(!is_in_etcd_format(&member));
 }

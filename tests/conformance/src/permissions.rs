@@ -68,7 +68,7 @@ async fn compare(ours: &Member, theirs: &mut Member, seed: u64, calls: usize) ->
     for number in 0..calls {
         let call = generator.next_call();
         sent.push(call.clone());
-        let (left, right) = tokio::join!(a.answer(&call), b.answer(&call));
+        let (left, right) = tokio::join!(a.send(&call), b.send(&call));
         let at = || format!("seed {seed}, call {number}: {call}");
         let (left, mut right) = (left.with_context(at)?, right.with_context(at)?);
         for _ in 0..confirmations {
@@ -79,7 +79,7 @@ async fn compare(ours: &Member, theirs: &mut Member, seed: u64, calls: usize) ->
             *theirs = Member::start(&reference, &ARGUMENTS).await?;
             b = Side::new(theirs).await?;
             for call in &sent {
-                right = b.answer(call).await.with_context(at)?;
+                right = b.send(call).await.with_context(at)?;
             }
         }
         if left != right {

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The pause after each step, during which only the clients are active.
-const CALM: Duration = Duration::from_secs(1);
+const STEP_PAUSE: Duration = Duration::from_secs(1);
 /// An etcd leader checks every 5 s whether it can finish a downgrade.
 const DOWNGRADE_CHECK: Duration = Duration::from_secs(6);
 /// The size of the values that fill the backend, which is that of a small Kubernetes object.
@@ -29,7 +29,7 @@ pub struct Programs {
 
 /// How a member is stopped and prepared before the other program starts on its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum Switch {
     Stopped,
     StoppedAndExported,
     KilledAndExported,
@@ -38,7 +38,7 @@ enum Way {
 impl Programs {
     /// Migrates three etcd members to oxetcd and back, one at a time, under `rate` requests a
     /// second. Then checks the clients' history.
-    pub fn journey(&self, rate: u32) -> Result<()> {
+    pub fn migrate_and_roll_back(&self, rate: u32) -> Result<()> {
         let options = Options::of(self.etcd.clone(), 3).flag("--snapshot-count=500");
         let evidence = Cluster::with(options, async |cluster| {
             let plan = load::Plan { rate, kept_leases: 4, keep: 1000, ..load::Plan::default() };
@@ -46,7 +46,7 @@ impl Programs {
             load.write_large();
             wait_version(cluster, self.etcd.release()).await?;
             for slot in 0..3 {
-                self.replace(cluster, &load, slot, Way::Stopped, &self.oxetcd).await?;
+                self.replace(cluster, &load, slot, Switch::Stopped, &self.oxetcd).await?;
             }
             let url = cluster.member(0).client_url().to_owned();
             let words = ["ctl", "finalize-migration", "--endpoints"];
@@ -56,12 +56,12 @@ impl Programs {
             self.replace(cluster, &load, 0, orderly, &self.etcd).await?;
             until(async || cluster.move_leader(0).await, READY_LIMIT).await?;
             tokio::time::sleep(DOWNGRADE_CHECK).await;
-            self.replace(cluster, &load, 1, Way::KilledAndExported, &self.etcd).await?;
+            self.replace(cluster, &load, 1, Switch::KilledAndExported, &self.etcd).await?;
             until(async || cluster.move_leader(2).await, READY_LIMIT).await?;
             self.replace(cluster, &load, 2, orderly, &self.etcd).await?;
             // Migrate a second time, on a data directory with leftovers from the first migration.
-            self.replace(cluster, &load, 0, Way::Stopped, &self.oxetcd).await?;
-            self.replace(cluster, &load, 0, Way::StoppedAndExported, &self.etcd).await?;
+            self.replace(cluster, &load, 0, Switch::Stopped, &self.oxetcd).await?;
+            self.replace(cluster, &load, 0, Switch::StoppedAndExported, &self.etcd).await?;
             ensure!(load.lost_leases() == 0, "leases ended though a client kept them alive");
             let evidence = Evidence::collect(cluster, load).await;
             ensure_no_crash(cluster)?;
@@ -119,8 +119,8 @@ impl Programs {
 
     /// Lowers the cluster version to that of etcd. Returns how to switch a member that stops
     /// gracefully.
-    async fn downgrade(&self, cluster: &mut Cluster) -> Result<Way> {
-        let mut way = Way::StoppedAndExported;
+    async fn downgrade(&self, cluster: &mut Cluster) -> Result<Switch> {
+        let mut switch = Switch::StoppedAndExported;
         for minor in (self.etcd.release().1..self.oxetcd.release().1).rev() {
             let (url, target) = (cluster.member(0).client_url().to_owned(), format!("3.{minor}"));
             // After a timeout, the request may have taken effect all the same. The members' logs decide.
@@ -128,7 +128,7 @@ impl Programs {
             let mut enabled = Err(anyhow!("the downgrade was not requested"));
             let ready = format!(r#"ready to downgrade","target-version":"{target}.0""#);
             for slot in 0..3 {
-                let told = async || {
+                let check_ready = async || {
                     if enabled.is_err() {
                         enabled = tool(&self.oxetcd, &words, target.as_ref());
                     }
@@ -136,12 +136,12 @@ impl Programs {
                     ensure!(is_ready, "{slot} is not ready; the command returned {enabled:?}");
                     Ok(())
                 };
-                until(told, READY_LIMIT).await?;
+                until(check_ready, READY_LIMIT).await?;
             }
             println!("  downgrade enable {target}: all members are ready");
-            way = Way::Stopped;
+            switch = Switch::Stopped;
         }
-        Ok(way)
+        Ok(switch)
     }
 
     async fn replace(
@@ -149,31 +149,31 @@ impl Programs {
         cluster: &mut Cluster,
         load: &Load,
         slot: usize,
-        way: Way,
+        switch: Switch,
         by: &Binary,
     ) -> Result<()> {
         let began = Instant::now();
-        match way {
-            Way::KilledAndExported => cluster.member(slot).kill(),
+        match switch {
+            Switch::KilledAndExported => cluster.member(slot).kill(),
             _ => cluster.member(slot).terminate().await?,
         }
-        if way != Way::Stopped {
+        if switch != Switch::Stopped {
             self.export(cluster, slot, false)?;
         }
         cluster.member(slot).install(by);
         cluster.member(slot).start()?;
         cluster.wait_member(slot, Instant::now() + READY_LIMIT).await?;
         let away = began.elapsed();
-        tokio::time::sleep(CALM).await;
+        tokio::time::sleep(STEP_PAUSE).await;
         // The load compacts a revision within seconds, so each attempt takes a new one.
         let mut revision = 0;
         let compare = async || {
             revision = load.newest();
-            cluster.wait_equal_at(revision, CALM).await
+            cluster.wait_equal_at(revision, STEP_PAUSE).await
         };
         until(compare, READY_LIMIT).await?;
         println!(
-            "  {slot}: {way:?}, {} serves after {away:.1?}; equal at {revision}",
+            "  {slot}: {switch:?}, {} serves after {away:.1?}; equal at {revision}",
             by.describe()
         );
         ensure_no_crash(cluster)
@@ -197,8 +197,8 @@ fn ensure_no_crash(cluster: &mut Cluster) -> Result<()> {
 async fn wait_version(cluster: &Cluster, (major, minor): (u32, u32)) -> Result<()> {
     let look = async || {
         for server in cluster.servers() {
-            let told = http::ask(&server.address, "GET /version", &[], "").await?.body;
-            ensure!(told.contains(&format!(r#""etcdcluster":"{major}.{minor}.0""#)), "{told}");
+            let body = http::ask(&server.address, "GET /version", &[], "").await?.body;
+            ensure!(body.contains(&format!(r#""etcdcluster":"{major}.{minor}.0""#)), "{body}");
         }
         Ok(())
     };

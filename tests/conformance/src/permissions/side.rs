@@ -34,21 +34,21 @@ impl Side {
 
     /// Sends a call, and returns its response or error status as text. Fails only if the server is
     /// unreachable.
-    pub(super) async fn answer(&mut self, call: &Call) -> Result<String> {
+    pub(super) async fn send(&mut self, call: &Call) -> Result<String> {
         let channel = self.client.channel.clone();
         let path = format!("/etcdserverpb.{}", call.method);
         let mut request = Request::new(call.body.clone());
         if let Some(token) = self.tokens.get(call.user) {
             request.metadata_mut().insert("token", token.parse()?);
         }
-        let answer = if call.streams() {
+        let response = if call.streams() {
             let request = request.map(|body| vec![body]);
             let first = wire::streaming_with(channel, &path, request).await;
             first.map(Option::unwrap_or_default)
         } else {
             wire::unary_with(channel, &path, request).await
         };
-        match answer {
+        match response {
             Ok(body) if call.method == "Auth/Authenticate" => {
                 let token = pb::AuthenticateResponse::decode(body)?.token;
                 self.tokens.insert(call.user.to_owned(), token);
@@ -69,9 +69,9 @@ fn comparable(method: &str, body: Bytes) -> Result<String> {
     }
     macro_rules! shown {
         ($message:ty) => {{
-            let mut answer = <$message>::decode(body)?;
-            tidy(&mut answer.header);
-            format!("{answer:?}")
+            let mut response = <$message>::decode(body)?;
+            tidy(&mut response.header);
+            format!("{response:?}")
         }};
     }
     Ok(match method {
@@ -80,17 +80,17 @@ fn comparable(method: &str, body: Bytes) -> Result<String> {
         "KV/DeleteRange" => shown!(pb::DeleteRangeResponse),
         "KV/Txn" => shown!(pb::TxnResponse),
         "KV/RangeStream" => {
-            let mut answer = pb::RangeStreamResponse::decode(body)?.range_response;
-            answer.iter_mut().for_each(|answer| tidy(&mut answer.header));
-            format!("{answer:?}")
+            let mut response = pb::RangeStreamResponse::decode(body)?.range_response;
+            response.iter_mut().for_each(|response| tidy(&mut response.header));
+            format!("{response:?}")
         }
         "Watch/Watch" => shown!(pb::WatchResponse),
         "Lease/LeaseTimeToLive" => {
-            let mut answer = pb::LeaseTimeToLiveResponse::decode(body)?;
-            tidy(&mut answer.header);
-            answer.ttl = answer.ttl.signum();
-            answer.keys.sort();
-            format!("{answer:?}")
+            let mut response = pb::LeaseTimeToLiveResponse::decode(body)?;
+            tidy(&mut response.header);
+            response.ttl = response.ttl.signum();
+            response.keys.sort();
+            format!("{response:?}")
         }
         "Lease/LeaseKeepAlive" => shown!(pb::LeaseKeepAliveResponse),
         "Auth/RoleGet" => shown!(pb::AuthRoleGetResponse),
