@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines() {
+    fn the_line_shows_a_bar_the_rate_and_the_remaining_time() {
         let at = |seconds| Duration::from_secs(seconds);
         assert_eq!(
             line("saving", Unit::Bytes, 250_000_000, Some(1_000_000_000), at(5)),

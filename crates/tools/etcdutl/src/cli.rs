@@ -69,7 +69,7 @@ fn output(words: &[Vec<u8>]) -> Result<String, CommandError> {
             run(&invocation)
         }
         Asked::Help(path) => Ok(usage::usage(&path)),
-        Asked::Forward(..) => unreachable!("no command of etcdutl is another tool's"),
+        Asked::Forward(..) => unreachable!("etcdutl forwards no commands"),
     }
 }
 

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn targets() {
+    fn target_versions_are_validated() {
         assert_eq!(parse_target("3.6").unwrap(), version(6));
         let text = |target: &str| {
             let failure = parse_target(target).unwrap_err();
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_up_and_down() {
+    fn upgrades_and_downgrades_go_through_each_version() {
         let found =
             |from, to, needed: Option<u64>| steps(version(from), version(to), needed.map(version));
         assert_eq!(found(5, 7, None).unwrap(), [version(6), version(7)]);

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formats() {
+    fn columns_are_printed_in_every_format() {
         let columns = [
             Column::new(["hash", "Hash", "hash"], 625898088),
             Column::new(["version", "Version", "version"], ""),

@@ -204,7 +204,7 @@ async fn interactive(display: Display, client: &Client, environment: &Environmen
         let line = tokio::select! {
             line = lines.recv() => line,
             failure = failures.recv() => {
-                return Err(failure.expect("a sender is held here"));
+                return Err(failure.expect("this function holds a sender"));
             }
         };
         let Some(line) = line else {

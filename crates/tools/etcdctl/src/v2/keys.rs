@@ -48,7 +48,7 @@ impl Response {
     }
 
     pub(crate) fn node(&self) -> &Node {
-        self.node.as_ref().expect("read() takes no answer without a node")
+        self.node.as_ref().expect("`read` rejects a response without a node")
     }
 
     /// Formats the response as Go's client does.

@@ -98,7 +98,7 @@ fn literal(value: &str) -> String {
             continue;
         }
         for unit in c.encode_utf16(&mut [0; 2]) {
-            write!(out, "\\u{unit:04x}").expect("a String takes everything");
+            write!(out, "\\u{unit:04x}").expect("writing to a String cannot fail");
         }
     }
     out

@@ -56,7 +56,7 @@ fn yaml(value: &[u8]) -> String {
 }
 
 #[test]
-fn a_pod() {
+fn a_pod_is_decoded_as_kubectl_shows_it() {
     let resources = bytes(2, entry("cpu", bytes(1, "100m")));
     let port = [varint(2, 0), varint(3, 8080), bytes(4, "TCP")].concat();
     // The probe's handler is inlined in JSON.

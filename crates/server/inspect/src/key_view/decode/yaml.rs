@@ -190,7 +190,7 @@ fn quoted(text: &str) -> String {
                     0x100..=0xffff => write!(out, "\\u{code:04x}"),
                     _ => write!(out, "\\U{code:08x}"),
                 };
-                escaped.expect("a String takes everything");
+                escaped.expect("writing to a String cannot fail");
             }
         }
     }

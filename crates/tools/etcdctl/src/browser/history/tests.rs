@@ -119,7 +119,7 @@ fn the_rev_flag_selects_one_or_two_revisions() {
 }
 
 #[test]
-fn changes_of_a_value() {
+fn value_diffs_show_context_and_hide_secrets() {
     let changed = |before: &str, after: &str| {
         let mut out = Vec::new();
         lines::changed(before.as_bytes(), after.as_bytes(), Show::default(), Paint::OFF, &mut out)

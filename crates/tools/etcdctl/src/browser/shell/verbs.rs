@@ -179,7 +179,7 @@ pub(super) async fn run(
         "watch" => watching::watch(place, flags, args, out).await?,
         "rev" => rev(place, args, out).await?,
         "exit" => return Ok(Step::Exit),
-        name => unreachable!("{name} is run where its table is known"),
+        name => unreachable!("the caller handles {name}"),
     }
     Ok(Step::Done)
 }

@@ -90,7 +90,7 @@ const SMALL: [(&str, usize); 7] =
     [("/a", 1), ("/a-b", 2), ("/a/x", 3), ("/a/y/z", 4), ("/ab", 5), ("/b//c", 6), ("top", 7)];
 
 #[test]
-fn children_of_levels() {
+fn each_level_lists_its_direct_children() {
     let store = Store::new(SMALL);
     assert_eq!(names(&store, ""), ["/", "top"]);
     assert_eq!(names(&store, "/"), ["a", "a-b", "a/", "ab", "b/"]);
@@ -137,7 +137,7 @@ fn check(path: &str, long: bool, json: bool, expected: &str) {
 }
 
 #[test]
-fn lists() {
+fn ls_prints_short_long_and_json_rows() {
     check("/a", false, false, "/a\nx\ny/\n");
     check("/a/", false, false, "x\ny/\n");
     check("/ab", false, false, "/ab\n");
@@ -162,7 +162,7 @@ fn lists() {
 }
 
 #[test]
-fn trees() {
+fn tree_draws_levels_down_to_the_depth() {
     let store = Store::new(SMALL);
     let shown = |path: &str, depth| {
         let mut out = Vec::new();
@@ -228,7 +228,7 @@ fn usage_by_prefix() {
 }
 
 #[test]
-fn usage_of_many_pages() {
+fn usage_is_summed_across_pages() {
     let store = Store::new((0..3000).map(|at| (format!("/p/{:02}/{at}", at / 100), 100)));
     let (parts, total) = run(measure(&store, b"/p", 1)).unwrap();
     assert_eq!((parts.len(), total.keys), (30, 3000));
