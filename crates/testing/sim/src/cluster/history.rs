@@ -216,7 +216,7 @@ impl History {
     }
 }
 
-/// A checksum of changes to the store.
+/// Returns a checksum of changes to the backend.
 fn hash_ops(ops: &[Op]) -> u32 {
     let mut hash = 0;
     let mut add = |bytes: &[u8]| {

@@ -23,20 +23,20 @@ use crate::cluster::{boot::ELECTION_MS, swarm::FaultKind};
 
 /// Both timeouts of the policy. They are shorter than some pauses and partitions, and longer than a
 /// restart.
-pub(super) const TIMEOUT_MS: u64 = 7_000;
+const TIMEOUT_MS: u64 = 7_000;
 
 /// The autopilots of a run, and the observations against which their steps are checked.
 #[derive(Default)]
 pub(super) struct Pilots {
     /// By member and life.
-    pub(super) leaders: BTreeMap<(u64, u64), (Lookout, Autopilot)>,
+    leaders: BTreeMap<(u64, u64), (Lookout, Autopilot)>,
     /// When a heartbeat response last arrived, by sender and receiver.
     heard_us: BTreeMap<(u64, u64), u64>,
     /// The last entry that each member has acknowledged to any leader.
     acknowledged: BTreeMap<u64, u64>,
     /// The length of the committed log when each learner was first seen.
-    pub(super) joined_at: BTreeMap<u64, u64>,
-    pub(super) operator_us: u64,
+    joined_at: BTreeMap<u64, u64>,
+    operator_us: u64,
 }
 
 impl Pilots {
@@ -55,7 +55,7 @@ impl Pilots {
     }
 
     /// Returns an error if the observations do not justify a step.
-    pub(super) fn check_step(
+    fn check_step(
         &self,
         step: Step,
         leader: u64,

@@ -35,9 +35,9 @@ pub(super) enum Waiter {
 
 /// The waiting operations of a member, the time of the next step of their round, and its renewals.
 pub(super) struct Readers {
-    pub(super) reads: Reads<Waiter>,
-    pub(super) due_ms: u64,
-    pub(super) renewals: Renewals,
+    reads: Reads<Waiter>,
+    due_ms: u64,
+    renewals: Renewals,
 }
 
 impl Default for Readers {

@@ -29,22 +29,22 @@ use crate::{
 };
 
 /// The events that a watcher received in one uninterrupted series from revision `first`.
-pub(super) struct Segment {
-    pub(super) first: i64,
-    pub(super) events: Vec<mvccpb::Event>,
+struct Segment {
+    first: i64,
+    events: Vec<mvccpb::Event>,
 }
 
 pub(super) struct Watcher {
-    pub(super) request: WatchCreateRequest,
+    request: WatchCreateRequest,
     /// The member that it is connected to, that member's life, and its stream there.
-    pub(super) at: Option<(u64, u64, StreamId)>,
+    at: Option<(u64, u64, StreamId)>,
     /// The first revision that no event or progress notification has covered yet.
-    pub(super) next: i64,
-    pub(super) segments: Vec<Segment>,
+    next: i64,
+    segments: Vec<Segment>,
 }
 
 impl Watcher {
-    pub(super) fn spec(&self) -> WatcherSpec {
+    fn spec(&self) -> WatcherSpec {
         let smallest = Bytes::from_static(&[0]);
         let key = &self.request.key;
         let key = if key.is_empty() { smallest } else { key.clone() };
@@ -60,13 +60,13 @@ impl Watcher {
     }
 
     /// Makes a disconnected watcher start again `back` revisions earlier.
-    pub(super) fn begin_again(&mut self, back: i64) {
+    fn begin_again(&mut self, back: i64) {
         let first = (self.next - back).max(1);
         self.segments.push(Segment { first, events: Vec::new() });
         self.next = first;
     }
 
-    pub(super) fn receive(&mut self, delivery: Delivery) -> Result<(), String> {
+    fn receive(&mut self, delivery: Delivery) -> Result<(), String> {
         match delivery {
             Delivery::Events { header_revision, events, .. } => {
                 let first = events.first().map_or(0, revision_of);
@@ -110,7 +110,7 @@ impl Watcher {
     }
 }
 
-pub(super) fn revision_of(event: &mvccpb::Event) -> i64 {
+fn revision_of(event: &mvccpb::Event) -> i64 {
     event.kv.as_ref().and_then(|kv| kv.decode().ok()).map_or(0, |kv| kv.mod_revision)
 }
 

@@ -13,13 +13,13 @@ use crate::cluster::{
     member::{Fatal, Identity, Live, Output},
 };
 
-/// What a host's process is doing.
+/// The state of a host's process.
 pub(super) enum Process {
-    /// It has no data.
+    /// The host has no data.
     Empty {
         has_waited: bool,
     },
-    /// It is about to start on this disk.
+    /// The member is about to start on this disk.
     Starting(Disk),
     Running(Box<Live>),
     /// It has a recovery order, and reports [`Activity::Claiming`] or [`Activity::Recovering`].
