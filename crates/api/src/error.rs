@@ -1,9 +1,9 @@
-//! Every error that a client can see: its gRPC code and its exact text.
+//! etcd's client-visible errors, each with its gRPC code and its exact text.
 //!
-//! Clients match on the text, so it is part of the API. Two errors keep a quirk of etcd: they reach
-//! the wire with code Unknown although other codes were meant for them.
+//! Clients match on the text, so it is part of the API. As in etcd, two errors are sent with the
+//! code Unknown although other codes were intended for them.
 
-/// A gRPC status code, by the number it has on the wire.
+/// A gRPC status code, with its number on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(i32)]
 #[allow(missing_docs)]
@@ -24,7 +24,7 @@ pub enum Code {
     Unauthenticated = 16,
 }
 
-/// The names of gRPC's codes by number, OK first, as its Go library writes them.
+/// The names of gRPC's codes as its Go library prints them, indexed by number.
 pub const CODE_NAMES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -45,7 +45,7 @@ pub const CODE_NAMES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// Declares [`Error`] with its codes and texts, one row an error.
+/// Declares [`Error`] from a table with one row for each error.
 macro_rules! errors {
     ($($(#[$doc:meta])* $name:ident $code:ident $text:literal;)*) => {
         /// An error as a client sees it.
@@ -76,131 +76,139 @@ macro_rules! errors {
 }
 
 errors! {
-    /// Range/Put/DeleteRange/Compare key empty.
+    /// The key of a range, put, deletion or comparison is empty.
     EmptyKey InvalidArgument "etcdserver: key is not provided";
-    /// Put ignore_value/ignore_lease on absent key; also an empty RequestOp in Txn.
+    /// A put with `ignore_value` or `ignore_lease` names a missing key, or a transaction has an
+    /// empty operation.
     KeyNotFound InvalidArgument "etcdserver: key not found";
-    /// Put ignore_value with value.
+    /// A put has both `ignore_value` and a value.
     ValueProvided InvalidArgument "etcdserver: value is provided";
-    /// Put ignore_lease with lease≠0.
+    /// A put has both `ignore_lease` and a lease.
     LeaseProvided InvalidArgument "etcdserver: lease is provided";
-    /// Txn list longer than max-txn-ops (nested budget shrinks).
+    /// A transaction exceeds `--max-txn-ops`. Nested transactions share that limit.
     TooManyOps InvalidArgument "etcdserver: too many operations in txn request";
-    /// Txn put key repeated or inside a delete range.
+    /// A transaction puts a key twice, or puts a key that it also deletes.
     DuplicateKey InvalidArgument "etcdserver: duplicate key given in txn request";
-    /// Metadata client-api-version not UTF-8.
+    /// The `client-api-version` metadata is not UTF-8.
     InvalidClientApiVersion InvalidArgument "etcdserver: invalid client api version";
-    /// Unknown sort enum (3.6+).
+    /// The sort order or sort target is unknown (etcd 3.6 and later).
     InvalidSortOption InvalidArgument "etcdserver: invalid sort option";
-    /// Read/compact/hash below compact revision; also watch cancel_reason for negative start.
+    /// A read, compaction or hash names a compacted revision. It is also the cancel reason of a
+    /// watcher with a negative start revision.
     Compacted OutOfRange "etcdserver: mvcc: required revision has been compacted";
-    /// Read/compact/hash above current revision.
+    /// A read, compaction or hash names a revision after the current one.
     FutureRev OutOfRange "etcdserver: mvcc: required revision is a future revision";
-    /// Quota pre-check or NOSPACE alarm: Put, cost>0 Txn, LeaseGrant.
+    /// A write that needs space exceeds the quota, or the NOSPACE alarm is raised.
     NoSpace ResourceExhausted "etcdserver: mvcc: database space exceeded";
-    /// Revoke/Put with unknown lease (KeepAlive and TTL do not return it).
+    /// A revocation or a put names an unknown lease. Renewals and TTL queries never return this.
     LeaseNotFound NotFound "etcdserver: requested lease not found";
-    /// LeaseGrant with used ID.
+    /// A grant names an ID that is in use.
     LeaseExist FailedPrecondition "etcdserver: lease already exists";
-    /// TTL > 9000000000.
+    /// The TTL exceeds 9,000,000,000 seconds.
     LeaseTtlTooLarge OutOfRange "etcdserver: too large lease TTL";
-    /// Watch stream context cancelled.
+    /// The watch stream was canceled.
     WatchCanceled Canceled "etcdserver: watch canceled";
-    /// MemberAdd ID collision.
+    /// The ID of a new member is in use.
     MemberExist FailedPrecondition "etcdserver: member ID already exist";
-    /// MemberAdd/Update URL already used.
+    /// A peer URL of a new or updated member is in use.
     PeerUrlExist FailedPrecondition "etcdserver: Peer URLs already exists";
-    /// Strict reconfig; reaches the wire as Unknown, as in etcd.
+    /// The strict reconfiguration check failed. As in etcd, the code is Unknown.
     NotEnoughStartedMembers Unknown "etcdserver: re-configuration failed due to not enough started members";
-    /// MemberAdd unparsable/empty URLs.
+    /// The peer URLs of a new member are missing or invalid.
     MemberBadUrls InvalidArgument "etcdserver: given member URLs are invalid";
-    /// Remove/update/promote of unknown or removed ID.
+    /// The member to remove, update or promote is unknown or has been removed.
     MemberNotFound NotFound "etcdserver: member not found";
-    /// Promote a voter.
+    /// The member to promote is already a voter.
     MemberNotLearner FailedPrecondition "etcdserver: can only promote a learner member";
-    /// Learner match <90% of leader.
+    /// The learner has less than 90% of the leader's Raft log.
     LearnerNotReady FailedPrecondition "etcdserver: can only promote a learner member which is in sync with leader";
-    /// Learner add beyond max-learners.
+    /// A new learner would exceed `--max-learners`.
     TooManyLearners FailedPrecondition "etcdserver: too many learner members in cluster";
-    /// Peer HashKV with wrong cluster id (internal).
+    /// A peer's HashKV request has the wrong cluster ID. Clients never see this.
     ClusterIdMismatch FailedPrecondition "etcdserver: cluster ID mismatch";
-    /// Marshalled proposal > max-request-bytes.
+    /// The encoded proposal exceeds `--max-request-bytes`.
     RequestTooLarge InvalidArgument "etcdserver: request is too large";
-    /// Commit−apply gap >5000; reaches the wire as Unknown, as in etcd.
+    /// More than 5,000 committed entries are not applied yet. As in etcd, the code is Unknown.
     TooManyRequests Unknown "etcdserver: too many requests";
-    /// AuthEnable without user root.
+    /// Authentication cannot be enabled without the user root.
     RootUserNotExist FailedPrecondition "etcdserver: root user does not exist";
-    /// AuthEnable, root lacks role root.
+    /// Authentication cannot be enabled unless the user root has the role root.
     RootRoleNotExist FailedPrecondition "etcdserver: root user does not have root role";
-    /// UserAdd.
+    /// The user to add already exists.
     UserAlreadyExist FailedPrecondition "etcdserver: user name already exists";
-    /// UserAdd empty name; or no credentials while auth enabled.
+    /// The user to add has no name, or authentication is enabled and the call has no credentials.
     UserEmpty InvalidArgument "etcdserver: user name is empty";
-    /// User ops on unknown user; admin check for deleted user.
+    /// The request names an unknown user, or its caller has been deleted.
     UserNotFound FailedPrecondition "etcdserver: user name not found";
-    /// RoleAdd.
+    /// The role to add already exists.
     RoleAlreadyExist FailedPrecondition "etcdserver: role name already exists";
-    /// Role ops on unknown role.
+    /// The request names an unknown role.
     RoleNotFound FailedPrecondition "etcdserver: role name not found";
-    /// RoleAdd empty name.
+    /// The role to add has no name.
     RoleEmpty InvalidArgument "etcdserver: role name is empty";
-    /// Authenticate unknown user or bad password.
+    /// A login names an unknown user or has the wrong password.
     AuthFailed InvalidArgument "etcdserver: authentication failed, invalid user ID or password";
-    /// RoleGrantPermission without perm.
+    /// A request to grant a permission contains none.
     PermissionNotGiven InvalidArgument "etcdserver: permission not given";
-    /// Missing key permission or not root.
+    /// The caller lacks a permission for a key, or the role root.
     PermissionDenied PermissionDenied "etcdserver: permission denied";
-    /// UserRevokeRole not held.
+    /// The user does not have the role to revoke.
     RoleNotGranted FailedPrecondition "etcdserver: role is not granted to the user";
-    /// RoleRevokePermission exact key/range_end absent.
+    /// The role has no permission for exactly the range to revoke.
     PermissionNotGranted FailedPrecondition "etcdserver: permission is not granted to the role";
-    /// Authenticate while disabled.
+    /// A login was attempted while authentication is disabled.
     AuthNotEnabled FailedPrecondition "etcdserver: authentication is not enabled";
-    /// Unknown/expired token.
+    /// The token is unknown or has expired.
     InvalidAuthToken Unauthenticated "etcdserver: invalid auth token";
-    /// Deleting/revoking root while enabled; bad permission range.
+    /// The request would remove root while authentication is enabled, or a permission has an
+    /// invalid range.
     InvalidAuthManagement InvalidArgument "etcdserver: invalid auth management";
-    /// Auth store changed after identity was taken; stale JWT.
+    /// Users or roles have changed since the caller was identified, or since its JWT was issued.
     AuthOldRevision InvalidArgument "etcdserver: revision of auth store is old";
-    /// Hasleader metadata and no leader; waitLeader timeout.
+    /// The call requires a leader and there is none, or waiting for a leader timed out.
     NoLeader Unavailable "etcdserver: no leader";
-    /// MoveLeader to non-leader.
+    /// A leadership transfer was sent to a member that is not the leader.
     NotLeader FailedPrecondition "etcdserver: not leader";
-    /// Linearizable read interrupted by leader change; TTL lookup on demoted lessor.
+    /// A change of leader interrupted a linearizable read or a TTL query.
     LeaderChanged Unavailable "etcdserver: leader changed";
-    /// Cluster version lacks v3rpc.
+    /// The cluster version does not support the v3 API.
     NotCapable FailedPrecondition "etcdserver: not capable";
-    /// Server stopping.
+    /// The server is stopping.
     Stopped Unavailable "etcdserver: server stopped";
-    /// Proposal/ReadIndex/forward timeout.
+    /// A proposal, a ReadIndex round or a forwarded request timed out.
     Timeout Unavailable "etcdserver: request timed out";
-    /// Proposal timeout; request began within 2 election timeouts before current leader election.
+    /// A proposal timed out, and it began at most two election timeouts before the current leader
+    /// was elected.
     TimeoutDueToLeaderFail Unavailable "etcdserver: request timed out, possibly due to previous leader failure";
-    /// Proposal timeout; leader not connected to quorum (or follower to leader) since start.
+    /// A proposal timed out while the leader was not connected to a quorum, or the follower to its
+    /// leader.
     TimeoutDueToConnectionLost Unavailable "etcdserver: request timed out, possibly due to connection lost";
-    /// Lease renew/TTL/promote: applied index lag >1s.
+    /// A lease renewal, TTL query or promotion waited more than 1 s for the member to apply its
+    /// entries.
     TimeoutWaitAppliedIndex Unavailable "etcdserver: request timed out, waiting for the applied index took too long";
-    /// Strict reconfig connectivity; shutdown transfer without peer.
+    /// Too few members are connected for a strict reconfiguration, or for a leadership transfer at
+    /// shutdown.
     UnhealthyCluster Unavailable "etcdserver: unhealthy cluster";
-    /// CORRUPT alarm (applied requests).
+    /// The CORRUPT alarm is raised.
     Corrupt DataLoss "etcdserver: corrupt cluster";
-    /// RPC on learner.
+    /// Learners do not serve this method.
     NotSupportedForLearner FailedPrecondition "etcdserver: rpc not supported for learner";
-    /// MoveLeader target unknown or learner.
+    /// The target of a leadership transfer is unknown or a learner.
     BadLeaderTransferee FailedPrecondition "etcdserver: bad leader transferee";
-    /// Downgrade version unparsable.
+    /// The target version of a downgrade cannot be parsed.
     WrongDowngradeVersionFormat InvalidArgument "etcdserver: wrong downgrade target version format";
-    /// Target ≠ cluster minor−1.
+    /// The target of a downgrade is not the minor version before the cluster's.
     InvalidDowngradeTargetVersion InvalidArgument "etcdserver: invalid downgrade target version";
-    /// Cluster version not yet decided.
+    /// The cluster version has not been decided yet.
     ClusterVersionUnavailable FailedPrecondition "etcdserver: cluster version not found during downgrade";
-    /// Second downgrade.
+    /// A downgrade is already in progress.
     DowngradeInProcess FailedPrecondition "etcdserver: cluster has a downgrade job in progress";
-    /// Cancel without job (3.5 only visible).
+    /// There is no downgrade to cancel. Only etcd 3.5 returns this to clients.
     NoInflightDowngrade FailedPrecondition "etcdserver: no inflight downgrade job";
-    /// Context cancelled in handler.
+    /// The call was canceled while it was being handled.
     Canceled Canceled "etcdserver: request canceled";
-    /// Mapped for completeness; ctx errors normally pass through unmapped.
+    /// Listed for completeness. An expired call is normally reported without the `etcdserver`
+    /// prefix.
     DeadlineExceeded DeadlineExceeded "etcdserver: context deadline exceeded";
 }
 

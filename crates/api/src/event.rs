@@ -1,4 +1,4 @@
-//! What a write did: the changes that mvcc produces and watchers receive.
+//! The changes that a write produces in `mvcc`, and that watchers receive.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{ids::Revision, kv::RawKeyValue};
 
-/// What happened to a key.
+/// The kind of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EventKind {
     /// The key was created or updated.
@@ -22,21 +22,20 @@ pub struct Event {
     pub kind: EventKind,
     /// The changed key.
     pub key: Bytes,
-    /// What a watcher is sent: the whole key-value of a put; of a delete only key and
-    /// `mod_revision`.
+    /// The key-value that watchers receive. For a deletion, it has only the key and `mod_revision`.
     pub kv: RawKeyValue,
-    /// Where this change stands: its main revision is that of its transaction.
+    /// The revision of this change. Its main revision is that of its transaction.
     pub revision: Revision,
-    /// Revision of the version that this change's transaction replaced or deleted; `None` when there
-    /// was none, or when this change creates the key.
+    /// The revision of the version that this change's transaction replaced or deleted. It is `None`
+    /// if there was none, or if this change creates the key.
     pub prev: Option<Revision>,
 }
 
-/// Everything that one transaction changed, in the order of sub revisions; never empty.
+/// All changes of one transaction, ordered by sub revision. There is at least one.
 #[derive(Clone, Debug)]
 pub struct Changes {
     /// The main revision of the transaction.
     pub revision: i64,
-    /// The changes, shared by all who receive them.
+    /// The changes, which all receivers share.
     pub events: Arc<[Event]>,
 }

@@ -1,6 +1,6 @@
-//! Identifiers as newtypes, so that an index is never taken for a revision.
+//! Identifiers as newtypes, so that an index cannot be mistaken for a revision.
 
-/// A newtype over an integer, shown as etcd shows it.
+/// Declares a newtype over an integer that is displayed in etcd's format.
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident($inner:ty), $format:literal) => {
         $(#[$doc])*
@@ -16,32 +16,32 @@ macro_rules! id {
 }
 
 id!(
-    /// A member of a cluster; printed in hex.
+    /// The ID of a member, displayed in hex.
     MemberId(u64), "{:x}");
 id!(
-    /// A cluster; printed in hex.
+    /// The ID of a cluster, displayed in hex.
     ClusterId(u64), "{:x}");
 id!(
-    /// A lease; negative ones are allowed; printed in 16 hex digits.
+    /// The ID of a lease, which may be negative. It is displayed as 16 hex digits.
     LeaseId(i64), "{:016x}");
 id!(
-    /// A position in the raft log; the first entry is 1, 0 is before all.
+    /// A position in the Raft log. The first entry has the index 1.
     RaftIndex(u64), "{}");
 id!(
-    /// A raft term (raft paper, section 5.1).
+    /// A Raft term (section 5.1 of the Raft paper).
     Term(u64), "{}");
 
 impl RaftIndex {
-    /// The index after this one.
+    /// Returns the following index.
     pub fn next(self) -> RaftIndex {
         RaftIndex(self.0 + 1)
     }
 }
 
-/// A position in the history of the store: transaction `main`, change `sub` within it.
+/// A position in the history of the key space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Revision {
-    /// The transaction; the empty store is at 1.
+    /// The transaction. An empty key space is at revision 1.
     pub main: i64,
     /// The change within the transaction, from 0.
     pub sub: i64,

@@ -1,7 +1,7 @@
 //! `mvccpb.KeyValue` in its two forms: decoded, and as the bytes that are stored and sent.
 //!
-//! A stored value is encoded once, when it is put. Answers and events then carry those bytes;
-//! only what needs to look inside decodes them.
+//! A key-value is encoded once, when it is put. Responses and events then carry those bytes, which
+//! are decoded only when a field is needed.
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::{
@@ -12,7 +12,7 @@ use prost::{
 /// One version of one key (`mvccpb.KeyValue`).
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct KeyValue {
-    /// The key; never empty.
+    /// The key, which is never empty.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
     /// Revision of the put that began this generation of the key.
@@ -21,30 +21,30 @@ pub struct KeyValue {
     /// Revision of this version.
     #[prost(int64, tag = "3")]
     pub mod_revision: i64,
-    /// Count of puts in this generation; 1 for the first.
+    /// The number of puts in this generation, starting at 1.
     #[prost(int64, tag = "4")]
     pub version: i64,
-    /// The value, opaque.
+    /// The value, which the server does not interpret.
     #[prost(bytes = "bytes", tag = "5")]
     pub value: Bytes,
-    /// The lease that the key is attached to; 0 for none.
+    /// The lease that the key is attached to, or 0.
     #[prost(int64, tag = "6")]
     pub lease: i64,
 }
 
 impl KeyValue {
-    /// The stored form.
+    /// Returns the encoded form.
     pub fn to_raw(&self) -> RawKeyValue {
         RawKeyValue(self.encode_to_vec().into())
     }
 }
 
-/// An encoded [`KeyValue`]: a message whose bytes are copied to the wire as they are.
+/// An encoded [`KeyValue`]. As a field of another message, its bytes are copied unchanged.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct RawKeyValue(pub Bytes);
 
 impl RawKeyValue {
-    /// Looks inside. Fails only on bytes that no [`KeyValue`] was encoded to.
+    /// Decodes the key-value.
     pub fn decode(&self) -> Result<KeyValue, DecodeError> {
         KeyValue::decode(self.0.clone())
     }
@@ -73,7 +73,7 @@ impl Message for RawKeyValue {
         buf.put_slice(&self.0);
     }
 
-    /// Appends the field as it stood, tag and all: merging is concatenation in protobuf.
+    /// Appends the field with its tag, because protobuf merges messages by concatenating them.
     fn merge_field(
         &mut self,
         tag: u32,

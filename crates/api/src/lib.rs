@@ -1,8 +1,7 @@
-//! The boundary in types: etcd's protocol messages, identifiers, key ranges and the one table of
-//! client-visible errors.
+//! etcd's protocol messages, identifiers and key ranges, and the table of client-visible errors.
 //!
-//! **Architecture invariant:** depends on no other crate of the workspace. Messages are always
-//! there; gRPC stubs only with the `server` and `client` features, which the deterministic crates never ask for.
+//! This crate depends on no other crate of the workspace. The gRPC stubs need the features `client`
+//! and `server`, which the deterministic crates never enable.
 
 #![deny(missing_docs)]
 
@@ -17,7 +16,7 @@ pub mod range;
 pub mod stubs;
 pub mod version;
 
-/// A package of generated messages: documented in `proto/`, not again here.
+/// Declares a module of generated messages. They are documented in `proto/`.
 macro_rules! package {
     ($(#[$doc:meta])* $name:ident, $file:literal) => {
         $(#[$doc])*
@@ -45,13 +44,13 @@ package!(
     /// Membership changes carried by raft.
     membershippb, "membershippb.rs");
 package!(
-    /// Events; key-values are [`kv::RawKeyValue`] and [`kv::KeyValue`].
+    /// Watch events. Key-values are [`kv::RawKeyValue`] and [`kv::KeyValue`].
     mvccpb, "mvccpb.rs");
 package!(
-    /// What members of oxetcd offer beyond etcd's API: their backup, their state, the autopilot.
+    /// oxetcd's extensions to etcd's API: backups, inspection, the autopilot and usage reports.
     oxetcdpb, "oxetcdpb.rs");
 package!(
-    /// Raft entries, states and messages of etcd (not raft-rs's).
+    /// etcd's Raft entries, states and messages, which differ from those of raft-rs.
     raftpb, "raftpb.rs");
 package!(
     /// The frame of a `.snap` file.

@@ -1,20 +1,21 @@
-//! The meaning of `key` and `range_end`, the same in every request that names keys.
+//! The meaning of `key` and `range_end`, which is the same in every request.
 
 use bytes::Bytes;
 
 /// A set of keys: one key, `[start, end)`, or all keys from `start` on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum KeyRange {
-    /// Just this key.
+    /// A single key.
     Single(Bytes),
-    /// Keys of `[start, end)`; empty when `end <= start`.
+    /// The keys in `[start, end)`. It is empty if `end <= start`.
     Span(Bytes, Bytes),
     /// Every key at or after this one.
     From(Bytes),
 }
 
 impl KeyRange {
-    /// etcd's reading of `range_end`: empty is a single key, one zero byte is "to the last key".
+    /// Interprets `range_end` as etcd does: empty means a single key, and one zero byte means no
+    /// upper bound.
     pub fn new(key: Bytes, range_end: Bytes) -> KeyRange {
         match &range_end[..] {
             [] => KeyRange::Single(key),
@@ -23,7 +24,7 @@ impl KeyRange {
         }
     }
 
-    /// The first key that the range can hold.
+    /// Returns the lowest key of the range.
     pub fn start(&self) -> &Bytes {
         match self {
             KeyRange::Single(key) | KeyRange::Span(key, _) | KeyRange::From(key) => key,
@@ -39,7 +40,7 @@ impl KeyRange {
         }
     }
 
-    /// Whether `key` lies in the range.
+    /// Returns whether `key` is in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
             KeyRange::Single(only) => only == key,
@@ -48,14 +49,15 @@ impl KeyRange {
         }
     }
 
-    /// Whether no key can lie in the range.
+    /// Returns whether the range can contain no key.
     pub fn is_empty(&self) -> bool {
         matches!(self, KeyRange::Span(start, end) if end <= start)
     }
 }
 
-/// The `range_end` that makes a range of every key with this prefix: the prefix with its last byte
-/// that can grow raised by one; a single zero byte when none can.
+/// Returns the `range_end` that selects all keys with this prefix. That is the prefix up to its
+/// last byte below 0xff, with that byte incremented, or a single zero byte if there is no such
+/// byte.
 pub fn prefix_end(prefix: &[u8]) -> Bytes {
     let keep = prefix.iter().rposition(|byte| *byte < 0xff);
     let Some(last) = keep else { return Bytes::from_static(&[0]) };

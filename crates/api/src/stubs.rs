@@ -1,4 +1,4 @@
-//! What all gRPC calls have in common. The generated stubs add the names and types of each method.
+//! The code that all generated gRPC stubs share. They add the names and types of each method.
 
 #[cfg(feature = "client")]
 pub mod client;

@@ -1,7 +1,9 @@
-//! Writes `crates/api/src/generated` from `crates/api/proto`, in pure Rust (no protoc), and the
-//! tables of `crates/compat/go-text/src/protojson/generated`.
+//! Generates `crates/api/src/generated` and the tables in
+//! `crates/compat/go-text/src/protojson/generated` from `crates/api/proto`, without protoc.
 //!
-//! The result is committed; `--check` writes nothing and fails if it is stale.
+//! The output is committed. `--check` writes nothing, and fails if it is stale.
+
+#![forbid(unsafe_code)]
 
 mod names;
 mod services;
@@ -47,10 +49,11 @@ fn main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Writes what JSON needs to know of the messages.
+/// Writes the tables for the JSON mapping of messages.
 fn write_tables(protos: &Path, out: &Path) {
     let descriptors = protox::compile(PROTOS, [protos]).expect("compile the proto files");
-    let pool = DescriptorPool::from_file_descriptor_set(descriptors).expect("a whole set");
+    let pool = DescriptorPool::from_file_descriptor_set(descriptors)
+        .expect("the descriptor set is complete");
     fs::write(out.join("tables.rs"), tables::tables(&pool)).expect("write the tables");
 }
 

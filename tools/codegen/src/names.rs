@@ -1,7 +1,7 @@
-//! The names of fields that etcd spells in another way than `crates/api/proto` does. On the wire of
-//! gRPC only numbers count; in JSON these names do.
+//! The fields whose names in etcd differ from those in `crates/api/proto`. gRPC uses only field
+//! numbers, but JSON uses these names.
 
-/// Message, number of the field, its name in etcd.
+/// Each row has a message, a field number, and the field's name in etcd.
 const NAMES: &[(&str, u32, &str)] = &[
     ("authpb.Permission", 1, "permType"),
     ("authpb.Role", 2, "keyPermission"),
@@ -48,13 +48,13 @@ const NAMES: &[(&str, u32, &str)] = &[
     ("etcdserverpb.StatusResponse", 13, "downgradeInfo"),
 ];
 
-/// The name that etcd gives a field.
+/// Returns etcd's name of a field.
 pub fn of(message: &str, number: u32, name: &str) -> String {
     let found = NAMES.iter().find(|(m, n, _)| (*m, *n) == (message, number));
     found.map_or(name, |(.., name)| name).to_owned()
 }
 
-/// A name in camel case, as protobuf's JSON has it.
+/// Converts a name to camel case, as protobuf's JSON mapping does.
 pub fn camel(name: &str) -> String {
     let mut camel = String::new();
     let mut upper = false;

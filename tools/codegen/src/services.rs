@@ -1,5 +1,5 @@
-//! Writes the gRPC stubs of a service: what differs between its methods, above `crates/api/src/stubs`,
-//! which has what all calls do.
+//! Generates the gRPC stubs of a service. They have the names and types of its methods, and call
+//! the shared code in `crates/api/src/stubs`.
 
 use std::fmt::Write as _;
 
@@ -37,7 +37,7 @@ fn write_client(text: &mut String, service: &Service, full_name: &str) {
              }}\n",
             method.name, method.proto_name,
         )
-        .expect("a string grows");
+        .expect("writing to a string cannot fail");
     }
     write!(
         text,
@@ -51,7 +51,7 @@ fn write_client(text: &mut String, service: &Service, full_name: &str) {
              impl<T: Transport> {name}Client<T> {{ {calls} }}
          }}\n"
     )
-    .expect("a string grows");
+    .expect("writing to a string cannot fail");
 }
 
 fn write_server(text: &mut String, service: &Service, full_name: &str) {
@@ -67,7 +67,8 @@ fn write_server(text: &mut String, service: &Service, full_name: &str) {
         let response = match method.server_streaming {
             true => {
                 let stream = format!("{}Stream", method.proto_name);
-                writeln!(declared, "type {stream}: Messages<{response}>;").expect("a string grows");
+                writeln!(declared, "type {stream}: Messages<{response}>;")
+                    .expect("writing to a string cannot fail");
                 format!("Self::{stream}")
             }
             false => response,
@@ -77,7 +78,7 @@ fn write_server(text: &mut String, service: &Service, full_name: &str) {
             declared,
             "async fn {called}(&self, request: Request<{request}>) -> Answer<{response}>;"
         )
-        .expect("a string grows");
+        .expect("writing to a string cannot fail");
         writeln!(
             routes,
             "\"/{full_name}/{}\" => call.{kind}(service, |service, request| async move {{
@@ -85,7 +86,7 @@ fn write_server(text: &mut String, service: &Service, full_name: &str) {
              }}),",
             method.proto_name,
         )
-        .expect("a string grows");
+        .expect("writing to a string cannot fail");
     }
     write!(
         text,
@@ -106,10 +107,10 @@ fn write_server(text: &mut String, service: &Service, full_name: &str) {
              }}
          }}\n"
     )
-    .expect("a string grows");
+    .expect("writing to a string cannot fail");
 }
 
-/// Request, response, and the function of `stubs` for such a method.
+/// Returns a method's request type, its response type, and the function in `stubs` for its kind.
 fn types(method: &Method) -> (String, String, &'static str) {
     let kind = match (method.client_streaming, method.server_streaming) {
         (false, false) => "unary",
@@ -120,7 +121,7 @@ fn types(method: &Method) -> (String, String, &'static str) {
     (format!("super::{}", method.input_type), format!("super::{}", method.output_type), kind)
 }
 
-/// `Kv` as `kv`: the services of etcd have names of one word.
+/// Converts a service name to snake case. All of them are single words.
 fn snake(name: &str) -> String {
     assert!(!name[1..].contains(char::is_uppercase), "{name} is more than one word");
     name.to_lowercase()

@@ -2071,7 +2071,7 @@ pub struct InternalRaftRequest {
     >,
     #[prost(message, optional, tag = "9900")]
     pub downgrade_version_test: ::core::option::Option<DowngradeVersionTestRequest>,
-    /// Not a field of etcd, which passes it over. It comes beside an `alarm` that only lists.
+    /// etcd does not have this field and ignores it. It is sent with an `alarm` that only lists alarms.
     #[prost(message, optional, tag = "20300")]
     pub set_autopilot: ::core::option::Option<super::oxetcdpb::SetAutopilotRequest>,
     /// The same applies to this field.

@@ -5,35 +5,35 @@ pub struct BackupStatusRequest {}
 pub struct BackupStatusResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
-    /// The member that leads.
+    /// The ID of the leader.
     #[prost(uint64, tag = "2")]
     pub leader: u64,
     #[prost(enumeration = "backup_status_response::Doing", tag = "3")]
     pub doing: i32,
-    /// Where the backup goes, without settings and secrets.
+    /// The backup URL, without its options and credentials.
     #[prost(string, tag = "4")]
     pub url: ::prost::alloc::string::String,
-    /// The history that is written, or was seen last. Empty before that.
+    /// The timeline that is being written or was seen last. It is empty before that.
     #[prost(string, tag = "5")]
     pub history: ::prost::alloc::string::String,
-    /// The last raft entry that is in the bucket.
+    /// The last Raft entry in object storage.
     #[prost(uint64, tag = "6")]
     pub index: u64,
-    /// The revision that can be restored at least.
+    /// The backup reaches at least this revision.
     #[prost(int64, tag = "7")]
     pub revision: i64,
     /// The last moment that can be restored, in unix milliseconds.
     #[prost(uint64, tag = "8")]
     pub time_ms: u64,
-    /// Committed entries that are not in the bucket, and how long the oldest has been waiting.
+    /// The committed entries that are not uploaded yet, and how long the oldest has been waiting.
     #[prost(uint64, tag = "9")]
     pub entries_behind: u64,
     #[prost(uint64, tag = "10")]
     pub behind_ms: u64,
-    /// When the newest base was made, in unix milliseconds; 0 without one.
+    /// When the newest full backup was made, in unix milliseconds, or 0 if there is none.
     #[prost(uint64, tag = "11")]
     pub base_time_ms: u64,
-    /// Counters since the member started: segments that were stored, and their bytes.
+    /// The segments that were stored since the member started, and their bytes.
     #[prost(uint64, tag = "12")]
     pub segments: u64,
     #[prost(uint64, tag = "13")]
@@ -44,29 +44,29 @@ pub struct BackupStatusResponse {
     pub merged: u64,
     #[prost(uint64, tag = "16")]
     pub deleted: u64,
-    /// Deletions that the bucket refused.
+    /// The deletions that object storage refused.
     #[prost(uint64, tag = "17")]
     pub refused: u64,
-    /// Times that the bucket had lost what it had taken.
+    /// How often object storage had lost data that it had accepted.
     #[prost(uint64, tag = "18")]
     pub lost: u64,
     #[prost(uint64, tag = "19")]
     pub histories: u64,
     #[prost(uint64, tag = "20")]
     pub failures: u64,
-    /// Of those, how many since the last success.
+    /// The failures since the last success.
     #[prost(uint64, tag = "21")]
     pub failures_in_a_row: u64,
-    /// Why the last request of the bucket failed. Stays after a success.
+    /// Why a request to object storage last failed. A later success does not clear it.
     #[prost(string, tag = "22")]
     pub last_error: ::prost::alloc::string::String,
-    /// When a restore last proved the backup, in unix milliseconds; 0 if none has.
+    /// When a test restore last verified the backup, in unix milliseconds, or 0 if none has.
     #[prost(uint64, tag = "23")]
     pub restored_ms: u64,
-    /// When all that a restore needs was last read and found whole, with or without a restore.
+    /// When all objects that a restore needs were last read and found intact, with or without a restore.
     #[prost(uint64, tag = "24")]
     pub checked_ms: u64,
-    /// Why this member's last proof failed; empty once there is a newer one.
+    /// Why this member's last verification failed. It is empty once there is a newer one.
     #[prost(string, tag = "25")]
     pub verify_error: ::prost::alloc::string::String,
     /// Everything that is wrong with the backup, most serious first.
@@ -94,17 +94,17 @@ pub mod backup_status_response {
     )]
     #[repr(i32)]
     pub enum Doing {
-        /// It has not seen the bucket yet.
+        /// The member has not reached object storage yet.
         Starting = 0,
-        /// Another member leads, and ships.
+        /// Another member is the leader and uploads the backup.
         Following = 1,
-        /// It looks for the place to go on.
+        /// The member is looking for the position at which to continue.
         Joining = 2,
-        /// It makes the first base of a history: nothing can be restored from it yet.
+        /// The first full backup of a timeline is being made, so nothing can be restored from it yet.
         Beginning = 3,
-        /// It ships.
+        /// The member uploads new entries.
         Shipping = 4,
-        /// The log is full, and is let go: a new history will begin.
+        /// The entries to upload exceeded their limit and were dropped. A new timeline will begin.
         Overflowing = 5,
     }
     impl Doing {
@@ -169,8 +169,8 @@ pub struct MakeBaseRequest {
 pub struct MakeBaseResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
-    /// When it was asked for, in unix milliseconds of the member. The base is there once `base_time_ms` of
-    /// the status is not before this.
+    /// The member's time of the request, in unix milliseconds. The full backup exists once `base_time_ms` in
+    /// the status has reached this time.
     #[prost(uint64, tag = "2")]
     pub asked_ms: u64,
 }
@@ -220,7 +220,7 @@ pub struct FinalizeMigrationResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetAutopilotRequest {
-    /// Forgets first what was set before, so that the flags of the leader count again.
+    /// Clears the earlier settings first, so that the leader's flags apply again.
     #[prost(bool, tag = "1")]
     pub reset: bool,
     #[prost(message, optional, tag = "2")]
@@ -230,7 +230,7 @@ pub struct SetAutopilotRequest {
 pub struct SetAutopilotResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
-    /// The settings in force at the member that answers.
+    /// The settings in effect on the member that responds.
     #[prost(message, optional, tag = "2")]
     pub settings: ::core::option::Option<AutopilotSettings>,
 }
@@ -249,7 +249,7 @@ pub struct Replication {
     pub entries_behind: u64,
     #[prost(uint64, tag = "5")]
     pub behind_ms: u64,
-    /// Time since its last answer, at most since this leader was elected.
+    /// The time since its last response, or at most since this leader was elected.
     #[prost(uint64, tag = "6")]
     pub silent_ms: u64,
     /// Why a learner is not ready to become a voter. Empty if it is, and for voters.
@@ -271,14 +271,14 @@ pub mod replication {
     )]
     #[repr(i32)]
     pub enum State {
-        /// It answers, and has what was committed a moment ago.
+        /// It responds, and has the entries that were committed a moment ago.
         InSync = 0,
         Leader = 1,
-        /// It answers, and lacks older entries.
+        /// It responds, but lacks older entries.
         Behind = 2,
-        /// It is being sent the whole store.
+        /// It is receiving a snapshot.
         Snapshot = 3,
-        /// It does not answer.
+        /// It does not respond.
         Silent = 4,
         /// It was added, and has not published its name.
         Unstarted = 5,
@@ -317,12 +317,12 @@ pub mod replication {
 pub struct Certificate {
     #[prost(enumeration = "certificate::Kind", tag = "1")]
     pub kind: i32,
-    /// Empty for those of clients.
+    /// Empty for a client's certificate.
     #[prost(string, tag = "2")]
     pub file: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub common_name: ::prost::alloc::string::String,
-    /// Its end, in unix seconds.
+    /// When it expires, in unix seconds.
     #[prost(int64, tag = "4")]
     pub not_after: i64,
     #[prost(int64, tag = "5")]
@@ -345,11 +345,11 @@ pub mod certificate {
     )]
     #[repr(i32)]
     pub enum Kind {
-        /// The member shows it.
+        /// The member presents it.
         Own = 0,
         /// The member trusts it.
         Authority = 1,
-        /// A client has shown it.
+        /// A client has presented it.
         Client = 2,
     }
     impl Kind {
@@ -460,19 +460,19 @@ pub struct InspectResponse {
     /// Empty unless this member leads.
     #[prost(message, repeated, tag = "3")]
     pub replication: ::prost::alloc::vec::Vec<Replication>,
-    /// The settings in force at this member.
+    /// The settings in effect on this member.
     #[prost(message, optional, tag = "4")]
     pub autopilot: ::core::option::Option<AutopilotSettings>,
-    /// Only administrators are told.
+    /// Only administrators receive this field.
     #[prost(message, repeated, tag = "5")]
     pub certificates: ::prost::alloc::vec::Vec<Certificate>,
-    /// Damage that was found in the store; empty without any.
+    /// The corruption that was found in the backend, or empty if there is none.
     #[prost(string, tag = "6")]
     pub damage: ::prost::alloc::string::String,
-    /// Bytes that are free on the disk of the store.
+    /// The free bytes on the backend's disk.
     #[prost(uint64, optional, tag = "7")]
     pub room_bytes: ::core::option::Option<u64>,
-    /// Mean time of the syncs of the log in the last minute; 0 if there were too few.
+    /// The mean duration of WAL syncs in the last minute, or 0 if there were too few.
     #[prost(uint64, tag = "8")]
     pub sync_ms: u64,
     /// The member's clock.
@@ -505,7 +505,7 @@ pub struct InspectResponse {
     /// The other clusters that were recovered from the same one, in a sentence each.
     #[prost(string, repeated, tag = "28")]
     pub twins: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Requests to the bucket of the backup that failed since the last success.
+    /// The requests to the backup's object storage that failed since the last success.
     #[prost(uint64, tag = "10")]
     pub backup_failures: u64,
     /// Everything that is wrong with the backup, most serious first.

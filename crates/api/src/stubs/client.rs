@@ -1,4 +1,4 @@
-//! Calling a service over any transport that tonic knows.
+//! A gRPC client over any transport that tonic supports.
 
 use std::marker::PhantomData;
 
@@ -14,10 +14,10 @@ use tonic_prost::ProstCodec;
 
 pub use tonic::{IntoRequest, IntoStreamingRequest, Response, Status, Streaming};
 
-/// What comes of a call.
+/// The result of a call.
 pub type Answer<M> = Result<Response<M>, Status>;
 
-/// A connection, or whatever else takes requests of gRPC.
+/// A connection, or any other service that accepts gRPC requests.
 pub trait Transport:
     GrpcService<
         Body,
@@ -36,7 +36,7 @@ impl<T> Transport for T where
 {
 }
 
-/// A client of the service whose calls are those of `S`.
+/// A client of the service that the marker type `S` names.
 #[derive(Clone, Debug)]
 pub struct Client<T, S> {
     grpc: Grpc<T>,
@@ -44,12 +44,12 @@ pub struct Client<T, S> {
 }
 
 impl<T, S> Client<T, S> {
-    /// A client over this transport.
+    /// Creates a client that uses `transport`.
     pub fn new(transport: T) -> Client<T, S> {
         Client { grpc: Grpc::new(transport), service: PhantomData }
     }
 
-    /// Takes messages of up to `limit` bytes; 4 MiB unless told.
+    /// Accepts responses of up to `limit` bytes. The default is 4 MiB.
     #[must_use]
     pub fn max_decoding_message_size(self, limit: usize) -> Client<T, S> {
         Client { grpc: self.grpc.max_decoding_message_size(limit), ..self }
@@ -61,7 +61,7 @@ impl<T, S> Client<T, S> {
         Client { grpc: self.grpc.send_compressed(encoding), ..self }
     }
 
-    /// Takes compressed answers.
+    /// Accepts compressed responses.
     #[must_use]
     pub fn accept_compressed(self, encoding: CompressionEncoding) -> Client<T, S> {
         Client { grpc: self.grpc.accept_compressed(encoding), ..self }
@@ -69,7 +69,6 @@ impl<T, S> Client<T, S> {
 }
 
 impl<T: Transport, S> Client<T, S> {
-    /// One message for one message.
     pub(crate) async fn unary<Q, A>(
         &mut self,
         path: &'static str,
@@ -84,7 +83,6 @@ impl<T: Transport, S> Client<T, S> {
         self.grpc.unary(request.into_request(), path, ProstCodec::default()).await
     }
 
-    /// A stream of messages for one message.
     pub(crate) async fn server_streaming<Q, A>(
         &mut self,
         path: &'static str,
@@ -99,7 +97,6 @@ impl<T: Transport, S> Client<T, S> {
         self.grpc.server_streaming(request.into_request(), path, ProstCodec::default()).await
     }
 
-    /// A stream of messages for a stream of messages.
     pub(crate) async fn streaming<Q, A>(
         &mut self,
         path: &'static str,

@@ -1,4 +1,5 @@
-//! Answering the calls of a service.
+//! Serves a generated service trait through tonic. The gRPC proxy uses this, whereas a member has
+//! its own dispatcher.
 
 use std::{
     convert::Infallible,
@@ -24,10 +25,10 @@ use crate::error::{Error, is_nested_too_deeply};
 pub use std::sync::Arc;
 pub use tonic::{Request, Response, Status, Streaming, codegen::async_trait};
 
-/// What comes of a call.
+/// The result of a call.
 pub type Answer<M> = Result<Response<M>, Status>;
 
-/// An answer of HTTP that is on its way.
+/// The future of an HTTP response.
 pub type Answering = BoxFuture<http::Response<Body>, Infallible>;
 
 /// The body of a request.
@@ -35,7 +36,7 @@ pub trait Incoming: HttpBody<Error: Into<StdError> + Send + 'static> + Send + 's
 
 impl<B> Incoming for B where B: HttpBody<Error: Into<StdError> + Send + 'static> + Send + 'static {}
 
-/// A stream of answers.
+/// A stream of responses.
 pub trait Messages<M>: Stream<Item = Result<M, Status>> + Send + 'static {}
 
 impl<M, S> Messages<M> for S where S: Stream<Item = Result<M, Status>> + Send + 'static {}
@@ -45,7 +46,7 @@ pub trait Methods<T> {
     /// The service's name in paths.
     const SERVICE: &'static str;
 
-    /// Answers a call by the method that its path names.
+    /// Passes a call to the method that its path names.
     fn answer<B: Incoming>(service: Arc<T>, call: Call<B>) -> Answering;
 }
 
@@ -57,7 +58,7 @@ struct Settings {
     response_max: Option<usize>,
 }
 
-/// Serves `T` by the methods `M`.
+/// A tower service that dispatches the methods `M` to `T`.
 pub struct Server<T, M> {
     service: Arc<T>,
     settings: Settings,
@@ -65,34 +66,34 @@ pub struct Server<T, M> {
 }
 
 impl<T, M> Server<T, M> {
-    /// Serves this.
+    /// Creates a server for `service`.
     pub fn new(service: T) -> Server<T, M> {
         let settings = Settings::default();
         Server { service: Arc::new(service), settings, methods: PhantomData }
     }
 
-    /// Takes compressed requests.
+    /// Accepts compressed requests.
     #[must_use]
     pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Server<T, M> {
         self.settings.accepted.enable(encoding);
         self
     }
 
-    /// Compresses answers for clients that take it.
+    /// Compresses responses for clients that accept the encoding.
     #[must_use]
     pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Server<T, M> {
         self.settings.sent.enable(encoding);
         self
     }
 
-    /// Takes messages of up to `limit` bytes; 4 MiB unless told.
+    /// Accepts requests of up to `limit` bytes. The default is 4 MiB.
     #[must_use]
     pub fn max_decoding_message_size(mut self, limit: usize) -> Server<T, M> {
         self.settings.request_max = Some(limit);
         self
     }
 
-    /// Sends messages of up to `limit` bytes; of any size unless told.
+    /// Sends responses of up to `limit` bytes. By default, there is no limit.
     #[must_use]
     pub fn max_encoding_message_size(mut self, limit: usize) -> Server<T, M> {
         self.settings.response_max = Some(limit);
@@ -130,7 +131,7 @@ impl<T, M: Methods<T>, B: Incoming> Service<http::Request<B>> for Server<T, M> {
     }
 }
 
-/// One call that waits for its method.
+/// A call that has not been dispatched yet.
 #[derive(Debug)]
 pub struct Call<B> {
     request: http::Request<B>,
@@ -142,7 +143,6 @@ impl<B: Incoming> Call<B> {
         self.request.uri().path()
     }
 
-    /// One message for one message.
     pub(crate) fn unary<T, Q, A, F, R>(self, service: Arc<T>, run: F) -> Answering
     where
         T: Send + Sync + 'static,
@@ -155,7 +155,6 @@ impl<B: Incoming> Call<B> {
         Box::pin(async move { Ok(grpc.unary(Method { service, run }, self.request).await) })
     }
 
-    /// A stream of messages for one message.
     pub(crate) fn server_streaming<T, Q, A, S, F, R>(self, service: Arc<T>, run: F) -> Answering
     where
         T: Send + Sync + 'static,
@@ -170,7 +169,6 @@ impl<B: Incoming> Call<B> {
         Box::pin(async move { Ok(grpc.server_streaming(method, self.request).await) })
     }
 
-    /// A stream of messages for a stream of messages.
     pub(crate) fn streaming<T, Q, A, S, F, R>(self, service: Arc<T>, run: F) -> Answering
     where
         T: Send + Sync + 'static,
@@ -251,7 +249,7 @@ impl<Q, A: Message> Encoder for Protobuf<Q, A> {
     }
 }
 
-/// A method as tonic calls it.
+/// Adapts a method to tonic's service traits.
 struct Method<T, F> {
     service: Arc<T>,
     run: F,
