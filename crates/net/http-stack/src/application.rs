@@ -58,7 +58,7 @@ pub trait Application: Clone + Send + Sync + Unpin + 'static {
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static;
 }
 
-/// The serving of a call on the fast path.
+/// The future that serves a call on the fast path.
 pub struct Work {
     pub future: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// Whether the future is polled before the next call starts, rather than at the end of the turn.

@@ -1,4 +1,4 @@
-//! The body of a request, whichever HTTP it came by.
+//! The body of an HTTP/1 or HTTP/2 request.
 
 use std::{
     pin::Pin,
@@ -10,11 +10,8 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 
 use crate::h2::exchange::Received;
 
-/// The body of a request.
 pub enum Incoming {
-    /// Over HTTP/1.
     Http1(hyper::body::Incoming),
-    /// On a stream of HTTP/2.
     Http2(Received),
 }
 

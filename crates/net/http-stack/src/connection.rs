@@ -17,18 +17,13 @@ use crate::{
 /// The HTTP versions that a client may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Versions {
-    /// HTTP/1 and HTTP/2.
     All,
-    /// Only HTTP/1.
     Http1,
-    /// Only HTTP/2.
     Http2,
 }
 
-/// The settings of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// The HTTP versions that the client may use.
     pub versions: Versions,
     /// The limit on open HTTP/2 streams.
     pub concurrent_streams_max: u32,
@@ -43,11 +38,9 @@ pub struct Settings {
 /// The reason why a connection closed early.
 #[derive(Debug)]
 pub enum Broken {
-    /// An HTTP/1 protocol or connection error.
     Http1(hyper::Error),
     /// The client did not begin with the HTTP/2 preface.
     Preface(::h2::Error),
-    /// An HTTP/2 connection error.
     Http2(::h2::Error),
     /// The connection failed.
     Socket(io::Error),

@@ -1,14 +1,14 @@
-//! The framing of gRPC messages: one byte that says "compressed", four of length (big endian),
-//! then the protobuf bytes. Source: the gRPC over HTTP/2 protocol description.
+//! The framing of gRPC messages, as specified by "gRPC over HTTP2": a compression flag of one byte,
+//! a big-endian length of four bytes, and the message.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::grpc::PREFIX_BYTES;
 
-/// An answer that is no sequence of plain gRPC messages.
+/// A response is not a sequence of uncompressed gRPC messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
-    /// The server compressed a message though it was never told that it may.
+    /// The server compressed a message, although the client did not offer compression.
     Compressed(u8),
     /// The stream ended within a message.
     Truncated,
@@ -26,7 +26,8 @@ impl std::fmt::Display for FrameError {
     }
 }
 
-/// Appends the prefix of a plain message of `len` bytes, and makes room for the message.
+/// Appends the prefix of an uncompressed message of `len` bytes, and reserves capacity for the
+/// message.
 #[inline]
 pub fn begin(len: usize, out: &mut BytesMut) {
     out.reserve(PREFIX_BYTES + len);
@@ -34,17 +35,16 @@ pub fn begin(len: usize, out: &mut BytesMut) {
     out.put_u32(u32::try_from(len).expect("requests are far smaller than 4 GiB"));
 }
 
-/// Cuts a byte stream into messages. A message that lies within one chunk is not copied.
+/// Splits a byte stream into messages. A message that lies within one chunk is not copied.
 #[derive(Debug, Default)]
 pub struct Decoder {
-    /// The unread rest of the last chunk; empty while `joined` is in use.
+    /// The unread rest of the last chunk. It is empty while `joined` is in use.
     chunk: Bytes,
     /// Pieces of a message that spans chunks.
     joined: BytesMut,
 }
 
 impl Decoder {
-    /// Takes the next bytes of the stream.
     pub fn push(&mut self, chunk: Bytes) {
         if self.joined.is_empty() && self.chunk.is_empty() {
             self.chunk = chunk;
@@ -54,15 +54,15 @@ impl Decoder {
         self.joined.extend_from_slice(&chunk);
     }
 
-    /// The next whole message, `None` when more bytes are needed.
+    /// Returns the next message, or `None` if more bytes are needed.
     pub fn next_message(&mut self) -> Result<Option<Bytes>, FrameError> {
-        let held: &[u8] = if self.joined.is_empty() { &self.chunk } else { &self.joined };
-        let Some((flag, len)) = prefix(held) else { return Ok(None) };
+        let buffered: &[u8] = if self.joined.is_empty() { &self.chunk } else { &self.joined };
+        let Some((flag, len)) = prefix(buffered) else { return Ok(None) };
         if flag != 0 {
             return Err(FrameError::Compressed(flag));
         }
         let total = PREFIX_BYTES + len;
-        if held.len() < total {
+        if buffered.len() < total {
             self.joined.reserve(total.saturating_sub(self.joined.len()));
             return Ok(None);
         }
@@ -76,8 +76,8 @@ impl Decoder {
 
     /// Returns the length of the next message, once its prefix has arrived and if it is not compressed.
     pub fn next_length(&self) -> Option<usize> {
-        let held: &[u8] = if self.joined.is_empty() { &self.chunk } else { &self.joined };
-        prefix(held).filter(|(flag, _)| *flag == 0).map(|(_, length)| length)
+        let buffered: &[u8] = if self.joined.is_empty() { &self.chunk } else { &self.joined };
+        prefix(buffered).filter(|(flag, _)| *flag == 0).map(|(_, length)| length)
     }
 
     /// Removes up to `bytes` that have arrived, for a caller that reads a message in pieces.
@@ -98,10 +98,10 @@ impl Decoder {
     }
 }
 
-/// Flag and length of the message at the head of `held`.
+/// Returns the compression flag and the length of the message at the start of `buffered`.
 #[inline]
-pub fn prefix(held: &[u8]) -> Option<(u8, usize)> {
-    let header = held.first_chunk::<PREFIX_BYTES>()?;
+pub fn prefix(buffered: &[u8]) -> Option<(u8, usize)> {
+    let header = buffered.first_chunk::<PREFIX_BYTES>()?;
     let len = u32::from_be_bytes([header[1], header[2], header[3], header[4]]);
     Some((header[0], len as usize))
 }
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn decodes_however_the_stream_is_cut() {
+    fn messages_are_decoded_from_chunks_of_any_size() {
         let bodies: [&[u8]; 4] = [b"first", b"", b"third message", b"x"];
         let stream = framed(&bodies);
         for size in 1..=stream.len() {
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_compressed_and_truncated() {
+    fn compressed_and_truncated_messages_are_rejected() {
         let mut decoder = Decoder::default();
         decoder.push(Bytes::from_static(&[1, 0, 0, 0, 0]));
         assert_eq!(decoder.next_message(), Err(FrameError::Compressed(1)));

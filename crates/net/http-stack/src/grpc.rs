@@ -6,9 +6,9 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, Version, header};
 use tonic::{Status, body::Body};
 
-/// Bytes before each message: whether it is compressed, and its length.
+/// The size of a message's prefix, which has its compression flag and its length.
 pub const PREFIX_BYTES: usize = 5;
-/// The header that says how the messages of a call are compressed.
+/// The header that names the compression of a call's messages.
 pub const ENCODING: &str = "grpc-encoding";
 
 /// Returns the error text for a path that names no known service.
@@ -52,11 +52,11 @@ pub fn response<B>(body: B) -> Response<B> {
 pub fn is_call<B>(request: &Request<B>) -> bool {
     let kind = request.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
     let rest = kind.and_then(|kind| kind.strip_prefix(b"application/grpc"));
-    let of_grpc = rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')));
-    of_grpc && request.version() == Version::HTTP_2
+    let is_grpc = rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')));
+    is_grpc && request.version() == Version::HTTP_2
 }
 
-/// Answers a call whose method is not POST.
+/// Returns the response to a call whose method is not POST.
 pub fn not_post(method: &Method) -> Response<Body> {
     let method = method.as_str();
     let text = format!("Received a HEADERS frame with :method {method:?} which should be POST");
@@ -65,7 +65,7 @@ pub fn not_post(method: &Method) -> Response<Body> {
     response
 }
 
-/// Answers a request that is not gRPC, on a listener for gRPC alone.
+/// Returns the response to a request that is not gRPC, on a listener that serves only gRPC.
 pub fn not_grpc(content_type: Option<&HeaderValue>) -> Response<Body> {
     let kind = content_type.map_or(&b""[..], HeaderValue::as_bytes);
     let kind = String::from_utf8_lossy(kind);
@@ -75,7 +75,7 @@ pub fn not_grpc(content_type: Option<&HeaderValue>) -> Response<Body> {
     response
 }
 
-/// Service and method of `/service/method`; the service may itself have slashes.
+/// Splits `/service/method` into its parts. The service may contain slashes.
 pub fn split_path(path: &str) -> (&str, &str) {
     let path = path.strip_prefix('/').unwrap_or(path);
     path.rsplit_once('/').unwrap_or((path, ""))
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_are_told_from_other_requests() {
+    fn calls_are_distinguished_from_other_requests() {
         let is = |version, kind: &str| {
             let request = Request::builder().version(version).header("content-type", kind);
             is_call(&request.body(()).unwrap())
@@ -121,14 +121,14 @@ mod tests {
 
     #[test]
     fn timeouts_are_read_in_every_unit() {
-        let ask = |value: &str| {
+        let parse = |value: &str| {
             let request = Request::builder().header("grpc-timeout", value).body(()).unwrap();
             deadline(request.headers())
         };
-        assert_eq!(ask("5S"), Some(Duration::from_secs(5)));
-        assert_eq!(ask("250m"), Some(Duration::from_millis(250)));
-        assert_eq!(ask("S"), None);
-        assert_eq!(ask("123456789S"), None);
-        assert_eq!(ask("5x"), None);
+        assert_eq!(parse("5S"), Some(Duration::from_secs(5)));
+        assert_eq!(parse("250m"), Some(Duration::from_millis(250)));
+        assert_eq!(parse("S"), None);
+        assert_eq!(parse("123456789S"), None);
+        assert_eq!(parse("5x"), None);
     }
 }

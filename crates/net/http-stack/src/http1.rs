@@ -1,4 +1,4 @@
-//! Connections of HTTP/1.
+//! Serves HTTP/1 connections with hyper.
 
 use std::convert::Infallible;
 
@@ -9,7 +9,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{application::Application, body::Incoming};
 
-/// Serves a connection to its end, which a stop of the application brings nearer.
+/// Serves a connection until it closes. When the application stops, the request in flight is the
+/// last.
 pub(crate) async fn serve<S, A>(
     stream: S,
     application: A,

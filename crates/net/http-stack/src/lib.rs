@@ -1,9 +1,11 @@
-//! Serves HTTP/1 and HTTP/2 on one port, gRPC above all, without knowing what is served.
+//! Serves HTTP/1, HTTP/2 and gRPC on one port, for any application.
 //!
-//! [`serve`] takes a connection, with TLS or without, and has an [`Application`] answer its requests.
-//! Members and proxies share it, and so the same limits and the same manners towards clients.
-//! [`connect`] gives the load generator the other end of a connection, on the same socket.
+//! [`serve`] takes a connection, with or without TLS, and passes its requests to an
+//! [`Application`]. Members and proxies both use it, so they have the same limits and protocol
+//! behaviour. [`connect`] gives the load generator a client that batches its writes in the same
+//! way.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
 mod application;

@@ -1,25 +1,21 @@
-//! The data of HTTP/2 streams: one run of bytes, or several that are sent as if they were one.
+//! The data of HTTP/2 streams: one buffer, or several that are sent as if they were one.
 //!
-//! The values of a long answer go out from where they are, without being put together before.
-//!
-//! Invariants: no part is empty; `remaining` is the bytes of all parts.
+//! This lets a large response send its values without copying them into one buffer first.
 
 use std::{collections::VecDeque, io::IoSlice};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Parts shorter than this are put together: looking at one takes as long as copying so much.
+/// Shorter parts are copied together, because handling a separate part costs as much as copying
+/// this many bytes.
 pub const SHARED_MIN_BYTES: usize = 512;
 
-/// See the module.
 pub enum Payload {
-    /// One run of bytes.
     Whole(Bytes),
-    /// Several.
     Parts {
-        /// The parts that are not consumed yet.
+        /// The parts that are not consumed yet. None of them is empty.
         parts: VecDeque<Bytes>,
-        /// The bytes of that.
+        /// The total size of `parts`.
         remaining: usize,
     },
 }
@@ -59,7 +55,7 @@ impl From<Bytes> for Payload {
 }
 
 impl Buf for Payload {
-    // The HTTP library asks these for each frame, from another crate.
+    // The HTTP library calls these for each frame, from another crate.
     #[inline]
     fn remaining(&self) -> usize {
         match self {
@@ -109,33 +105,31 @@ impl Buf for Payload {
     }
 }
 
-/// A payload in the making.
 pub struct Builder {
     parts: VecDeque<Bytes>,
-    /// Short pieces gathered since the last part.
+    /// The bytes that were copied since the last part.
     short: BytesMut,
-    /// Bytes of the parts.
+    /// The total size of `parts`.
     length: usize,
 }
 
 impl Builder {
-    /// Nothing yet, with room for about so many parts, and for bytes that are put together.
+    /// Reserves capacity for `parts` parts and for `short` copied bytes.
     pub fn with_capacity(parts: usize, short: usize) -> Builder {
         let parts = VecDeque::with_capacity(parts);
         Builder { parts, short: BytesMut::with_capacity(short), length: 0 }
     }
 
-    /// Bytes so far.
     pub fn length(&self) -> usize {
         self.length + self.short.len()
     }
 
-    /// Where to put bytes together.
+    /// Returns the buffer for bytes that are copied.
     pub fn short(&mut self) -> &mut BytesMut {
         &mut self.short
     }
 
-    /// Adds bytes, which are shared unless they are few.
+    /// Adds bytes, which are copied only if they are short.
     pub fn add(&mut self, bytes: Bytes) {
         if bytes.len() < SHARED_MIN_BYTES {
             self.short.put_slice(&bytes);
@@ -208,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn long_parts_are_shared_and_let_go_of_as_they_go() {
+    fn long_parts_are_shared_and_released_when_consumed() {
         let long = Bytes::from(vec![1; SHARED_MIN_BYTES]);
         let few = long.slice(1..);
         let mut builder = Builder::with_capacity(2, 16);
@@ -223,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn one_run_of_bytes_is_as_it_is() {
+    fn a_single_buffer_is_passed_through() {
         let mut whole = Payload::from(Bytes::from_static(b"abc"));
         assert_eq!((whole.remaining(), whole.chunk()), (3, &b"abc"[..]));
         whole.advance(2);

@@ -1,4 +1,4 @@
-//! The first bytes of a connection, which tell HTTP/2 from HTTP/1, read and put back.
+//! Reads the first bytes of a connection to distinguish HTTP/2 from HTTP/1, and then replays them.
 
 use std::{
     io,
@@ -12,7 +12,7 @@ use tls::pass_writes_on;
 
 use crate::h2::frames::PREFACE;
 
-/// As many first bytes of a connection as it takes to tell.
+/// The bytes that were read to detect the protocol.
 #[derive(Default)]
 pub(crate) struct Preface {
     bytes: [u8; PREFACE.len()],
@@ -20,7 +20,7 @@ pub(crate) struct Preface {
 }
 
 impl Preface {
-    /// Reads until it is clear what the client speaks, or it has nothing more to say.
+    /// Reads until the protocol is known or the client closes the connection.
     pub(crate) async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
         while self.len < PREFACE.len() && PREFACE.starts_with(&self.bytes[..self.len]) {
             match stream.read(&mut self.bytes[self.len..]).await? {
@@ -31,13 +31,12 @@ impl Preface {
         Ok(())
     }
 
-    /// Whether the client speaks HTTP/2.
     pub(crate) fn is_http2(&self) -> bool {
         self.bytes[..self.len] == PREFACE[..]
     }
 }
 
-/// A connection that begins with what was read of it.
+/// A connection that first returns the bytes of a [`Preface`] again.
 pub(crate) struct Rewound<S> {
     preface: Preface,
     given: usize,
@@ -45,7 +44,6 @@ pub(crate) struct Rewound<S> {
 }
 
 impl<S> Rewound<S> {
-    /// Puts `preface` back before the rest of `stream`.
     pub(crate) fn new(preface: Preface, stream: S) -> Rewound<S> {
         Rewound { preface, given: 0, stream }
     }
@@ -75,7 +73,7 @@ pass_writes_on!(Rewound.stream);
 mod tests {
     use super::*;
 
-    async fn told(bytes: &[u8]) -> (bool, Vec<u8>) {
+    async fn detect(bytes: &[u8]) -> (bool, Vec<u8>) {
         let mut stream = bytes;
         let mut preface = Preface::default();
         preface.read(&mut stream).await.unwrap();
@@ -87,7 +85,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn no_byte_is_lost_in_telling() {
+    async fn detecting_the_protocol_loses_no_bytes() {
         let http2 = [&PREFACE[..], b"frames"].concat();
         for (bytes, is_http2) in [
             (&http2[..], true),
@@ -97,7 +95,7 @@ mod tests {
             (b"PRI", false),
             (b"", false),
         ] {
-            assert_eq!(told(bytes).await, (is_http2, bytes.to_vec()));
+            assert_eq!(detect(bytes).await, (is_http2, bytes.to_vec()));
         }
     }
 }

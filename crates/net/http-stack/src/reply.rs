@@ -1,4 +1,4 @@
-//! Responses with a body in hand.
+//! Builds HTTP responses whose whole body is in memory.
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
@@ -7,7 +7,6 @@ use tonic::body::Body;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// A response with a body in hand.
 pub fn reply(
     status: StatusCode,
     content_type: &'static str,
@@ -19,7 +18,7 @@ pub fn reply(
     response
 }
 
-/// An error in the form of Go's `http.Error`, which etcd uses.
+/// Returns an error in the format of Go's `http.Error`, which etcd uses.
 pub fn go_error(status: StatusCode, text: &str) -> Response<Body> {
     let mut response = reply(status, TEXT, format!("{text}\n"));
     let no_sniff = HeaderValue::from_static("nosniff");
@@ -27,7 +26,7 @@ pub fn go_error(status: StatusCode, text: &str) -> Response<Body> {
     response
 }
 
-/// 405 with the methods that would have been allowed.
+/// Returns status 405 with the allowed methods.
 pub fn method_not_allowed(allowed: &'static str) -> Response<Body> {
     let mut response = go_error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
     response.headers_mut().insert(header::ALLOW, HeaderValue::from_static(allowed));

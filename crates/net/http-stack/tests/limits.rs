@@ -1,5 +1,5 @@
-//! What is allowed here works with the libraries: more than they allow by themselves, on a connection
-//! that goes on.
+//! Tests that the configured limits allow more than the libraries' defaults, without closing the
+//! connection.
 
 #![allow(clippy::disallowed_methods, reason = "a test has one runtime")]
 
@@ -12,7 +12,7 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 
-/// Serves a connection; requests to `/unread` are never answered, nor read.
+/// Serves a connection. Requests to `/unread` are never read and get no response.
 fn serve(io: DuplexStream) {
     tokio::spawn(async move {
         let mut builder = h2::server::Builder::new();
@@ -23,7 +23,7 @@ fn serve(io: DuplexStream) {
             if request.uri().path() == "/unread" {
                 unread.push((request, respond));
             } else {
-                // One that was cancelled cannot be answered.
+                // This fails if the request was canceled.
                 let _cancelled = respond.send_response(Response::new(()), true);
             }
         }
@@ -35,30 +35,30 @@ fn post(path: &str) -> http::request::Builder {
 }
 
 #[tokio::test]
-async fn a_stream_of_small_messages_that_nobody_reads_ends_no_connection() {
+async fn many_small_unread_messages_do_not_close_the_connection() {
     const MESSAGES: usize = 60_000;
     let (near, far) = duplex(1 << 20);
     serve(far);
     let (sender, connection) = h2::client::handshake(near).await.unwrap();
     tokio::spawn(connection);
     let mut sender = sender.ready().await.unwrap();
-    let (_answer, mut body) =
+    let (_response, mut body) =
         sender.send_request(post("/unread").body(()).unwrap(), false).unwrap();
     for _ in 0..MESSAGES {
         body.send_data(Bytes::from_static(b"\0\0\0\0\x0afifteen all"), false).unwrap();
     }
-    // Until all of them are on their way.
+    // Waits until all of them have been sent.
     body.reserve_capacity(1);
     while body.capacity() == 0 {
         poll_fn(|cx| body.poll_capacity(cx)).await.unwrap().unwrap();
     }
     let mut sender = sender.ready().await.unwrap();
-    let (answer, _) = sender.send_request(post("/").body(()).unwrap(), true).unwrap();
-    answer.await.unwrap();
+    let (response, _) = sender.send_request(post("/").body(()).unwrap(), true).unwrap();
+    response.await.unwrap();
 }
 
 #[tokio::test]
-async fn requests_with_large_headers_are_taken() {
+async fn requests_with_large_headers_are_accepted() {
     let (near, far) = duplex(1 << 20);
     serve(far);
     let (sender, connection) = h2::client::handshake(near).await.unwrap();
@@ -70,21 +70,21 @@ async fn requests_with_large_headers_are_taken() {
             request = request.header(format!("x{number}"), "v".repeat(bytes));
         }
         let request = request.body(()).unwrap();
-        let (answer, _) = sender.send_request(request, true).unwrap();
-        let answer = answer.await.unwrap();
-        assert_eq!(answer.status(), 200, "{count} of {bytes} bytes");
+        let (response, _) = sender.send_request(request, true).unwrap();
+        let response = response.await.unwrap();
+        assert_eq!(response.status(), 200, "{count} of {bytes} bytes");
         sender = sender.ready().await.unwrap();
     }
 }
 
-/// A frame of HTTP/2.
+/// Encodes an HTTP/2 frame.
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
 #[tokio::test]
-async fn calls_that_were_cancelled_before_a_server_looked_end_no_connection() {
+async fn calls_canceled_before_they_are_accepted_do_not_close_the_connection() {
     const CALLS: u32 = 5000;
     let (headers_frame, reset, settings, go_away) = (1, 3, 4, 7);
     // POST / over http, from the static table.
@@ -98,7 +98,7 @@ async fn calls_that_were_cancelled_before_a_server_looked_end_no_connection() {
     }
     let last = 2 * CALLS + 1;
     bytes.extend(frame(headers_frame, 5, last, &headers));
-    // All of it is there before the server begins to read.
+    // Everything is written before the server begins to read.
     near.write_all(&bytes).await.unwrap();
     serve(far);
     loop {
@@ -153,7 +153,7 @@ async fn a_flood_of_tiny_frames_closes_the_connection_at_the_memory_limit() {
 }
 
 #[tokio::test]
-async fn answers_that_nobody_reads_hold_up_no_others_of_their_connection() {
+async fn unread_responses_do_not_block_others_on_their_connection() {
     const UNREAD: usize = 3;
     const MESSAGES: usize = 30_000;
     let (near, far) = duplex(1 << 20);
@@ -175,20 +175,20 @@ async fn answers_that_nobody_reads_hold_up_no_others_of_their_connection() {
     http_stack::base::limits::http2_client(&mut builder);
     let (mut sender, connection) = builder.handshake(TokioIo::new(near)).await.unwrap();
     tokio::spawn(connection);
-    let mut ask = async |path: &str| {
+    let mut send = async |path: &str| {
         let request = post(path).body(Empty::<Bytes>::new()).unwrap();
         sender.send_request(request).await.unwrap()
     };
     let mut unread = Vec::new();
     for _ in 0..UNREAD {
-        unread.push(ask("/unread").await.into_body());
+        unread.push(send("/unread").await.into_body());
     }
     for _ in 0..100 {
-        ask("/").await;
+        send("/").await;
     }
     for body in &mut unread {
         for _ in 0..MESSAGES {
-            let frame = body.frame().await.expect("it has not ended").expect("it lives");
+            let frame = body.frame().await.expect("the stream is open").expect("no error");
             assert_eq!(frame.into_data().unwrap().len(), 50);
         }
     }

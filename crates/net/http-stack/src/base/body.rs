@@ -1,4 +1,4 @@
-//! Makes the bodies of requests and reads those of answers.
+//! Creates request bodies and reads response bodies.
 
 use std::io;
 
@@ -9,23 +9,18 @@ use hyper::body::Incoming;
 /// The body of a request. It is one type for all callers, so that hyper's client is compiled once.
 pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 
-/// A body without bytes.
 pub fn empty() -> Body {
     full(Bytes::new())
 }
 
-/// A body of known bytes.
 pub fn full(bytes: Bytes) -> Body {
     Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }
 
-/// The reason why an answer was not read to its end.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
-    /// The connection broke.
     #[error("{0}")]
     Http(#[from] hyper::Error),
-    /// The answer has more bytes than this limit.
     #[error("the response exceeds the limit of {0} bytes")]
     TooLong(usize),
 }
@@ -40,7 +35,7 @@ pub(crate) async fn chunk(body: &mut Incoming) -> Option<hyper::Result<Bytes>> {
     }
 }
 
-/// Reads a whole answer from a connection of a pool, unless it is longer than `bytes_max`.
+/// Reads a whole response from a pooled connection. Fails if it is longer than `bytes_max`.
 pub async fn collect(mut body: Incoming, bytes_max: usize) -> Result<Bytes, BodyError> {
     let mut all = BytesMut::new();
     while let Some(chunk) = chunk(&mut body).await.transpose()? {

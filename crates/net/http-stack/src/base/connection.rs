@@ -10,16 +10,15 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::base::body::{self, Body, BodyError};
 
-/// A stream of bytes to a server.
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Io for T {}
 
-/// The half of a connection that takes requests.
+/// The half of a connection that sends requests.
 pub type Sender = http1::SendRequest<Body>;
 
-/// The half that reads and writes; `None` once the connection has ended. The request under way
-/// reports why it did.
+/// The half that reads and writes the socket, or `None` once the connection has closed. The request
+/// in flight reports the cause.
 type Driver = Option<Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>>;
 
 /// An open connection. It is not polled between requests.
@@ -29,7 +28,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Begins to speak HTTP over `io`.
+    /// Starts an HTTP/1.1 connection over `io`.
     pub fn over(io: Box<dyn Io>) -> Pin<Box<dyn Future<Output = hyper::Result<Self>> + Send>> {
         // Boxed, so that hyper's connection is compiled here and not again in each caller.
         Box::pin(async {
@@ -38,7 +37,7 @@ impl Connection {
         })
     }
 
-    /// Sends `request` and waits for the head of the answer.
+    /// Sends `request` and waits for the response headers.
     pub async fn send(&mut self, request: Request<Body>) -> hyper::Result<Response<Incoming>> {
         drive(&mut self.driver, self.sender.send_request(request)).await
     }
@@ -55,22 +54,23 @@ impl Connection {
         }
     }
 
-    /// Returns the next bytes of an answer, or `None` at its end.
+    /// Returns the next bytes of a response, or `None` at its end.
     pub async fn chunk(&mut self, body: &mut Incoming) -> Option<hyper::Result<Bytes>> {
         drive(&mut self.driver, body::chunk(body)).await
     }
 
-    /// Reads a whole answer, unless it is longer than `bytes_max`.
+    /// Reads a whole response. Fails if it is longer than `bytes_max`.
     pub async fn collect(&mut self, body: Incoming, bytes_max: usize) -> Result<Bytes, BodyError> {
         drive(&mut self.driver, body::collect(body, bytes_max)).await
     }
 
-    /// Whether the connection can take another request, as far as is known without polling it.
+    /// Returns whether the connection can take another request, as far as is known without polling
+    /// it.
     pub fn is_reusable(&self) -> bool {
         self.driver.is_some() && !self.sender.is_closed()
     }
 
-    /// Leaves reading and writing to a new task of the current runtime.
+    /// Moves reading and writing to a new task on the current runtime.
     pub fn spawn(self) -> Sender {
         if let Some(driver) = self.driver {
             tokio::spawn(driver);

@@ -1,41 +1,40 @@
-//! Limits of the HTTP libraries that the other side of a connection can reach, decided once for
-//! members, proxies and the client library.
+//! The limits of the HTTP libraries that a peer can reach. Members, proxies and the client library
+//! share them.
 //!
-//! Rule: a connection that is used as etcd's clients use theirs is never ended by a limit. Who sends
-//! more than is read has to wait, by flow control; budgets of a library that end a connection instead
-//! lie beyond what flow control lets through. etcd's gRPC library works the same way.
+//! No limit closes a connection that is used as etcd's clients use theirs. Flow control stops a
+//! peer that sends faster than its data is read, and the limits that close a connection are beyond
+//! what flow control allows. etcd's gRPC library works the same way.
 //!
 //! These limits close a connection that abuses the protocol:
 //!
-//! | abuse | limit for each connection |
+//! | Abuse | Limit for each connection |
 //! |---|---|
-//! | very many tiny DATA frames that are not read | [`SMALL_FRAMES_MAX_BYTES`], about a million frames |
-//! | calls that are cancelled as soon as they start | [`CANCELLED_MAX`] that the server has not yet seen |
-//! | a header block that never ends | about 1.25 times [`HEADERS_MAX_BYTES`] |
+//! | Very many tiny DATA frames that are not read | [`SMALL_FRAMES_MAX_BYTES`], about a million frames |
+//! | Calls that are canceled as soon as they start | [`CANCELLED_MAX`] that the server has not yet seen |
+//! | A header block that never ends | About 1.25 times [`HEADERS_MAX_BYTES`] |
 //!
-//! Some limits cannot be set, and stay as the libraries have them:
+//! Some limits of the libraries cannot be configured:
 //!
-//! | limit | value | why that does |
+//! | Limit | Value | Why it is sufficient |
 //! |---|---|---|
-//! | h2: empty DATA frames of a connection that do not end their stream | 100 | no gRPC or HTTP client sends any: a message has five bytes at least |
-//! | http: headers of a message by number | 24,576 | fewer fit into [`HEADERS_MAX_BYTES`] |
-//! | http: bytes of a path with its query | 65,534 | etcd's own listener takes 4 KiB |
-//! | rustls: bytes of a handshake message | 65,535 | as in Go's library, but for certificates, which have some kilobytes |
+//! | h2: empty DATA frames that do not end their stream | 100 per connection | No gRPC or HTTP client sends any, because a message has at least five bytes |
+//! | http: the number of headers | 24,576 | Fewer fit into [`HEADERS_MAX_BYTES`] |
+//! | http: the length of a path with its query | 65,534 | etcd's own listener accepts 4 KiB |
+//! | rustls: the size of a handshake message | 65,535 | Go has the same limit, except for certificates, which have a few kilobytes |
 //!
-//! Left at their defaults on purpose: the largest frame (16 KiB: a long message shares the connection
-//! with short ones), the table of compressed headers (4 KiB, as everywhere), TLS sessions (256 are
-//! kept, and tickets are of use to clients that come back at once).
+//! These keep their defaults on purpose: the largest frame (16 KiB, so that a large message shares
+//! the connection with small ones), the HPACK table (the usual 4 KiB), and the TLS session cache
+//! (256 entries, which serves clients that reconnect at once).
 
 use std::time::Duration;
 
 use hyper::{client::conn::http2 as client, server::conn::http1};
 
-/// Received bytes that may wait on one stream of a server: the largest usual request comes without a
-/// pause.
+/// A server's receive window for each stream. The largest ordinary request fits into it.
 pub const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// Bytes that a client may send on one connection before the server has agreed to hold more. In etcd's
-/// gRPC library a call that is not read holds up no other one. A server here achieves that by enlarging the
-/// window by what is unread, for as long as its memory allows.
+/// A server's initial receive window for each connection. In etcd's gRPC library, a call that is
+/// not read blocks no other call. This server achieves that by enlarging the window by the unread
+/// bytes, for as long as its memory allows.
 pub const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 /// The most by which a server enlarges the window of a connection.
 pub const UNREAD_MAX_BYTES: u32 = 512 << 20;
@@ -43,69 +42,73 @@ pub const UNREAD_MAX_BYTES: u32 = 512 << 20;
 /// connection of a server. Flow control counts payload alone, so without this limit one-byte frames could
 /// take 256 times the connection window. Beyond it the connection is closed with ENHANCE_YOUR_CALM.
 pub const SMALL_FRAMES_MAX_BYTES: usize = 256 << 20;
-/// The library charges each unread frame this size less its payload.
+/// The library charges each unread frame this size minus its payload.
 pub const FRAME_BYTES: u32 = 256;
-/// The smallest message of gRPC.
+/// The size of the smallest gRPC message.
 const MESSAGE_MIN_BYTES: u32 = 5;
-// A stream full of the smallest messages waits, and its connection goes on.
+// Flow control stops a stream of the smallest messages before its connection is closed.
 const _: () = assert!(
     STREAM_WINDOW_BYTES / MESSAGE_MIN_BYTES * (FRAME_BYTES - MESSAGE_MIN_BYTES)
         <= SMALL_FRAMES_MAX_BYTES as u32
 );
 
-/// Received bytes that may wait on one stream of a client: a watch that is read slowly, a snapshot.
+/// A client's receive window for each stream, such as a slowly read watch or a snapshot.
 pub const CLIENT_STREAM_WINDOW_BYTES: u32 = 2 << 20;
-/// Received bytes that may wait on one connection of a client: the most that there is. Watches that
-/// nobody reads must not hold up the renewals of leases beside them.
+/// A client's receive window for each connection, which is the largest that HTTP/2 allows. Unread
+/// watches must not block the lease renewals on the same connection.
 pub const CLIENT_CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
-/// Bytes of the headers of one request, or of one answer, as HTTP/2 counts them. Tokens and what tracing
-/// adds can have tens of kilobytes; Go's HTTP server takes 1 MiB.
+/// The size limit of the headers of a request or response, as HTTP/2 counts it. Tokens and tracing
+/// headers can have tens of kilobytes. Go's HTTP server accepts 1 MiB.
 pub const HEADERS_MAX_BYTES: u32 = 768 << 10;
-/// What HTTP/2 counts for the smallest header.
+/// The size that HTTP/2 counts for the smallest header.
 const HEADER_MIN_BYTES: u32 = 33;
-/// Headers that the library's map has room for; it panics when one more is added.
+/// The capacity of the library's header map, which panics if it is exceeded.
 const HEADERS_ROOM: u32 = 24_576;
-// A request that is full of headers leaves room for those that a server adds.
+// A request with the most headers leaves capacity for those that a server adds.
 const _: () = assert!(HEADERS_MAX_BYTES / HEADER_MIN_BYTES + 500 < HEADERS_ROOM);
 
-/// Headers of one request over HTTP/1. Go's server counts bytes alone; reverse proxies add some dozens.
+/// The limit on the number of headers of an HTTP/1 request. Go's server limits only their size, and
+/// reverse proxies add a few dozen.
 pub const HEADERS_MAX: usize = 1000;
-/// Bytes of a connection over HTTP/1 that may wait: the headers of a request have to fit in.
+/// The read buffer of an HTTP/1 connection. The headers of a request must fit into it.
 const HTTP1_BUFFER_BYTES: usize = HEADERS_MAX_BYTES as usize + 4096;
 
-/// Bytes that may wait to be sent on a stream before its service is asked for no more.
+/// The unsent bytes of a stream from which its service is no longer polled.
 pub const SEND_MAX_BYTES: usize = 400 << 10;
 
-/// Bytes that a server reads of one connection before it looks at what came.
+/// The bytes that a server reads from one connection before it processes them.
 pub const TURN_BYTES: usize = 1 << 20;
-/// The shortest request that is cancelled at once: frames of headers, data and reset.
+/// The size of the shortest request that is canceled at once: a HEADERS, a DATA and a RST_STREAM
+/// frame.
 const CANCELLED_MIN_BYTES: usize = 9 + 4 + 13;
-/// Calls that may have been cancelled before a server looks at them: all that it reads in one turn. A
-/// server that stood still for longer than its clients wait finds thousands.
+/// The limit on calls that are canceled before the server has seen them. It covers all that one
+/// turn can read, because a server that has stalled for longer than its clients' timeouts finds
+/// thousands.
 pub const CANCELLED_MAX: usize = 2 * TURN_BYTES / CANCELLED_MIN_BYTES;
 
-/// Streams that were given up on this side and are remembered, since frames of them may be on their
-/// way. Frames of a stream that is forgotten count as mistakes of the other side.
+/// The number of locally reset streams that are remembered, because their frames may still be in
+/// transit. A frame of any other closed stream counts as a protocol error.
 pub const GIVEN_UP_MAX: usize = 10_000;
-/// How long they are remembered: longer than any frame is on its way.
+/// How long a reset stream is remembered. No frame is in transit for that long.
 pub const GIVEN_UP_FOR: Duration = Duration::from_secs(30);
-/// Streams that may be reset for mistakes of the other side. The library counts them over the whole
-/// life of a connection, which may be months; what was asked on such a stream is dropped, so it costs
-/// no more than one that is answered.
+/// The limit on streams that are reset for the peer's protocol errors. There is none, because the
+/// library counts them over the life of a connection, which may be months, and such a stream costs
+/// no more than one that is served.
 const MISTAKES_MAX: Option<usize> = None;
 
-/// How long a client that has its answer may go on to send its request over HTTP/2. Resetting its stream
-/// at once is allowed, and some clients take that for a failure, whatever answer has come. As long as Go's
-/// server waits for them over HTTP/1.
+/// How long an HTTP/2 client may continue to send its request after it has the response. The
+/// protocol allows an immediate reset, but some clients treat that as a failure regardless of the
+/// response. Go's server waits equally long over HTTP/1.
 pub const REST_PATIENCE: Duration = Duration::from_millis(500);
-/// How much of such a request is read and thrown away: as much as Go's server does over HTTP/1.
+/// How much of such a request is read and discarded. Go's server has the same limit over HTTP/1.
 pub const REST_MAX_BYTES: usize = 256 << 10;
 
-/// How long a connection may be silent before its first request: the time that etcd gives headers.
+/// How long a connection may be idle before its first request. It is etcd's timeout for reading
+/// headers.
 pub const SILENCE: Duration = Duration::from_secs(300);
 
-/// Sets the limits of a server that speaks HTTP/2 through the library itself.
+/// Sets the limits of a server that uses the `h2` crate directly.
 pub fn http2_server(builder: &mut h2::server::Builder) {
     builder
         .initial_window_size(STREAM_WINDOW_BYTES)
@@ -119,12 +122,11 @@ pub fn http2_server(builder: &mut h2::server::Builder) {
         .max_local_error_reset_streams(MISTAKES_MAX);
 }
 
-/// Sets the limits of a server that speaks HTTP/1 alone. It needs a timer.
+/// Sets the limits of an HTTP/1 server. The builder also needs a timer.
 pub fn http1_server(builder: &mut http1::Builder) {
     builder.max_headers(HEADERS_MAX).max_buf_size(HTTP1_BUFFER_BYTES).header_read_timeout(SILENCE);
 }
 
-/// Sets the limits of a client that speaks HTTP/2.
 pub fn http2_client<E: Clone>(builder: &mut client::Builder<E>) {
     builder
         .initial_stream_window_size(CLIENT_STREAM_WINDOW_BYTES)

@@ -11,8 +11,8 @@ use crate::base::{body::Body, connection::Sender};
 
 /// Idle connections kept per server. Further ones are closed after their request.
 const IDLE_MAX: usize = 16;
-/// The time after which an idle connection is not used again. Servers and gateways drop connections
-/// silently, and a request on such a one would wait for its whole time limit.
+/// The time after which an idle connection is not reused. Servers and gateways drop connections
+/// silently, and a request on such a connection would wait for its whole timeout.
 const IDLE_FOR: Duration = Duration::from_secs(15);
 
 struct Idle<S> {
@@ -21,12 +21,12 @@ struct Idle<S> {
     since: Instant,
 }
 
-/// Idle connections to servers that values of `S` tell apart.
+/// Idle connections to servers, which are identified by values of `S`.
 pub struct Pool<S> {
     idle: Arc<Mutex<Vec<Idle<S>>>>,
 }
 
-/// A connection with an answer under way. Dropping it closes the connection after that answer.
+/// A connection with a response in progress. Dropping it closes the connection after that response.
 pub struct Busy<S> {
     server: S,
     sender: Sender,
@@ -34,7 +34,7 @@ pub struct Busy<S> {
 }
 
 impl<S: PartialEq> Busy<S> {
-    /// Returns the connection to its pool. The answer must have been read to its end.
+    /// Returns the connection to its pool. The response must have been read to its end.
     pub fn release(self) {
         let mut idle = self.idle.lock();
         if idle.iter().filter(|idle| idle.server == self.server).count() < IDLE_MAX {
@@ -50,7 +50,7 @@ impl<S> Default for Pool<S> {
 }
 
 impl<S: Clone + PartialEq> Pool<S> {
-    /// Sends a request over an idle connection, or else over the one that `open` makes. A request
+    /// Sends a request over an idle connection, or otherwise over a new one from `open`. A request
     /// that may have reached the server is never sent twice.
     pub async fn send<E: From<hyper::Error>>(
         &self,

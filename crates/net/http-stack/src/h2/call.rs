@@ -148,7 +148,6 @@ impl<M> Receiving<M> {
         self.call.is_refused
     }
 
-    /// Returns whether the call has a deadline.
     pub(super) fn is_timed(&self) -> bool {
         self.call.head.headers.contains_key("grpc-timeout")
     }
@@ -167,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_plain_message_is_taken_and_nothing_else() {
+    fn only_a_single_uncompressed_message_takes_the_fast_path() {
         let of = |bytes: &'static [u8]| message(&Bytes::from_static(bytes), 3);
         assert_eq!(of(b"\0\0\0\0\x02ab").unwrap(), "ab");
         assert_eq!(of(b"\0\0\0\0\0").unwrap(), "");

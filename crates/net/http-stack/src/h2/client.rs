@@ -1,4 +1,4 @@
-//! The client's end of a connection: all requests that are ready go to the kernel together.
+//! The client side of an HTTP/2 connection, which writes all ready requests with one system call.
 
 use std::{future::poll_fn, pin::Pin, task::Poll};
 
@@ -8,8 +8,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::socket::Outgoing;
 
-/// Starts HTTP/2 on `stream`. Returns the handle for requests, and the task of the connection, which the
-/// caller spawns. Nothing is sent before it runs; when it ends, the calls under way fail.
+/// Starts HTTP/2 on `stream`. Returns the handle for requests, and the connection's task, which the
+/// caller must spawn. Nothing is sent before that task runs, and calls in flight fail when it
+/// exits.
 pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     builder: Builder,
@@ -39,7 +40,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn bytes_that_a_stream_holds_back_as_tls_does_are_sent_when_there_is_room() {
+    async fn bytes_buffered_by_the_stream_are_sent_when_the_socket_drains() {
         let (near, mut far) = tokio::io::duplex(4);
         let (_sender, task) = connect(BufWriter::new(near), Builder::new()).await.unwrap();
         tokio::spawn(task);

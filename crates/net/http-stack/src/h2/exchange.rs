@@ -28,10 +28,10 @@ use crate::{framing, grpc::PREFIX_BYTES, payload::Payload};
 const SHORT_BYTES: usize = 1024;
 /// After this many unchecked bytes on a stream, the sender waits until the client has accepted all of
 /// them.
-const UNASKED_MAX_BYTES: usize = 16 * 1024;
+const UNCHECKED_MAX_BYTES: usize = 16 * 1024;
 
 /// The HTTP/1 connection headers that HTTP/2 forbids.
-const OF_CONNECTIONS: [&str; 3] = ["keep-alive", "proxy-connection", "upgrade"];
+const CONNECTION_HEADERS: [&str; 3] = ["keep-alive", "proxy-connection", "upgrade"];
 
 /// The data that a client sends on one stream.
 pub struct Received {
@@ -103,7 +103,7 @@ impl Received {
     }
 
     fn stream(&mut self) -> &mut RecvStream {
-        self.stream.as_mut().expect("it is there until the end")
+        self.stream.as_mut().expect("the stream is taken only on drop")
     }
 }
 
@@ -230,7 +230,7 @@ async fn try_send(
     if ended {
         return Ok(());
     }
-    let mut unasked = 0;
+    let mut unchecked = 0;
     loop {
         let next = poll_fn(|cx| match Pin::new(&mut body).poll_frame(cx) {
             Poll::Ready(frame) => Poll::Ready(Some(frame)),
@@ -247,8 +247,8 @@ async fn try_send(
             Some(Some(Ok(frame))) => match frame.into_data() {
                 Ok(data) if data.is_empty() => {}
                 Ok(data) => {
-                    unasked += data.len();
-                    if data.len() > SHORT_BYTES || unasked > UNASKED_MAX_BYTES {
+                    unchecked += data.len();
+                    if data.len() > SHORT_BYTES || unchecked > UNCHECKED_MAX_BYTES {
                         let capacity = wait_for_capacity(&mut stream, data.len());
                         let is_open = match deadline {
                             Some(at) => tokio::time::timeout_at(at, capacity).await == Ok(true),
@@ -258,7 +258,7 @@ async fn try_send(
                             stream.send_reset(Reason::CANCEL);
                             return Ok(());
                         }
-                        unasked = 0;
+                        unchecked = 0;
                     }
                     let last = body.is_end_stream();
                     stream.send_data(data.into(), last)?;
@@ -296,7 +296,7 @@ pub async fn wait_for_capacity(stream: &mut SendStream<Payload>, bytes: usize) -
 fn strip(headers: &mut HeaderMap) {
     headers.remove(header::CONNECTION);
     headers.remove(header::TRANSFER_ENCODING);
-    for name in OF_CONNECTIONS {
+    for name in CONNECTION_HEADERS {
         headers.remove(name);
     }
 }
@@ -322,10 +322,10 @@ mod tests {
             drop(body);
             respond.send_response(Response::new(()), true).unwrap();
             drop(respond);
-            let answered = Instant::now();
+            let responded = Instant::now();
             let reading = tokio::spawn(async move {
                 rest.read().await;
-                answered.elapsed()
+                responded.elapsed()
             });
             while connection.accept().await.is_some() {}
             reading.await.unwrap()
@@ -334,8 +334,8 @@ mod tests {
         let driver = tokio::spawn(connection);
         let request = Request::post("http://localhost/").body(()).unwrap();
         let mut sender = sender.ready().await.unwrap();
-        let (answer, mut body) = sender.send_request(request, false).unwrap();
-        assert_eq!(answer.await.unwrap().status(), 200);
+        let (response, mut body) = sender.send_request(request, false).unwrap();
+        assert_eq!(response.await.unwrap().status(), 200);
         for piece in 1..=pieces {
             tokio::time::sleep(Duration::from_millis(10)).await;
             body.send_data(vec![7; 1000].into(), ends && piece == pieces).unwrap();
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_has_its_answer_may_end_its_request() {
+    async fn a_client_may_finish_its_request_after_the_response() {
         let (reset, took) = late(3, true).await;
         assert_eq!(reset, None);
         assert!(took < REST_PATIENCE, "{took:?}");

@@ -1,10 +1,12 @@
-//! Follows the frames of a connection over whatever pieces its bytes come in (RFC 9113 section 4.1).
+//! Finds the HTTP/2 frames in a byte stream that arrives in arbitrary pieces (RFC 9113, section
+//! 4.1).
 //!
-//! Invariant: nothing here fails or holds bytes; what is no proper HTTP/2 is for the library to judge.
+//! This module never fails and buffers no payload. Detecting protocol errors is left to the
+//! library.
 
 /// The bytes that every HTTP/2 client sends before its first frame.
 pub(crate) const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Bytes of a frame's head.
+/// The size of a frame header.
 pub(crate) const HEAD_BYTES: usize = 9;
 
 /// Size of the largest payload that a client may send. The server never raises this default.
@@ -26,7 +28,7 @@ pub(crate) const END_HEADERS: u8 = 4;
 pub(crate) const PADDED: u8 = 8;
 pub(crate) const PRIORITY: u8 = 0x20;
 
-/// The fields of a frame's head.
+/// A frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     /// Size of the payload.
@@ -50,21 +52,21 @@ impl Head {
     }
 }
 
-/// How far one direction of a connection was followed.
+/// The position of a parser in one direction of a connection.
 pub(super) struct Frames {
     head: [u8; HEAD_BYTES],
     have: usize,
-    /// Bytes that are left of what is passed over.
+    /// The remaining bytes of the preface or of the current payload.
     skip: usize,
 }
 
 impl Frames {
-    /// Follows what comes after the first `skip` bytes.
+    /// Creates a parser that ignores the first `skip` bytes.
     pub(super) fn after(skip: usize) -> Frames {
         Frames { head: [0; HEAD_BYTES], have: 0, skip }
     }
 
-    /// Whether the last frame is whole.
+    /// Returns whether the last frame is complete.
     pub(super) fn is_whole(&self) -> bool {
         self.have == 0 && self.skip == 0
     }
@@ -93,13 +95,13 @@ impl Frames {
     }
 }
 
-/// A GOAWAY frame.
-pub(super) fn go_away(last_stream: u32, reason: h2::Reason, words: &[u8]) -> Vec<u8> {
-    let head = Head { length: 8 + words.len(), kind: GOAWAY, flags: 0, stream: 0 };
+/// Encodes a GOAWAY frame.
+pub(super) fn go_away(last_stream: u32, reason: h2::Reason, debug_data: &[u8]) -> Vec<u8> {
+    let head = Head { length: 8 + debug_data.len(), kind: GOAWAY, flags: 0, stream: 0 };
     let mut frame = head.encode().to_vec();
     frame.extend(last_stream.to_be_bytes());
     frame.extend(u32::from(reason).to_be_bytes());
-    frame.extend(words);
+    frame.extend(debug_data);
     frame
 }
 
@@ -132,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_farewell_is_a_frame() {
+    fn goaway_is_encoded_as_one_frame() {
         let frame = go_away(7, h2::Reason::ENHANCE_YOUR_CALM, b"enough");
         let mut frames = Frames::after(0);
         let mut seen = Vec::new();

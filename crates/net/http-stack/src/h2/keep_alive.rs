@@ -22,31 +22,31 @@ pub(super) struct KeepAlive {
     timeout: Duration,
     /// Expires at the next check.
     timer: Pin<Box<Sleep>>,
-    heard_at: Instant,
+    received_at: Instant,
     /// Whether nothing has been received since the last ping.
-    asked: bool,
+    is_waiting: bool,
 }
 
 impl KeepAlive {
-    /// Pings over `pings` after `interval` without a byte.
+    /// Sends a ping whenever nothing has been received for `interval`.
     pub(super) fn new(pings: PingPong, interval: Duration, timeout: Duration) -> KeepAlive {
-        let (timer, heard_at) = (Box::pin(sleep(interval)), Instant::now());
-        KeepAlive { pings, interval, timeout, timer, heard_at, asked: false }
+        let (timer, received_at) = (Box::pin(sleep(interval)), Instant::now());
+        KeepAlive { pings, interval, timeout, timer, received_at, is_waiting: false }
     }
 
-    /// Sends a ping if one is due. `heard` means that data was received since the last call.
-    pub(super) fn poll(&mut self, heard: bool, cx: &mut Context<'_>) -> Result<(), Silent> {
-        if heard {
-            self.heard_at = Instant::now();
-            if std::mem::take(&mut self.asked) {
-                self.timer.as_mut().reset(self.heard_at + self.interval);
+    /// Sends a ping if one is due. `has_received` means that data was received since the last call.
+    pub(super) fn poll(&mut self, has_received: bool, cx: &mut Context<'_>) -> Result<(), Silent> {
+        if has_received {
+            self.received_at = Instant::now();
+            if std::mem::take(&mut self.is_waiting) {
+                self.timer.as_mut().reset(self.received_at + self.interval);
             }
         }
         while let Poll::Ready(()) = self.timer.as_mut().poll(cx) {
-            if self.asked {
+            if self.is_waiting {
                 return Err(Silent);
             }
-            let quiet_until = self.heard_at + self.interval;
+            let quiet_until = self.received_at + self.interval;
             if quiet_until > Instant::now() {
                 self.timer.as_mut().reset(quiet_until);
                 continue;
@@ -55,7 +55,7 @@ impl KeepAlive {
             // that response is still missing, the previous ping stands for this one.
             let _previous = self.pings.poll_pong(cx);
             let _outstanding = self.pings.send_ping(Ping::opaque());
-            self.asked = true;
+            self.is_waiting = true;
             self.timer.as_mut().reset(Instant::now() + self.timeout);
         }
         Ok(())

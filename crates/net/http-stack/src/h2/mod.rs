@@ -65,7 +65,7 @@ const TURN: usize = 256;
 /// The number of accepted and finished requests from which a turn is followed by a [`Pause`].
 const BUSY_TURN: usize = 64;
 /// The time that a rejected client is given to close its connection.
-const FAREWELL: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The responses in progress and the open streams, which the connection's task polls between reads.
 type InFlight = FuturesUnordered<Pin<Box<dyn Future<Output = ()> + Send>>>;
@@ -86,10 +86,10 @@ where
     outgoing.lock().serve(remote);
     let ended = drive(socket, outgoing.clone(), application, known, settings).await;
     if let Err(Broken::TooManyPings) = ended {
-        outgoing.lock().say_too_many_pings();
-        let leave = poll_fn(|cx| outgoing.lock().poll_leave(cx));
+        outgoing.lock().reject_pings();
+        let close = poll_fn(|cx| outgoing.lock().poll_close(cx));
         // The connection closes whether or not the client receives the GOAWAY.
-        let _gone = tokio::time::timeout(FAREWELL, leave).await;
+        let _gone = tokio::time::timeout(CLOSE_TIMEOUT, close).await;
     }
     ended
 }
@@ -191,8 +191,8 @@ where
         }
         let ended = this.poll_requests(cx);
         if let Some(keep_alive) = &mut this.keep_alive {
-            let heard = this.outgoing.lock().take_heard();
-            if keep_alive.poll(heard, cx).is_err() {
+            let has_received = this.outgoing.lock().take_received();
+            if keep_alive.poll(has_received, cx).is_err() {
                 return Poll::Ready(Err(Broken::Silent));
             }
         }
@@ -221,7 +221,7 @@ where
         if flushed.is_ready() {
             this.unsent = None;
         } else if this.unsent.is_none() {
-            this.unsent = Some(this.application.hold_buffer(socket::ROOM_BYTES));
+            this.unsent = Some(this.application.hold_buffer(socket::LARGE_BYTES));
         }
         match (flushed, ended) {
             (Poll::Ready(Err(error)), _) => Poll::Ready(Err(Broken::Socket(error))),

@@ -1,42 +1,41 @@
-//! How often a client may ping (`--grpc-keepalive-min-time`), by the rules of grpc-go's server.
+//! Limits how often a client may ping (`--grpc-keepalive-min-time`), by the rules of grpc-go's
+//! server.
 //!
-//! A ping that comes too soon after the one before is a strike; after more than two the connection
-//! is ended. Without a call under way, too soon is less than two hours. The first ping after the
-//! server sent headers or data is never a strike, and takes all strikes back: clients ping to measure
-//! what they receive.
+//! A ping that follows the previous one too soon is a strike, and the third strike closes the
+//! connection. Without a call in flight, the minimum interval is two hours. The first ping after
+//! the server has sent headers or data resets the strikes, because clients use pings to measure
+//! their bandwidth.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Strikes that a client has.
 const STRIKES_MAX: u8 = 2;
-/// Time between two pings while no call is under way.
+/// The minimum interval between pings while no call is in flight.
 const IDLE_MIN: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// The pings of one client.
 pub(super) struct PingLimit {
-    between_min: Duration,
+    interval_min: Duration,
     last: Option<Instant>,
     strikes: u8,
 }
 
 impl PingLimit {
-    /// Allows pings that are `between_min` apart.
-    pub(super) fn new(between_min: Duration) -> PingLimit {
-        PingLimit { between_min, last: None, strikes: 0 }
+    pub(super) fn new(interval_min: Duration) -> PingLimit {
+        PingLimit { interval_min, last: None, strikes: 0 }
     }
 
-    /// Counts a ping. `has_answered`: headers or data were sent since the last ping; `has_calls`: calls
-    /// are under way. Returns whether the client pings too much.
-    pub(super) fn count(&mut self, now: Instant, has_answered: bool, has_calls: bool) -> bool {
+    /// Counts a ping, and returns whether the client has exceeded the limit. `has_responded` means
+    /// that headers or data were sent since the last ping, and `has_calls` that calls are in
+    /// flight.
+    pub(super) fn count(&mut self, now: Instant, has_responded: bool, has_calls: bool) -> bool {
         let before = self.last.replace(now);
-        if has_answered {
+        if has_responded {
             self.strikes = 0;
             return false;
         }
-        let between_min = if has_calls { self.between_min } else { IDLE_MIN };
-        if before.is_some_and(|before| now < before + between_min) {
+        let interval_min = if has_calls { self.interval_min } else { IDLE_MIN };
+        if before.is_some_and(|before| now < before + interval_min) {
             self.strikes = self.strikes.saturating_add(1);
         }
         self.strikes > STRIKES_MAX
@@ -47,7 +46,8 @@ impl PingLimit {
 mod tests {
     use super::*;
 
-    /// Pings so many seconds apart, until one is too much.
+    /// Sends pings at an interval of `seconds`, and returns the index of the first one over the
+    /// limit.
     fn pings(limit: &mut PingLimit, seconds: u64, has_calls: bool) -> usize {
         let start = Instant::now();
         let ping = |at: usize| start + Duration::from_secs(seconds) * at as u32;
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fourth_ping_in_a_row_is_too_much() {
+    fn the_fourth_early_ping_exceeds_the_limit() {
         assert_eq!(pings(&mut limit(), 4, true), 3);
         assert_eq!(pings(&mut limit(), 5, true), 100);
         assert_eq!(pings(&mut limit(), 5, false), 3);
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_takes_the_strikes_back() {
+    fn a_response_resets_the_strikes() {
         let (mut limit, now) = (limit(), Instant::now());
         for _ in 0..20 {
             for _ in 0..2 {
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn strikes_do_not_wear_off() {
+    fn strikes_do_not_expire() {
         let (mut limit, now) = (limit(), Instant::now());
         for at in [0, 1, 100, 101, 200] {
             assert!(!limit.count(now + Duration::from_secs(at), false, true), "{at}");

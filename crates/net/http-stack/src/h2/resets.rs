@@ -13,7 +13,7 @@ use crate::refusal;
 /// The HPACK literal "431", Huffman-coded. Later responses on the same connection may refer to it by
 /// index; those are logged only through the reset that follows if the request has a body.
 const STATUS_431: &[u8] = &[0x83, 0x69, 0x90, 0xff];
-/// Size of a header block that holds this status alone, with room for updates of the table size.
+/// The size of a header block that has only this status, allowing for updates of the table size.
 const STATUS_BLOCK_MAX_BYTES: usize = 12;
 
 /// Watches the frames that a server sends on one connection.

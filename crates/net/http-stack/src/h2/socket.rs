@@ -46,7 +46,7 @@ const BUFFERED_MAX_BYTES: usize = 256 * 1024;
 /// The capacity that an empty buffer may keep.
 const KEPT_BYTES: usize = 16 * 1024;
 /// The capacity of a large buffer, which covers the limit and one further write.
-pub(super) const ROOM_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
+pub(super) const LARGE_BYTES: usize = BUFFERED_MAX_BYTES + 32 * 1024;
 /// The number of unused bytes at the start of a large buffer. Large allocations are page-aligned, and
 /// frames and TLS records have headers of a few bytes. Some AMD CPUs copy much more slowly when the
 /// destination's offset in its page is just after the source's.
@@ -61,10 +61,10 @@ thread_local! {
 pub(super) struct Outgoing<S> {
     stream: S,
     buffer: BytesMut,
-    /// Whether anything was received since the last call of `take_heard`.
-    heard: bool,
+    /// Whether anything was received since the last call of `take_received`.
+    has_received: bool,
     /// The number of bytes that may still be read in this turn. A read may slightly exceed it.
-    room: usize,
+    read_budget: usize,
     /// Whether the library would have read more.
     held_back: bool,
     pings: Option<Pings>,
@@ -83,7 +83,7 @@ struct Pings {
     /// Whether calls were in flight at the end of the last turn, or have arrived since.
     has_calls: bool,
     /// Whether headers or data were sent since the last ping.
-    has_answered: bool,
+    has_responded: bool,
     too_many: bool,
 }
 
@@ -95,7 +95,7 @@ impl Pings {
             sent: Frames::after(0),
             last_stream: 0,
             has_calls: false,
-            has_answered: false,
+            has_responded: false,
             too_many: false,
         }
     }
@@ -107,15 +107,16 @@ impl Pings {
                 self.has_calls = true;
             }
             PING if head.flags & ACK == 0 => {
-                let has_answered = std::mem::take(&mut self.has_answered);
-                self.too_many |= self.limit.count(Instant::now(), has_answered, self.has_calls);
+                let has_responded = std::mem::take(&mut self.has_responded);
+                self.too_many |= self.limit.count(Instant::now(), has_responded, self.has_calls);
             }
             _ => {}
         });
     }
 
     fn sent(&mut self, bytes: &[u8]) {
-        self.sent.follow(bytes, |head, _| self.has_answered |= matches!(head.kind, DATA | HEADERS));
+        self.sent
+            .follow(bytes, |head, _| self.has_responded |= matches!(head.kind, DATA | HEADERS));
     }
 }
 
@@ -126,12 +127,12 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
     /// Wraps an unread `stream`. The second result is for the task that flushes it.
     pub(super) fn new(stream: S, limit: Option<PingLimit>) -> (Socket<S>, Arc<Mutex<Outgoing<S>>>) {
         let pings = limit.map(Pings::new);
-        let (buffer, room) = (BytesMut::new(), TURN_BYTES);
+        let (buffer, read_budget) = (BytesMut::new(), TURN_BYTES);
         let outgoing = Outgoing {
             stream,
             buffer,
-            heard: false,
-            room,
+            has_received: false,
+            read_budget,
             held_back: false,
             pings,
             resets: None,
@@ -155,7 +156,7 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
             self.buffer.advance(sent);
         }
         // The capacity is meaningful only after the space of the sent bytes has been reclaimed.
-        if self.buffer.try_reclaim(ROOM_BYTES) {
+        if self.buffer.try_reclaim(LARGE_BYTES) {
             SPARE.set(Some(std::mem::take(&mut self.buffer)));
         } else if self.buffer.capacity() > KEPT_BYTES {
             self.buffer = BytesMut::new();
@@ -170,14 +171,14 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
         let length = self.buffer.len() + bytes.len();
         if length > KEPT_BYTES
             && length > self.buffer.capacity()
-            && length <= ROOM_BYTES - SKEW_BYTES
+            && length <= LARGE_BYTES - SKEW_BYTES
         {
             let spare = SPARE.take();
-            let mut roomy = spare.unwrap_or_else(|| BytesMut::with_capacity(ROOM_BYTES));
-            roomy.resize(SKEW_BYTES, 0);
-            roomy.advance(SKEW_BYTES);
-            roomy.extend_from_slice(&self.buffer);
-            self.buffer = roomy;
+            let mut large = spare.unwrap_or_else(|| BytesMut::with_capacity(LARGE_BYTES));
+            large.resize(SKEW_BYTES, 0);
+            large.advance(SKEW_BYTES);
+            large.extend_from_slice(&self.buffer);
+            self.buffer = large;
         }
         self.buffer.extend_from_slice(bytes);
         if let Some(pings) = &mut self.pings {
@@ -203,13 +204,13 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
     /// Returns whether reading was held back, in which case the caller must schedule the next turn
     /// itself.
     pub(super) fn end_turn(&mut self, has_more: bool) -> bool {
-        self.room = if has_more { 0 } else { TURN_BYTES };
+        self.read_budget = if has_more { 0 } else { TURN_BYTES };
         std::mem::take(&mut self.held_back)
     }
 
     /// Returns whether anything was received since the last call.
-    pub(super) fn take_heard(&mut self) -> bool {
-        std::mem::take(&mut self.heard)
+    pub(super) fn take_received(&mut self) -> bool {
+        std::mem::take(&mut self.has_received)
     }
 
     /// Returns whether the client pings too often. `has_calls` means that calls are in flight.
@@ -221,7 +222,7 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
 
     /// Appends the GOAWAY for a client that pings too often, unless another frame is only partly
     /// written.
-    pub(super) fn say_too_many_pings(&mut self) {
+    pub(super) fn reject_pings(&mut self) {
         let Some(pings) = self.pings.as_ref().filter(|pings| pings.sent.is_whole()) else { return };
         let reason = h2::Reason::ENHANCE_YOUR_CALM;
         self.buffer.extend_from_slice(&go_away(pings.last_stream, reason, b"too_many_pings"));
@@ -231,7 +232,7 @@ impl<S: AsyncWrite + Unpin> Outgoing<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> Outgoing<S> {
     /// Sends the buffer, and then reads until the client closes. Closing with unread data would reset
     /// the connection, and the client could lose what was sent.
-    pub(super) fn poll_leave(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(super) fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.buffer.is_empty() {
             ready!(self.poll_flush(cx))?;
         }
@@ -254,14 +255,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Socket<S> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let mut outgoing = self.0.lock();
-        if outgoing.room == 0 {
+        if outgoing.read_budget == 0 {
             outgoing.held_back = true;
             return Poll::Pending;
         }
         let before = buf.filled().len();
         let read = Pin::new(&mut outgoing.stream).poll_read(cx, buf);
-        outgoing.room = outgoing.room.saturating_sub(buf.filled().len() - before);
-        outgoing.heard |= matches!(read, Poll::Ready(Ok(())));
+        outgoing.read_budget = outgoing.read_budget.saturating_sub(buf.filled().len() - before);
+        outgoing.has_received |= matches!(read, Poll::Ready(Ok(())));
         if let Some(pings) = &mut outgoing.pings {
             pings.received(&buf.filled()[before..]);
         }
@@ -330,7 +331,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn written_bytes_go_out_when_the_owner_says_so() {
+    async fn written_bytes_are_sent_only_when_the_task_flushes() {
         let (near, mut far) = tokio::io::duplex(1 << 20);
         let (mut socket, outgoing) = Outgoing::new(near, None);
         socket.write_all(b"one").await.unwrap();
@@ -344,14 +345,14 @@ mod tests {
         assert_eq!(far.read(&mut seen).await.unwrap(), 7);
         assert_eq!(&seen[..7], b"one two");
         far.write_all(b"x").await.unwrap();
-        assert!(!outgoing.lock().take_heard());
+        assert!(!outgoing.lock().take_received());
         assert_eq!(socket.read(&mut seen).await.unwrap(), 1);
-        assert!(outgoing.lock().take_heard());
-        assert!(!outgoing.lock().take_heard());
+        assert!(outgoing.lock().take_received());
+        assert!(!outgoing.lock().take_received());
     }
 
     #[tokio::test]
-    async fn a_turn_reads_so_much_and_nothing_while_requests_wait() {
+    async fn a_turn_reads_up_to_its_budget_and_nothing_while_requests_wait() {
         let (near, mut far) = tokio::io::duplex(4 * TURN_BYTES);
         far.write_all(&vec![1; 2 * TURN_BYTES + 1]).await.unwrap();
         let (mut socket, outgoing) = Outgoing::new(near, None);
@@ -403,7 +404,7 @@ mod tests {
         let parts = [&one[..], &two, &[3]].map(IoSlice::new);
         let mut cx = Context::from_waker(Waker::noop());
         let taken = Pin::new(&mut socket).poll_write_vectored(&mut cx, &parts);
-        let Poll::Ready(Ok(taken)) = taken else { panic!("it has room: {taken:?}") };
+        let Poll::Ready(Ok(taken)) = taken else { panic!("the write was not accepted: {taken:?}") };
         assert_eq!(taken, one.len() + two.len());
         let parts = [&[3][..], &[4; 2]].map(IoSlice::new);
         assert!(Pin::new(&mut socket).poll_write_vectored(&mut cx, &parts).is_pending());
@@ -420,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_buffer_is_one_piece_of_memory_and_goes_to_the_next() {
+    fn a_large_buffer_is_allocated_once_and_reused() {
         SPARE.set(None);
         let mut cx = Context::from_waker(Waker::noop());
         let mut seen = None;
@@ -429,7 +430,7 @@ mod tests {
             let (_socket, outgoing) = Outgoing::new(near, None);
             let mut outgoing = outgoing.lock();
             outgoing.add(&[1; KEPT_BYTES]);
-            assert!(outgoing.buffer.capacity() < ROOM_BYTES);
+            assert!(outgoing.buffer.capacity() < LARGE_BYTES);
             outgoing.add(&[2; KEPT_BYTES]);
             let memory = outgoing.buffer.as_ptr();
             outgoing.add(&[3; BUFFERED_MAX_BYTES - KEPT_BYTES]);
@@ -439,7 +440,7 @@ mod tests {
             assert!(outgoing.poll_flush(&mut cx).is_ready());
             assert_eq!(outgoing.buffer.capacity(), 0);
         }
-        let spare = SPARE.take().expect("the last one's");
-        assert!(spare.is_empty() && spare.capacity() >= ROOM_BYTES);
+        let spare = SPARE.take().expect("the last connection left its buffer");
+        assert!(spare.is_empty() && spare.capacity() >= LARGE_BYTES);
     }
 }
