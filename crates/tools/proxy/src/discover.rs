@@ -1,4 +1,4 @@
-//! Members found by SRV records (`--discovery-srv`).
+//! Discovers members through DNS SRV records (`--discovery-srv`).
 
 use std::{path::PathBuf, time::Duration};
 
@@ -10,9 +10,8 @@ use client::{
 use crate::report::Failure;
 
 /// How long an endpoint may take to accept a connection.
-const DIAL: Duration = Duration::from_secs(5);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where to look, and what to accept.
 #[derive(Debug)]
 pub(crate) struct Discovery {
     pub(crate) domain: String,
@@ -21,7 +20,7 @@ pub(crate) struct Discovery {
     pub(crate) trusted_ca_file: Option<PathBuf>,
 }
 
-/// The members that the domain names; none without a domain.
+/// Returns the members that the domain lists, or none if there is no domain.
 pub(crate) async fn discover(discovery: &Discovery) -> Result<Vec<Found>, Failure> {
     if discovery.domain.is_empty() {
         return Ok(Vec::new());
@@ -72,12 +71,12 @@ fn listed(found: &[Found]) -> impl std::fmt::Display + use<> {
     logging::strings(&endpoints).to_string()
 }
 
-/// Whether the endpoint is one with TLS that accepts connections.
+/// Checks that the endpoint uses HTTPS and accepts connections.
 async fn validate(endpoint: &str) -> Result<(), String> {
     let Some(address) = endpoint.strip_prefix("https://") else {
         return Err(format!("{endpoint:?} is insecure"));
     };
-    match tokio::time::timeout(DIAL, tls::connect_tcp(address)).await {
+    match tokio::time::timeout(DIAL_TIMEOUT, tls::connect_tcp(address)).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err(format!("dial tcp {address}: i/o timeout")),

@@ -1,8 +1,8 @@
-//! Command-line flags as etcd's subcommands read them: `--flag value`, `--flag=value`, `--switch`,
-//! everything else an argument; and the page that `--help` prints.
+//! Parses command-line flags as etcd's subcommands do: `--flag value`, `--flag=value` and
+//! `--switch`. Anything else is a positional argument.
 //!
-//! Values that etcd refuses are taken as what they can only mean, by the rules of the server's flags
-//! ([`config::meant`]).
+//! A value that etcd rejects is accepted if its meaning is unambiguous, by the same rules as the
+//! server's flags ([`config::meant`]).
 
 use config::{GoDuration, meant};
 use go_flags::{
@@ -11,15 +11,14 @@ use go_flags::{
 };
 use logging::{Notice, Severity};
 
-/// What `--help` says of itself.
 const HELP: Flag = Flag::new("help", Kind::Bool, "show this help").short('h');
 
-/// The value that a text stands for; what is wrong with it, in Go's words.
+/// Returns the normalized form of a value, or an error with Go's text.
 fn read(flag: &Flag, written: &str) -> Result<String, String> {
     let refused = flag.check(written);
     let text = meant::bare(written);
     let meant = match flag.kind() {
-        // Keys may begin and end as they like.
+        // Keys may begin or end with any character, so they are not trimmed.
         Kind::Text if flag.name() == "namespace" || flag.name().ends_with("-prefix") => None,
         Kind::Text => Some(meant::path(written).to_owned()),
         Kind::List | Kind::Texts => {
@@ -37,7 +36,6 @@ fn read(flag: &Flag, written: &str) -> Result<String, String> {
     }
 }
 
-/// What the flags say.
 #[derive(Debug)]
 pub(crate) struct Values {
     flags: Flags,
@@ -45,15 +43,14 @@ pub(crate) struct Values {
     pub(crate) notices: Vec<Notice>,
 }
 
-/// What the arguments ask for.
 #[derive(Debug)]
-pub(crate) enum Asked {
+pub(crate) enum Parsed {
     Help,
     Run(Values),
 }
 
-/// Reads arguments; an error is in the words of etcd's flag library.
-pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Asked, String> {
+/// Parses arguments. Errors have the texts of etcd's flag library.
+pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Parsed, String> {
     let mut values = Values { flags: Flags::of(&[flags]), notices: Vec::new() };
     let mut args = args.iter();
     while let Some(arg) = args.next() {
@@ -63,7 +60,7 @@ pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Asked, St
         let Some(long) = arg.strip_prefix("--") else {
             match arg.strip_prefix('-').and_then(|rest| rest.chars().next()) {
                 None => continue,
-                Some('h') => return Ok(Asked::Help),
+                Some('h') => return Ok(Parsed::Help),
                 Some(letter) => {
                     return Err(format!("unknown shorthand flag: {letter:?} in {arg}"));
                 }
@@ -78,14 +75,14 @@ pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Asked, St
         }
         let Some(flag) = values.flags.find(name) else {
             match name {
-                "help" => return Ok(Asked::Help),
+                "help" => return Ok(Parsed::Help),
                 _ => return Err(format!("unknown flag: --{name}")),
             }
         };
         let value = match value {
             Some(value) => value,
             None if flag.kind() == Kind::Bool => {
-                // etcd takes the word for an argument, and the flag for on.
+                // etcd treats the next word as a positional argument, and enables the flag.
                 if args.clone().next().is_some_and(|word| word.eq_ignore_ascii_case("false")) {
                     let text = "the value after a boolean flag is ignored; use \
                                 --flag=false to disable the flag";
@@ -98,43 +95,39 @@ pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Asked, St
                 next.ok_or_else(|| format!("flag needs an argument: --{name}"))?
             }
         };
-        // Of a value that means nothing the flag itself says what is wrong.
+        // An invalid value is passed on unchanged, so that `set` reports the error.
         let meant = read(flag, &value).unwrap_or_else(|_| value.clone());
         if meant != value {
             values.notices.push(meant::notice("flag", name, &value, &meant));
         }
         values.flags.set(flag, &meant)?;
     }
-    Ok(Asked::Run(values))
+    Ok(Parsed::Run(values))
 }
 
 impl Values {
-    /// The text of a flag.
     pub(crate) fn text(&self, name: &str) -> String {
         self.flags.text(name).to_owned()
     }
 
-    /// The text of a flag, if it is not empty.
+    /// Returns the value of a flag, unless it is empty.
     pub(crate) fn some(&self, name: &str) -> Option<String> {
         Some(self.text(name)).filter(|text| !text.is_empty())
     }
 
-    /// The items of a list.
     pub(crate) fn list(&self, name: &str) -> Vec<String> {
         self.flags.list(name).to_vec()
     }
 
-    /// A switch.
     pub(crate) fn on(&self, name: &str) -> bool {
         self.flags.bool(name)
     }
 
-    /// A duration.
     pub(crate) fn duration(&self, name: &str) -> GoDuration {
         self.flags.signed_duration(name)
     }
 
-    /// A number; one that does not fit becomes the nearest that does.
+    /// Returns an integer flag, saturating at `i64::MAX`.
     pub(crate) fn number(&self, name: &str) -> i64 {
         match self.flags.find(name).map(|flag| flag.kind()) {
             Some(Kind::Int) => self.flags.int(name),
@@ -143,7 +136,7 @@ impl Values {
     }
 }
 
-/// The flags as a page of help lists them, by name.
+/// Formats the flags for `--help`, sorted by name.
 pub(crate) fn usage(flags: &[Flag]) -> String {
     flag_usages(&flags.iter().chain([&HELP]).collect::<Vec<_>>(), "")
 }
@@ -163,8 +156,8 @@ mod tests {
     fn read(args: &[&str]) -> Result<Values, String> {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         match parse(FLAGS, &args)? {
-            Asked::Run(values) => Ok(values),
-            Asked::Help => Err("help".to_owned()),
+            Parsed::Run(values) => Ok(values),
+            Parsed::Help => Err("help".to_owned()),
         }
     }
 
@@ -183,8 +176,8 @@ mod tests {
     }
 
     #[test]
-    fn values_are_taken_as_they_can_only_be_meant() {
-        for (args, told) in [
+    fn unambiguous_values_are_normalized() {
+        for (args, notices) in [
             (&["--list", "b:1, c:1,", "--wait=5s", "--on"][..], 1),
             (&["--list='b:1,c:1'", "--wait=5 seconds", "--on=yes"], 3),
             (&["--list=b:1,c:1", "--wait", "\"5s\"\r", "--on=\"true\""], 2),
@@ -192,15 +185,15 @@ mod tests {
             let values = read(args).unwrap();
             assert_eq!(values.list("list"), ["b:1", "c:1"], "{args:?}");
             assert_eq!(values.duration("wait"), GoDuration::from_secs(5), "{args:?}");
-            assert_eq!((values.on("on"), values.notices.len()), (true, told), "{args:?}");
+            assert_eq!((values.on("on"), values.notices.len()), (true, notices), "{args:?}");
         }
         let values = read(&["--on", "false"]).unwrap();
         assert_eq!((values.on("on"), values.notices.len()), (true, 1));
     }
 
     #[test]
-    fn what_is_wrong_is_said_in_etcds_words() {
-        for (args, words) in [
+    fn errors_have_etcds_texts() {
+        for (args, text) in [
             (&["--no"][..], "unknown flag: --no"),
             (&["-x"], "unknown shorthand flag: 'x' in -x"),
             (&["--wait"], "flag needs an argument: --wait"),
@@ -226,12 +219,12 @@ mod tests {
             ),
             (&["-h"], "help"),
         ] {
-            assert_eq!(read(args).unwrap_err(), words);
+            assert_eq!(read(args).unwrap_err(), text);
         }
     }
 
     #[test]
-    fn help_lists_flags_by_name_with_what_holds_otherwise() {
+    fn help_lists_flags_by_name_with_their_defaults() {
         let page = usage(FLAGS);
         let lines: Vec<&str> = page.lines().collect();
         assert_eq!(lines.len(), 6);

@@ -1,6 +1,7 @@
-//! `etcd gateway`: passes TCP connections on to one of several members, whatever is spoken on them.
+//! `etcd gateway`: forwards each TCP connection to one of several members, regardless of its
+//! protocol.
 //!
-//! Members that cannot be connected to are left out until a try in the background succeeds.
+//! A member that cannot be reached is skipped until a background attempt to connect succeeds.
 
 mod pick;
 
@@ -14,17 +15,15 @@ use crate::{
     discover::{Discovery, discover},
     flags::Values,
     hosts,
-    report::{Failure, tell_ready},
+    report::{Failure, notify_ready},
 };
 use pick::{Remote, Remotes};
 
-/// How long connecting to a member may take.
-const DIAL: Duration = Duration::from_secs(20);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Idle time after which a connection is probed, and between probes.
 const KEEPALIVE: Duration = Duration::from_secs(15);
-/// Between tries, if `--retry-delay` is zero.
+/// The retry interval if `--retry-delay` is zero.
 const DEFAULT_RETRY: Duration = Duration::from_secs(5 * 60);
-/// Between tries at least.
 const MIN_RETRY: Duration = Duration::from_millis(10);
 
 /// The flags of `etcd gateway start`.
@@ -53,7 +52,7 @@ pub(crate) const FLAGS: &[Flag] = &[
     ),
 ];
 
-/// Runs the gateway; returns why it cannot.
+/// Runs the gateway. Returns only if it fails.
 pub(crate) fn start(values: &Values) -> Failure {
     logging::Logger::stderr().install();
     let args: Vec<String> =
@@ -78,7 +77,7 @@ async fn run(values: &Values) -> Result<std::convert::Infallible, Failure> {
     };
     let found = discover(&discovery).await?;
     let remotes = match found.is_empty() {
-        true => given(&values.list("endpoints"))?,
+        true => parse_endpoints(&values.list("endpoints"))?,
         false => found.into_iter().map(|member| Remote::new(member.record)).collect(),
     };
     let address = values.text("listen-addr");
@@ -89,7 +88,7 @@ async fn run(values: &Values) -> Result<std::convert::Infallible, Failure> {
     let listener =
         tls::listen(&address, tls::ListenOptions::default()).await.map_err(Failure::of)?;
     let addresses: Vec<&str> = remotes.iter().map(|remote| remote.address.as_str()).collect();
-    tell_ready();
+    notify_ready();
     tracing::info!(
         endpoints = %logging::strings(&addresses),
         "ready to proxy client requests"
@@ -101,9 +100,9 @@ async fn run(values: &Values) -> Result<std::convert::Infallible, Failure> {
     Err(Failure::of(serve(listener, remotes, retry).await))
 }
 
-/// The members of `--endpoints`, all alike; a scheme before an address does not matter, and a host that
-/// is left out is this machine.
-fn given(endpoints: &[String]) -> Result<Vec<Remote>, Failure> {
+/// Parses `--endpoints` into members of equal priority. The scheme is ignored, and a missing host
+/// means localhost.
+fn parse_endpoints(endpoints: &[String]) -> Result<Vec<Remote>, Failure> {
     let parse = |endpoint: &String| {
         let address = match endpoint.split_once("://") {
             Some((_, rest)) => rest.split(['/', '?', '#']).next().unwrap_or(rest),
@@ -118,7 +117,7 @@ fn given(endpoints: &[String]) -> Result<Vec<Remote>, Failure> {
     endpoints.iter().map(parse).collect()
 }
 
-/// A gateway that is its own member would connect to itself for ever.
+/// Rejects an endpoint that is the gateway itself, which would connect to itself in a loop.
 async fn check(listen: &str, remotes: &[Remote]) -> Result<(), Failure> {
     let (host, port) = hosts::split(listen)
         .ok_or_else(|| Failure::Out(format!("failed to validate listen address: {listen}\n")))?;
@@ -143,16 +142,16 @@ async fn check(listen: &str, remotes: &[Remote]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Accepts connections until that fails for good.
+/// Accepts connections until the listener fails permanently.
 async fn serve(listener: TcpListener, remotes: Vec<Remote>, retry: Duration) -> io::Error {
     let remotes = Arc::new(Remotes::new(remotes));
     tokio::spawn(monitor(remotes.clone(), retry));
     loop {
         match listener.accept().await {
             Ok((socket, _)) => {
-                tokio::spawn(pass_on(socket, remotes.clone(), retry));
+                tokio::spawn(forward(socket, remotes.clone(), retry));
             }
-            Err(error) if lasting(&error) => return error,
+            Err(error) if is_permanent(&error) => return error,
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -161,13 +160,12 @@ async fn serve(listener: TcpListener, remotes: Vec<Remote>, retry: Duration) -> 
     }
 }
 
-/// Whether a listener that failed so will fail again for ever.
-fn lasting(error: &io::Error) -> bool {
+fn is_permanent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::NotConnected)
 }
 
-/// Connects to a member and copies both ways until both sides have ended.
-async fn pass_on(mut client: TcpStream, remotes: Arc<Remotes>, retry: Duration) {
+/// Connects to a member, and copies data in both directions until both sides have closed.
+async fn forward(mut client: TcpStream, remotes: Arc<Remotes>, retry: Duration) {
     let mut member = loop {
         let Some(remote) = remotes.pick(&mut rand::rng()) else { return };
         match dial(&remote.address).await {
@@ -186,20 +184,20 @@ async fn pass_on(mut client: TcpStream, remotes: Arc<Remotes>, retry: Duration) 
 }
 
 async fn dial(address: &str) -> io::Result<TcpStream> {
-    let connecting = tokio::time::timeout(DIAL, tls::connect_tcp(address));
+    let connecting = tokio::time::timeout(DIAL_TIMEOUT, tls::connect_tcp(address));
     let socket = connecting.await.map_err(|_| io::ErrorKind::TimedOut)??;
     tune(&socket);
     Ok(socket)
 }
 
 fn tune(socket: &TcpStream) {
-    // Connections work without either.
+    // A connection also works if these options cannot be set.
     let _ = socket.set_nodelay(true);
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
     let _ = SockRef::from(socket).set_tcp_keepalive(&keepalive);
 }
 
-/// Tries members that failed, again and again.
+/// Periodically tries to connect to the inactive members.
 async fn monitor(remotes: Arc<Remotes>, retry: Duration) {
     loop {
         tokio::time::sleep(retry).await;

@@ -1,9 +1,9 @@
-//! `etcd grpc-proxy`: a server of etcd's API whose store is a cluster elsewhere.
+//! `etcd grpc-proxy`: serves etcd's API on behalf of a cluster.
 //!
-//! Serializable reads are answered from a cache ([`cache`]), watches of one range share one watch of
-//! the cluster ([`broadcast`]), renewals of one lease share one stream ([`lease`]). Everything else
-//! is passed on: KV, watches and leases message by message ([`upstream`]), the other services as they
-//! come ([`forward`]).
+//! Serializable reads are served from a cache ([`cache`]). Watchers of the same range share one
+//! upstream watch ([`broadcast`]), and renewals of the same lease share one stream ([`lease`]).
+//! Other calls of KV, Watch and Lease are decoded and passed on ([`upstream`]), and those of the
+//! other services are forwarded unchanged ([`forward`]).
 
 mod broadcast;
 mod cache;
@@ -34,7 +34,7 @@ use client::{client::Client, endpoint::Endpoint};
 use crate::{
     discover::discover,
     flags::Values,
-    report::{Failure, tell_ready},
+    report::{Failure, notify_ready},
 };
 use listener::Listener;
 pub(crate) use options::FLAGS;
@@ -42,10 +42,10 @@ use options::Options;
 use proxy::{Proxy, Surface};
 use upstream::Upstream;
 
-/// How long a first connection, and fetching a token, may take.
-const DIAL: Duration = Duration::from_secs(5);
+/// The timeout for the first connection and for fetching a token.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs the proxy; returns why it cannot.
+/// Runs the proxy. Returns only if it fails.
 pub(crate) fn start(values: &Values) -> Failure {
     let options = match Options::read(values) {
         Ok(options) => options,
@@ -66,11 +66,11 @@ pub(crate) fn start(values: &Values) -> Failure {
 }
 
 async fn run(options: &Options) -> Result<Infallible, Failure> {
-    let side = security::Side::open(options)?;
-    let listener = Listener::bind(&options.listen_addr, side.acceptor.clone()).await?;
+    let server_tls = security::ServerTls::open(options)?;
+    let listener = Listener::bind(&options.listen_addr, server_tls.acceptor.clone()).await?;
     tracing::info!(address = options.listen_addr, "listening for gRPC proxy client requests");
     let metrics_listener = match &options.metrics_addr {
-        Some(url) => Some(Listener::bind_url(url, &side).await?),
+        Some(url) => Some(Listener::bind_url(url, &server_tls).await?),
         None => None,
     };
     let client = connect(options).await?;
@@ -81,9 +81,9 @@ async fn run(options: &Options) -> Result<Infallible, Failure> {
     if options.ordering {
         recover_order(&upstream).await;
     }
-    let proxy = Proxy::new(upstream, options, &side)?;
+    let proxy = Proxy::new(upstream, options, &server_tls)?;
     tracing::info!(address = options.listen_addr, "started gRPC proxy");
-    tell_ready();
+    notify_ready();
     if let Some(listener) = metrics_listener {
         tracing::info!("gRPC proxy server metrics URL serving");
         tokio::spawn(listener::serve(listener, proxy.clone(), Surface::Metrics));
@@ -92,7 +92,7 @@ async fn run(options: &Options) -> Result<Infallible, Failure> {
     Err(Failure::of(error))
 }
 
-/// The client of the cluster.
+/// Connects to the cluster.
 async fn connect(options: &Options) -> Result<Client, Failure> {
     let found = discover(&options.discovery).await?;
     let endpoints: Vec<String> = match found.is_empty() {
@@ -101,7 +101,7 @@ async fn connect(options: &Options) -> Result<Client, Failure> {
     };
     let endpoints = endpoints.iter().map(|endpoint| Endpoint::parse(endpoint)).collect();
     let settings = client::config::Config {
-        dial_timeout: Some(DIAL),
+        dial_timeout: Some(DIAL_TIMEOUT),
         keepalive_time: options.dial_keepalive_time,
         keepalive_timeout: options.dial_keepalive_timeout,
         max_request_bytes: options.max_send_bytes,
@@ -112,7 +112,7 @@ async fn connect(options: &Options) -> Result<Client, Failure> {
     Client::new(settings).await.map_err(Failure::of)
 }
 
-/// Learns a revision from a quorum: no answer of this proxy will be older.
+/// Learns the current revision with a linearizable read, so that no later response is older.
 async fn recover_order(upstream: &Upstream) {
     tracing::info!("waiting for linearized read from cluster to recover ordering");
     let request = || api::etcdserverpb::RangeRequest { keys_only: true, ..client::kv::get("_") };

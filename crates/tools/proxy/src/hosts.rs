@@ -1,8 +1,8 @@
-//! Hosts and ports as texts.
+//! Splits, joins and resolves `host:port` addresses.
 
 use std::{collections::BTreeSet, io, net::IpAddr};
 
-/// Host and port of `host:port`; an IPv6 address stands in brackets.
+/// Splits `host:port`. An IPv6 address must be in brackets.
 pub(crate) fn split(address: &str) -> Option<(&str, &str)> {
     let (host, port) = address.rsplit_once(':')?;
     if let Some(inner) = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
@@ -11,12 +11,11 @@ pub(crate) fn split(address: &str) -> Option<(&str, &str)> {
     (!host.contains([':', '[', ']'])).then_some((host, port))
 }
 
-/// `host:port`, with brackets around an IPv6 address.
+/// Formats `host:port`, with brackets around an IPv6 address.
 pub(crate) fn join(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// The addresses of a host.
 pub(crate) async fn look_up(host: &str) -> io::Result<BTreeSet<IpAddr>> {
     if host.is_empty() {
         return Err(io::Error::new(io::ErrorKind::NotFound, "no such host"));
@@ -30,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_come_apart_and_together() {
+    fn addresses_are_split_and_joined() {
         assert_eq!(split("a.b:1"), Some(("a.b", "1")));
         assert_eq!(split("[::1]:1"), Some(("::1", "1")));
         assert_eq!(split(":1"), Some(("", "1")));

@@ -1,8 +1,9 @@
-//! What stands between clients and a cluster: `etcd gateway` passes TCP connections on, `etcd
-//! grpc-proxy` understands what it passes on and answers some of it itself.
+//! The proxies between clients and a cluster. `etcd gateway` forwards TCP connections, and `etcd
+//! grpc-proxy` serves etcd's API with a cache and shared watches.
 //!
-//! **Architecture invariant:** a client of etcd's API like any other; knows nothing of the
-//! server's crates.
+//! Both are ordinary clients of etcd's API, and use nothing of a member's implementation.
+
+#![forbid(unsafe_code)]
 
 mod discover;
 mod flags;
@@ -14,13 +15,13 @@ mod report;
 
 use std::{ffi::OsString, process::ExitCode};
 
-/// Runs `etcd gateway` or `etcd grpc-proxy` with these arguments, that word first. Returns only
-/// when it could not start, or cannot go on.
+/// Runs `etcd gateway` or `etcd grpc-proxy`, as the first argument selects. Returns only if it
+/// fails or prints help.
 pub fn main(args: Vec<OsString>) -> ExitCode {
     program::run(&args)
 }
 
-/// Whether a first argument of `etcd` is one of the words that [`main`] takes.
+/// Returns whether `word` is a subcommand that [`main`] runs.
 pub fn is_command(word: &str) -> bool {
     program::PROGRAMS.iter().any(|program| program.name == word)
 }

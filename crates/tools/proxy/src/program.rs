@@ -1,16 +1,16 @@
-//! The two programs and their pages of help.
+//! The command lines and help pages of the two proxies.
 
 use std::{ffi::OsString, process::ExitCode};
 
 use go_flags::flag::Flag;
 
 use crate::{
-    flags::{Asked, Values, parse, usage},
+    flags::{Parsed, Values, parse, usage},
     gateway, grpc,
     report::Failure,
 };
 
-/// One program: `etcd NAME start`.
+/// A subcommand that is run as `etcd NAME start`.
 pub(crate) struct Program {
     pub(crate) name: &'static str,
     about: &'static str,
@@ -18,7 +18,6 @@ pub(crate) struct Program {
     start: fn(&Values) -> Failure,
 }
 
-/// What there is.
 pub(crate) const PROGRAMS: &[Program] = &[
     Program {
         name: "gateway",
@@ -53,14 +52,14 @@ pub(crate) fn run(args: &[OsString]) -> ExitCode {
             Err(error) => refuse(&error, &program.synopsis()),
         };
     };
-    let mut of_start = rest.to_vec();
-    of_start.remove(start);
-    match parse(program.flags, &of_start) {
-        Ok(Asked::Help) => {
+    let mut start_args = rest.to_vec();
+    start_args.remove(start);
+    match parse(program.flags, &start_args) {
+        Ok(Parsed::Help) => {
             print!("start the {}\n\n{}", program.name, program.start_synopsis());
             ExitCode::SUCCESS
         }
-        Ok(Asked::Run(values)) => {
+        Ok(Parsed::Run(values)) => {
             let log = logging::Logger::stderr();
             values.notices.iter().for_each(|notice| log.write(notice));
             match (program.start)(&values) {
@@ -76,7 +75,7 @@ pub(crate) fn run(args: &[OsString]) -> ExitCode {
     }
 }
 
-/// An error of the command line, as etcd's library tells it: before the page and after it.
+/// Prints a usage error as etcd does: both before and after the help page.
 fn refuse(error: &str, page: &str) -> ExitCode {
     eprint!("Error: {error}\n{page}\n{error}");
     ExitCode::FAILURE

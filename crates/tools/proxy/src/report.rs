@@ -1,23 +1,23 @@
-//! What a program here says of itself: that it serves, or why it cannot.
+//! Reports that a proxy is ready, or why it has failed.
 
-/// What is printed where etcd's own words for a failure are known: they are all of the message.
+/// The complete text that is printed when a proxy fails, which is etcd's wherever that is known.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// To the standard output.
+    /// For standard output.
     Out(String),
-    /// To the standard error.
+    /// For standard error.
     Err(String),
 }
 
 impl Failure {
-    /// A failure that is told on the standard error.
+    /// Creates a failure that prints `error` as a line on standard error.
     pub(crate) fn of(error: impl std::fmt::Display) -> Failure {
         Failure::Err(format!("{error}\n"))
     }
 }
 
-/// Tells systemd that connections are served.
-pub(crate) fn tell_ready() {
+/// Notifies systemd that the proxy is serving.
+pub(crate) fn notify_ready() {
     tracing::info!("notifying init daemon");
     match config::notify_supervisor("READY=1") {
         Ok(()) => tracing::info!("successfully notified init daemon"),

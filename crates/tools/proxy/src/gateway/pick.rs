@@ -1,5 +1,5 @@
-//! Which member a connection goes to: the best priority that is left, in it by weight (RFC 2782),
-//! without weights in turn.
+//! Selects the member for a connection. Among the active members of the best priority, it chooses
+//! by weight (RFC 2782), or round-robin if they have no weights.
 
 use std::sync::{
     Arc,
@@ -11,10 +11,10 @@ use rand::Rng;
 
 use crate::hosts;
 
-/// Where some have a weight, one connection in this many goes to a member that has none.
+/// If some members have a weight, one connection in this many goes to a member without one.
 const WEIGHTLESS: u32 = 100;
 
-/// A member.
+/// A member that connections can be forwarded to.
 #[derive(Debug)]
 pub(crate) struct Remote {
     pub(crate) record: SrvRecord,
@@ -23,46 +23,40 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    /// The member of a record.
     pub(crate) fn new(record: SrvRecord) -> Remote {
         let address = hosts::join(&record.target, record.port);
         Remote { record, address, active: AtomicBool::new(true) }
     }
 
-    /// A member without priority and weight.
+    /// Creates a member without a priority or a weight.
     pub(crate) fn at(host: &str, port: u16) -> Remote {
         Remote::new(SrvRecord { priority: 0, weight: 0, port, target: host.to_owned() })
     }
 
-    /// Whether it can be connected to, as far as is known.
     pub(crate) fn is_active(&self) -> bool {
         self.active.load(Ordering::Relaxed)
     }
 
-    /// Says whether it can be connected to.
     pub(crate) fn set_active(&self, active: bool) {
         self.active.store(active, Ordering::Relaxed);
     }
 }
 
-/// All members.
 pub(crate) struct Remotes {
     all: Vec<Arc<Remote>>,
     turn: AtomicUsize,
 }
 
 impl Remotes {
-    /// Members in the order of their turns.
     pub(crate) fn new(all: Vec<Remote>) -> Remotes {
         Remotes { all: all.into_iter().map(Arc::new).collect(), turn: AtomicUsize::new(0) }
     }
 
-    /// Those that failed.
     pub(crate) fn inactive(&self) -> Vec<Arc<Remote>> {
         self.all.iter().filter(|remote| !remote.is_active()).cloned().collect()
     }
 
-    /// The member for the next connection; `None` when all have failed.
+    /// Returns the member for the next connection, or `None` if all are inactive.
     pub(crate) fn pick(&self, rng: &mut impl Rng) -> Option<Arc<Remote>> {
         let active: Vec<&Arc<Remote>> = self.all.iter().filter(|r| r.is_active()).collect();
         let best = active.iter().map(|remote| remote.record.priority).min()?;
@@ -84,7 +78,7 @@ impl Remotes {
             }
             chosen -= weight;
         }
-        unreachable!("what was chosen is below the sum of all weights")
+        unreachable!("the random number is below the sum of all weights")
     }
 }
 
@@ -139,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn weights_are_shares_and_those_without_get_a_little() {
+    fn connections_follow_the_weights_and_some_go_to_unweighted_members() {
         let picks = picks(&remotes(&[("a", 0, 30), ("b", 0, 10), ("c", 0, 0)]), 40_000);
         assert!((29_000..30_500).contains(&picks["a"]), "{picks:?}");
         assert!((9_200..10_500).contains(&picks["b"]), "{picks:?}");

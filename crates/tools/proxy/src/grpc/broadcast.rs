@@ -1,11 +1,11 @@
-//! Watches of the cluster, each shared by the watchers of clients that watch the same range.
+//! Shares upstream watches among the clients' watchers of the same range and the same token.
 //!
-//! A watcher joins a watch that is not ahead of it; a watch that caught up with another gives its
-//! watchers to that. A client that reads too slowly delays nobody: its watcher leaves for a watch of
-//! its own, which waits for it. Watchers share with those of the same token only.
+//! A watcher joins an upstream watch that is not ahead of it. An upstream watch that has caught up
+//! with another hands its watchers over to it. A slow client delays no others, because its watcher
+//! moves to a separate upstream watch that waits for it.
 //!
-//! Invariants: what a watcher is sent is decided under one lock, in the order of revisions; after it
-//! left, it is sent nothing.
+//! Responses are queued under one lock and in revision order. A watcher receives nothing after it
+//! has been removed.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -26,18 +26,18 @@ use super::{
     upstream::Upstream,
 };
 
-/// A watch with so many watchers is not given up for another.
+/// An upstream watch with this many watchers is never merged into another.
 const POPULAR: usize = 5;
 
-/// What is watched, and by whom.
+/// A watched range and the token that it is watched with.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Place {
+pub(crate) struct WatchedRange {
     pub(crate) key: Bytes,
     pub(crate) end: Bytes,
     pub(crate) identity: Bytes,
 }
 
-/// All watches.
+/// All upstream watches.
 pub(crate) struct Broadcasts {
     upstream: Arc<Upstream>,
     metrics: Arc<Metrics>,
@@ -47,18 +47,18 @@ pub(crate) struct Broadcasts {
 #[derive(Default)]
 struct Inner {
     next_number: u64,
-    places: HashMap<Place, Vec<Broadcast>>,
+    watches: HashMap<WatchedRange, Vec<Broadcast>>,
 }
 
-/// One watch of the cluster.
+/// One upstream watch and its watchers.
 struct Broadcast {
     number: u64,
-    /// The first revision that was not sent; 0 for the present.
+    /// The first revision that has not been sent, or 0 to start at the current one.
     next_revision: i64,
     responses: u64,
-    /// Whether watchers are still to be told that they were made.
+    /// Whether the watchers still need their `created` response.
     announce: bool,
-    /// It waits for its only watcher.
+    /// Whether the watch is waiting for its only watcher to accept a response.
     waiting: bool,
     header: ResponseHeader,
     receivers: Vec<Receiver>,
@@ -67,26 +67,29 @@ struct Broadcast {
     task: JoinHandle<()>,
 }
 
-/// What a watch does after a response.
+/// What an upstream watch does after a response.
 enum Step {
-    Go,
-    /// Its only watcher must take this first.
+    Continue,
+    /// Wait until its only watcher has accepted this response.
     Wait(Arc<Outlet>, Box<WatchResponse>),
-    /// It is not needed any more.
     End,
 }
 
 impl Broadcasts {
-    /// No watches yet.
     pub(crate) fn new(upstream: Arc<Upstream>, metrics: Arc<Metrics>) -> Arc<Broadcasts> {
         Arc::new(Broadcasts { upstream, metrics, inner: Mutex::default() })
     }
 
-    /// Adds a watcher to a watch that fits, or makes one.
-    pub(crate) fn add(self: &Arc<Self>, place: &Place, caller: &Caller, mut receiver: Receiver) {
+    /// Adds a watcher to a suitable upstream watch, or creates one.
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        watched: &WatchedRange,
+        caller: &Caller,
+        mut receiver: Receiver,
+    ) {
         let mut inner = self.inner.lock();
         let next = receiver.next_revision;
-        for broadcast in inner.places.entry(place.clone()).or_default() {
+        for broadcast in inner.watches.entry(watched.clone()).or_default() {
             let ahead =
                 broadcast.next_revision > next || (broadcast.next_revision == 0 && next != 0);
             if ahead || broadcast.waiting {
@@ -110,14 +113,14 @@ impl Broadcasts {
             broadcast.receivers.push(receiver);
             return;
         }
-        self.begin(&mut inner, place, caller, receiver, true);
+        self.begin(&mut inner, watched, caller, receiver, true);
     }
 
-    /// Makes a watch for one watcher.
+    /// Creates an upstream watch for one watcher.
     fn begin(
         self: &Arc<Self>,
         inner: &mut Inner,
-        place: &Place,
+        watched: &WatchedRange,
         caller: &Caller,
         receiver: Receiver,
         announce: bool,
@@ -125,8 +128,8 @@ impl Broadcasts {
         inner.next_number += 1;
         let number = inner.next_number;
         let request = WatchCreateRequest {
-            key: place.key.clone(),
-            range_end: place.end.clone(),
+            key: watched.key.clone(),
+            range_end: watched.end.clone(),
             start_revision: receiver.next_revision,
             progress_notify: true,
             prev_kv: true,
@@ -134,11 +137,11 @@ impl Broadcasts {
             ..WatchCreateRequest::default()
         };
         let next_revision = receiver.next_revision;
-        let (all, place_, caller) = (self.clone(), place.clone(), caller.clone());
+        let (all, owned, caller) = (self.clone(), watched.clone(), caller.clone());
         let task = tokio::spawn(async move {
-            all.run(&place_, &caller, number, request).await;
+            all.run(&owned, &caller, number, request).await;
         });
-        inner.places.entry(place.clone()).or_default().push(Broadcast {
+        inner.watches.entry(watched.clone()).or_default().push(Broadcast {
             number,
             next_revision,
             responses: 0,
@@ -151,30 +154,30 @@ impl Broadcasts {
         });
     }
 
-    /// Takes a watcher away; what was sent to it last, once nothing more will be.
+    /// Removes a watcher. Returns the header of its last response, once no more can follow.
     pub(crate) async fn remove(
         &self,
-        place: &Place,
+        watched: &WatchedRange,
         stream: u64,
         id: i64,
     ) -> Option<ResponseHeader> {
-        let (header, ended) = self.inner.lock().remove(place, stream, id)?;
+        let (header, ended) = self.inner.lock().remove(watched, stream, id)?;
         if let Some(task) = ended {
             task.abort();
-            // Cancelled, or at its end anyway.
+            // The task was either canceled or had finished.
             let _ = task.await;
         }
         header
     }
 
     /// Requests progress on every upstream watch that feeds one of these watchers.
-    pub(crate) fn request_progress(&self, stream: u64, watchers: &HashMap<i64, Place>) {
+    pub(crate) fn request_progress(&self, stream: u64, watchers: &HashMap<i64, WatchedRange>) {
         let mut inner = self.inner.lock();
         let mut asked = HashSet::new();
-        for (id, place) in watchers {
-            if let Some((one, _)) = inner.locate(place, stream, *id)
-                && let Some(progress) = &one.progress
-                && asked.insert(one.number)
+        for (id, watched) in watchers {
+            if let Some((broadcast, _)) = inner.locate(watched, stream, *id)
+                && let Some(progress) = &broadcast.progress
+                && asked.insert(broadcast.number)
             {
                 progress.try_request();
             }
@@ -187,23 +190,25 @@ impl Broadcasts {
     pub(crate) fn report_progress(
         &self,
         outlet: &Outlet,
-        watchers: &HashMap<i64, Place>,
+        watchers: &HashMap<i64, WatchedRange>,
         wanted: i64,
     ) -> bool {
         let mut inner = self.inner.lock();
         let mut positions = Vec::with_capacity(watchers.len());
         let mut header = ResponseHeader::default();
-        for (id, place) in watchers {
+        for (id, watched) in watchers {
             // As in etcd, a compacted watcher blocks notifications until its client cancels it.
-            let Some((one, at)) = inner.locate(place, outlet.stream, *id) else { return false };
-            let receiver = &one.receivers[at];
+            let Some((broadcast, at)) = inner.locate(watched, outlet.stream, *id) else {
+                return false;
+            };
+            let receiver = &broadcast.receivers[at];
             // The watcher is not created yet, or a response for it is not in the queue yet.
-            let Some(last) = receiver.header.filter(|_| !one.waiting) else { return false };
+            let Some(last) = receiver.header.filter(|_| !broadcast.waiting) else { return false };
             header = last;
             positions.push(Position {
                 passed: receiver.reported.max(receiver.next_revision - 1),
-                complete: receiver.next_revision.max(one.next_revision) - 1,
-                store: one.header.revision,
+                complete: receiver.next_revision.max(broadcast.next_revision) - 1,
+                store: broadcast.header.revision,
             });
         }
         let Some(revision) = common_revision(&positions, wanted) else { return false };
@@ -212,56 +217,56 @@ impl Broadcasts {
         if outlet.try_send(response).is_err() {
             return false;
         }
-        for (id, place) in watchers {
-            if let Some((one, at)) = inner.locate(place, outlet.stream, *id) {
-                one.receivers[at].reported = revision;
+        for (id, watched) in watchers {
+            if let Some((broadcast, at)) = inner.locate(watched, outlet.stream, *id) {
+                broadcast.receivers[at].reported = revision;
             }
         }
         true
     }
 
-    /// Counts the watchers that share the watch of another, for the metrics.
+    /// Updates the gauge of watchers that share another's upstream watch.
     pub(crate) fn count(&self) {
         let inner = self.inner.lock();
-        let all = inner.places.values().flatten();
-        let shared: usize = all.map(|one| one.receivers.len().saturating_sub(1)).sum();
+        let all = inner.watches.values().flatten();
+        let shared: usize = all.map(|broadcast| broadcast.receivers.len().saturating_sub(1)).sum();
         self.metrics.watchers_coalescing.set(i64::try_from(shared).unwrap_or(i64::MAX));
     }
 
-    /// Runs one watch to its end.
+    /// Runs one upstream watch until it is canceled or no longer needed.
     async fn run(
         self: Arc<Self>,
-        place: &Place,
+        watched: &WatchedRange,
         caller: &Caller,
         number: u64,
         request: WatchCreateRequest,
     ) {
-        // A client's own wish for a leader is seen to at its stream.
+        // A client's requirement of a leader is enforced on its own stream.
         let mut watcher = self.upstream.watch(&caller.without_leader(), request).await;
-        if let Some(one) = self.inner.lock().find(place, number) {
-            one.progress = Some(watcher.progress_handle());
+        if let Some(broadcast) = self.inner.lock().find(watched, number) {
+            broadcast.progress = Some(watcher.progress_handle());
         }
         let header = watcher.header();
         let mut created = header.revision != 0;
         if created {
             let shared = Shared { header, created, ..Shared::default() };
-            if self.deliver(place, caller, number, shared).await.is_err() {
+            if self.deliver(watched, caller, number, shared).await.is_err() {
                 return;
             }
         }
         while let Some(mut shared) = self.next(&mut watcher).await {
             shared.created = shared.canceled && !created;
             created = true;
-            if self.deliver(place, caller, number, shared).await.is_err() {
+            if self.deliver(watched, caller, number, shared).await.is_err() {
                 return;
             }
         }
         let gone = "the watch was canceled by the server".to_owned();
         let end = Shared { header, canceled: true, reason: gone, ..Shared::default() };
-        let _ended = self.deliver(place, caller, number, end).await;
+        let _ended = self.deliver(watched, caller, number, end).await;
     }
 
-    /// The next response of the cluster, as clients see it.
+    /// Returns the next upstream response, with the namespace removed from its keys.
     async fn next(&self, watcher: &mut Watcher) -> Option<Shared> {
         let response = watcher.next().await?;
         let reason = match (response.compact_revision, &response.failure) {
@@ -274,7 +279,7 @@ impl Broadcasts {
             kv.map_or(response.header.revision, |kv| kv.mod_revision)
         };
         let revisions: Vec<i64> = events.iter().map(revision).collect();
-        self.upstream.namespace().leave_events(&mut events);
+        self.upstream.namespace.strip_events(&mut events);
         Some(Shared {
             header: response.header,
             events: revisions.into_iter().zip(events).collect(),
@@ -286,22 +291,22 @@ impl Broadcasts {
         })
     }
 
-    /// Hands a response to the watchers; an error when the watch has to end.
+    /// Passes a response to the watchers. Returns an error if the upstream watch must stop.
     async fn deliver(
         self: &Arc<Self>,
-        place: &Place,
+        watched: &WatchedRange,
         caller: &Caller,
         number: u64,
         shared: Shared,
     ) -> Result<(), ()> {
-        let step = self.share(&mut self.inner.lock(), place, caller, number, &shared);
+        let step = self.share(&mut self.inner.lock(), watched, caller, number, &shared);
         match step {
-            Step::Go => Ok(()),
+            Step::Continue => Ok(()),
             Step::End => Err(()),
             Step::Wait(outlet, response) => {
                 outlet.send(*response).await;
-                match self.inner.lock().find(place, number) {
-                    Some(one) => one.waiting = false,
+                match self.inner.lock().find(watched, number) {
+                    Some(broadcast) => broadcast.waiting = false,
                     None => return Err(()),
                 }
                 Ok(())
@@ -312,45 +317,48 @@ impl Broadcasts {
     fn share(
         self: &Arc<Self>,
         inner: &mut Inner,
-        place: &Place,
+        watched: &WatchedRange,
         caller: &Caller,
         number: u64,
         shared: &Shared,
     ) -> Step {
-        let Some(one) = inner.find(place, number) else { return Step::End };
-        // The header tells how far the store is, the last event how far this watch is.
+        let Some(broadcast) = inner.find(watched, number) else { return Step::End };
+        // The header has the cluster's revision, but only the last event shows how far this watch
+        // has come.
         match shared.events.last() {
-            Some((last, _)) => one.next_revision = last + 1,
-            None if one.next_revision == 0 || shared.is_progress() => {
-                one.next_revision = shared.header.revision + 1;
+            Some((last, _)) => broadcast.next_revision = last + 1,
+            None if broadcast.next_revision == 0 || shared.is_progress() => {
+                broadcast.next_revision = shared.header.revision + 1;
             }
             None => {}
         }
-        one.responses += 1;
+        broadcast.responses += 1;
         if !shared.canceled {
-            one.header = shared.header;
+            broadcast.header = shared.header;
         }
         if !shared.requested {
-            self.metrics.events_coalescing.inc_by(one.receivers.len().saturating_sub(1) as u64);
+            self.metrics
+                .events_coalescing
+                .inc_by(broadcast.receivers.len().saturating_sub(1) as u64);
         }
-        if shared.created && !shared.canceled && !one.announce {
-            return Step::Go;
+        if shared.created && !shared.canceled && !broadcast.announce {
+            return Step::Continue;
         }
-        let alone = one.receivers.len() == 1;
+        let alone = broadcast.receivers.len() == 1;
         let mut slow = Vec::new();
-        for (at, receiver) in one.receivers.iter_mut().enumerate() {
+        for (at, receiver) in broadcast.receivers.iter_mut().enumerate() {
             receiver.outlet.advanced.notify_one();
-            let (response, next) = receiver.cut(shared);
+            let (response, next) = receiver.filter(shared);
             if let Some(response) = response {
                 let header = response.header;
                 match receiver.outlet.try_send(response) {
                     Ok(()) => receiver.header = header,
                     Err(response) if alone => {
                         (receiver.header, receiver.next_revision) = (header, next);
-                        one.waiting = true;
+                        broadcast.waiting = true;
                         let outlet = receiver.outlet.clone();
                         if shared.canceled {
-                            inner.drop_broadcast(place, number);
+                            inner.drop_broadcast(watched, number);
                         }
                         return Step::Wait(outlet, response);
                     }
@@ -366,67 +374,73 @@ impl Broadcasts {
             receiver.next_revision = next;
         }
         if shared.canceled {
-            inner.drop_broadcast(place, number);
+            inner.drop_broadcast(watched, number);
             return Step::End;
         }
         let slow: Vec<Receiver> =
-            slow.into_iter().rev().map(|at| one.receivers.swap_remove(at)).collect();
+            slow.into_iter().rev().map(|at| broadcast.receivers.swap_remove(at)).collect();
         for receiver in slow {
             tracing::debug!(
                 watch_id = receiver.watch_id,
                 "moved a slow watcher to its own upstream watch"
             );
-            self.begin(inner, place, caller, receiver, false);
+            self.begin(inner, watched, caller, receiver, false);
         }
-        match inner.coalesce(place, number) {
+        match inner.coalesce(watched, number) {
             true => Step::End,
-            false => Step::Go,
+            false => Step::Continue,
         }
     }
 }
 
 impl Inner {
-    fn find(&mut self, place: &Place, number: u64) -> Option<&mut Broadcast> {
-        self.places.get_mut(place)?.iter_mut().find(|one| one.number == number)
+    fn find(&mut self, watched: &WatchedRange, number: u64) -> Option<&mut Broadcast> {
+        self.watches.get_mut(watched)?.iter_mut().find(|broadcast| broadcast.number == number)
     }
 
-    fn drop_broadcast(&mut self, place: &Place, number: u64) -> Option<Broadcast> {
-        let all = self.places.get_mut(place)?;
-        let at = all.iter().position(|one| one.number == number)?;
+    fn drop_broadcast(&mut self, watched: &WatchedRange, number: u64) -> Option<Broadcast> {
+        let all = self.watches.get_mut(watched)?;
+        let at = all.iter().position(|broadcast| broadcast.number == number)?;
         let dropped = all.swap_remove(at);
         if all.is_empty() {
-            self.places.remove(place);
+            self.watches.remove(watched);
         }
         Some(dropped)
     }
 
-    /// Takes a watcher away, and its watch if that was its last.
+    /// Removes a watcher, and also its upstream watch if it has no others.
     fn remove(
         &mut self,
-        place: &Place,
+        watched: &WatchedRange,
         stream: u64,
         id: i64,
     ) -> Option<(Option<ResponseHeader>, Option<JoinHandle<()>>)> {
-        let (one, at) = self.locate(place, stream, id)?;
-        let receiver = one.receivers.swap_remove(at);
-        let (empty, number) = (one.receivers.is_empty(), one.number);
-        let ended = if empty { self.drop_broadcast(place, number) } else { None };
-        Some((receiver.header, ended.map(|one| one.task)))
+        let (broadcast, at) = self.locate(watched, stream, id)?;
+        let receiver = broadcast.receivers.swap_remove(at);
+        let (empty, number) = (broadcast.receivers.is_empty(), broadcast.number);
+        let ended = if empty { self.drop_broadcast(watched, number) } else { None };
+        Some((receiver.header, ended.map(|broadcast| broadcast.task)))
     }
 
     /// Finds the upstream watch of a watcher, and the watcher's index among its receivers.
-    fn locate(&mut self, place: &Place, stream: u64, id: i64) -> Option<(&mut Broadcast, usize)> {
+    fn locate(
+        &mut self,
+        watched: &WatchedRange,
+        stream: u64,
+        id: i64,
+    ) -> Option<(&mut Broadcast, usize)> {
         let is_it = |r: &Receiver| r.outlet.stream == stream && r.watch_id == id;
-        self.places.get_mut(place)?.iter_mut().find_map(|one| {
-            let at = one.receivers.iter().position(is_it)?;
-            Some((one, at))
+        self.watches.get_mut(watched)?.iter_mut().find_map(|broadcast| {
+            let at = broadcast.receivers.iter().position(is_it)?;
+            Some((broadcast, at))
         })
     }
 
-    /// Gives the watchers of a watch to another that is behind it; whether it did.
-    fn coalesce(&mut self, place: &Place, number: u64) -> bool {
-        let Some(one) = self.find(place, number) else { return true };
-        let (count, next) = (one.receivers.len(), one.next_revision);
+    /// Moves the watchers of an upstream watch to another that is not ahead of it. Returns whether
+    /// it did.
+    fn coalesce(&mut self, watched: &WatchedRange, number: u64) -> bool {
+        let Some(broadcast) = self.find(watched, number) else { return true };
+        let (count, next) = (broadcast.receivers.len(), broadcast.next_revision);
         if count >= POPULAR {
             return false;
         }
@@ -436,11 +450,11 @@ impl Inner {
                 && other.responses > 0
                 && other.next_revision <= next
         };
-        let other = self.places.get(place).and_then(|all| all.iter().find(|other| fits(other)));
+        let other = self.watches.get(watched).and_then(|all| all.iter().find(|other| fits(other)));
         let Some(other) = other.map(|other| other.number) else { return false };
-        let Some(given_up) = self.drop_broadcast(place, number) else { return false };
-        if let Some(other) = self.find(place, other) {
-            other.receivers.extend(given_up.receivers);
+        let Some(merged) = self.drop_broadcast(watched, number) else { return false };
+        if let Some(other) = self.find(watched, other) {
+            other.receivers.extend(merged.receivers);
         }
         true
     }

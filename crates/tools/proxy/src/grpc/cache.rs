@@ -1,8 +1,8 @@
-//! Answers to reads, kept for serializable reads that ask the same again.
+//! Caches range responses for later serializable reads with the same request and token.
 //!
-//! The least recently used go first. What is written through this proxy takes the answers that it
-//! touches with it; what others write does not: a serializable read may be old. An answer that was
-//! under way during a write it touches is not kept. Answers are kept by token.
+//! The least recently used entry is evicted first. A write through this proxy invalidates the
+//! entries that it affects. Other writes do not, because a serializable read may be stale. A
+//! response is not cached if such a write happened while it was being read.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -12,30 +12,28 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 
-/// Answers that are kept.
 const ENTRIES_MAX: usize = 2048;
-/// Bytes of answers that are kept.
 const BYTES_MAX: usize = 256 << 20;
 
-/// What an answer is found by.
+/// The caller's token and the request.
 type Key = (Bytes, RangeRequest);
 
-/// The answers.
 #[derive(Default)]
 pub(crate) struct Cache(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
     entries: HashMap<Key, Entry>,
-    /// Keys by when they were used last.
+    /// The keys, ordered by their last use.
     used: BTreeMap<u64, Key>,
-    /// Reads of the present, hence changed by writes: of one key, and of ranges, by last use.
+    /// The last use of each entry that writes invalidate, which is one at the current revision.
+    /// `single` has the reads of one key, and `ranges` the others.
     single: BTreeMap<Bytes, Vec<u64>>,
     ranges: BTreeMap<u64, KeyRange>,
     clock: u64,
     bytes: usize,
     compacted: i64,
-    /// Reads under way, and whether a write touched them.
+    /// The reads in flight, and whether a write has affected each.
     pending: BTreeMap<u64, (KeyRange, bool)>,
 }
 
@@ -45,15 +43,13 @@ struct Entry {
     used: u64,
 }
 
-/// What the cache says about a read.
 #[derive(Debug)]
 pub(crate) enum Found {
-    Answer(RangeResponse),
+    Hit(RangeResponse),
     Compacted,
-    Nothing,
+    Miss,
 }
 
-/// A read under way.
 pub(crate) struct Pending<'a> {
     cache: &'a Cache,
     number: u64,
@@ -64,13 +60,13 @@ fn range_of(request: &RangeRequest) -> KeyRange {
     KeyRange::new(request.key.clone(), request.range_end.clone())
 }
 
-/// Whether two ranges have a key in common.
+/// Returns whether two ranges have a key in common.
 fn overlap(a: &KeyRange, b: &KeyRange) -> bool {
     a.contains(b.start()) || b.contains(a.start())
 }
 
 impl Cache {
-    /// The kept answer to a serializable read.
+    /// Looks up the response to a serializable read.
     pub(crate) fn get(&self, identity: &Bytes, request: &RangeRequest) -> Found {
         let mut inner = self.0.lock();
         let key = (identity.clone(), request.clone());
@@ -79,12 +75,12 @@ impl Cache {
             return Found::Compacted;
         }
         match inner.touch(&key) {
-            Some(response) => Found::Answer(response),
-            None => Found::Nothing,
+            Some(response) => Found::Hit(response),
+            None => Found::Miss,
         }
     }
 
-    /// Begins a read, before it is sent.
+    /// Registers a read before it is sent.
     pub(crate) fn begin(&self, identity: Bytes, mut request: RangeRequest) -> Pending<'_> {
         request.serializable = true;
         let mut inner = self.0.lock();
@@ -93,25 +89,24 @@ impl Cache {
         Pending { cache: self, number, key: (identity, request) }
     }
 
-    /// Forgets answers with these keys.
+    /// Removes the entries that overlap this range.
     pub(crate) fn invalidate(&self, key: &Bytes, end: &Bytes) {
         self.0.lock().invalidate(&KeyRange::new(key.clone(), end.clone()));
     }
 
-    /// Forgets answers from before a revision.
+    /// Notes a compaction, so that reads of earlier revisions fail.
     pub(crate) fn compact(&self, revision: i64) {
         let mut inner = self.0.lock();
         inner.compacted = inner.compacted.max(revision);
     }
 
-    /// How many answers are kept.
     pub(crate) fn len(&self) -> usize {
         self.0.lock().entries.len()
     }
 }
 
 impl Pending<'_> {
-    /// Keeps the answer, unless a write came between.
+    /// Caches the response, unless a write has affected it in the meantime.
     pub(crate) fn finish(self, response: &RangeResponse) {
         let mut inner = self.cache.0.lock();
         let touched = inner.pending.get(&self.number).is_none_or(|(_, touched)| *touched);
@@ -205,7 +200,7 @@ impl Inner {
             .collect();
         gone.extend(self.ranges.iter().filter(|(_, r)| overlap(r, range)).map(|(used, _)| *used));
         for used in gone {
-            let key = self.used.get(&used).expect("what is indexed is kept").clone();
+            let key = self.used.get(&used).expect("every indexed entry exists").clone();
             self.remove(&key);
         }
     }
@@ -220,24 +215,24 @@ mod tests {
         RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() }
     }
 
-    fn answer(count: i64) -> RangeResponse {
+    fn response(count: i64) -> RangeResponse {
         RangeResponse { count, ..RangeResponse::default() }
     }
 
     fn keep(cache: &Cache, request: RangeRequest, count: i64) {
-        cache.begin(Bytes::new(), request).finish(&answer(count));
+        cache.begin(Bytes::new(), request).finish(&response(count));
     }
 
     fn kept(cache: &Cache, request: &RangeRequest) -> Option<i64> {
         match cache.get(&Bytes::new(), request) {
-            Found::Answer(response) => Some(response.count),
+            Found::Hit(response) => Some(response.count),
             Found::Compacted => Some(-1),
-            Found::Nothing => None,
+            Found::Miss => None,
         }
     }
 
     #[test]
-    fn a_write_takes_what_it_touches() {
+    fn a_write_invalidates_the_entries_that_it_overlaps() {
         let cache = Cache::default();
         let all = [read("a", ""), read("b", ""), read("a", "c"), read("c", "e"), read("b", "\0")];
         for (count, request) in all.iter().enumerate() {
@@ -259,26 +254,26 @@ mod tests {
     fn a_linearizable_read_is_kept_for_serializable_ones_with_the_same_token() {
         let cache = Cache::default();
         let request = RangeRequest { serializable: false, ..read("a", "") };
-        cache.begin("token".into(), request).finish(&answer(1));
-        assert!(matches!(cache.get(&Bytes::new(), &read("a", "")), Found::Nothing));
-        assert!(matches!(cache.get(&"token".into(), &read("a", "")), Found::Answer(_)));
+        cache.begin("token".into(), request).finish(&response(1));
+        assert!(matches!(cache.get(&Bytes::new(), &read("a", "")), Found::Miss));
+        assert!(matches!(cache.get(&"token".into(), &read("a", "")), Found::Hit(_)));
     }
 
     #[test]
-    fn an_answer_that_a_write_overtook_is_not_kept() {
+    fn a_response_that_raced_with_a_write_is_not_cached() {
         let cache = Cache::default();
         let (touched, other) =
             (cache.begin(Bytes::new(), read("a", "")), cache.begin(Bytes::new(), read("b", "")));
         cache.invalidate(&"a".into(), &Bytes::new());
-        touched.finish(&answer(1));
-        other.finish(&answer(2));
+        touched.finish(&response(1));
+        other.finish(&response(2));
         assert_eq!(kept(&cache, &read("a", "")), None);
         assert_eq!(kept(&cache, &read("b", "")), Some(2));
         assert!(cache.0.lock().pending.is_empty());
     }
 
     #[test]
-    fn the_least_recently_used_goes_first() {
+    fn the_least_recently_used_entry_is_evicted() {
         let cache = Cache::default();
         for at in 0..ENTRIES_MAX {
             keep(&cache, read(&format!("k{at}"), ""), 0);
@@ -291,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn revisions_before_a_compaction_are_told_so() {
+    fn reads_before_a_compaction_report_it() {
         let cache = Cache::default();
         let at = |revision| RangeRequest { revision, ..read("a", "") };
         keep(&cache, at(2), 2);

@@ -1,10 +1,10 @@
-//! Who calls the proxy, and what they ask of every call.
+//! The token and the requirements of a client of the proxy.
 
 use bytes::Bytes;
 use client::client::Client;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
-/// The metadata of a call that reaches the cluster.
+/// The metadata of a call that is passed on to the cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller {
     token: Option<MetadataValue<Ascii>>,
@@ -12,18 +12,17 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// Reads the metadata of a call.
     pub(crate) fn of(metadata: &MetadataMap) -> Caller {
         let requires_leader = metadata.get("hasleader").is_some_and(|value| value == "true");
         Caller { token: metadata.get("token").cloned(), requires_leader }
     }
 
-    /// Nobody, who wants a leader.
+    /// Returns an anonymous caller that requires a leader.
     pub(crate) fn that_requires_leader() -> Caller {
         Caller { token: None, requires_leader: true }
     }
 
-    /// The token as bytes: what one token may see, another may not.
+    /// Returns the token. Callers with different tokens must not share responses.
     pub(crate) fn identity(&self) -> Bytes {
         self.token
             .as_ref()
@@ -31,7 +30,7 @@ impl Caller {
             .unwrap_or_default()
     }
 
-    /// A client that calls in the name of this caller.
+    /// Returns a client that makes calls on behalf of this caller.
     pub(crate) fn client(&self, client: &Client) -> Client {
         let mut own = client.clone();
         if let Some(token) = &self.token {
@@ -54,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn callers_are_told_apart_by_their_tokens() {
+    fn callers_are_identified_by_their_tokens() {
         let mut metadata = MetadataMap::new();
         assert_eq!(Caller::of(&metadata).identity(), "");
         metadata.insert("token", "a.1".parse().unwrap());

@@ -1,5 +1,5 @@
-//! `MemberList` as the proxy answers it: the proxies in the place of the members, so that clients
-//! which look for members find proxies.
+//! Serves `MemberList` with the proxies in place of the members, so that clients that discover
+//! endpoints find proxies.
 
 use std::sync::Arc;
 
@@ -11,17 +11,17 @@ use super::{
     upstream::Upstream,
 };
 
-/// Who stands in for the members.
+/// The proxies that are listed in place of the members.
 #[derive(Clone)]
-pub(crate) struct Stand {
+pub(crate) struct ProxyList {
     advertise: String,
     proxies: Proxies,
 }
 
-impl Stand {
-    /// Registers this proxy and follows the others, if that is asked for. `None` if the members
-    /// themselves are told.
-    pub(crate) fn begin(upstream: &Arc<Upstream>, options: &Options) -> Option<Stand> {
+impl ProxyList {
+    /// Registers this proxy and tracks the others, if `--resolver-prefix` is set. Returns `None` if
+    /// `MemberList` is to be forwarded to the cluster.
+    pub(crate) fn begin(upstream: &Arc<Upstream>, options: &Options) -> Option<ProxyList> {
         let proxies = Proxies::default();
         let (prefix, advertise) = (&options.resolver_prefix, &options.advertise);
         if !prefix.is_empty() {
@@ -34,10 +34,10 @@ impl Stand {
             tokio::spawn(registering);
             tokio::spawn(register::follow(upstream.clone(), prefix.clone(), proxies.clone()));
         }
-        (!advertise.is_empty()).then(|| Stand { advertise: advertise.clone(), proxies })
+        (!advertise.is_empty()).then(|| ProxyList { advertise: advertise.clone(), proxies })
     }
 
-    /// The answer: the proxies that are registered, or this one.
+    /// Lists the registered proxies, or this one if there are none.
     pub(crate) fn members(&self) -> MemberListResponse {
         let member = |name: String, address: String| Member {
             name,

@@ -1,5 +1,4 @@
-//! Calls that are passed on as they come: the bytes of one message to the cluster, the bytes of its
-//! answers back, status and all. For every service but KV, Watch and Lease.
+//! Forwards the calls of every service but KV, Watch and Lease without decoding them.
 
 use std::collections::VecDeque;
 
@@ -10,9 +9,9 @@ use http_body_util::{BodyExt as _, Full};
 use http_stack::grpc::{self, PREFIX_BYTES};
 use tonic::{Status, body::Body};
 
-/// The largest message that a client may send, as etcd's gRPC library has it.
+/// The size limit of a request, which is the default of etcd's gRPC library.
 pub(crate) const REQUEST_MAX: usize = 4 << 20;
-/// What of a call's headers reaches the cluster.
+/// The headers that are forwarded to the cluster.
 const HEADERS: [&str; 9] = [
     "content-type",
     "te",
@@ -25,14 +24,13 @@ const HEADERS: [&str; 9] = [
     "token",
 ];
 
-/// Limits of messages to and from the cluster.
+/// The size limits of messages to and from the cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) send_max: usize,
     pub(crate) receive_max: usize,
 }
 
-/// Makes a call of a client a call of the cluster.
 pub(crate) async fn forward(
     client: &Client,
     limits: Limits,
@@ -69,22 +67,22 @@ pub(crate) async fn forward(
     let (parts, body) = response.into_parts();
     let collected = body.collect().await?;
     let trailers: Option<HeaderMap> = collected.trailers().cloned();
-    let answer = collected.to_bytes();
-    let (size, max) = (answer.len().saturating_sub(PREFIX_BYTES), limits.receive_max);
+    let data = collected.to_bytes();
+    let (size, max) = (data.len().saturating_sub(PREFIX_BYTES), limits.receive_max);
     if size > max {
         return Err(Status::resource_exhausted(grpc::too_large(size, max)));
     }
     let mut response = Response::from_parts(parts, Body::empty());
     response.headers_mut().remove(header::CONTENT_LENGTH);
-    // A failure may be all headers; it must stay so.
-    if !answer.is_empty() || trailers.is_some() {
-        let body = Full::new(answer).with_trailers(async move { trailers.map(Ok) });
+    // An error may have its status in the headers, and must then have no body.
+    if !data.is_empty() || trailers.is_some() {
+        let body = Full::new(data).with_trailers(async move { trailers.map(Ok) });
         *response.body_mut() = Body::new(body);
     }
     Ok(response)
 }
 
-/// The one message of a call, with the bytes before it.
+/// Reads the only message of a call, with its prefix.
 async fn read_message(mut body: Body) -> Result<Bytes, Status> {
     let (mut pieces, mut total) = (VecDeque::<Bytes>::new(), 0);
     let mut prefix = BytesMut::with_capacity(PREFIX_BYTES);
@@ -126,10 +124,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_too_large_is_refused_by_what_it_says_and_by_what_it_is() {
+    async fn a_message_is_rejected_if_its_stated_or_actual_size_is_too_large() {
         assert_eq!(read_message(message(9, 9)).await.unwrap().len(), 14);
-        let said = read_message(message(REQUEST_MAX as u32 + 1, 0)).await.unwrap_err();
-        assert_eq!(said.message(), "grpc: received message larger than max (4194305 vs. 4194304)");
+        let error = read_message(message(REQUEST_MAX as u32 + 1, 0)).await.unwrap_err();
+        assert_eq!(error.message(), "grpc: received message larger than max (4194305 vs. 4194304)");
         assert!(read_message(message(9, REQUEST_MAX + 1)).await.is_err());
         assert_eq!(read_message(Body::empty()).await.unwrap().len(), 0);
     }

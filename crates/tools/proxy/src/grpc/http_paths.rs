@@ -1,4 +1,4 @@
-//! What the proxy serves over HTTP/1: metrics and health of the cluster and of itself.
+//! The proxy's HTTP/1 endpoints: the metrics and the health of the cluster and of the proxy itself.
 
 use std::{os::unix::ffi::OsStrExt as _, time::Duration};
 
@@ -18,24 +18,20 @@ use super::{caller::Caller, upstream::Upstream};
 use crate::hosts;
 
 const TEXT: &str = "text/plain; charset=utf-8";
-/// How long a member may take to be read from.
-const READ: Duration = Duration::from_secs(1);
-/// How long a watch of the proxy itself may take.
-const WATCH: Duration = Duration::from_secs(3);
-/// How long a member may take to tell its metrics.
-const SCRAPE: Duration = Duration::from_secs(30);
-/// The most that a member's metrics may be.
-const SCRAPE_MAX: usize = 64 << 20;
-/// The profiles that Go's index names.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(30);
+const SCRAPE_BYTES_MAX: usize = 64 << 20;
+/// The profiles that Go's pprof index lists.
 const PROFILES: [&str; 9] =
     ["allocs", "block", "goroutine", "heap", "mutex", "profile", "symbol", "threadcreate", "trace"];
 
-/// Answers a check of health.
-pub(crate) fn health<B>(request: &Request<B>, sickness: Option<String>) -> Response<Body> {
+/// Responds to a health check, which has succeeded unless there is a `problem`.
+pub(crate) fn health<B>(request: &Request<B>, problem: Option<String>) -> Response<Body> {
     if request.method() != Method::GET {
         return method_not_allowed("GET");
     }
-    let Some(reason) = sickness else {
+    let Some(reason) = problem else {
         return reply(StatusCode::OK, TEXT, r#"{"health":"true","reason":""}"#);
     };
     tracing::warn!(%reason, "serving /health false");
@@ -44,10 +40,10 @@ pub(crate) fn health<B>(request: &Request<B>, sickness: Option<String>) -> Respo
     go_error(StatusCode::SERVICE_UNAVAILABLE, &body)
 }
 
-/// Whether the cluster can be read; why not.
-pub(crate) async fn cluster_sickness(upstream: &Upstream) -> Option<String> {
+/// Reads from the cluster, and returns the reason if that fails.
+pub(crate) async fn cluster_problem(upstream: &Upstream) -> Option<String> {
     let caller = Caller::default();
-    let read = tokio::time::timeout(READ, upstream.range(&caller, get("a")));
+    let read = tokio::time::timeout(READ_TIMEOUT, upstream.range(&caller, get("a")));
     match read.await {
         Ok(result) => read_failure(result.map(drop)),
         Err(_) => Some("GET ERROR:context deadline exceeded".to_owned()),
@@ -61,21 +57,21 @@ fn read_failure(result: Result<(), client::error::Error>) -> Option<String> {
     }
 }
 
-/// Whether the proxy serves its own address; why not.
-pub(crate) async fn own_sickness(own: Option<&Client>) -> Option<String> {
+/// Reads and watches through the proxy's own address, and returns the reason if that fails.
+pub(crate) async fn own_problem(own: Option<&Client>) -> Option<String> {
     let Some(own) = own else { return Some("no connection to proxy".to_owned()) };
-    let read = own.with_timeout(READ).range(get("a")).await.map(drop);
-    if let Some(sickness) = read_failure(read) {
-        return Some(sickness);
+    let read = own.with_timeout(READ_TIMEOUT).range(get("a")).await.map(drop);
+    if let Some(problem) = read_failure(read) {
+        return Some(problem);
     }
     let request = WatchCreateRequest { key: "a".into(), ..WatchCreateRequest::default() };
-    match tokio::time::timeout(WATCH, own.watch(request)).await {
+    match tokio::time::timeout(WATCH_TIMEOUT, own.watch(request)).await {
         Ok(_) => None,
         Err(_) => Some("WATCH TIMEOUT".to_owned()),
     }
 }
 
-/// The metrics of a member.
+/// Responds with the metrics of a random member.
 pub(crate) async fn member_metrics(
     connector: &tls::Connector,
     endpoints: &[Endpoint],
@@ -83,7 +79,7 @@ pub(crate) async fn member_metrics(
 ) -> Response<Body> {
     let endpoint = endpoints.choose(&mut rand::rng());
     let scraped = async { scrape(connector, endpoint?, encrypted).await };
-    match tokio::time::timeout(SCRAPE, scraped).await {
+    match tokio::time::timeout(SCRAPE_TIMEOUT, scraped).await {
         Ok(Some(text)) => reply(StatusCode::OK, "text/plain; version=0.0.4", text),
         _ => go_error(StatusCode::INTERNAL_SERVER_ERROR, "Internal server error"),
     }
@@ -101,10 +97,11 @@ async fn scrape(connector: &tls::Connector, endpoint: &Endpoint, encrypted: bool
     let mut connection = http_stack::base::Connection::over(Box::new(stream)).await.ok()?;
     let request = Request::get("/metrics").header(header::HOST, &endpoint.authority);
     let response = connection.send(request.body(http_stack::base::empty()).ok()?).await.ok()?;
-    connection.collect(response.into_body(), SCRAPE_MAX).await.ok()
+    connection.collect(response.into_body(), SCRAPE_BYTES_MAX).await.ok()
 }
 
-/// What there is of `/debug/pprof/`: no profiles of Go's runtime, which this program has not.
+/// Serves `/debug/pprof/`. Only `cmdline` is supported, because the profiles are specific to Go's
+/// runtime.
 pub(crate) fn profile<B>(request: &Request<B>) -> Option<Response<Body>> {
     let name = request.uri().path().strip_prefix("/debug/pprof/")?;
     if name == "cmdline" {

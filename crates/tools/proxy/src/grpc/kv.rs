@@ -1,4 +1,4 @@
-//! KV: reads from the cache, writes that take away what they change.
+//! The proxy's KV service. Reads use the cache, and writes invalidate it.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -21,7 +21,6 @@ use super::{
     upstream::{Upstream, known, status},
 };
 
-/// The service.
 #[derive(Clone)]
 pub(crate) struct KvProxy {
     pub(crate) upstream: Arc<Upstream>,
@@ -30,8 +29,8 @@ pub(crate) struct KvProxy {
 }
 
 impl KvProxy {
-    /// Forgets what a transaction may change, and what it compares: a client that compares with an
-    /// old answer must not be given it again.
+    /// Invalidates the keys that a transaction may change. It also invalidates the keys that it
+    /// compares, so that a client whose comparison failed does not read the same stale value again.
     fn invalidate_txn(&self, txn: &TxnRequest) {
         for compare in &txn.compare {
             self.cache.invalidate(&compare.key, &compare.range_end);
@@ -68,7 +67,7 @@ impl Kv for KvProxy {
         let request = request.into_inner();
         if request.serializable {
             match self.cache.get(&caller.identity(), &request) {
-                Found::Answer(response) => {
+                Found::Hit(response) => {
                     self.metrics.cache_hits.inc();
                     return Ok(Response::new(response));
                 }
@@ -76,7 +75,7 @@ impl Kv for KvProxy {
                     self.metrics.cache_hits.inc();
                     return Err(status(known(Etcd::Compacted)));
                 }
-                Found::Nothing => self.metrics.cache_misses.inc(),
+                Found::Miss => self.metrics.cache_misses.inc(),
             }
         }
         let pending = self.cache.begin(caller.identity(), request.clone());
@@ -95,8 +94,8 @@ impl Kv for KvProxy {
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let caller = Caller::of(request.metadata());
         let request = request.into_inner();
-        // Dropped with the call, too: what was sent may have been done.
-        let _after = After(|| self.cache.invalidate(&request.key, &Bytes::new()));
+        // This also runs if the call is canceled, because the write may have been applied.
+        let _after = OnDrop(|| self.cache.invalidate(&request.key, &Bytes::new()));
         let response = self.upstream.put(&caller, request.clone()).await.map_err(status)?;
         Ok(Response::new(response))
     }
@@ -107,7 +106,7 @@ impl Kv for KvProxy {
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let caller = Caller::of(request.metadata());
         let request = request.into_inner();
-        let _after = After(|| self.cache.invalidate(&request.key, &request.range_end));
+        let _after = OnDrop(|| self.cache.invalidate(&request.key, &request.range_end));
         let response = self.upstream.delete_range(&caller, request.clone()).await;
         Ok(Response::new(response.map_err(status)?))
     }
@@ -115,7 +114,7 @@ impl Kv for KvProxy {
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let caller = Caller::of(request.metadata());
         let request = request.into_inner();
-        let _after = After(|| self.invalidate_txn(&request));
+        let _after = OnDrop(|| self.invalidate_txn(&request));
         let response = self.upstream.txn(&caller, request.clone()).await.map_err(status)?;
         Ok(Response::new(response))
     }
@@ -132,10 +131,10 @@ impl Kv for KvProxy {
     }
 }
 
-/// Does something when a call is over, however it ends.
-struct After<F: Fn()>(F);
+/// Runs a function when it is dropped.
+struct OnDrop<F: Fn()>(F);
 
-impl<F: Fn()> Drop for After<F> {
+impl<F: Fn()> Drop for OnDrop<F> {
     fn drop(&mut self) {
         (self.0)();
     }

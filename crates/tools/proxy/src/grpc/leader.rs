@@ -1,4 +1,5 @@
-//! Whether the cluster has a leader: a watch that wants one is kept open, and ends without one.
+//! Tracks whether the cluster has a leader, through a watch that requires one and fails without
+//! one.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,29 +9,30 @@ use tokio::sync::watch;
 
 use super::{caller::Caller, upstream::Upstream};
 
-/// What is watched. From the last revisions there can be, so that nothing ever comes.
+/// The watched key. The watch starts at almost the highest possible revision, so it never has
+/// events.
 const KEY: &str = "__lostleader";
 const REVISION: i64 = i64::MAX - 2;
-/// Between attempts to watch.
-const PAUSE: Duration = Duration::from_millis(100);
-/// Between looks at a cluster that refuses the watch.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// How long a stream waits for the first news.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The interval between attempts to watch.
+const RETRY: Duration = Duration::from_millis(100);
+/// The interval between attempts if the cluster denies permission for the watch.
+const DENIED_RETRY: Duration = Duration::from_secs(1);
+/// How long a new stream waits for a leader to be known.
+const LEADER_WAIT: Duration = Duration::from_secs(1);
 
-/// What is known of the leader; cheap to clone.
+/// Whether the cluster has a leader. It is cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Leader(watch::Receiver<bool>);
 
-/// Whether a watch ended because the proxy itself has no right to it, with authentication on. A member
-/// judges that only after it has found a leader, which the call asks for.
+/// Returns whether a watch failed because authentication is enabled and the proxy lacks permission.
+/// A member checks that only after it has found the leader that the call requires.
 fn is_refusal(end: Option<WatchResponse>) -> bool {
     let error = end.and_then(|end| end.error());
     error.is_some_and(|error| !error.is(Etcd::NoLeader))
 }
 
 impl Leader {
-    /// Begins to look.
+    /// Starts the task that tracks the leader.
     pub(crate) fn new(upstream: Arc<Upstream>) -> Leader {
         let (known, receiver) = watch::channel(false);
         tokio::spawn(async move {
@@ -47,24 +49,24 @@ impl Leader {
                     while watcher.next().await.is_some_and(|response| !response.canceled) {}
                 } else if is_refusal(watcher.next().await) {
                     known.send_replace(true);
-                    tokio::time::sleep(LOOK_AGAIN).await;
+                    tokio::time::sleep(DENIED_RETRY).await;
                     continue;
                 }
                 known.send_replace(false);
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY).await;
             }
         });
         Leader(receiver)
     }
 
-    /// Whether there is one, as far as is known within a moment.
+    /// Returns whether there is a leader, after waiting briefly for one.
     pub(crate) async fn is_known(&self) -> bool {
         let mut known = self.0.clone();
-        let waited = tokio::time::timeout(PATIENCE, known.wait_for(|known| *known)).await;
+        let waited = tokio::time::timeout(LEADER_WAIT, known.wait_for(|known| *known)).await;
         matches!(waited, Ok(Ok(_)))
     }
 
-    /// Returns when there is none.
+    /// Waits until there is no leader.
     pub(crate) async fn lost(&self) {
         let mut known = self.0.clone();
         let _ended = known.wait_for(|known| !*known).await;

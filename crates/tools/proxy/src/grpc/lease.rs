@@ -1,7 +1,8 @@
-//! Lease: grants and the rest are passed on; renewals of one lease share one stream to the cluster.
+//! The proxy's Lease service. Renewals of the same lease share one upstream stream, and other calls
+//! are passed on.
 //!
-//! The proxy renews by its own clock for as long as a client does: an answer to a client is the next
-//! answer of the cluster.
+//! The proxy renews a lease on its own schedule for as long as any client does. It responds to a
+//! client's renewal with the next response from the cluster.
 
 use std::{collections::HashMap, pin::Pin, sync::Arc, time::Duration};
 
@@ -30,10 +31,9 @@ use super::{
     upstream::{Upstream, known, status},
 };
 
-/// Answers that wait for one client.
+/// The capacity of the queue of responses for one client.
 const QUEUE: usize = 16;
 
-/// The service.
 #[derive(Clone)]
 pub(crate) struct LeaseProxy {
     pub(crate) upstream: Arc<Upstream>,
@@ -41,15 +41,16 @@ pub(crate) struct LeaseProxy {
     pub(crate) leader: Leader,
 }
 
-/// Leases that are kept alive, by id and token.
+/// The leases that are being kept alive, by ID and token.
 #[derive(Default)]
 pub(crate) struct Keepers(
     Mutex<HashMap<(i64, Bytes), broadcast::WeakSender<LeaseKeepAliveResponse>>>,
 );
 
 impl LeaseProxy {
-    /// The answers of the cluster to renewals of a lease; they end with the lease.
-    fn answers(&self, caller: &Caller, id: i64) -> broadcast::Receiver<LeaseKeepAliveResponse> {
+    /// Subscribes to the cluster's responses to renewals of a lease. The channel closes when the
+    /// lease expires.
+    fn responses(&self, caller: &Caller, id: i64) -> broadcast::Receiver<LeaseKeepAliveResponse> {
         let key = (id, caller.identity());
         let mut keepers = self.keepers.0.lock();
         if let Some(sender) = keepers.get(&key).and_then(broadcast::WeakSender::upgrade) {
@@ -57,12 +58,12 @@ impl LeaseProxy {
         }
         let (sender, receiver) = broadcast::channel(QUEUE);
         keepers.insert(key.clone(), sender.downgrade());
-        let mut keep_alive = caller.client(self.upstream.client()).keep_alive(id);
+        let mut keep_alive = caller.client(&self.upstream.client).keep_alive(id);
         let keepers = self.keepers.clone();
         tokio::spawn(async move {
             loop {
-                let answer = tokio::select! {
-                    answer = keep_alive.next() => answer,
+                let response = tokio::select! {
+                    response = keep_alive.next() => response,
                     () = sender.closed() => {
                         let mut all = keepers.0.lock();
                         if sender.receiver_count() > 0 {
@@ -72,9 +73,9 @@ impl LeaseProxy {
                         return;
                     }
                 };
-                let Some(answer) = answer else { break };
-                // Nobody may want it just now.
-                let _ = sender.send(answer);
+                let Some(response) = response else { break };
+                // This fails if there is no subscriber at the moment.
+                let _ = sender.send(response);
             }
             let mut all = keepers.0.lock();
             all.remove(&key);
@@ -84,21 +85,21 @@ impl LeaseProxy {
     }
 }
 
-/// Renewals of one client's stream that are not answered yet, by lease.
-type Unanswered = Arc<Mutex<HashMap<i64, u64>>>;
+/// The number of a stream's renewals that await a response, by lease.
+type Pending = Arc<Mutex<HashMap<i64, u64>>>;
 
 /// One client's stream.
 struct Renewals {
     proxy: LeaseProxy,
     caller: Caller,
-    unanswered: Unanswered,
-    /// Told when renewals were answered, or cannot be.
-    answered: Notify,
+    pending: Pending,
+    /// Notified when pending renewals have got their responses, or never will.
+    responded: Notify,
     out: mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
 }
 
 impl Renewals {
-    /// Serves until the client ends, or loses the leader that it wants.
+    /// Serves the stream until the client closes it, or until a leader that it requires is lost.
     async fn run(self, mut requests: Streaming<LeaseKeepAliveRequest>) {
         let this = Arc::new(self);
         let mut leases = JoinSet::new();
@@ -117,19 +118,19 @@ impl Renewals {
             };
             match request {
                 Ok(Some(LeaseKeepAliveRequest { id })) => {
-                    let mut unanswered = this.unanswered.lock();
-                    let new = !unanswered.contains_key(&id);
-                    *unanswered.entry(id).or_default() += 1;
+                    let mut pending = this.pending.lock();
+                    let new = !pending.contains_key(&id);
+                    *pending.entry(id).or_default() += 1;
                     if new {
                         let this = this.clone();
                         leases.spawn(async move { this.keep(id).await });
                     }
                 }
                 Ok(None) => {
-                    // What was asked is answered still.
+                    // Renewals that are pending still get their responses.
                     break loop {
                         tokio::select! {
-                            () = this.all_answered() => break None,
+                            () = this.all_responded() => break None,
                             () = this.out.closed() => break None,
                             Some(ended) = leases.join_next() => {
                                 if let Ok(Err(error)) = ended {
@@ -148,9 +149,9 @@ impl Renewals {
         }
     }
 
-    /// Answers the renewals of one lease until the client makes no more, or the lease ends.
+    /// Responds to the renewals of one lease until the client stops renewing it or it expires.
     async fn keep(&self, id: i64) -> Result<(), client::error::Error> {
-        let mut answers = self.proxy.answers(&self.caller, id);
+        let mut responses = self.proxy.responses(&self.caller, id);
         let mut idle: Option<Instant> = None;
         loop {
             let silence = async {
@@ -160,10 +161,10 @@ impl Renewals {
                 }
             };
             tokio::select! {
-                answer = answers.recv() => match answer {
-                    Ok(answer) => {
-                        if self.reply(id, &answer).await {
-                            let ttl = u64::try_from(answer.ttl).unwrap_or(0);
+                response = responses.recv() => match response {
+                    Ok(response) => {
+                        if self.reply(id, &response).await {
+                            let ttl = u64::try_from(response.ttl).unwrap_or(0);
                             idle = Some(Instant::now() + Duration::from_secs(ttl));
                         }
                     }
@@ -171,11 +172,11 @@ impl Renewals {
                     Err(broadcast::error::RecvError::Closed) => return self.ended(id).await,
                 },
                 () = silence => {
-                    let mut unanswered = self.unanswered.lock();
-                    match unanswered.get(&id) {
+                    let mut pending = self.pending.lock();
+                    match pending.get(&id) {
                         Some(count) if *count > 0 => idle = None,
                         _ => {
-                            unanswered.remove(&id);
+                            pending.remove(&id);
                             return Ok(());
                         }
                     }
@@ -184,48 +185,48 @@ impl Renewals {
         }
     }
 
-    /// Returns when no renewal waits for an answer.
-    async fn all_answered(&self) {
+    /// Waits until no renewal is pending.
+    async fn all_responded(&self) {
         loop {
-            let answered = self.answered.notified();
-            if self.unanswered.lock().values().all(|count| *count == 0) {
+            let responded = self.responded.notified();
+            if self.pending.lock().values().all(|count| *count == 0) {
                 return;
             }
-            answered.await;
+            responded.await;
         }
     }
 
-    /// Sends an answer to each renewal that waits for one; whether any did.
-    async fn reply(&self, id: i64, answer: &LeaseKeepAliveResponse) -> bool {
+    /// Responds to each pending renewal of a lease. Returns whether there was any.
+    async fn reply(&self, id: i64, response: &LeaseKeepAliveResponse) -> bool {
         let mut any = false;
         loop {
-            let place = self.out.reserve().await;
-            let mut unanswered = self.unanswered.lock();
-            match (place, unanswered.get_mut(&id)) {
-                (Ok(place), Some(count)) if *count > 0 => {
+            let slot = self.out.reserve().await;
+            let mut pending = self.pending.lock();
+            match (slot, pending.get_mut(&id)) {
+                (Ok(slot), Some(count)) if *count > 0 => {
                     *count -= 1;
-                    place.send(Ok(*answer));
+                    slot.send(Ok(*response));
                     any = true;
                 }
                 _ => {
-                    self.answered.notify_one();
+                    self.responded.notify_one();
                     return any;
                 }
             }
         }
     }
 
-    /// The lease is not kept alive any more: says what is left of it.
+    /// Responds with the remaining TTL of a lease that is no longer kept alive.
     async fn ended(&self, id: i64) -> Result<(), client::error::Error> {
         let request = LeaseTimeToLiveRequest { id, keys: false };
-        let client = self.caller.client(self.proxy.upstream.client());
+        let client = self.caller.client(&self.proxy.upstream.client);
         let left = client.lease_time_to_live(request).await?;
-        let answer = LeaseKeepAliveResponse { header: left.header, id, ttl: left.ttl };
+        let response = LeaseKeepAliveResponse { header: left.header, id, ttl: left.ttl };
         loop {
-            self.reply(id, &answer).await;
-            let mut unanswered = self.unanswered.lock();
-            if unanswered.get(&id).is_none_or(|count| *count == 0) || self.out.is_closed() {
-                unanswered.remove(&id);
+            self.reply(id, &response).await;
+            let mut pending = self.pending.lock();
+            if pending.get(&id).is_none_or(|count| *count == 0) || self.out.is_closed() {
+                pending.remove(&id);
                 return Ok(());
             }
         }
@@ -241,7 +242,7 @@ impl Lease for LeaseProxy {
         &self,
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
-        let client = Caller::of(request.metadata()).client(self.upstream.client());
+        let client = Caller::of(request.metadata()).client(&self.upstream.client);
         client.lease_grant(request.into_inner()).await.map(Response::new).map_err(status)
     }
 
@@ -249,7 +250,7 @@ impl Lease for LeaseProxy {
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let client = Caller::of(request.metadata()).client(self.upstream.client());
+        let client = Caller::of(request.metadata()).client(&self.upstream.client);
         client.lease_revoke(request.into_inner()).await.map(Response::new).map_err(status)
     }
 
@@ -261,26 +262,25 @@ impl Lease for LeaseProxy {
         if caller.requires_leader && !self.leader.is_known().await {
             return Err(status(known(Etcd::NoLeader)));
         }
-        let (out, answers) = mpsc::channel(QUEUE);
+        let (out, responses) = mpsc::channel(QUEUE);
         let stream = Renewals {
             proxy: self.clone(),
             caller,
-            unanswered: Unanswered::default(),
-            answered: Notify::new(),
+            pending: Pending::default(),
+            responded: Notify::new(),
             out,
         };
         tokio::spawn(stream.run(request.into_inner()));
-        Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(responses))))
     }
 
     async fn lease_time_to_live(
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let client = Caller::of(request.metadata()).client(self.upstream.client());
+        let client = Caller::of(request.metadata()).client(&self.upstream.client);
         let mut left = client.lease_time_to_live(request.into_inner()).await.map_err(status)?;
-        left.keys =
-            left.keys.iter().filter_map(|key| self.upstream.namespace().leave(key)).collect();
+        left.keys = left.keys.iter().filter_map(|key| self.upstream.namespace.strip(key)).collect();
         Ok(Response::new(left))
     }
 
@@ -288,7 +288,7 @@ impl Lease for LeaseProxy {
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let client = Caller::of(request.metadata()).client(self.upstream.client());
+        let client = Caller::of(request.metadata()).client(&self.upstream.client);
         client.lease_leases(request.into_inner()).await.map(Response::new).map_err(status)
     }
 }

@@ -1,4 +1,4 @@
-//! Listeners of the proxy, and the connections that they accept.
+//! The proxy's listeners, and the serving of their connections.
 
 use std::{io, time::Duration};
 
@@ -8,12 +8,11 @@ use tls::{Acceptor, ListenOptions};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{
-    proxy::{Entrance, Proxy, Surface},
-    security::Side,
+    proxy::{Proxy, ProxyConnection, Surface},
+    security::ServerTls,
 };
 use crate::report::Failure;
 
-/// A bound socket.
 pub(crate) struct Listener {
     socket: TcpListener,
     acceptor: Acceptor,
@@ -26,19 +25,19 @@ impl Listener {
         Ok(Listener { socket, acceptor })
     }
 
-    /// Binds the address of a URL, with TLS if it says so.
-    pub(crate) async fn bind_url(url: &str, side: &Side) -> Result<Listener, Failure> {
+    /// Binds the address of a URL, with TLS if its scheme requires it.
+    pub(crate) async fn bind_url(url: &str, server_tls: &ServerTls) -> Result<Listener, Failure> {
         let cannot = || Failure::Err(format!("cannot parse {url:?}"));
         let (scheme, rest) = url.split_once("://").ok_or_else(cannot)?;
         let host = rest.split(['/', '?', '#']).next().unwrap_or(rest);
-        let acceptor = match (scheme, side.acceptor.is_tls()) {
+        let acceptor = match (scheme, server_tls.acceptor.is_tls()) {
             ("https" | "unixs", false) => {
                 return Err(Failure::of(format!(
                     "cannot listen on TLS for {scheme}://{host}: KeyFile and CertFile are not \
                      presented"
                 )));
             }
-            ("https", true) => side.acceptor.clone(),
+            ("https", true) => server_tls.acceptor.clone(),
             ("http", _) => Acceptor::plain(),
             _ => return Err(cannot()),
         };
@@ -48,7 +47,7 @@ impl Listener {
     }
 }
 
-/// Accepts connections until that fails for good.
+/// Accepts connections until the listener fails permanently.
 pub(crate) async fn serve(listener: Listener, proxy: Proxy, surface: Surface) -> io::Error {
     let Listener { socket, acceptor } = listener;
     loop {
@@ -61,7 +60,7 @@ pub(crate) async fn serve(listener: Listener, proxy: Proxy, surface: Surface) ->
                 continue;
             }
         };
-        // Connections work without.
+        // A connection also works if this option cannot be set.
         let _ = stream.set_nodelay(true);
         let (acceptor, proxy) = (acceptor.clone(), proxy.clone());
         tokio::spawn(async move { serve_connection(stream, acceptor, proxy, surface).await });
@@ -83,9 +82,9 @@ async fn serve_connection(stream: TcpStream, acceptor: Acceptor, proxy: Proxy, s
         Err(_) => return,
     };
     let settings = *proxy.connections();
-    let entrance = Entrance { proxy, surface, encrypted: identity.is_tls };
+    let connection = ProxyConnection { proxy, surface, encrypted: identity.is_tls };
     if let Err(error) =
-        http_stack::serve(stream, remote, entrance, Extensions::new(), &settings).await
+        http_stack::serve(stream, remote, connection, Extensions::new(), &settings).await
     {
         tracing::debug!(%error, "client connection ended");
     }

@@ -1,10 +1,9 @@
-//! The series of `/proxy/metrics`.
+//! The metrics of `/proxy/metrics`.
 
 use prometheus::{
     Encoder as _, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder, core::Collector,
 };
 
-/// The series of one proxy.
 pub(crate) struct Metrics {
     registry: Registry,
     pub(crate) cache_hits: IntGauge,
@@ -22,7 +21,6 @@ fn add<C: Collector + Clone + 'static>(registry: &Registry, collector: C) -> C {
 }
 
 impl Metrics {
-    /// All series, at zero.
     pub(crate) fn new() -> Metrics {
         let registry = Registry::new();
         let gauge = |name: &str, help: &str| {
@@ -70,10 +68,12 @@ impl Metrics {
         }
     }
 
-    /// The series as text.
+    /// Encodes the metrics in Prometheus' text format.
     pub(crate) fn text(&self) -> Vec<u8> {
         let mut text = Vec::new();
-        TextEncoder::new().encode(&self.registry.gather(), &mut text).expect("a vector grows");
+        TextEncoder::new()
+            .encode(&self.registry.gather(), &mut text)
+            .expect("writing to a vector cannot fail");
         text
     }
 }

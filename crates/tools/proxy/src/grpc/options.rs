@@ -1,4 +1,4 @@
-//! The flags of `etcd grpc-proxy start`, and what they mean together.
+//! The flags of `etcd grpc-proxy start`, and their validation.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -10,7 +10,6 @@ use logging::Severity;
 
 use crate::{discover::Discovery, flags::Values, report::Failure};
 
-/// The flags.
 pub(crate) const FLAGS: &[Flag] = &[
     Flag::new("advertise-client-url", Text, "address at which clients can reach this proxy")
         .default("127.0.0.1:23790"),
@@ -105,7 +104,6 @@ pub(crate) const FLAGS: &[Flag] = &[
     Flag::new("trusted-ca-file", Text, "CA file used to verify client certificates"),
 ];
 
-/// What the flags mean.
 #[derive(Debug)]
 pub(crate) struct Options {
     pub(crate) listen_addr: String,
@@ -138,7 +136,7 @@ pub(crate) struct Options {
     pub(crate) policy: tls::Policy,
 }
 
-/// Certificate, key and authorities.
+/// The paths of a certificate, its key and a CA file.
 #[derive(Debug)]
 pub(crate) struct Files {
     pub(crate) cert: String,
@@ -147,14 +145,13 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Whether none is given.
     pub(crate) fn is_empty(&self) -> bool {
         self.cert.is_empty() && self.key.is_empty() && self.ca.is_empty()
     }
 }
 
 impl Options {
-    /// Reads the flags; what contradicts itself is refused in etcd's words.
+    /// Reads and validates the flags.
     pub(crate) fn read(values: &Values) -> Result<Options, Failure> {
         check(values)?;
         let files = |cert: &str, key: &str, ca: &str| Files {
@@ -214,7 +211,6 @@ impl Options {
         })
     }
 
-    /// Where and what to log.
     pub(crate) fn log(&self) -> config::LogConfig {
         let level = if self.debug { Severity::Debug } else { Severity::Info };
         config::LogConfig {
@@ -225,7 +221,7 @@ impl Options {
     }
 }
 
-/// What does not go together.
+/// Rejects invalid combinations of flags, with etcd's error texts.
 fn check(values: &Values) -> Result<(), Failure> {
     let (prefix, ttl) = (values.text("resolver-prefix"), values.number("resolver-ttl"));
     if !prefix.is_empty() && ttl < 1 {
@@ -259,12 +255,12 @@ fn check(values: &Values) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flags::{Asked, parse};
+    use crate::flags::{Parsed, parse};
 
     #[track_caller]
     fn refusal(args: &[&str]) -> String {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let Ok(Asked::Run(values)) = parse(FLAGS, &args) else { panic!("no values") };
+        let Ok(Parsed::Run(values)) = parse(FLAGS, &args) else { panic!("no values") };
         match Options::read(&values) {
             Err(Failure::Err(text) | Failure::Out(text)) => text,
             Ok(_) => String::new(),

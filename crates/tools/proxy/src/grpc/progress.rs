@@ -1,10 +1,11 @@
-//! Progress requests of one watch stream.
+//! Handles the progress requests of one watch stream.
 //!
-//! A member answers such a request with one revision for the whole stream. In the proxy, the watchers of a
-//! stream are fed by separate upstream watches, which may be connected to different members. The proxy
-//! therefore reads the cluster's current revision, requests progress on those watches until all of them
-//! have reached it, and then sends one notification. Like a member, it drops a request that it cannot
-//! answer. Requests that arrive while another one is being handled share the next notification.
+//! A member responds to such a request with one revision for the whole stream. In the proxy, the
+//! watchers of a stream are fed by separate upstream watches, which may be connected to different
+//! members. The proxy therefore reads the cluster's current revision, requests progress on those
+//! watches until all of them have reached it, and then sends one notification. Like a member, it
+//! drops a request that it cannot satisfy. Requests that arrive while another one is being handled
+//! share the next notification.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -42,9 +43,9 @@ pub(crate) fn common_revision(positions: &[Position], wanted: i64) -> Option<i64
     (lowest <= revision).then_some(revision)
 }
 
-/// An attempt to answer the current request.
+/// An attempt to respond to the current request.
 pub(crate) struct Attempt {
-    /// The lowest revision that answers the request.
+    /// The lowest revision that satisfies the request.
     pub(crate) wanted: i64,
     /// Whether it is time to request progress from the members.
     pub(crate) ask_members: bool,
@@ -56,7 +57,7 @@ enum State {
     Waiting { wanted: i64, ask_at: Instant, deadline: Instant },
 }
 
-/// The unanswered progress requests of a stream.
+/// The pending progress requests of a stream.
 pub(crate) struct Progress {
     upstream: Arc<Upstream>,
     caller: Caller,
@@ -76,12 +77,12 @@ impl Progress {
         self.queued = Some(if key.is_empty() { Bytes::from_static(b"\0") } else { key.clone() });
     }
 
-    /// Records that the current request was answered.
-    pub(crate) fn answered(&mut self) {
+    /// Records that the current request has got its response.
+    pub(crate) fn finish(&mut self) {
         self.state = State::Idle;
     }
 
-    /// Waits until it is worth trying to answer a request. This is cancel safe.
+    /// Waits until it is worth trying to respond to a request. This is cancel safe.
     pub(crate) async fn next_attempt(&mut self) -> Attempt {
         loop {
             match &mut self.state {

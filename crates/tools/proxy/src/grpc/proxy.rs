@@ -1,4 +1,4 @@
-//! The proxy itself: each request goes to what answers it.
+//! Routes the proxy's requests to its services and HTTP endpoints.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -20,7 +20,7 @@ use tower_service::Service as _;
 use super::{
     broadcast::Broadcasts,
     cache::Cache,
-    cluster::Stand,
+    cluster::ProxyList,
     forward::{self, Limits},
     http_paths as paths,
     kv::KvProxy,
@@ -29,7 +29,7 @@ use super::{
     metrics::Metrics,
     options::Options,
     outcome::{EXPIRED, Outcome, translate},
-    security::{Side, to_metrics},
+    security::{ServerTls, to_metrics},
     upstream::Upstream,
     watch::WatchProxy,
 };
@@ -41,11 +41,11 @@ const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Surface {
     Client,
-    /// `--metrics-addr`: without gRPC and profiles.
+    /// `--metrics-addr`, which serves neither gRPC nor profiles.
     Metrics,
 }
 
-/// The proxy: all that connections need.
+/// The state that all connections share.
 #[derive(Clone)]
 pub(crate) struct Proxy(Arc<Parts>);
 
@@ -57,7 +57,7 @@ struct Parts {
     cache: Arc<Cache>,
     broadcasts: Arc<Broadcasts>,
     metrics: Arc<Metrics>,
-    stand: Option<Stand>,
+    proxy_list: Option<ProxyList>,
     limits: Limits,
     to_metrics: tls::Connector,
     own: Option<client::config::Config>,
@@ -68,11 +68,11 @@ struct Parts {
 }
 
 impl Proxy {
-    /// Puts the proxy together, and begins to look for a leader and to register.
+    /// Creates the proxy, and starts the tasks that track the leader and register it.
     pub(crate) fn new(
         upstream: Arc<Upstream>,
         options: &Options,
-        side: &Side,
+        server_tls: &ServerTls,
     ) -> Result<Proxy, Failure> {
         let (cache, metrics) = (Arc::new(Cache::default()), Arc::new(Metrics::new()));
         let leader = Leader::new(upstream.clone());
@@ -91,7 +91,7 @@ impl Proxy {
         let own = (!options.advertise.is_empty()).then(|| {
             let endpoints = vec![Endpoint::parse(&options.advertise)];
             client::config::Config {
-                tls: side.to_self.clone(),
+                tls: server_tls.to_self.clone(),
                 ..client::config::Config::new(endpoints)
             }
         });
@@ -106,7 +106,7 @@ impl Proxy {
             kv: limited!(KvServer, kv),
             watch: limited!(WatchServer, watch),
             lease: limited!(LeaseServer, lease),
-            stand: Stand::begin(&upstream, options),
+            proxy_list: ProxyList::begin(&upstream, options),
             limits: Limits {
                 send_max: options.max_send_bytes,
                 receive_max: options.max_recv_bytes,
@@ -130,7 +130,6 @@ impl Proxy {
         })))
     }
 
-    /// How its connections are served.
     pub(crate) fn connections(&self) -> &Settings {
         &self.0.connections
     }
@@ -150,12 +149,12 @@ impl Proxy {
         let parts = &self.0;
         match request.uri().path() {
             "/metrics" => {
-                let endpoints = parts.upstream.client().endpoints();
+                let endpoints = parts.upstream.client.endpoints();
                 paths::member_metrics(&parts.to_metrics, &endpoints, encrypted).await
             }
             "/health" => {
-                let sickness = paths::cluster_sickness(&parts.upstream).await;
-                paths::health(&request, sickness)
+                let problem = paths::cluster_problem(&parts.upstream).await;
+                paths::health(&request, problem)
             }
             "/proxy/metrics" => {
                 let kept = i64::try_from(parts.cache.len()).unwrap_or(i64::MAX);
@@ -165,8 +164,8 @@ impl Proxy {
                 reply(StatusCode::OK, kind, parts.metrics.text())
             }
             "/proxy/health" => {
-                let sickness = paths::own_sickness(self.own_client().await).await;
-                paths::health(&request, sickness)
+                let problem = paths::own_problem(self.own_client().await).await;
+                paths::health(&request, problem)
             }
             _ if parts.pprof && surface == Surface::Client => paths::profile(&request)
                 .unwrap_or_else(|| go_error(StatusCode::NOT_FOUND, "404 page not found")),
@@ -174,13 +173,12 @@ impl Proxy {
         }
     }
 
-    /// The client of the proxy itself; `None` if it has no address.
+    /// Returns a client that connects to this proxy, or `None` if it advertises no address.
     async fn own_client(&self) -> Option<&Client> {
         let config = self.0.own.clone()?;
         self.0.own_client.get_or_try_init(|| Client::new(config)).await.ok()
     }
 
-    /// Answers one call.
     async fn call(&self, request: Request<Body>) -> Response<Body> {
         let path = request.uri().path().to_owned();
         let method = go_text::protojson::method(&path);
@@ -239,8 +237,8 @@ impl Proxy {
             "etcdserverpb.KV" => parts.kv.clone().call(request).await,
             "etcdserverpb.Watch" => parts.watch.clone().call(request).await,
             "etcdserverpb.Lease" => parts.lease.clone().call(request).await,
-            "etcdserverpb.Cluster" if path == MEMBER_LIST && parts.stand.is_some() => {
-                let members = parts.stand.as_ref().map(Stand::members).unwrap_or_default();
+            "etcdserverpb.Cluster" if path == MEMBER_LIST && parts.proxy_list.is_some() => {
+                let members = parts.proxy_list.as_ref().map(ProxyList::members).unwrap_or_default();
                 Ok(one_message(&members.encode_to_vec()))
             }
             "etcdserverpb.Cluster"
@@ -248,7 +246,7 @@ impl Proxy {
             | "etcdserverpb.Auth"
             | "v3electionpb.Election"
             | "v3lockpb.Lock" => {
-                let client = parts.upstream.client();
+                let client = &parts.upstream.client;
                 let forwarded = forward::forward(client, parts.limits, stream, request).await;
                 Ok(forwarded.unwrap_or_else(Status::into_http))
             }
@@ -261,18 +259,16 @@ impl Proxy {
     }
 }
 
-/// The proxy as one connection reaches it.
+/// The proxy as one connection sees it.
 #[derive(Clone)]
-pub(crate) struct Entrance {
-    /// Of all connections.
+pub(crate) struct ProxyConnection {
     pub(crate) proxy: Proxy,
-    /// What the listener serves.
     pub(crate) surface: Surface,
     /// Whether the connection has TLS.
     pub(crate) encrypted: bool,
 }
 
-impl Application for Entrance {
+impl Application for ProxyConnection {
     type Method = Infallible;
 
     async fn route(&self, request: Request<Incoming>) -> Response<Body> {
@@ -295,15 +291,15 @@ impl Application for Entrance {
         match method {}
     }
 
-    /// A proxy has no orderly end.
+    /// The proxy has no graceful shutdown.
     fn stopping(&self) -> impl Future<Output = ()> + Send + 'static {
         std::future::pending()
     }
 }
 
-/// A successful answer of one message.
+/// Returns a successful response with one message.
 fn one_message(message: &[u8]) -> Response<Body> {
-    let length = u32::try_from(message.len()).expect("an answer of this proxy is small");
+    let length = u32::try_from(message.len()).expect("a member list is small");
     let framed = [&[0][..], &length.to_be_bytes(), message].concat();
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", http::HeaderValue::from_static("0"));

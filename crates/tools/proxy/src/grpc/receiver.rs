@@ -1,4 +1,5 @@
-//! One watcher of one client, and what it is sent of the responses that it shares with others.
+//! A client's watcher, which filters the responses of a shared upstream watch, and the queue of its
+//! stream.
 
 use std::sync::Arc;
 
@@ -11,67 +12,67 @@ use api::{
 use prost::Message as _;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, mpsc::error::TrySendError};
 
-/// The watch id of answers about no watcher.
+/// The watch ID of a response that concerns no particular watcher.
 pub(crate) const NO_WATCH: i64 = -1;
 
-/// Responses that wait for one client.
+/// The number of responses that may be queued for one stream.
 const QUEUE: usize = 1024;
-/// Bytes of responses that wait for one client; a larger one waits alone.
+/// The size of the responses that may be queued for one stream. A larger response is queued alone.
 const QUEUE_BYTES: usize = 16 << 20;
 
 /// A queued response and its share of the queue's byte limit. The response is always whole; its
 /// `fragment` field says that the watcher allows it to be split when it is sent.
 pub(crate) type Waiting = (WatchResponse, OwnedSemaphorePermit);
 
-/// Where the responses of a client's stream go.
+/// The queue of responses of a client's stream.
 pub(crate) struct Outlet {
-    /// Numbers streams within this process.
+    /// The stream's ID within this process.
     pub(crate) stream: u64,
     queue: mpsc::Sender<Waiting>,
-    room: Arc<Semaphore>,
-    /// The stream has to end: its client does not read.
+    capacity: Arc<Semaphore>,
+    /// Notified when the stream must be closed because its client does not read.
     pub(crate) overrun: Notify,
     /// Notified when an upstream watch that feeds this stream has advanced.
     pub(crate) advanced: Notify,
 }
 
 impl Outlet {
-    /// The outlet of a stream, and where its client reads.
     pub(crate) fn new(stream: u64) -> (Arc<Outlet>, mpsc::Receiver<Waiting>) {
         let (queue, responses) = mpsc::channel(QUEUE);
-        let room = Arc::new(Semaphore::new(QUEUE_BYTES));
+        let capacity = Arc::new(Semaphore::new(QUEUE_BYTES));
         let (overrun, advanced) = (Notify::new(), Notify::new());
-        (Arc::new(Outlet { stream, queue, room, overrun, advanced }), responses)
+        (Arc::new(Outlet { stream, queue, capacity, overrun, advanced }), responses)
     }
 
-    /// Adds a response; gives it back if it does not fit. To a client that is gone it is sent too.
+    /// Queues a response, or returns it if the queue is full. It is discarded if the client has
+    /// disconnected.
     pub(crate) fn try_send(&self, response: WatchResponse) -> Result<(), Box<WatchResponse>> {
-        let room = self.room.clone().try_acquire_many_owned(share(&response));
-        let Ok(room) = room else { return Err(Box::new(response)) };
-        match self.queue.try_send((response, room)) {
+        let capacity = self.capacity.clone().try_acquire_many_owned(share(&response));
+        let Ok(capacity) = capacity else { return Err(Box::new(response)) };
+        match self.queue.try_send((response, capacity)) {
             Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
             Err(TrySendError::Full((response, _))) => Err(Box::new(response)),
         }
     }
 
-    /// Adds a response once it fits.
+    /// Queues a response, waiting for capacity.
     pub(crate) async fn send(&self, response: WatchResponse) {
-        let room = self.room.clone().acquire_many_owned(share(&response));
-        let room = tokio::select! {
-            room = room => room.expect("the semaphore stays open"),
+        let capacity = self.capacity.clone().acquire_many_owned(share(&response));
+        let capacity = tokio::select! {
+            capacity = capacity => capacity.expect("the semaphore stays open"),
             () = self.queue.closed() => return,
         };
-        // To a client that is gone, or will be.
-        let _ = self.queue.send((response, room)).await;
+        // This fails only if the client has disconnected.
+        let _ = self.queue.send((response, capacity)).await;
     }
 }
 
-/// The bytes that a response counts for.
+/// Returns the part of the byte limit that a response takes.
 fn share(response: &WatchResponse) -> u32 {
     u32::try_from(response.encoded_len().min(QUEUE_BYTES)).unwrap_or(u32::MAX)
 }
 
-/// A response of the cluster, before it is cut to what each watcher wants.
+/// An upstream response, before it is filtered for each watcher.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shared {
     pub(crate) header: ResponseHeader,
@@ -94,31 +95,29 @@ impl Shared {
     }
 }
 
-/// A watcher.
 pub(crate) struct Receiver {
     pub(crate) outlet: Arc<Outlet>,
     pub(crate) watch_id: i64,
-    /// The first revision that it has not been sent; 0 for the present.
+    /// The first revision that has not been sent, or 0 to start at the current one.
     pub(crate) next_revision: i64,
     /// The revision of the last requested progress notification. It filters no events, because etcd 3.4
     /// reports progress before a watcher has caught up.
     pub(crate) reported: i64,
-    /// Of the last response that it was sent.
+    /// The header of the last response that was sent.
     pub(crate) header: Option<ResponseHeader>,
     progress: bool,
     prev_kv: bool,
     fragment: bool,
-    without: Vec<EventType>,
+    excluded: Vec<EventType>,
 }
 
 impl Receiver {
-    /// The watcher that a request asks for.
     pub(crate) fn new(
         outlet: Arc<Outlet>,
         watch_id: i64,
         request: &WatchCreateRequest,
     ) -> Receiver {
-        let without = request.filters().map(|filter| match filter {
+        let excluded = request.filters().map(|filter| match filter {
             FilterType::Noput => EventType::Put,
             FilterType::Nodelete => EventType::Delete,
         });
@@ -131,12 +130,12 @@ impl Receiver {
             progress: request.progress_notify,
             prev_kv: request.prev_kv,
             fragment: request.fragment,
-            without: without.collect(),
+            excluded: excluded.collect(),
         }
     }
 
-    /// What it is sent of a response, and the revision that it waits for afterwards.
-    pub(crate) fn cut(&self, shared: &Shared) -> (Option<WatchResponse>, i64) {
+    /// Returns this watcher's part of an upstream response, and the next revision that it needs.
+    pub(crate) fn filter(&self, shared: &Shared) -> (Option<WatchResponse>, i64) {
         let mut next = self.next_revision;
         if next > shared.header.revision && !shared.events.is_empty() {
             return (None, next);
@@ -158,7 +157,7 @@ impl Receiver {
         let last = new.last().map(|(revision, _)| revision + 1);
         let events: Vec<Event> = new
             .iter()
-            .filter(|(_, event)| !self.without.contains(&event.r#type()))
+            .filter(|(_, event)| !self.excluded.contains(&event.r#type()))
             .map(|(_, event)| match self.prev_kv {
                 true => event.clone(),
                 false => Event { r#type: event.r#type, kv: event.kv.clone(), prev_kv: None },
@@ -205,16 +204,16 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_before_is_not_sent_again() {
+    fn events_are_not_sent_twice() {
         let request = WatchCreateRequest { start_revision: 5, ..Default::default() };
         let watcher = receiver(&request);
         let events =
             vec![event(4, EventType::Put), event(5, EventType::Put), event(5, EventType::Put)];
-        let (sent, next) = watcher.cut(&shared(5, events));
+        let (sent, next) = watcher.filter(&shared(5, events));
         let sent = sent.unwrap();
         assert_eq!((sent.events.len(), sent.watch_id, next), (2, 7, 6));
         assert!(sent.events.iter().all(|event| event.prev_kv.is_none()));
-        assert_eq!(watcher.cut(&shared(4, vec![event(4, EventType::Put)])), (None, 5));
+        assert_eq!(watcher.filter(&shared(4, vec![event(4, EventType::Put)])), (None, 5));
     }
 
     #[test]
@@ -222,13 +221,13 @@ mod tests {
         let request =
             WatchCreateRequest { start_revision: 2, progress_notify: true, ..Default::default() };
         let watcher = Receiver { reported: 6, ..receiver(&request) };
-        assert_eq!(watcher.cut(&shared(5, Vec::new())), (None, 2));
-        let (sent, next) = watcher.cut(&shared(6, vec![event(3, EventType::Put)]));
+        assert_eq!(watcher.filter(&shared(5, Vec::new())), (None, 2));
+        let (sent, next) = watcher.filter(&shared(6, vec![event(3, EventType::Put)]));
         assert_eq!((sent.unwrap().events.len(), next), (1, 4));
     }
 
     #[test]
-    fn filters_progress_and_previous_values_are_each_watchers_own() {
+    fn filters_progress_and_previous_values_apply_per_watcher() {
         let request = WatchCreateRequest {
             start_revision: 2,
             progress_notify: true,
@@ -236,13 +235,13 @@ mod tests {
             filters: vec![FilterType::Noput.into()],
             ..Default::default()
         };
-        let picky = receiver(&request);
-        assert_eq!(picky.cut(&shared(2, vec![event(2, EventType::Put)])), (None, 3));
-        let (sent, _) = picky.cut(&shared(2, vec![event(2, EventType::Delete)]));
+        let filtered = receiver(&request);
+        assert_eq!(filtered.filter(&shared(2, vec![event(2, EventType::Put)])), (None, 3));
+        let (sent, _) = filtered.filter(&shared(2, vec![event(2, EventType::Delete)]));
         assert!(sent.unwrap().events[0].prev_kv.is_some());
-        assert!(picky.cut(&shared(9, Vec::new())).0.is_some());
+        assert!(filtered.filter(&shared(9, Vec::new())).0.is_some());
         let plain = receiver(&WatchCreateRequest::default());
-        assert_eq!(plain.cut(&shared(9, Vec::new())), (None, 10));
+        assert_eq!(plain.filter(&shared(9, Vec::new())), (None, 10));
     }
 
     #[test]
@@ -250,14 +249,14 @@ mod tests {
         let request =
             WatchCreateRequest { start_revision: 8, progress_notify: true, ..Default::default() };
         let watcher = receiver(&request);
-        assert_eq!(watcher.cut(&shared(6, Vec::new())), (None, 8));
-        assert_eq!(watcher.cut(&Shared { requested: true, ..shared(9, Vec::new()) }), (None, 8));
-        let (sent, next) = watcher.cut(&shared(9, Vec::new()));
+        assert_eq!(watcher.filter(&shared(6, Vec::new())), (None, 8));
+        assert_eq!(watcher.filter(&Shared { requested: true, ..shared(9, Vec::new()) }), (None, 8));
+        let (sent, next) = watcher.filter(&shared(9, Vec::new()));
         assert_eq!((sent.unwrap().header.unwrap().revision, next), (9, 10));
     }
 
     #[test]
-    fn what_waits_is_bounded_by_number_and_by_bytes() {
+    fn the_queue_is_limited_by_count_and_by_size() {
         let small = WatchResponse { watch_id: 1, ..WatchResponse::default() };
         let reason = "x".repeat(QUEUE_BYTES * 2 / 3);
         let large = WatchResponse { cancel_reason: reason, ..WatchResponse::default() };
@@ -277,12 +276,12 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_told_to_all() {
+    fn a_cancellation_reaches_every_watcher() {
         let watcher = receiver(&WatchCreateRequest::default());
         let end = Shared { canceled: true, compact_revision: 4, ..Shared::default() };
-        let sent = watcher.cut(&end).0.unwrap();
+        let sent = watcher.filter(&end).0.unwrap();
         assert!(sent.canceled && sent.compact_revision == 4 && sent.watch_id == 7);
         let refused = Shared { canceled: true, created: true, ..Shared::default() };
-        assert_eq!(watcher.cut(&refused).0.unwrap().watch_id, NO_WATCH);
+        assert_eq!(watcher.filter(&refused).0.unwrap().watch_id, NO_WATCH);
     }
 }

@@ -1,5 +1,6 @@
-//! `--resolver-prefix`: this proxy's address as a key of the cluster for as long as it lives, and the
-//! addresses of all proxies under the prefix. And `--endpoints-auto-sync-interval`.
+//! `--resolver-prefix`: registers this proxy's address under a key prefix in the cluster while it
+//! runs, and tracks the addresses of all proxies there. Also implements
+//! `--endpoints-auto-sync-interval`.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -15,10 +16,8 @@ use serde_json::{Value, json};
 
 use super::{caller::Caller, upstream::Upstream};
 
-/// Between attempts.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_secs(1);
 
-/// A proxy that is registered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Registered {
     pub(crate) address: String,
@@ -28,13 +27,12 @@ pub(crate) struct Registered {
 /// The proxies that are registered, by key.
 pub(crate) type Proxies = Arc<RwLock<BTreeMap<Bytes, Registered>>>;
 
-/// The name of this machine.
 pub(crate) fn hostname() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     name.trim_end().to_owned()
 }
 
-/// Keeps this proxy registered, again whenever its lease was lost.
+/// Registers this proxy, and does so again whenever its lease expires.
 pub(crate) async fn register(upstream: Arc<Upstream>, prefix: String, address: String, ttl: i64) {
     loop {
         match session(&upstream, &prefix, &address, ttl).await {
@@ -46,7 +44,7 @@ pub(crate) async fn register(upstream: Arc<Upstream>, prefix: String, address: S
             }
             Err(error) => tracing::warn!(%error, "failed to create a session"),
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY).await;
     }
 }
 
@@ -56,9 +54,9 @@ async fn session(
     address: &str,
     ttl: i64,
 ) -> Result<Session, client::error::Error> {
-    let session = Session::new(upstream.client(), ttl).await?;
+    let session = Session::new(&upstream.client, ttl).await?;
     let metadata = json!({ "name": hostname() }).to_string();
-    // In the order of etcd's own.
+    // The fields are in the same order as etcd's.
     let value = format!(
         r#"{{"Op":0,"Addr":{},"Metadata":{}}}"#,
         Value::from(address),
@@ -74,14 +72,14 @@ async fn session(
     match upstream.txn(&Caller::default(), txn).await {
         Ok(_) => Ok(session),
         Err(error) => {
-            // It would expire anyway.
+            // If this fails, the lease expires instead.
             let _ = session.close().await;
             Err(error)
         }
     }
 }
 
-/// What a key under the prefix says.
+/// Parses the value of a registration.
 fn read(value: &[u8]) -> Option<Registered> {
     let value: Value = serde_json::from_slice(value).ok()?;
     let address = value.get("Addr")?.as_str()?.to_owned();
@@ -91,14 +89,14 @@ fn read(value: &[u8]) -> Option<Registered> {
     Some(Registered { address, name: name.unwrap_or_default().to_owned() })
 }
 
-/// Follows the keys under the prefix.
+/// Keeps `proxies` up to date with the keys under the prefix.
 pub(crate) async fn follow(upstream: Arc<Upstream>, prefix: String, proxies: Proxies) {
     let key = Bytes::from(format!("{prefix}/"));
     loop {
         if let Err(error) = follow_once(&upstream, &key, &proxies).await {
             tracing::warn!(prefix, %error, "failed to establish endpoint watch");
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY).await;
     }
 }
 
@@ -126,7 +124,7 @@ async fn follow_once(
         if let Some(error) = response.error() {
             return Err(error);
         }
-        upstream.namespace().leave_events(&mut response.events);
+        upstream.namespace.strip_events(&mut response.events);
         let mut proxies = proxies.write();
         for event in &response.events {
             let Some(kv) = event.kv.as_ref().and_then(|kv| kv.decode().ok()) else { continue };
@@ -145,14 +143,15 @@ async fn follow_once(
     Ok(())
 }
 
-/// Takes the members' client URLs as endpoints, again and again.
+/// Periodically replaces the client's endpoints with the members' client URLs.
 pub(crate) async fn synchronise(client: Client, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
-        let asked = client.with_timeout(Duration::from_secs(5));
-        match asked.member_list(MemberListRequest { linearizable: true }).await {
-            Ok(answer) => {
-                let started = answer.members.iter().filter(|m| !m.name.is_empty() && !m.is_learner);
+        let timed = client.with_timeout(Duration::from_secs(5));
+        match timed.member_list(MemberListRequest { linearizable: true }).await {
+            Ok(response) => {
+                let started =
+                    response.members.iter().filter(|m| !m.name.is_empty() && !m.is_learner);
                 let urls = started.flat_map(|member| &member.client_urls);
                 let endpoints: Vec<Endpoint> = urls.map(|url| Endpoint::parse(url)).collect();
                 if let Err(error) = client.set_endpoints(endpoints) {

@@ -1,4 +1,4 @@
-//! TLS towards clients and towards the cluster.
+//! The proxy's TLS configuration, for its clients and for the cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -7,23 +7,22 @@ use tls::{Acceptor, ClientOptions, Connector, ServerOptions, self_signed};
 use super::options::{Files, Options};
 use crate::{hosts, report::Failure};
 
-/// TLS towards clients.
-pub(crate) struct Side {
-    /// What accepts their connections.
+/// The TLS configuration of the proxy's listener.
+pub(crate) struct ServerTls {
     pub(crate) acceptor: Acceptor,
-    /// What the proxy connects to itself with.
+    /// The connector with which the proxy checks its own health.
     pub(crate) to_self: Option<Connector>,
 }
 
-impl Side {
-    /// Reads the files, or makes the certificate of `--auto-tls`.
-    pub(crate) fn open(options: &Options) -> Result<Side, Failure> {
+impl ServerTls {
+    /// Loads the certificate files, or generates a certificate for `--auto-tls`.
+    pub(crate) fn open(options: &Options) -> Result<ServerTls, Failure> {
         let files = match options.to_clients.is_empty() && options.auto_tls {
-            true => &made(options)?,
+            true => &generated(options)?,
             false => &options.to_clients,
         };
         if files.is_empty() {
-            return Ok(Side { acceptor: Acceptor::plain(), to_self: None });
+            return Ok(ServerTls { acceptor: Acceptor::plain(), to_self: None });
         }
         let Some((cert, key)) = pair(files)? else {
             let address = &options.listen_addr;
@@ -47,30 +46,31 @@ impl Side {
             policy: options.policy.clone(),
             ..ServerOptions::new(&cert, &key)
         });
-        let made = options.to_clients.is_empty();
+        let generated = options.to_clients.is_empty();
         let to_self = client::config::connector(ClientOptions {
-            trusted_ca_file: if made { Some(cert.clone()) } else { some(&files.ca) },
+            trusted_ca_file: if generated { Some(cert.clone()) } else { some(&files.ca) },
             key_pair: Some((cert, key)),
-            insecure_skip_verify: made,
+            insecure_skip_verify: generated,
             ..ClientOptions::default()
         });
-        Ok(Side {
+        Ok(ServerTls {
             acceptor: acceptor.map_err(Failure::of)?,
             to_self: Some(to_self.map_err(Failure::of)?),
         })
     }
 }
 
-/// The certificate that `--auto-tls` makes.
-fn made(options: &Options) -> Result<Files, Failure> {
+/// Generates or reuses the self-signed certificate of `--auto-tls`.
+fn generated(options: &Options) -> Result<Files, Failure> {
     let host = hosts::split(&options.listen_addr).map_or("", |(host, _)| host).to_owned();
-    let folder = options.data_dir.join("fixtures").join("proxy");
-    let files = self_signed::open(&folder, &[host], options.validity_years).map_err(Failure::of)?;
+    let directory = options.data_dir.join("fixtures").join("proxy");
+    let files =
+        self_signed::open(&directory, &[host], options.validity_years).map_err(Failure::of)?;
     let text = |path: PathBuf| path.to_string_lossy().into_owned();
     Ok(Files { cert: text(files.cert), key: text(files.key), ca: String::new() })
 }
 
-/// What connects to the members, if any flag asks for TLS.
+/// Returns the connector for the members, if any flag enables TLS.
 pub(crate) fn to_cluster(options: &Options) -> Result<Option<Connector>, Failure> {
     let files = &options.to_cluster;
     if files.is_empty() && !options.insecure_skip_verify {
@@ -87,15 +87,15 @@ pub(crate) fn to_cluster(options: &Options) -> Result<Option<Connector>, Failure
     Ok(Some(connector))
 }
 
-/// What asks members for their metrics.
+/// Returns the connector for scraping the members' metrics.
 pub(crate) fn to_metrics(options: &Options) -> Result<Connector, Failure> {
     let files = &options.to_cluster;
     let plain = files.ca.is_empty() || files.cert.is_empty() || files.key.is_empty();
     if plain && !options.insecure_skip_verify {
         return Ok(Connector::plain(&ClientOptions::default()));
     }
-    let of_http = ClientOptions { protocols: vec![tls::HTTP1], ..client_options(options)? };
-    Connector::new(of_http).map_err(Failure::of)
+    let http1 = ClientOptions { protocols: vec![tls::HTTP1], ..client_options(options)? };
+    Connector::new(http1).map_err(Failure::of)
 }
 
 fn client_options(options: &Options) -> Result<ClientOptions, Failure> {
@@ -119,7 +119,7 @@ fn client_options(options: &Options) -> Result<ClientOptions, Failure> {
     })
 }
 
-/// Certificate and key, of which none or both are given.
+/// Returns the certificate and its key. Either both or neither must be given.
 fn pair(files: &Files) -> Result<Option<(PathBuf, PathBuf)>, Failure> {
     match (files.cert.is_empty(), files.key.is_empty()) {
         (true, true) => Ok(None),

@@ -1,4 +1,4 @@
-//! Watch: the streams of clients, whose watchers share those of the proxy.
+//! The proxy's Watch service. The watchers of its streams share upstream watches (`broadcast.rs`).
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    broadcast::{Broadcasts, Place},
+    broadcast::{Broadcasts, WatchedRange},
     caller::Caller,
     leader::Leader,
     progress::{Attempt, Progress},
@@ -31,10 +31,8 @@ use super::{
     upstream::{Upstream, known, status},
 };
 
-/// Numbers streams.
 static NEXT_STREAM: AtomicU64 = AtomicU64::new(1);
 
-/// The service.
 #[derive(Clone)]
 pub(crate) struct WatchProxy {
     pub(crate) upstream: Arc<Upstream>,
@@ -76,12 +74,13 @@ struct Served {
     proxy: WatchProxy,
     caller: Caller,
     outlet: Arc<Outlet>,
-    watchers: HashMap<i64, Place>,
+    watchers: HashMap<i64, WatchedRange>,
     next_id: i64,
 }
 
 impl Served {
-    /// Serves until the client is gone, loses the leader that it wants, or does not read.
+    /// Serves the stream until its client disconnects or stops reading, or until a leader that it
+    /// requires is lost.
     async fn run(mut self, requests: Streaming<WatchRequest>, mut end: oneshot::Sender<Status>) {
         let (leader, outlet) = (self.proxy.leader.clone(), self.outlet.clone());
         let requires_leader = self.caller.requires_leader;
@@ -95,8 +94,8 @@ impl Served {
             }
             () = end.closed() => None,
         };
-        for (id, place) in std::mem::take(&mut self.watchers) {
-            self.proxy.broadcasts.remove(&place, self.outlet.stream, id).await;
+        for (id, watched) in std::mem::take(&mut self.watchers) {
+            self.proxy.broadcasts.remove(&watched, self.outlet.stream, id).await;
         }
         if let Some(status) = status {
             let _gone = end.send(status);
@@ -113,8 +112,8 @@ impl Served {
             let request = tokio::select! {
                 request = requests.message(), if open => request,
                 attempt = progress.next_attempt() => {
-                    if self.answer_progress(&attempt) {
-                        progress.answered();
+                    if self.report_progress(&attempt) {
+                        progress.finish();
                     }
                     continue;
                 }
@@ -125,8 +124,8 @@ impl Served {
                     Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id).await,
                     Some(RequestUnion::ProgressRequest(_)) => {
                         // As in etcd, a stream without watchers gets no response.
-                        if let Some(place) = self.watchers.values().next() {
-                            progress.request(&place.key);
+                        if let Some(watched) = self.watchers.values().next() {
+                            progress.request(&watched.key);
                         }
                     }
                     None => tracing::error!("not supported request type by gRPC proxy"),
@@ -138,8 +137,8 @@ impl Served {
         }
     }
 
-    /// Tries to answer a progress request, and returns whether it did.
-    fn answer_progress(&self, attempt: &Attempt) -> bool {
+    /// Tries to respond to a progress request, and returns whether it did.
+    fn report_progress(&self, attempt: &Attempt) -> bool {
         let broadcasts = &self.proxy.broadcasts;
         if attempt.ask_members {
             broadcasts.request_progress(self.outlet.stream, &self.watchers);
@@ -160,13 +159,14 @@ impl Served {
         }
         let id = self.next_id;
         self.next_id += 1;
-        let place = Place { key, end, identity: self.caller.identity() };
-        self.watchers.insert(id, place.clone());
+        let watched = WatchedRange { key, end, identity: self.caller.identity() };
+        self.watchers.insert(id, watched.clone());
         let receiver = Receiver::new(self.outlet.clone(), id, &request);
-        self.proxy.broadcasts.add(&place, &self.caller, receiver);
+        self.proxy.broadcasts.add(&watched, &self.caller, receiver);
     }
 
-    /// Whether the caller may read what it watches: the cluster would ask the first watcher only.
+    /// Checks that the caller may read the range. The cluster checks only the first watcher of a
+    /// shared watch.
     async fn permit(&self, request: &WatchCreateRequest) -> Result<(), client::error::Error> {
         let (key, range_end) = match request.key.is_empty() {
             true => (Bytes::from_static(b"\0"), Bytes::from_static(b"\0")),
@@ -196,21 +196,21 @@ impl Served {
     }
 
     async fn cancel(&mut self, id: i64) {
-        let Some(place) = self.watchers.remove(&id) else { return };
-        let header = self.proxy.broadcasts.remove(&place, self.outlet.stream, id).await;
+        let Some(watched) = self.watchers.remove(&id) else { return };
+        let header = self.proxy.broadcasts.remove(&watched, self.outlet.stream, id).await;
         let response =
             WatchResponse { header, watch_id: id, canceled: true, ..WatchResponse::default() };
         self.outlet.send(response).await;
     }
 }
 
-/// What a client reads.
+/// The response stream of a client.
 pub(crate) struct Responses {
     responses: mpsc::Receiver<Waiting>,
     fragment_bytes: usize,
     /// The remaining fragments of a response. No other response is sent between them.
     fragments: VecDeque<WatchResponse>,
-    /// `None` once the end was told.
+    /// Receives the status that closes the stream. It is `None` once that has been sent.
     ended: Option<oneshot::Receiver<Status>>,
 }
 
