@@ -1,11 +1,11 @@
-//! Every limit of a running member, by name (invariant: each queue has one).
+//! The limits of a running member. Every queue that clients can fill has one.
 
 use std::time::Duration;
 
 use config::Config;
 use member_core::commits;
 
-/// Bytes by which a gRPC message may exceed the largest proposal.
+/// The bytes by which a gRPC message may exceed the largest proposal.
 const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
 /// A connection to a peer keeps at most one thread busy, and a leader of five members has four peers.
@@ -16,14 +16,14 @@ const TASK_THREADS_MAX: usize = 4;
 const COMMIT_BYTES: usize = 2 << 20;
 const COMMIT_OPS: usize = 2500;
 
-/// Passwords that may wait to be compared or hashed.
+/// The number of passwords that may wait to be verified or hashed.
 pub(crate) const PASSWORDS_WAITING_MAX: usize = 16_384;
-/// Passwords of one user that may wait.
+/// The number of those that one user may have.
 pub(crate) const PASSWORDS_WAITING_OF_USER_MAX: usize = 64;
-/// Logins that may be on their way through the cluster.
+/// The number of logins that may be in flight in Raft.
 pub const LOGINS_AT_ONCE_MAX: usize = 64;
-/// Comparisons of passwords whose result is kept: the last so many that were asked for, and up to as
-/// many before them.
+/// The number of password verifications whose result is cached. The cache has two generations of
+/// this size.
 pub(crate) const PASSWORDS_KEPT_MAX: usize = 32_768;
 
 /// The keys that an entry may visit, and the bytes that it may read, only for its response. Longer reads
@@ -31,13 +31,13 @@ pub(crate) const PASSWORDS_KEPT_MAX: usize = 32_768;
 pub(crate) const APPLY_READ_KEYS: usize = 1024;
 pub(crate) const APPLY_READ_BYTES: usize = 64 << 10;
 
-/// Bytes of the body of a request of the v2 API, as Go's forms have it.
+/// The size limit of a v2 request body, which is Go's limit for forms.
 pub const V2_BODY_BYTES_MAX: usize = 10 << 20;
-/// Parts of a path of the v2 API.
+/// The limit on the segments of a v2 key.
 pub const V2_PATH_PARTS_MAX: usize = 1000;
-/// Watchers of the v2 API.
 pub const V2_WATCHERS_MAX: usize = 100_000;
-/// Events that may wait for one of them; beyond, it ends, as in etcd.
+/// The number of events that may be queued for a v2 watcher. As in etcd, the watcher is closed
+/// beyond that.
 pub const V2_WATCHER_EVENTS_MAX: usize = 100;
 
 /// Bounds on requests, queues and waits.
@@ -48,96 +48,97 @@ pub struct Limits {
     pub cpus: usize,
     /// The memory that the process may use.
     pub memory_bytes: usize,
-    /// Largest encoded proposal in bytes (`--max-request-bytes`).
+    /// The size limit of an encoded proposal (`--max-request-bytes`).
     pub request_bytes_max: usize,
-    /// How large the store may grow (`--quota-backend-bytes`).
+    /// The size limit of the backend (`--quota-backend-bytes`).
     pub quota: apply::Quota,
-    /// The quota as `Status` and metrics show it; negative for none.
+    /// The quota as `Status` and the metrics report it. It is negative if there is none.
     pub quota_bytes: i64,
     /// The quotas of `--quota-prefixes`.
     pub prefix_quotas: Vec<api::oxetcdpb::Quota>,
-    /// Most operations in one list of a transaction (`--max-txn-ops`).
+    /// The limit on operations in one list of a transaction (`--max-txn-ops`).
     pub txn_ops_max: usize,
-    /// How long a request may take from proposal to answer: 5 s and two election timeouts.
+    /// The time from a proposal to its response: 5 s plus two election timeouts.
     pub request_timeout: Duration,
-    /// The raft election timeout.
     pub election_timeout: Duration,
-    /// The length of a raft tick (`--heartbeat-interval`).
+    /// The length of a Raft tick (`--heartbeat-interval`).
     pub heartbeat: Duration,
-    /// Whether changes of members are judged before they are proposed (`--strict-reconfig-check`).
+    /// Whether membership changes are checked before they are proposed (`--strict-reconfig-check`).
     pub strict_reconfig: bool,
-    /// An apply, or a read, that takes longer is worth a warning (`--warning-apply-duration`).
+    /// An apply or a read that takes longer is logged (`--warning-apply-duration`).
     pub slow_apply: Duration,
-    /// A unary call that takes longer is (`--warning-unary-request-duration`).
+    /// A unary call that takes longer is logged (`--warning-unary-request-duration`).
     pub slow_request: Duration,
-    /// Whether the leader renews a lease only once it has applied what is committed (not the gate
-    /// FastLeaseKeepAlive).
+    /// Whether the leader applies all committed entries before it renews a lease. The feature gate
+    /// FastLeaseKeepAlive turns this off.
     pub slow_keep_alive: bool,
-    /// Whether leases may be revoked while twice as many entries wait for apply (gate
-    /// PriorityRequest).
+    /// Whether lease revocations tolerate twice the `apply_gap_max` (feature gate PriorityRequest).
     pub priority_requests: bool,
-    /// Committed entries that may wait for apply before new proposals are refused.
+    /// The number of committed but unapplied entries above which proposals are refused.
     pub apply_gap_max: u64,
-    /// Proposals and messages that may wait for the node thread.
+    /// The number of proposals and messages that may wait for the node thread.
     pub node_inbox_max: usize,
-    /// Pending proposals from which on a batch waits for more of them.
+    /// The number of pending proposals from which a batch waits for more.
     pub batch_pending_min: usize,
-    /// The longest that it waits.
+    /// The longest time that a batch waits.
     pub batch_linger: Duration,
-    /// New entries at once from which on a member without others saves and applies on several threads.
+    /// The number of new entries from which a single member persists and applies them on separate
+    /// threads.
     pub one_thread_entries_max: usize,
     /// The memory budget of all clients (`--client-memory-bytes`).
     pub client_memory_bytes: usize,
-    /// Bytes of applied entries that stay in memory for followers that lag.
+    /// The bytes of applied entries that stay in memory for lagging followers.
     pub raft_log_bytes_max: usize,
-    /// The limit that replaces it while a follower receives or installs a snapshot.
+    /// Replaces `raft_log_bytes_max` while a follower receives or installs a snapshot.
     pub held_log_bytes_max: usize,
-    /// Bytes of proposals that may wait for a leader.
+    /// The bytes of proposals that may wait for a leader.
     pub leaderless_bytes_max: usize,
-    /// Bytes of entries that may wait to be sent to one peer.
+    /// The bytes of entries that may wait to be sent to one peer.
     pub peer_stream_bytes_max: usize,
     /// The recent changes that stay in memory for reads and watchers.
     pub recent: mvcc::RecentLimits,
-    /// Unflushed bytes of the window at which large writes of clients wait.
+    /// The uncommitted bytes of the window from which large client writes wait.
     pub window_bytes_wait: usize,
-    /// Unflushed bytes of the window before proposals are refused.
+    /// The uncommitted bytes of the window above which proposals are refused.
     pub window_bytes_max: usize,
     /// When the window is committed (`--backend-batch-interval` and `--backend-batch-limit`).
     pub commits: commits::Rule,
-    /// Bytes of applied changes that may wait for the watch thread; beyond, watchers read history.
+    /// The bytes of applied changes that may wait for the watch thread. Beyond that, watchers catch
+    /// up from history.
     pub watch_backlog_bytes_max: usize,
-    /// Bytes of proposals and entries that may wait for the disk of the log.
+    /// The bytes of proposals and entries that may wait for the WAL.
     pub unsynced_bytes_max: usize,
-    /// Bytes of messages of other members that may wait for the node thread; beyond, they are
-    /// dropped, as a network may.
+    /// The bytes of peer messages that may wait for the node thread. Further messages are dropped,
+    /// which Raft tolerates.
     pub peer_bytes_max: usize,
-    /// Bytes of entries that may wait for the disk of the log or for apply before a follower takes no
-    /// more of them: they are dropped, and the leader sends them again.
+    /// The bytes of entries that may wait for the WAL or the state machine on a follower. It drops
+    /// further entries, and the leader sends them again.
     pub backlog_bytes_max: usize,
-    /// Responses that may wait for one slow watch stream.
+    /// The number of responses that may be queued for one watch stream.
     pub watch_stream_max: usize,
-    /// Bytes of events per watch response above which a fragmenting watcher's is split, and the
-    /// receive limit of gRPC: `--max-request-bytes` and 512 KiB.
+    /// The size limit of a received gRPC message, and the size at which watch responses are
+    /// fragmented. It is `--max-request-bytes` plus 512 KiB.
     pub grpc_bytes_max: usize,
-    /// Revisions removed by one compaction step (`--compaction-batch-limit`).
+    /// The number of revisions that one compaction step removes (`--compaction-batch-limit`).
     pub compaction_batch: usize,
     /// The fixed pause between compaction steps, if either compaction flag is set.
     pub compaction_pause: Option<Duration>,
-    /// Applied entries between two snapshots of the log (`--snapshot-count`).
+    /// The number of applied entries between two Raft snapshots (`--snapshot-count`).
     pub snapshot_count: u64,
-    /// Entries kept in memory behind a snapshot (`--snapshot-catchup-entries`).
+    /// The number of entries before a snapshot that stay in memory (`--snapshot-catchup-entries`).
     pub catchup_entries: u64,
-    /// Entries after which the log in memory is cut, when the store has them.
+    /// The number of entries after which the Raft log in memory is trimmed, once the backend has
+    /// them.
     pub memory_snapshot_count: u64,
-    /// `.snap` files kept (`--max-snapshots`); 0 keeps all.
+    /// The number of `.snap` files to keep (`--max-snapshots`), or 0 for all.
     pub snapshots_max: usize,
-    /// WAL segments kept (`--max-wals`); 0 keeps all.
+    /// The number of WAL segments to keep (`--max-wals`), or 0 for all.
     pub wals_max: usize,
-    /// Snapshots of the store that are sent to clients at once; more wait.
+    /// The number of snapshots that are sent to clients at once. Further requests wait.
     pub snapshot_streams_max: usize,
-    /// Parallel revocations of expired leases.
+    /// The number of expired leases that are revoked in parallel.
     pub lease_revokes_max: usize,
-    /// Interval of progress notifications to watchers that asked for them.
+    /// The interval of progress notifications, for watchers that have requested them.
     pub watch_progress_interval: Duration,
 }
 
@@ -153,7 +154,7 @@ impl Limits {
         self.cpus.min(TASK_THREADS_MAX)
     }
 
-    /// The limits that the flags give, and the fixed ones.
+    /// Derives the limits from the flags and the available memory.
     pub fn new(config: &Config) -> Limits {
         let defaults = Config::default();
         let election_timeout = Duration::from_millis(config.election_timeout_ms());
@@ -190,8 +191,9 @@ impl Limits {
             node_inbox_max: 65_536,
             batch_pending_min: 128,
             batch_linger: Duration::from_millis(10),
-            // With 300 clients, whose batches are smaller, one thread measured no slower than several. With more,
-            // only several keep `apply_gap_max`: one thread has applied whatever is committed.
+            // With 300 clients, whose batches are smaller, one thread measured no slower than
+            // several. With more clients, only separate threads enforce `apply_gap_max`, because a
+            // single thread has always applied everything that is committed.
             one_thread_entries_max: thresholds::ONE_THREAD_ENTRIES_MAX,
             client_memory_bytes: match config.client_memory_bytes() {
                 0 => memory / 4,
@@ -247,7 +249,7 @@ fn commit_rule(config: &Config, catchup_entries: u64, window_bytes_wait: usize) 
     }
 }
 
-/// `value`, or what etcd takes in the place of 0.
+/// Returns `value`, or etcd's default if it is 0.
 fn if_zero(value: u64, default: u64) -> u64 {
     if value == 0 { default } else { value }
 }

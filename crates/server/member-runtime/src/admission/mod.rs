@@ -1,4 +1,5 @@
-//! A request's way in: its record, the limits and checks that it must pass, and the wait for its result.
+//! Admits requests to a member: their records, the limits and checks that they must pass, and the
+//! wait for their results.
 
 pub mod calls;
 pub mod checks;

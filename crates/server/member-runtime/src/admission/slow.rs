@@ -1,9 +1,8 @@
-//! Warnings of slow work, with etcd's texts and fields: unary calls (`request stats`,
-//! `--warning-unary-request-duration`) and applied or read requests (`apply request took too long`,
+//! Logs slow requests with etcd's texts and fields: unary calls (`request stats`,
+//! `--warning-unary-request-duration`), and applies and reads (`apply request took too long`,
 //! `--warning-apply-duration`).
 //!
-//! A call is described only once it turns out to be slow: until then its request is
-//! held by reference.
+//! A request is formatted only once it has turned out to be slow.
 
 use std::time::{Duration, SystemTime};
 
@@ -17,7 +16,7 @@ use prost::Message;
 use super::calls::{Answered, Asked, Record};
 use crate::telemetry::describe;
 
-/// Numbers and text of a request.
+/// The number of operations in a request, its size and its description.
 struct Figures {
     count: i64,
     bytes: i64,
@@ -35,7 +34,7 @@ pub fn log_call(call: &Record, limit: Duration) {
     let counted = figures.is_some();
     let Figures { count, bytes, content } =
         figures.unwrap_or(Figures { count: -1, bytes: -1, content: String::new() });
-    let (answers, answer_bytes) = match answered.as_ref() {
+    let (response_count, response_bytes) = match answered.as_ref() {
         Some(answered) if counted => (answered.count, call.cost().bytes_out as i64),
         None if counted => (0, 0),
         _ => (-1, -1),
@@ -51,8 +50,8 @@ pub fn log_call(call: &Record, limit: Duration) {
                 "response type" = path,
                 "request count" = count,
                 "request size" = bytes,
-                "response count" = answers,
-                "response size" = answer_bytes,
+                "response count" = response_count,
+                "response size" = response_bytes,
                 "request content" = content,
                 "request stats"
             )
@@ -65,7 +64,8 @@ pub fn log_call(call: &Record, limit: Duration) {
     }
 }
 
-/// The figures of the requests that etcd counts: those of the KV service but compactions.
+/// Returns the figures of the requests that etcd counts, which are those of the KV service except
+/// compactions.
 fn figures(asked: &Asked, answered: Option<&Answered>) -> Option<Figures> {
     let of = |count, bytes: usize, content| Some(Figures { count, bytes: bytes as i64, content });
     match asked {
@@ -90,7 +90,7 @@ fn of_deletion(delete: &DeleteRangeRequest) -> Option<Figures> {
     Some(Figures { count: 0, bytes, content: describe::deletion(delete) })
 }
 
-/// Of a transaction, the branch that it took counts; of one that failed, nothing.
+/// Counts the branch that a transaction took, or nothing if it failed.
 fn transaction(txn: &TxnRequest, answered: Option<&Answered>) -> Option<Figures> {
     let Some(answered) = answered else {
         return Some(Figures { count: 0, bytes: 0, content: String::new() });
@@ -100,8 +100,8 @@ fn transaction(txn: &TxnRequest, answered: Option<&Answered>) -> Option<Figures>
     Some(Figures { count: taken.len() as i64, bytes: bytes as i64, content: describe::txn(txn) })
 }
 
-/// Warns of a request that took longer than `limit`, and counts it. `describe` says what it was and what
-/// was answered.
+/// Logs and counts a request that took longer than `limit`. `describe` formats the request and the
+/// response.
 pub fn warn_of_apply(
     (limit, counter): (Duration, &IntCounter),
     prefix: &str,

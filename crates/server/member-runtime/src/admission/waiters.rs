@@ -69,7 +69,6 @@ pub(crate) enum Ended<T> {
 }
 
 impl<T: Send + 'static> Waiters<T> {
-    /// Creates an empty registry.
     pub(crate) fn new() -> Waiters<T> {
         Waiters { shards: std::array::from_fn(|_| Mutex::default()) }
     }
@@ -89,9 +88,9 @@ impl<T: Send + 'static> Waiters<T> {
 
     /// Delivers results, and discards those for which no task waits. Each thread that has waiting tasks
     /// is woken once.
-    pub(crate) fn answer(&self, answers: impl IntoIterator<Item = (u64, T)>) {
+    pub(crate) fn answer(&self, results: impl IntoIterator<Item = (u64, T)>) {
         let mut batch = JobBatch::default();
-        for (id, result) in answers {
+        for (id, result) in results {
             let waiter = self.shard(id).lock().remove(&id);
             if let Some(waiter) = waiter {
                 batch.add(waiter.home, (waiter.sender, result));
@@ -153,7 +152,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_answer_reaches_only_the_waiter_of_its_id() {
+    async fn a_result_reaches_only_the_waiter_of_its_id() {
         let waiters = Waiters::new();
         let mut wait = waiters.register(7, 100);
         assert!(waiters.waits(7));
@@ -166,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn waits_end_at_their_deadline() {
+    async fn waits_expire_at_their_deadline() {
         let waiters = Waiters::<()>::new();
         let (mut early, mut late) = (waiters.register(1, 100), waiters.register(2, 101));
         assert_eq!(waiters.expire(100), Some(101));
@@ -177,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_that_count_up_are_spread() {
+    fn sequential_ids_are_spread_over_the_table() {
         let hash = |id: u64| {
             let mut hasher = ById::default();
             hasher.write_u64(id);

@@ -1,7 +1,8 @@
-//! Identifies who sends a call: a client, and one of its connections.
+//! Identifies the sender of a call: a client, and one of its connections.
 //!
-//! A client is a user, or otherwise the name in a certificate, or otherwise an address. The registry is
-//! locked only when a connection opens, closes or changes its user, and never for an ordinary call.
+//! A client is a user, or otherwise the name in a certificate, or otherwise an address. The
+//! registry is locked only when a connection opens, closes or changes its user, and never for an
+//! ordinary call.
 
 use std::{
     collections::HashMap,
@@ -33,9 +34,7 @@ const LOCAL: &str = "local";
 /// The addresses of a connection, which are unknown for unix sockets.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Ends {
-    /// The client.
     pub remote: Option<SocketAddr>,
-    /// This member.
     pub local: Option<SocketAddr>,
 }
 
@@ -48,7 +47,7 @@ pub struct Client {
     pub(super) weight: u32,
     /// The memory of the connections with this certificate or address, in the budget's units.
     pub(super) memory: AtomicIsize,
-    /// The bytes of that which are held by watchers and open streams.
+    /// The bytes of `memory` that watchers and open streams hold.
     pub(super) lasting: AtomicUsize,
 }
 
@@ -69,14 +68,16 @@ impl Client {
 pub struct Connection {
     id: u64,
     ends: Ends,
-    clients: Arc<Clients>,
-    account: Account,
-    outstanding: [AtomicU64; 3],
+    pub(super) clients: Arc<Clients>,
+    pub(super) account: Account,
+    /// The cost of its running and waiting requests in each queue.
+    pub(super) outstanding: [AtomicU64; 3],
     /// The client of calls that name no user.
     anonymous: Arc<Client>,
     /// The user that was identified last.
     user: Mutex<Option<Arc<Client>>>,
-    last_refusal: Mutex<Option<(Instant, Failure)>>,
+    /// The last refusal that [`Connection::refuse`] has reported, with its time.
+    pub(super) last_refusal: Mutex<Option<(Instant, Failure)>>,
 }
 
 impl Connection {
@@ -85,7 +86,6 @@ impl Connection {
         self.id
     }
 
-    /// Returns the addresses.
     pub fn ends(&self) -> Ends {
         self.ends
     }
@@ -110,24 +110,6 @@ impl Connection {
     /// Returns the user that was identified last on this connection.
     pub(super) fn last_user(&self) -> Option<Arc<Client>> {
         self.user.lock().clone()
-    }
-
-    /// Returns the last refusal that [`Connection::refuse`] has reported, with its time.
-    pub(super) fn last_refusal(&self) -> &Mutex<Option<(Instant, Failure)>> {
-        &self.last_refusal
-    }
-
-    pub(super) fn clients(&self) -> &Clients {
-        &self.clients
-    }
-
-    pub(super) fn account(&self) -> &Account {
-        &self.account
-    }
-
-    /// Returns the cost of its running and waiting requests in each queue.
-    pub(super) fn outstanding(&self) -> &[AtomicU64; 3] {
-        &self.outstanding
     }
 
     pub(super) fn consumer(&self) -> Option<&dyn Consumer> {

@@ -1,5 +1,5 @@
-//! What a call names and what came of it, for the audit log. It has no field for a value, a password or
-//! a token.
+//! The subjects and the result of a call, for the audit log. There is no field for a value, a
+//! password or a token.
 
 use bytes::Bytes;
 
@@ -21,7 +21,6 @@ pub struct KeyUse {
     pub place: Vec<(bool, usize)>,
 }
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct Details {
     /// The keys of the proposed requests.
@@ -43,7 +42,6 @@ pub struct Details {
 }
 
 impl Details {
-    /// Sets a name.
     pub fn name(&mut self, field: &'static str, name: impl ToString) {
         self.names.retain(|(other, _)| *other != field);
         self.names.push((field, name.to_string()));

@@ -24,7 +24,7 @@ use tokio::sync::oneshot;
 
 use super::clients::{Client, Connection};
 
-/// The number of Raft terms whose requests are counted apart.
+/// The number of Raft terms whose requests are counted separately.
 const TERMS: usize = 4;
 
 /// The resource that a request waits for.
@@ -79,7 +79,7 @@ impl Gate {
         self.term.load(SeqCst) as usize % TERMS
     }
 
-    /// Counts a request as running, and returns where.
+    /// Counts a request as running, and returns the slot of its term and its lane.
     fn start(&self, lane: Lane, cost: u64) -> (usize, Lane) {
         let slot = self.slot();
         self.running[slot][lane as usize].fetch_add(cost, SeqCst);
@@ -115,7 +115,7 @@ impl Gate {
         // A turn whose request was cancelled is dropped below, which may take the lock again.
         drop(waiting);
         for (sender, turn) in started {
-            turn.connection.clients().metrics.waiting[turn.queue as usize].dec();
+            turn.connection.clients.metrics.waiting[turn.queue as usize].dec();
             drop(sender.send(turn));
         }
     }
@@ -141,9 +141,9 @@ impl Turn {
         cost: u64,
         is_urgent: bool,
     ) -> Option<Turn> {
-        let gates = connection.clients().gates.as_ref()?;
+        let gates = connection.clients.gates.as_ref()?;
         let gate = &gates[queue as usize];
-        let outstanding = connection.outstanding()[queue as usize].fetch_add(cost, Relaxed) + cost;
+        let outstanding = connection.outstanding[queue as usize].fetch_add(cost, Relaxed) + cost;
         let load = gate.load();
         let lane = load.lane(outstanding, is_urgent).map(|lane| gate.start(lane, cost));
         if queue == Queue::Write
@@ -168,12 +168,12 @@ impl Turn {
             return self;
         }
         let (connection, queue, began) = (self.connection.clone(), self.queue, Instant::now());
-        let (gate, metrics) = (gate(&connection, queue), &connection.clients().metrics);
+        let (gate, metrics) = (gate(&connection, queue), &connection.clients.metrics);
         let from =
             Sender { client: client.id(), weight: client.weight, connection: connection.id() };
         let (sender, receiver) = oneshot::channel();
         metrics.waiting[queue as usize].inc();
-        let outstanding = connection.outstanding()[queue as usize].load(Relaxed);
+        let outstanding = connection.outstanding[queue as usize].load(Relaxed);
         gate.is_flooded.store(gate.load().is_flood(outstanding), Relaxed);
         {
             let mut waiting = gate.waiting.lock();
@@ -197,7 +197,7 @@ impl Turn {
     pub(crate) fn release(&mut self, cost: u64) {
         let cost = cost.min(self.cost);
         self.cost -= cost;
-        self.connection.outstanding()[self.queue as usize].fetch_sub(cost, Relaxed);
+        self.connection.outstanding[self.queue as usize].fetch_sub(cost, Relaxed);
         let Some((slot, lane)) = self.lane else { return };
         let gate = gate(&self.connection, self.queue);
         gate.running[slot][lane as usize].fetch_sub(cost, SeqCst);
@@ -210,7 +210,7 @@ impl Turn {
     /// faster, but only two in a row that ran alone show that it has become slower. A write that a
     /// flood or a long write has delayed must not widen the window, because that would delay all others.
     pub(crate) fn observe_write(&self, took: Duration) {
-        let Some(gates) = &self.connection.clients().gates else { return };
+        let Some(gates) = &self.connection.clients.gates else { return };
         let (gate, took) = (&gates[self.queue as usize], took.as_micros() as u64);
         let is_still_alone = || {
             let load = gate.load();
@@ -237,7 +237,7 @@ fn has_long_write(gates: &[Gate; 3]) -> bool {
 }
 
 fn gate(connection: &Connection, queue: Queue) -> &Gate {
-    &connection.clients().gates.as_ref().expect("only fair queuing creates turns")[queue as usize]
+    &connection.clients.gates.as_ref().expect("only fair queuing creates turns")[queue as usize]
 }
 
 #[cfg(test)]
@@ -346,7 +346,7 @@ mod tests {
         drop(last.now_or_never().unwrap());
         let load = gate(&connection, Queue::Write).load();
         assert_eq!((load.running, load.has_waiting), ([0; 3], false));
-        assert_eq!(connection.outstanding()[0].load(Relaxed), 0);
+        assert_eq!(connection.outstanding[0].load(Relaxed), 0);
         assert_eq!(clients.metrics.waiting[0].get(), 0);
     }
 }

@@ -1,10 +1,11 @@
 //! Counts the memory that each connection holds against the budget of all clients.
-//! [`member_core::fair::memory`] decides who may take more.
+//! [`member_core::fair::memory`] decides whether a connection may take more.
 //!
 //! Invariants:
-//! - Nobody waits for memory while holding a turn or the memory of a response, so there is no deadlock.
-//! - Memory that only the client can free, by reading or by sending, is marked with its age. If it stays
-//!   for some seconds while others lack memory, its connection is closed.
+//! - No task waits for memory while holding a turn or the memory of a response, so there is no
+//!   deadlock.
+//! - Memory that only the client can free, by reading or by sending, is marked with its age. If it
+//!   is held for several seconds while other requests lack memory, its connection is closed.
 
 use std::{
     sync::{
@@ -40,7 +41,7 @@ pub(super) struct Budget {
     /// The memory in use, in units. It may be negative for a moment, because two threads can report the
     /// changes of one connection in either order.
     used: AtomicIsize,
-    /// The bytes of that which are held by watchers and open streams.
+    /// The bytes of `used` that watchers and open streams hold.
     lasting: AtomicUsize,
     /// The least memory held by a connection that has lacked more since the last sweep, or `usize::MAX`.
     least_refused: AtomicUsize,
@@ -77,7 +78,7 @@ impl Budget {
 #[derive(Default)]
 pub(super) struct Account {
     held: AtomicUsize,
-    /// The bytes of that which are held by watchers and open streams.
+    /// The bytes of `held` that watchers and open streams hold.
     lasting: AtomicUsize,
     /// The bytes that wait for the client, by the second in which they began to.
     by_second: [AtomicUsize; AGES],
@@ -115,13 +116,13 @@ impl Connection {
         reservation.try_grow_to(bytes, need).then_some(reservation)
     }
 
-    /// Waits for memory for at most `patience`.
+    /// Waits for memory for at most `timeout`.
     pub async fn wait_for_memory(
         self: &Arc<Self>,
         bytes: usize,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Reservation, Failure> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
             tokio::time::sleep(RETRY).await;
             if let Some(reservation) = self.try_reserve(bytes, Need::Ordinary) {
@@ -133,18 +134,18 @@ impl Connection {
 
     /// Returns the memory that the connection holds.
     pub(crate) fn held(&self) -> usize {
-        self.account().held.load(Relaxed)
+        self.account.held.load(Relaxed)
     }
 
     /// Returns the most memory that one response may need.
     pub fn response_max(&self) -> usize {
-        response_max(self.clients().budget.limit)
+        response_max(self.clients.budget.limit)
     }
 
     /// Counts and returns the error for a response that needs more than [`Connection::response_max`].
     pub(crate) fn too_large(&self) -> Failure {
-        self.clients().metrics.refused_too_large.inc();
-        let (most, limit) = (self.response_max(), self.clients().budget.limit);
+        self.clients.metrics.refused_too_large.inc();
+        let (most, limit) = (self.response_max(), self.clients.budget.limit);
         let text = format!(
             "etcdserver: the response would need more than {most} bytes of memory, which is the most \
              that one response may use with --client-memory-bytes={limit}; request fewer keys at a time"
@@ -155,8 +156,8 @@ impl Connection {
     /// Reports and returns the error for something, such as "the request", that needs more `bytes` than
     /// [`Connection::response_max`].
     pub fn never_fits(&self, what: &str, bytes: usize) -> Failure {
-        self.clients().metrics.refused_too_large.inc();
-        let (most, limit) = (self.response_max(), self.clients().budget.limit);
+        self.clients.metrics.refused_too_large.inc();
+        let (most, limit) = (self.response_max(), self.clients.budget.limit);
         let text = format!(
             "etcdserver: {what} needs {bytes} bytes of memory, but at most {most} can be used at once \
              with --client-memory-bytes={limit}"
@@ -175,29 +176,29 @@ impl Connection {
 
     /// Closes the connection because of the memory that it holds.
     pub fn evict(&self) {
-        if self.account().is_evicted.swap(true, std::sync::atomic::Ordering::SeqCst) {
+        if self.account.is_evicted.swap(true, std::sync::atomic::Ordering::SeqCst) {
             return;
         }
-        self.clients().metrics.closed.inc();
+        self.clients.metrics.closed.inc();
         let text = format!(
             "closing a stalled client connection, because other requests need the {} bytes of memory \
              that it holds",
             self.held()
         );
         self.refuse(Limit::Stalled, Failure::new(Code::Unavailable, text.into()));
-        self.account().evicted.notify_waiters();
+        self.account.evicted.notify_waiters();
     }
 
     /// Resolves when the connection must be closed, because it has stalled with memory that others need.
     pub async fn evicted(&self) {
-        let notified = self.account().evicted.notified();
-        if !self.account().is_evicted.load(std::sync::atomic::Ordering::SeqCst) {
+        let notified = self.account.evicted.notified();
+        if !self.account.is_evicted.load(std::sync::atomic::Ordering::SeqCst) {
             notified.await;
         }
     }
 
     fn exhausted(&self) -> Failure {
-        self.clients().metrics.refused_exhausted.inc();
+        self.clients.metrics.refused_exhausted.inc();
         self.refuse(Limit::Memory, Error::TooManyRequests.into())
     }
 
@@ -208,7 +209,7 @@ impl Connection {
     }
 
     fn allows(&self, size: usize, uncounted: usize, promised: usize, need: Need) -> bool {
-        let budget = &self.clients().budget;
+        let budget = &self.clients.budget;
         let usage = Usage {
             limit: budget.limit,
             total: bytes(&budget.used) + uncounted + promised,
@@ -218,7 +219,7 @@ impl Connection {
         let lasting = Lasting {
             total: budget.lasting.load(Relaxed),
             client: self.anonymous().lasting.load(Relaxed),
-            connection: self.account().lasting.load(Relaxed),
+            connection: self.account.lasting.load(Relaxed),
         };
         let allows = usage.allows_alongside(lasting, size, need);
         if !allows && need != Need::Backlog {
@@ -242,19 +243,19 @@ impl Connection {
     }
 
     pub(crate) fn take(&self, bytes: usize) {
-        let before = self.account().held.fetch_add(bytes, Relaxed);
+        let before = self.account.held.fetch_add(bytes, Relaxed);
         self.report(before, before + bytes);
     }
 
     pub(crate) fn give_back(&self, bytes: usize) {
-        let before = self.account().held.fetch_sub(bytes, Relaxed);
+        let before = self.account.held.fetch_sub(bytes, Relaxed);
         self.report(before, before - bytes);
     }
 
     fn report(&self, before: usize, after: usize) {
         let change = (after / UNIT_BYTES) as isize - (before / UNIT_BYTES) as isize;
         if change != 0 {
-            self.clients().budget.used.fetch_add(change, Relaxed);
+            self.clients.budget.used.fetch_add(change, Relaxed);
             self.anonymous().memory.fetch_add(change, Relaxed);
         }
     }
@@ -262,7 +263,7 @@ impl Connection {
     /// Estimates the memory that stalled streams hold. The events that queue behind a stalled frame have
     /// no age, so each stalled byte stands for up to sixteen.
     fn stalled_bytes(&self, second: usize) -> usize {
-        let of_age = |age| &self.account().by_second[(second + AGES - age) % AGES];
+        let of_age = |age| &self.account.by_second[(second + AGES - age) % AGES];
         let stalled: usize = (STALLED_AGE..AGES).map(|age| of_age(age).load(Relaxed)).sum();
         self.held().min(stalled.saturating_mul(16))
     }
@@ -278,8 +279,8 @@ impl Clients {
         }
     }
 
-    /// Advances the ages, and closes stalled connections if anyone has lacked memory since the last call.
-    /// Returns whether memory is in use or was refused.
+    /// Advances the ages, and closes stalled connections if any request has lacked memory since the
+    /// last call. Returns whether memory is in use or was refused.
     pub(crate) fn sweep(&self, now_ms: u64) -> bool {
         let (budget, second) = (&self.budget, (now_ms / 1000) as usize);
         budget.second.store(second, Relaxed);
@@ -310,7 +311,6 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Returns the reserved size.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -351,19 +351,19 @@ impl Reservation {
         let bytes = self.bytes;
         self.count(0);
         self.since =
-            waits.then(|| (self.connection.clients().budget.second.load(Relaxed) % AGES) as u8);
+            waits.then(|| (self.connection.clients.budget.second.load(Relaxed) % AGES) as u8);
         self.count(bytes);
     }
 
     fn count(&mut self, bytes: usize) {
         let (connection, change) = (&self.connection, bytes.wrapping_sub(self.bytes));
         if let Some(since) = self.since {
-            connection.account().by_second[usize::from(since)].fetch_add(change, Relaxed);
+            connection.account.by_second[usize::from(since)].fetch_add(change, Relaxed);
         }
         if self.is_lasting {
-            connection.account().lasting.fetch_add(change, Relaxed);
+            connection.account.lasting.fetch_add(change, Relaxed);
             connection.anonymous().lasting.fetch_add(change, Relaxed);
-            connection.clients().budget.lasting.fetch_add(change, Relaxed);
+            connection.clients.budget.lasting.fetch_add(change, Relaxed);
         }
         self.bytes = bytes;
     }

@@ -1,11 +1,13 @@
-//! The record of each call: who sent it, what it touches and what it cost.
+//! The record of each call: its sender, the keys that it touches, and its cost.
 //!
-//! The listener creates a [`Record`] and runs the service [`within`] it. Code below the service adds to
-//! it through [`note`], so it is not passed as an argument. When the response has been produced, or the
-//! client has cancelled the call, the record is dropped and the member's [`Consumer`] receives it.
+//! The dispatcher creates a [`Record`] and runs the service [`within`] it. The record is a
+//! task-local variable that code adds to through [`note`], because authentication, proposals and
+//! reads also run outside of calls. When the response has been produced, or the client has
+//! cancelled the call, the record is dropped and the member's [`Consumer`] receives it.
 //!
-//! The same identities share the member: `gate.rs` has the fair queues, and `memory.rs` the memory budget.
-//! Work outside of a call is the member's own, and is subject to neither.
+//! The same client identities are used to share the member: `gate.rs` has the fair queues, and
+//! `memory.rs` the memory budget. Work outside of a call is the member's own, and is subject to
+//! neither.
 
 mod body;
 mod clients;
@@ -57,7 +59,6 @@ pub trait Consumer: Send + Sync {
 pub enum Asked {
     /// An encoded `InternalRaftRequest`. It contains values and password hashes.
     Proposal(Bytes),
-    /// A range.
     Range(RangeRequest),
     /// A read-only transaction.
     Reads(TxnRequest),
@@ -140,13 +141,12 @@ impl Record {
         self.user.as_ref().unwrap_or(self.connection.anonymous())
     }
 
-    /// Returns the connection.
     pub fn connection(&self) -> &Arc<Connection> {
         &self.connection
     }
 
     /// Returns the gRPC path, such as `/etcdserverpb.KV/Put`, or `/v2/` and an HTTP method. It is
-    /// `unknown` if the client was told that the method does not exist.
+    /// `unknown` if the method does not exist.
     pub fn method(&self) -> &str {
         &self.method
     }
@@ -233,12 +233,10 @@ impl Record {
         self.key.get_or_insert_with(|| key.clone());
     }
 
-    /// Notes the request.
     pub fn asks(&mut self, asked: Asked) {
         self.asked = Some(asked);
     }
 
-    /// Notes the response.
     pub fn answers(&mut self, answered: Answered) {
         self.answered = Some(answered);
     }
@@ -308,7 +306,7 @@ pub fn within<T>(
     record: Record,
     work: impl Future<Output = T>,
 ) -> impl Future<Output = (T, Record)> {
-    // Without the box, every enclosing future would have room for several records, and be slow to move.
+    // Without the box, every enclosing future would contain several records, and be slow to move.
     let mut scoped = Box::pin(CALL.scope(RefCell::new(record), work));
     async move {
         let done = scoped.as_mut().await;

@@ -21,7 +21,8 @@ use crate::common::Failure;
 
 /// How long the refusals of a client and limit are remembered after the last one.
 const KEPT: Duration = Duration::from_secs(300);
-/// The combinations of client and limit that are remembered. The least recent one is forgotten first.
+/// The number of combinations of client and limit that are kept. The least recent one is removed
+/// first.
 const ROWS_MAX: usize = 64;
 /// Each combination is logged at most once in this period, and all together at most [`LINES_MAX`] times.
 const LOG_PERIOD: Duration = Duration::from_secs(10);
@@ -164,7 +165,7 @@ impl Recent {
         logs.then_some(count)
     }
 
-    /// Forgets the rows that are too old or too many.
+    /// Removes the rows that are too old or too many.
     pub(super) fn expire(&mut self, now: Instant) {
         while let Some(row) = self.rows.back()
             && (self.rows.len() > ROWS_MAX || now.duration_since(row.last) >= KEPT)
@@ -185,7 +186,7 @@ impl Connection {
     pub fn refuse(&self, limit: Limit, failure: Failure) -> Failure {
         let client = self.last_user().unwrap_or_else(|| self.anonymous().clone());
         self.report_refusal(&client, limit, failure.message());
-        *self.last_refusal().lock() = Some((Instant::now(), failure.clone()));
+        *self.last_refusal.lock() = Some((Instant::now(), failure.clone()));
         failure
     }
 
@@ -200,14 +201,14 @@ impl Connection {
         let Some(limit) = Limit::of(code, error) else { return };
         let is_same =
             |(at, last): &(Instant, Failure)| *at >= began && error.starts_with(last.message());
-        if !self.last_refusal().lock().as_ref().is_some_and(is_same) {
+        if !self.last_refusal.lock().as_ref().is_some_and(is_same) {
             self.report_refusal(client, limit, error);
         }
     }
 
     fn report_refusal(&self, client: &Client, limit: Limit, error: &str) {
         let (client, error) = (shortened(client.name()), shortened(error));
-        let logged = self.clients().refusals.lock().add(Instant::now(), client, limit, error);
+        let logged = self.clients.refusals.lock().add(Instant::now(), client, limit, error);
         let (Some(count), (limit, remedy)) = (logged, limit.describe()) else { return };
         let remote = self.ends().remote.map(|address| address.to_string());
         tracing::warn!(

@@ -154,7 +154,6 @@ impl Admission {
         }
     }
 
-    /// Returns the prefix quotas.
     pub(crate) fn quotas(&self) -> &PrefixQuotas {
         &self.quotas
     }

@@ -214,8 +214,8 @@ impl PrefixQuotas {
         }
     }
 
-    /// Waits until this member has applied what the cluster has committed. A member cannot tell otherwise
-    /// that it is behind, for example before it receives a snapshot.
+    /// Waits until this member has applied what the cluster has committed. Only this reveals that a
+    /// member is behind, for example before it receives a snapshot.
     async fn catch_up(&self) -> Result<(), Failure> {
         loop {
             let began_ms = self.status.clock().now_ms();

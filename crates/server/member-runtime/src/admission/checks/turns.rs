@@ -18,7 +18,7 @@ use crate::{
     common::Failure,
 };
 
-/// A write below this cost says how fast the cluster is, and is not worth holding back.
+/// A write below this cost is used to measure the cluster's latency, and is not worth delaying.
 const SMALL_COST: u64 = WRITE_WINDOW_MIN / 32;
 /// The interval at which a large write checks whether the backend has caught up.
 const BACKEND_POLL: Duration = Duration::from_millis(2);
@@ -111,7 +111,7 @@ impl Drop for WriteTurn {
     }
 }
 
-/// Drops a turn after so many microseconds.
+/// Drops a turn after `micros` microseconds.
 fn keep_for(turn: Turn, micros: u64) {
     if micros > 0 && tokio::runtime::Handle::try_current().is_ok() {
         executor::spawn(async move {

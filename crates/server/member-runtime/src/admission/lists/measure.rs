@@ -48,29 +48,29 @@ pub(super) async fn read(
     let pin = pin.map_or_else(|| super::pin(store, queries).map(Arc::new), Ok)?;
     let bytes_max = payer.as_ref().map_or(usize::MAX, |payer| payer.connection.response_max());
     let (mut sorting_bytes, mut sorting) = (SORTING_BYTES, None);
-    let (pass, answers) = 'attempt: loop {
+    let (pass, ranges) = 'attempt: loop {
         let mut pass = Pass::new(store, payer.clone(), bytes_max / KEPT_FRACTION, sorting_bytes);
-        let mut answers = Vec::with_capacity(queries.len());
+        let mut ranges = Vec::with_capacity(queries.len());
         for query in queries {
             let held = pass.meter.bytes();
             let query = RangeQuery { pinned: Some(pin.generation()), ..query.clone() };
-            let answer;
-            (pass, answer) = pass.measure(readers, &query).await?;
-            if let Some(answer) = answer {
-                answers.push(answer);
+            let range;
+            (pass, range) = pass.measure(readers, &query).await?;
+            if let Some(range) = range {
+                ranges.push(range);
                 continue;
             }
             if let Some(payer) = payer.as_ref().filter(|_| sorting_bytes >= bytes_max) {
                 return Err(payer.connection.too_large());
             }
-            // Nobody may wait for memory while holding a turn or other memory.
+            // A task must not wait for memory while holding a turn or other memory.
             drop((pass, sorting.take()));
             let expected = held + sorted_keys(store, &query) * (SELECTED_KEY_BYTES + 8);
             sorting_bytes = expected.max(2 * sorting_bytes).min(bytes_max);
             sorting = take_memory(payer.as_ref(), sorting_bytes, readers.patience).await?;
             continue 'attempt;
         }
-        break (pass, answers);
+        break (pass, ranges);
     };
     calls::note(|call| call.visited(pass.meter.keys() as u64));
     drop(sorting);
@@ -82,7 +82,7 @@ pub(super) async fn read(
         let (readers, store) = (readers.clone(), store.clone());
         lists.continue_with(Rest { readers, store, payer, cursors: rest, pin, _sorted: sorted });
     }
-    Ok((answers, Some(Box::new(lists))))
+    Ok((ranges, Some(Box::new(lists))))
 }
 
 fn limited(query: &RangeQuery, keys: usize) -> usize {
@@ -160,7 +160,7 @@ impl Pass {
         }
     }
 
-    /// Measures one range, and returns its answer unless sorting it needs more memory.
+    /// Measures one range. Returns its result, or `None` if sorting it needs more memory.
     async fn measure(
         mut self,
         readers: &RangeReaders,

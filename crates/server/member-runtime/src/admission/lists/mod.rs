@@ -42,8 +42,8 @@ const PAGE_BYTES: usize = 128 << 10;
 /// The size at which a chunk of a stream ends before its limit.
 const CHUNK_BYTES: usize = 4 << 20;
 
-/// The answers to some queries. If there are [`Lists`], those have the key-values, and each answer that
-/// is not empty has one empty key-value in their place.
+/// The results of some queries. If there are [`Lists`], those have the key-values, and each result
+/// that is not empty has one empty key-value in their place.
 pub type Read<A> = (A, Option<Box<Lists>>);
 
 /// The client on whose account ranges are read.
@@ -68,7 +68,7 @@ async fn take_turn(payer: Option<&Payer>, cost: u64) -> Option<Turn> {
     Some(Turn::request(&payer.connection, Queue::LongRead, cost, false)?.wait(&payer.client).await)
 }
 
-/// Reserves memory, for which it waits at most `patience`.
+/// Reserves memory, for which it waits at most `timeout`.
 async fn take_memory(
     payer: Option<&Payer>,
     bytes: usize,
@@ -109,7 +109,7 @@ pub struct RangeReaders {
 }
 
 impl RangeReaders {
-    /// Creates a pool of at most `threads` threads. A read waits for memory for at most `patience`.
+    /// Creates a pool of at most `threads` threads. A read waits for memory for at most `timeout`.
     pub(crate) fn new(threads: usize, patience: Duration) -> RangeReaders {
         RangeReaders { readers: Workers::new("range", threads, priority::set_background), patience }
     }
@@ -260,8 +260,8 @@ fn allowance(queries: &[RangeQuery]) -> Meter {
     Meter::trial(keys, bytes)
 }
 
-/// Charges the current call for a read on the connection's thread, and moves the key-values of a long
-/// response to its lists. Returns `None` if the answers must be discarded for lack of memory.
+/// Charges the current call for a read on the connection's thread, and moves the key-values of a
+/// long response to its lists. Returns `None` if the results must be discarded for lack of memory.
 fn keep_short(answers: &mut [RangeAnswer], meter: &Meter) -> Option<Option<Box<Lists>>> {
     let memory = calls::note(|call| {
         call.visited(meter.keys() as u64);

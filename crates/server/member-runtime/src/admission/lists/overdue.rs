@@ -22,7 +22,7 @@ const STALL: Duration = Duration::from_secs(10);
 /// The longest time for which a response may delay a compaction, or wait for the memory of a page.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(300);
 
-/// Tells a client that does not read from one that reads, or that waits for the member.
+/// Distinguishes a client that does not read from one that reads or that waits for the member.
 #[derive(Default)]
 pub(super) struct Progress(AtomicU8);
 

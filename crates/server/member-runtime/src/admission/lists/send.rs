@@ -45,11 +45,11 @@ impl Lists {
         Lists { sizes, kept, kept_bytes, share, rest: None }
     }
 
-    /// Takes the key-values out of complete answers, and leaves an empty one in place of each list.
-    pub fn take_from(answers: &mut [RangeAnswer], memory: Option<Reservation>) -> Lists {
+    /// Takes the key-values out of complete results, and leaves an empty one in place of each list.
+    pub fn take_from(results: &mut [RangeAnswer], memory: Option<Reservation>) -> Lists {
         let (mut sizes, mut kept) = (VecDeque::new(), VecDeque::new());
-        for answer in answers.iter_mut().filter(|answer| !answer.kvs.is_empty()) {
-            let kvs = std::mem::replace(&mut answer.kvs, vec![RawKeyValue::default()]);
+        for result in results.iter_mut().filter(|result| !result.kvs.is_empty()) {
+            let kvs = std::mem::replace(&mut result.kvs, vec![RawKeyValue::default()]);
             let (mut size, mut page, mut page_end) = (ListSize::default(), Vec::new(), PAGE_BYTES);
             for kv in kvs {
                 size.add(kv.0.len());
@@ -165,7 +165,7 @@ impl Rest {
         let payer = self.payer.as_ref();
         for mut cursor in cursors {
             while !cursor.is_done() {
-                let Ok(place) = sender.reserve().await else { return Ok(()) };
+                let Ok(slot) = sender.reserve().await else { return Ok(()) };
                 let mut memory = take_memory(payer, page_bytes, DELAY_MAX).await?;
                 let turn = take_turn(payer, fair::cost(0, page_bytes as u64, 250)).await;
                 let store = self.store.clone();
@@ -181,7 +181,7 @@ impl Rest {
                     memory.set_waits_for_client(true);
                 }
                 if !page.is_empty() {
-                    place.send(Ok((page, memory)));
+                    slot.send(Ok((page, memory)));
                 }
             }
         }

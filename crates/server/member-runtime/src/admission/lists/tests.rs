@@ -25,7 +25,7 @@ fn key(number: usize) -> Bytes {
     format!("key-{number:06}").into()
 }
 
-/// A store with so many keys, each put in a transaction with 99 others.
+/// Returns a store with `keys` keys, which are put in transactions of 100.
 fn store(keys: usize) -> Arc<Store> {
     store_in(Arc::new(MemBackend::new()), keys)
 }
@@ -77,25 +77,25 @@ async fn begin(
     calls::within(record, measure::read(&readers(), store, queries, None)).await.0
 }
 
-/// Puts the key-values of the lists into their answers, and checks their measured sizes.
+/// Puts the key-values of the lists into their results, and checks their measured sizes.
 async fn complete(
-    (mut answers, lists): Read<Vec<RangeAnswer>>,
+    (mut results, lists): Read<Vec<RangeAnswer>>,
 ) -> Result<Vec<RangeAnswer>, Failure> {
-    let Some(mut lists) = lists else { return Ok(answers) };
+    let Some(mut lists) = lists else { return Ok(results) };
     let mut sizes = lists.sizes().clone().into_iter();
-    for answer in answers.iter_mut().filter(|answer| !answer.kvs.is_empty()) {
+    for result in results.iter_mut().filter(|result| !result.kvs.is_empty()) {
         let (measured, mut size) = (sizes.next().unwrap(), mvcc::ListSize::default());
-        answer.kvs.clear();
+        result.kvs.clear();
         while size.keys < measured.keys {
             for value in lists.next_page().await? {
                 size.add(value.length());
                 let Value::Plain(kv) = value else { panic!("this backend does not compress") };
-                answer.kvs.push(kv);
+                result.kvs.push(kv);
             }
         }
         assert_eq!(size, measured);
     }
-    Ok(answers)
+    Ok(results)
 }
 
 #[tokio::test]
@@ -230,15 +230,15 @@ fn poll<F: Future>(future: std::pin::Pin<&mut F>) -> Poll<F::Output> {
     future.poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// Keeps all threads that read busy until the senders are dropped.
+/// Keeps all reader threads busy until the senders are dropped.
 async fn occupied(lists: &RangeReaders) -> Vec<mpsc::Sender<()>> {
-    let (told, began) = mpsc::channel();
+    let (started, began) = mpsc::channel();
     let mut held = Vec::new();
     for _ in 0..THREADS {
         let (sender, receiver) = mpsc::channel::<()>();
-        let told = told.clone();
+        let started = started.clone();
         let mut run = Box::pin(lists.run(move || {
-            told.send(()).unwrap();
+            started.send(()).unwrap();
             let _released = receiver.recv();
         }));
         assert!(poll(run.as_mut()).is_pending());
@@ -249,13 +249,13 @@ async fn occupied(lists: &RangeReaders) -> Vec<mpsc::Sender<()>> {
 }
 
 #[tokio::test]
-async fn the_thread_that_asks_reads_what_is_short_and_no_more() {
+async fn the_calling_thread_serves_only_short_reads() {
     let (lists, store) = (readers(), store(3000));
     let held = occupied(&lists).await;
     let short = RangeQuery { range: KeyRange::Span(key(0), key(200)), ..all() };
     let mut short = pin!(lists.range(&store, short));
-    let Poll::Ready(Ok((answer, None))) = poll(short.as_mut()) else { panic!("it waits") };
-    assert_eq!(answer.kvs.len(), 200);
+    let Poll::Ready(Ok((result, None))) = poll(short.as_mut()) else { panic!("it waits") };
+    assert_eq!(result.kvs.len(), 200);
     let newest =
         RangeQuery { order: SortOrder::Descend, target: SortTarget::Mod, limit: 1, ..all() };
     assert!(poll(pin!(lists.range(&store, newest))).is_pending());

@@ -46,13 +46,9 @@ const HEADER: u32 = 100;
 /// A request to propose, without its header.
 #[derive(Debug)]
 pub enum Proposal {
-    /// A put.
     Put(PutRequest),
-    /// A deletion of a key range.
     DeleteRange(DeleteRangeRequest),
-    /// A transaction.
     Txn(TxnRequest),
-    /// Any other request.
     Other(Box<InternalRaftRequest>),
 }
 
@@ -201,7 +197,6 @@ pub async fn expire_waits(proposer: Arc<Proposer>, clients: Arc<Clients>) {
 }
 
 impl Proposer {
-    /// Creates a proposer that submits to `node_inbox`.
     pub(crate) fn new(
         status: Arc<MemberStatus>,
         observers: Arc<Observers>,
@@ -214,7 +209,6 @@ impl Proposer {
         Proposer { status, observers, ids, waiters, pending, has_reads, node_inbox, window }
     }
 
-    /// Returns the status of this member.
     pub fn status(&self) -> &Arc<MemberStatus> {
         &self.status
     }
@@ -225,7 +219,6 @@ impl Proposer {
         &self.node_inbox
     }
 
-    /// Returns the requests that wait for their results.
     pub(crate) fn waiters(&self) -> &Waiters<Outcome> {
         &self.waiters
     }
@@ -287,7 +280,6 @@ impl Proposer {
         }
     }
 
-    /// Returns the port for metrics and the audit log.
     pub(crate) fn observers(&self) -> &Observers {
         &self.observers
     }
@@ -342,8 +334,8 @@ impl Proposer {
     pub(crate) async fn outcome(&self, mut sent: Sent<'_>) -> Outcome {
         let ended = sent.wait.result().await;
         if let Some(Pending { kind, began, .. }) = &sent.pending {
-            let answered = matches!(ended, Ended::Answered(_));
-            self.observers.metrics().observe_request(kind.name(), answered, began.elapsed());
+            let has_result = matches!(ended, Ended::Answered(_));
+            self.observers.metrics().observe_request(kind.name(), has_result, began.elapsed());
         }
         match ended {
             Ended::Answered(mut outcome) => {
@@ -414,7 +406,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn proposals_are_encoded_as_the_message_that_they_are() {
+    fn proposals_are_encoded_like_internal_raft_requests() {
         let header = RequestHeader { id: 7 << 50, username: "who".into(), auth_revision: 3 };
         let put = PutRequest { key: "k".into(), value: "v".into(), lease: 5, ..Default::default() };
         let delete = DeleteRangeRequest { key: "k".into(), prev_kv: true, ..Default::default() };

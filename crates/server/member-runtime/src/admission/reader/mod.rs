@@ -1,4 +1,4 @@
-//! The port that makes reads linearizable. Readers wait here, and [`rounds`] serves them.
+//! The [`Reader`], which makes reads linearizable. Reads wait here, and [`rounds`] serves them.
 
 mod rounds;
 
@@ -16,16 +16,16 @@ use crate::{
     telemetry::Observers,
 };
 
-/// How long one attempt waits for its answer before a new id is sent.
+/// How long a ReadIndex request waits for its response before it is sent again with a new ID.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// A task that waits, and the thread that it is on.
+/// A waiting read, and the thread that runs its task.
 type Waiter = (Option<Arc<ThreadQueue>>, oneshot::Sender<Result<(), Failure>>);
 
-/// An id that raft was asked under, and the index that it answered.
-type Answer = (u64, RaftIndex);
+/// The ID of a ReadIndex request, and the index that Raft has confirmed.
+type Confirmation = (u64, RaftIndex);
 
-/// Readers that wait, and the way of raft's answers to the task that runs their rounds.
+/// Queues linearizable reads, and passes Raft's read indexes to the task that runs their rounds.
 pub struct Reader {
     status: Arc<MemberStatus>,
     observers: Arc<Observers>,
@@ -33,11 +33,11 @@ pub struct Reader {
     /// The IDs of ReadIndex requests.
     ids: RequestIds,
     reads: Mutex<Reads<Waiter>>,
-    answers: Mutex<Option<mpsc::UnboundedSender<Answer>>>,
+    confirmations: Mutex<Option<mpsc::UnboundedSender<Confirmation>>>,
 }
 
 impl Reader {
-    /// A port without readers. A round takes at most as long as a request may.
+    /// Creates a reader whose rounds time out after the request timeout.
     pub(crate) fn new(
         status: Arc<MemberStatus>,
         observers: Arc<Observers>,
@@ -47,13 +47,14 @@ impl Reader {
         let timeout = status.limits().request_timeout;
         let (timeout_ms, retry_ms) = (timeout.as_millis() as u64, RETRY.as_millis() as u64);
         let reads = Mutex::new(Reads::new(Limits { timeout_ms, retry_ms, hurry_ms: HURRY_MS }));
-        Reader { status, observers, node_inbox, ids, reads, answers: Mutex::new(None) }
+        Reader { status, observers, node_inbox, ids, reads, confirmations: Mutex::new(None) }
     }
 
-    /// Raft's answer to the attempt `id`: reads are linearizable from `index` on.
+    /// Delivers Raft's response to the request `id`: reads are linearizable once `index` is
+    /// applied.
     pub(crate) fn answer(&self, id: u64, index: RaftIndex) {
-        if let Some(answers) = &*self.answers.lock() {
-            let _nobody_waits = answers.send((id, index));
+        if let Some(confirmations) = &*self.confirmations.lock() {
+            let _is_idle = confirmations.send((id, index));
         }
     }
 }

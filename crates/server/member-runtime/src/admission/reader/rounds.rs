@@ -1,7 +1,7 @@
-//! Linearizable reads: a task runs the rounds of `member_core::reads` for as long as somebody waits, with
-//! clocks, log lines and metrics.
+//! Runs the ReadIndex rounds of `member_core::reads` in a task for as long as reads are waiting,
+//! and adds timers, logging and metrics.
 //!
-//! A member without others that leads needs no rounds: whatever has been acknowledged, it has applied
+//! A leader without peers needs no rounds, because it has applied everything that was acknowledged
 //! (`raft_node::Node::serves_reads_alone`).
 
 use std::{sync::Arc, time::Duration};
@@ -18,26 +18,27 @@ use tokio::{
     time::sleep,
 };
 
-use super::{Answer, RETRY, Reader, Waiter};
+use super::{Confirmation, RETRY, Reader, Waiter};
 use crate::common::{Failure, NodeEvent};
 
 impl Reader {
-    /// Returns once a read of the shared stores is linearizable: after a round that began after this call,
-    /// with its index applied.
+    /// Waits until a local read is linearizable: a round that began after this call has finished,
+    /// and its index is applied.
     pub async fn linearizable(self: &Arc<Self>) -> Result<(), Failure> {
         if self.status.progress().serves_reads() {
             return Ok(());
         }
         let (sender, receiver) = oneshot::channel();
         if self.reads.lock().join((ThreadQueue::current(), sender)) {
-            // Not among the member's tasks: waking another thread twice a round costs a third of the reads.
+            // The task runs on this thread, because waking another thread twice per round costs a
+            // third of the read throughput.
             executor::spawn(run_rounds(self.clone()));
         }
         receiver.await.unwrap_or_else(|_| Err(Error::Stopped.into()))
     }
 
-    /// Whether this member still leads. One whose ticks stalled may have been replaced without
-    /// knowing: it asks a quorum.
+    /// Returns whether this member is still the leader. If its ticks have stalled, it may have been
+    /// replaced without noticing, so it confirms that with a quorum.
     pub(crate) async fn ensure_leadership(self: &Arc<Self>) -> bool {
         if !self.status.events().is_tick_late(self.status.clock().now_ms()) {
             return true;
@@ -49,9 +50,9 @@ impl Reader {
         self.status.leads()
     }
 
-    /// Whether a quorum confirms, after this call began, that this member is the leader. A leader that
-    /// was paused may have been replaced without noticing. On success, everything that any member had
-    /// acknowledged before this call has been applied here.
+    /// Returns whether a quorum confirms, after this call began, that this member is the leader. A
+    /// leader that was paused may have been replaced without noticing. On success, everything that
+    /// any member had acknowledged before this call has been applied here.
     pub(crate) async fn is_confirmed_leader(self: &Arc<Self>) -> bool {
         let term = self.status.progress().term();
         self.linearizable().await.is_ok()
@@ -60,30 +61,30 @@ impl Reader {
     }
 }
 
-/// Runs rounds until nobody waits.
+/// Runs rounds until no read is waiting.
 async fn run_rounds(reader: Arc<Reader>) {
     let mut events = Events::new(&reader);
     loop {
         let now_ms = reader.status.clock().now_ms();
         let step = reader.reads.lock().step(now_ms);
         match step {
-            Step::Ask { unanswered } => ask(&reader, unanswered, now_ms),
+            Step::Ask { unanswered } => request_index(&reader, unanswered, now_ms),
             Step::Hurry => reader.node_inbox.handle_or_push(NodeEvent::HurryReads),
             Step::Wait { until_ms, index } => {
                 let at_most = Duration::from_millis(until_ms.saturating_sub(now_ms));
                 events.next(&reader, at_most, index).await;
             }
             Step::Ended(readers, outcome) => {
-                answer_readers(readers, &outcome.map_err(|failed| explain(&reader, failed)));
-                events.pass_over();
+                wake_readers(readers, &outcome.map_err(|failed| report_failure(&reader, failed)));
+                events.skip_pending();
             }
             Step::Idle => return,
         }
     }
 }
 
-/// Asks raft for an index, for the first time or again.
-fn ask(reader: &Reader, unanswered: Option<u64>, now_ms: u64) {
+/// Sends a ReadIndex request, which is a retry if an earlier one is `unanswered`.
+fn request_index(reader: &Reader, unanswered: Option<u64>, now_ms: u64) {
     if let Some(id) = unanswered {
         tracing::warn!(
             "sent-request-id" = id,
@@ -96,8 +97,8 @@ fn ask(reader: &Reader, unanswered: Option<u64>, now_ms: u64) {
     reader.node_inbox.handle_or_push(NodeEvent::ReadIndex { id });
 }
 
-/// Counts and logs a round that served nobody; returns what its readers are told.
-fn explain(reader: &Reader, failed: Failed) -> Failure {
+/// Counts and logs a failed round, and returns the error for its reads.
+fn report_failure(reader: &Reader, failed: Failed) -> Failure {
     if failed != Failed::Unapplied {
         reader.observers.metrics().read_indexes_failed.inc();
     }
@@ -115,7 +116,7 @@ fn explain(reader: &Reader, failed: Failed) -> Failure {
     }
 }
 
-fn answer_readers(readers: Vec<Waiter>, result: &Result<(), Failure>) {
+fn wake_readers(readers: Vec<Waiter>, result: &Result<(), Failure>) {
     let mut batch = JobBatch::default();
     for (home, reader) in readers {
         batch.add(home, (reader, result.clone()));
@@ -125,29 +126,29 @@ fn answer_readers(readers: Vec<Waiter>, result: &Result<(), Failure>) {
     });
 }
 
-/// Everything that a round may wait for.
+/// The events that a round may wait for.
 struct Events {
-    answers: mpsc::UnboundedReceiver<Answer>,
+    confirmations: mpsc::UnboundedReceiver<Confirmation>,
     leader: watch::Receiver<u64>,
     first_commit: watch::Receiver<u64>,
 }
 
 impl Events {
-    /// Events from now on.
     fn new(reader: &Reader) -> Events {
-        let (sender, answers) = mpsc::unbounded_channel();
-        *reader.answers.lock() = Some(sender);
+        let (sender, confirmations) = mpsc::unbounded_channel();
+        *reader.confirmations.lock() = Some(sender);
         let leader = reader.status.progress().watch_leader();
-        Events { answers, leader, first_commit: reader.status.events().watch_first_commit() }
+        Events { confirmations, leader, first_commit: reader.status.events().watch_first_commit() }
     }
 
-    /// Forgets changes of before the round that is about to begin.
-    fn pass_over(&mut self) {
+    /// Ignores the changes that happened before the next round.
+    fn skip_pending(&mut self) {
         self.leader.mark_unchanged();
         self.first_commit.mark_unchanged();
     }
 
-    /// Tells the round of the next event. `index` is the entry whose application it waits for.
+    /// Waits for the next event and passes it to the round. `index` is the entry that the round
+    /// waits to be applied.
     async fn next(&mut self, reader: &Reader, at_most: Duration, index: Option<RaftIndex>) {
         let applied = async {
             match index {
@@ -158,7 +159,7 @@ impl Events {
         let reads = &reader.reads;
         tokio::select! {
             biased;
-            Some((id, index)) = self.answers.recv() => reads.lock().confirmed(id, index),
+            Some((id, index)) = self.confirmations.recv() => reads.lock().confirmed(id, index),
             () = applied => reads.lock().applied(reader.status.progress().applied()),
             changed = self.leader.changed() => {
                 changed.expect("the sender is in the status");
