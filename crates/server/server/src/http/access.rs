@@ -1,5 +1,5 @@
-//! Checks access to the HTTP paths of the client listener: names of this host, origins of scripts, and
-//! certificates that the gateway would not pass on (`docs/internals/spec/http.md`, section 1).
+//! Checks access to the HTTP paths of the client listener: the host whitelist, CORS origins, and
+//! client certificates that the gateway would ignore (`docs/internals/spec/http.md`, section 1).
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use tonic::body::Body;
 
 use member_runtime::{auth::CommonName, status::MemberStatus};
 
-/// Marks the requests of connections with TLS.
+/// Marks the requests of TLS connections.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Encrypted;
 
@@ -23,7 +23,7 @@ pub(crate) struct Access {
     origins: Option<BTreeSet<String>>,
     /// `--enable-grpc-gateway`.
     pub(super) gateway: bool,
-    /// Whether `/debug/pprof/` is there: `--enable-pprof`, or a log of debug level.
+    /// Whether `/debug/pprof/` is served, which `--enable-pprof` and the debug log level enable.
     pub(super) pprof: bool,
     /// `--enable-v2`.
     pub(super) v2: bool,
@@ -31,14 +31,13 @@ pub(crate) struct Access {
     pub(super) cert_auth: bool,
 }
 
-/// The words of a flag; `None` when it allows everything.
-fn listed(words: impl Iterator<Item = String>) -> Option<BTreeSet<String>> {
-    let words: BTreeSet<String> = words.collect();
-    (!words.is_empty() && !words.contains("*")).then_some(words)
+/// Returns the values of a flag, or `None` if it allows everything.
+fn listed(values: impl Iterator<Item = String>) -> Option<BTreeSet<String>> {
+    let values: BTreeSet<String> = values.collect();
+    (!values.is_empty() && !values.contains("*")).then_some(values)
 }
 
 impl Access {
-    /// The rules that flags make.
     pub(crate) fn new(config: &Config) -> Access {
         Access {
             hosts: listed(config.host_whitelist().iter().cloned()),
@@ -79,7 +78,7 @@ impl Access {
         None
     }
 
-    /// The headers that let a script of the request's origin see the answer.
+    /// Returns the headers that let a script from the request's origin read the response.
     pub(super) fn cors_headers(&self, request: &HeaderMap) -> HeaderMap {
         let origin = match &self.origins {
             None => HeaderValue::from_static("*"),
@@ -102,7 +101,7 @@ impl Access {
     }
 }
 
-/// The host that a request names, without a port.
+/// Returns the host of a request without its port.
 fn host_name<B>(request: &Request<B>) -> &str {
     let given = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
     let authority = request.uri().authority().map(|authority| authority.as_str());
@@ -167,17 +166,17 @@ mod tests {
 
     #[test]
     fn only_allowed_origins_get_cors_headers() {
-        let asked = |access: &Access, origin: &'static str| {
+        let allowed_for = |access: &Access, origin: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::ORIGIN, HeaderValue::from_static(origin));
-            let answer = access.cors_headers(&headers);
-            let allowed = answer.get(header::ACCESS_CONTROL_ALLOW_ORIGIN);
-            (allowed.map(|origin| origin.to_str().unwrap().to_owned()), answer.len())
+            let response = access.cors_headers(&headers);
+            let allowed = response.get(header::ACCESS_CONTROL_ALLOW_ORIGIN);
+            (allowed.map(|origin| origin.to_str().unwrap().to_owned()), response.len())
         };
-        assert_eq!(asked(&access(&["*"]), "http://a"), (Some("*".to_owned()), 3));
-        assert_eq!(asked(&access(&[]), "http://a"), (Some("*".to_owned()), 3));
+        assert_eq!(allowed_for(&access(&["*"]), "http://a"), (Some("*".to_owned()), 3));
+        assert_eq!(allowed_for(&access(&[]), "http://a"), (Some("*".to_owned()), 3));
         let one = access(&["http://a:1"]);
-        assert_eq!(asked(&one, "http://a:1"), (Some("http://a:1".to_owned()), 3));
-        assert_eq!(asked(&one, "http://b:1"), (None, 0));
+        assert_eq!(allowed_for(&one, "http://a:1"), (Some("http://a:1".to_owned()), 3));
+        assert_eq!(allowed_for(&one, "http://b:1"), (None, 0));
     }
 }

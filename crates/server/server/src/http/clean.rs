@@ -1,19 +1,20 @@
-//! Paths as Go's router wants them: without empty parts, `.` and `..`, whether these are written
-//! plainly or as escapes. Rights are judged by paths, so what is asked for must be what is judged.
+//! Normalizes URL paths as Go's router does. It removes empty segments, `.` and `..`, even if they
+//! are percent-encoded. Permissions are checked against paths, so the checked path must be the one
+//! that is served.
 
 use go_text::{
     escape::{Part, escape, unescape},
     path::canonical,
 };
 
-/// The path that a client is sent to when its own is not clean, escaped. `None` for one that is, and
-/// for one whose escapes are none.
-pub(super) fn other_path(path: &str) -> Option<String> {
+/// Returns the escaped path to redirect a client to. Returns `None` if its path is clean or has
+/// invalid escapes.
+pub(super) fn redirect_target(path: &str) -> Option<String> {
     if !path.contains('%') {
         let clean = canonical(path);
         return (clean != path).then(|| escape(&clean, Part::Path));
     }
-    // Escaped anew, slashes and dots stand plainly.
+    // Escaping the path again leaves slashes and dots unescaped.
     let plain = escape(unescape(path, Part::Path).ok()?, Part::Path);
     Some(canonical(&plain)).filter(|clean| *clean != plain)
 }
@@ -37,11 +38,11 @@ mod tests {
             ("/v2/keys/%2e/%ff", "/v2/keys/%FF"),
         ] {
             let expected = clean.replace('*', "%2A");
-            assert_eq!(other_path(path).as_deref(), Some(&expected[..]), "{path}");
-            assert_eq!(other_path(&expected), None, "{path}");
+            assert_eq!(redirect_target(path).as_deref(), Some(&expected[..]), "{path}");
+            assert_eq!(redirect_target(&expected), None, "{path}");
         }
         for path in ["/", "/v2/keys/a%2Fb", "/v2/keys/%zz/..", "/a/...", "/%252e%252e/x"] {
-            assert_eq!(other_path(path), None, "{path}");
+            assert_eq!(redirect_target(path), None, "{path}");
         }
     }
 }

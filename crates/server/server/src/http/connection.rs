@@ -34,10 +34,10 @@ pub(crate) async fn serve(bound: Bound, handle: Handle, settings: HttpSettings, 
     let (cut_off, cut) = watch::channel(());
     loop {
         let next = async {
-            let place = free.clone().acquire_owned().await.expect("the semaphore stays open");
-            (place, listener.accept().await)
+            let permit = free.clone().acquire_owned().await.expect("the semaphore stays open");
+            (permit, listener.accept().await)
         };
-        let (place, accepted) = tokio::select! {
+        let (permit, accepted) = tokio::select! {
             next = next => next,
             () = handle.progress().wait_stopping() => break,
         };
@@ -52,8 +52,8 @@ pub(crate) async fn serve(bound: Bound, handle: Handle, settings: HttpSettings, 
         let (acceptor, router) = (acceptor.clone(), router.clone());
         let (mut cut, alive) = (cut.clone(), alive.clone());
         cores.spawn(move || async move {
-            let (_place, _alive) = (place, alive);
-            let socket = match socket.arrive() {
+            let (_permit, _alive) = (permit, alive);
+            let socket = match socket.register() {
                 Ok(socket) => socket,
                 Err(error) => {
                     tracing::warn!(%error, "failed to register a client connection with its worker thread; closing it");
@@ -90,7 +90,7 @@ impl Moving {
     }
 
     /// Registers the socket with this thread's runtime.
-    fn arrive(self) -> io::Result<tls::Socket> {
+    fn register(self) -> io::Result<tls::Socket> {
         match self {
             Moving::Tcp(stream) => tokio::net::TcpStream::from_std(stream).map(tls::Socket::Tcp),
             Moving::Unix(stream) => tokio::net::UnixStream::from_std(stream).map(tls::Socket::Unix),

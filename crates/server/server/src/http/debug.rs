@@ -1,4 +1,4 @@
-//! `/debug/vars` and `/debug/pprof/` (`docs/internals/spec/http.md`, section 1).
+//! Serves `/debug/vars` and `/debug/pprof/` (`docs/internals/spec/http.md`, section 1).
 
 use api::ids::MemberId;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
@@ -13,12 +13,13 @@ use tonic::body::Body;
 
 use member_runtime::{disk::StoreHandle, telemetry::metrics::open_files_max};
 
-/// Bytes of a request for names.
+/// The size limit of a request for symbol names.
 const SYMBOLS_BYTES_MAX: usize = 1 << 20;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// Answers a path below `/debug/`, profiles only with `pprof`; gives back requests for anything else.
+/// Serves a path below `/debug/`, and profiles only if `pprof` is set. Returns any other request as
+/// the error.
 pub(super) async fn route(
     handle: &StoreHandle,
     pprof: bool,
@@ -93,7 +94,7 @@ fn attachment(name: &str, bytes: Vec<u8>) -> Response<Body> {
     response
 }
 
-/// The variables as Go's expvar writes them: one a line, by name.
+/// Formats the variables as Go's expvar does: one per line, sorted by name.
 fn variables(handle: &StoreHandle) -> String {
     let line: Vec<String> =
         std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
@@ -108,7 +109,7 @@ fn variables(handle: &StoreHandle) -> String {
     format!("{{\n{}\n}}\n", lines.join(",\n"))
 }
 
-/// The numbers of Go's memory statistics that mean something here.
+/// Returns those of Go's memory statistics that have an equivalent here.
 fn memory() -> Value {
     let memory = Memory::now();
     let (in_use, private) = (memory.in_use, memory.private);

@@ -1,6 +1,6 @@
-//! `/health`, `/livez` and `/readyz` (`docs/internals/spec/http.md`, sections 1.1 and 1.2).
+//! Serves `/health`, `/livez` and `/readyz` (`docs/internals/spec/http.md`, sections 1.1 and 1.2).
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use api::{
     etcdserverpb::{AlarmType, RangeRequest},
@@ -13,30 +13,7 @@ use mvcc::RangeQuery;
 use tonic::body::Body;
 
 use crate::v2http::Form;
-use member_runtime::{
-    admission::Reader, common::Failure, disk::StoreHandle, handle::Handle, status::MemberStatus,
-    telemetry::Observers,
-};
-
-/// The ports that checks of health ask.
-#[derive(Clone)]
-pub(crate) struct Probes {
-    status: Arc<MemberStatus>,
-    observers: Arc<Observers>,
-    reader: Arc<Reader>,
-    store: StoreHandle,
-}
-
-impl From<&Handle> for Probes {
-    fn from(handle: &Handle) -> Probes {
-        Probes {
-            status: handle.status().clone(),
-            observers: handle.observers().clone(),
-            reader: handle.reader().clone(),
-            store: handle.store().clone(),
-        }
-    }
-}
+use member_runtime::{common::Failure, handle::Handle, telemetry::trace};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
@@ -54,7 +31,6 @@ const READYZ: &[Check] =
     &[Check::DataCorruption, Check::SerializableRead, Check::LinearizableRead, Check::NonLearner];
 
 impl Check {
-    /// The check of this name.
     fn named(name: &str, checks: &[Check]) -> Option<Check> {
         checks.iter().copied().find(|check| check.name() == name)
     }
@@ -68,19 +44,19 @@ impl Check {
         }
     }
 
-    /// Runs the check; the reason when it fails.
-    async fn run(self, ports: &Probes) -> Result<(), String> {
+    /// Runs the check. The error is the reason for its failure.
+    async fn run(self, member: &Handle) -> Result<(), String> {
         match self {
             Check::DataCorruption => {
-                let corrupt = ports.status.shared().alarms().has(AlarmType::Corrupt);
+                let corrupt = member.status().shared().alarms().has(AlarmType::Corrupt);
                 if corrupt {
                     return Err("alarm activated: CORRUPT".to_owned());
                 }
-                ports.store.damaged().reason().map_or(Ok(()), Err)
+                member.store().damaged().reason().map_or(Ok(()), Err)
             }
-            Check::SerializableRead => probe(ports, true).await,
-            Check::LinearizableRead => probe(ports, false).await,
-            Check::NonLearner if ports.status.is_learner() => {
+            Check::SerializableRead => probe(member, true).await,
+            Check::LinearizableRead => probe(member, false).await,
+            Check::NonLearner if member.status().is_learner() => {
                 Err("not supported for learner".to_owned())
             }
             Check::NonLearner => Ok(()),
@@ -88,8 +64,8 @@ impl Check {
     }
 }
 
-/// Answers the health paths; `None` for every other path.
-pub(crate) async fn route<B>(ports: &Probes, request: &Request<B>) -> Option<Response<Body>> {
+/// Serves the health paths. Returns `None` for any other path.
+pub(crate) async fn route<B>(member: &Handle, request: &Request<B>) -> Option<Response<Body>> {
     let path = request.uri().path();
     let query = Form::of_query(request.uri().query().unwrap_or_default());
     let refuse = request.method() != Method::GET;
@@ -98,7 +74,7 @@ pub(crate) async fn route<B>(ports: &Probes, request: &Request<B>) -> Option<Res
             tracing::warn!("status-code" = 405, "/health error");
             return Some(method_not_allowed("GET"));
         }
-        return Some(health(ports, &query).await);
+        return Some(health(member, &query).await);
     }
     let (kind, checks) = checks_of(path)?;
     if refuse {
@@ -107,7 +83,7 @@ pub(crate) async fn route<B>(ports: &Probes, request: &Request<B>) -> Option<Res
     }
     let is_root = path.len() == kind.len() + 1;
     let checks = if is_root { without_excluded(checks, &query) } else { checks };
-    let (lines, failed) = run_checks(ports, kind, &checks).await;
+    let (lines, failed) = run_checks(member, kind, &checks).await;
     if failed {
         tracing::error!(path, reason = lines, "status-code" = 503, "Health check error");
         return Some(go_error(StatusCode::SERVICE_UNAVAILABLE, &lines));
@@ -120,7 +96,7 @@ pub(crate) async fn route<B>(ports: &Probes, request: &Request<B>) -> Option<Res
     Some(response)
 }
 
-/// The checks that a path stands for: all of a kind, or one.
+/// Returns the checks that a path names: all of one kind, or a single one.
 fn checks_of(path: &str) -> Option<(&'static str, Vec<Check>)> {
     [("livez", LIVEZ), ("readyz", READYZ)].into_iter().find_map(|(kind, checks)| {
         match path.strip_prefix('/')?.strip_prefix(kind)? {
@@ -147,14 +123,14 @@ fn without_excluded(mut checks: Vec<Check>, query: &Form) -> Vec<Check> {
     checks
 }
 
-/// A line for each check, and whether one failed.
-async fn run_checks(ports: &Probes, kind: &str, checks: &[Check]) -> (String, bool) {
+/// Returns a line of output for each check, and whether any has failed.
+async fn run_checks(member: &Handle, kind: &str, checks: &[Check]) -> (String, bool) {
     let mut lines = String::new();
     let mut failed = false;
     for check in checks {
         let name = check.name();
-        let result = check.run(ports).await;
-        ports.observers.metrics().checks.record(kind, name, result.is_ok());
+        let result = check.run(member).await;
+        member.observers().metrics().checks.record(kind, name, result.is_ok());
         match result {
             Ok(()) => lines.push_str(&format!("[+]{name} ok\n")),
             Err(reason) => {
@@ -166,48 +142,48 @@ async fn run_checks(ports: &Probes, kind: &str, checks: &[Check]) -> (String, bo
     (lines, failed)
 }
 
-/// `/health`: alarms, then the leader, then a read.
-async fn health(ports: &Probes, query: &Form) -> Response<Body> {
-    let Some(reason) = sickness(ports, query).await else {
-        ports.observers.metrics().health_success.inc();
+/// Serves `/health`, which checks the alarms, then the leader, and then a read.
+async fn health(member: &Handle, query: &Form) -> Response<Body> {
+    let Some(reason) = problem(member, query).await else {
+        member.observers().metrics().health_success.inc();
         return reply(StatusCode::OK, TEXT, r#"{"health":"true","reason":""}"#);
     };
-    ports.observers.metrics().health_failures.inc();
+    member.observers().metrics().health_failures.inc();
     let reason = reason.replace('\\', "\\\\").replace('"', "\\\"");
     let body = format!(r#"{{"health":"false","reason":"{reason}"}}"#);
     tracing::warn!(output = body, "status-code" = 503, "/health error");
     go_error(StatusCode::SERVICE_UNAVAILABLE, &body)
 }
 
-async fn sickness(ports: &Probes, query: &Form) -> Option<String> {
+async fn problem(member: &Handle, query: &Form) -> Option<String> {
     let serializable = query.get("serializable") == Some(b"true");
     let excluded = |name: &str| query.all("exclude").iter().any(|value| value == name.as_bytes());
     for (alarm, name) in [(AlarmType::Nospace, "NOSPACE"), (AlarmType::Corrupt, "CORRUPT")] {
-        if ports.status.shared().alarms().has(alarm) && !excluded(name) {
+        if member.status().shared().alarms().has(alarm) && !excluded(name) {
             tracing::warn!(alarm = name, "serving /health false due to an alarm");
             return Some(format!("ALARM {name}"));
         }
     }
-    if let Some(reason) = ports.store.damaged().reason()
+    if let Some(reason) = member.store().damaged().reason()
         && !excluded("CORRUPT")
     {
         tracing::warn!(reason, "serving /health false; the backend is corrupt");
         return Some(reason);
     }
-    if !serializable && ports.status.progress().leader() == MemberId(0) {
+    if !serializable && member.status().progress().leader() == MemberId(0) {
         tracing::warn!("serving /health false; no leader");
         return Some("RAFT NO LEADER".to_owned());
     }
-    let error = probe(ports, serializable).await.err()?;
+    let error = probe(member, serializable).await.err()?;
     tracing::warn!(error, "serving /health false; Range fails");
     Some(format!("RANGE ERROR:{error}"))
 }
 
 /// Reads one key, linearizably unless `serializable`.
-async fn probe(ports: &Probes, serializable: bool) -> Result<(), String> {
+async fn probe(member: &Handle, serializable: bool) -> Result<(), String> {
     let read = async {
         if !serializable {
-            ports.reader.linearizable().await?;
+            member.reader().linearizable().await?;
         }
         let request = RangeRequest {
             key: Bytes::from_static(b"\0"),
@@ -215,13 +191,12 @@ async fn probe(ports: &Probes, serializable: bool) -> Result<(), String> {
             keys_only: true,
             ..RangeRequest::default()
         };
-        ports.status.shared().store().range(&RangeQuery::from(&request))?;
+        member.status().shared().store().range(&RangeQuery::from(&request))?;
         Ok::<(), Failure>(())
     };
-    let told = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
-    let span =
-        ports.observers.tracer().own("range", member_runtime::telemetry::trace::range(&told));
-    let read = member_runtime::telemetry::trace::within(span, read).await;
+    let traced = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
+    let span = member.observers().tracer().own("range", trace::range(&traced));
+    let read = trace::within(span, read).await;
     read.map_err(|failure: Failure| failure.message().to_owned())
 }
 
@@ -230,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_stands_for_all_checks_or_one() {
+    fn a_path_names_all_checks_or_one() {
         let of = |path| checks_of(path).map(|(kind, checks)| (kind, checks.len()));
         assert_eq!(of("/livez"), Some(("livez", 1)));
         assert_eq!(of("/readyz"), Some(("readyz", 4)));

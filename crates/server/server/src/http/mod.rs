@@ -1,5 +1,5 @@
-//! The client listener: HTTP/1 and HTTP/2 on one port, gRPC told from plain HTTP by its content
-//! type (`docs/internals/spec/http.md`, section 1).
+//! The client listener. It serves HTTP/1 and HTTP/2 on one port, and distinguishes gRPC from plain
+//! HTTP by the content type (`docs/internals/spec/http.md`, section 1).
 
 pub(crate) mod access;
 mod clean;

@@ -1,4 +1,5 @@
-//! Plain HTTP paths: health, version, metrics (`docs/internals/spec/http.md`, section 1).
+//! Serves the plain HTTP paths: health checks, `/version` and `/metrics`
+//! (`docs/internals/spec/http.md`, section 1).
 
 use std::io::Write as _;
 
@@ -9,46 +10,27 @@ use http_stack::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };
-use member_runtime::{disk::StoreHandle, handle::Handle};
+use member_runtime::{disk::StoreHandle, handle::Handle, telemetry::metrics::exposition};
 use tonic::body::Body;
 
 use super::health;
 
 use crate::{listen::Surface, periodic::cluster_version::storage};
 
-/// The ports behind the plain paths.
-#[derive(Clone)]
-pub(crate) struct Pages {
-    handle: Handle,
-    probes: health::Probes,
-    store: StoreHandle,
-}
-
-impl From<&Handle> for Pages {
-    fn from(handle: &Handle) -> Pages {
-        Pages {
-            handle: handle.clone(),
-            probes: health::Probes::from(handle),
-            store: handle.store().clone(),
-        }
-    }
-}
-
-/// Answers a plain HTTP request.
 pub(crate) async fn route(
-    ports: &Pages,
+    member: &Handle,
     surface: Surface,
     request: Request<Incoming>,
 ) -> Response<Body> {
     let path = request.uri().path();
-    if let Some(response) = health::route(&ports.probes, &request).await {
+    if let Some(response) = health::route(member, &request).await {
         return response;
     }
     match path {
         "/metrics" => {
             let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
-            let text = member_runtime::telemetry::metrics::exposition::text(&ports.handle);
-            if takes_gzip(request.headers()) {
+            let text = exposition::text(member);
+            if accepts_gzip(request.headers()) {
                 let mut response = reply(StatusCode::OK, kind, gzipped(&text));
                 let gzip = HeaderValue::from_static("gzip");
                 response.headers_mut().insert(header::CONTENT_ENCODING, gzip);
@@ -60,14 +42,14 @@ pub(crate) async fn route(
             if request.method() != Method::GET {
                 return method_not_allowed("GET");
             }
-            reply(StatusCode::OK, "application/json", version_json(&ports.store))
+            reply(StatusCode::OK, "application/json", version_json(member.store()))
         }
         _ => go_error(StatusCode::NOT_FOUND, "404 page not found"),
     }
 }
 
-/// Whether a client takes gzip; `q=0` says that it does not.
-fn takes_gzip(headers: &HeaderMap) -> bool {
+/// Returns whether a client accepts gzip. `q=0` means that it does not.
+fn accepts_gzip(headers: &HeaderMap) -> bool {
     let values = headers.get_all(header::ACCEPT_ENCODING).into_iter();
     let items = values.filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
     items.map(str::trim).any(|item| {
@@ -79,16 +61,17 @@ fn takes_gzip(headers: &HeaderMap) -> bool {
 
 fn gzipped(text: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    encoder.write_all(text).expect("a vector grows");
-    encoder.finish().expect("a vector grows")
+    encoder.write_all(text).expect("writing to a vector cannot fail");
+    encoder.finish().expect("writing to a vector cannot fail")
 }
 
-/// The versions of server, cluster and storage.
+/// Returns the versions of the server, the cluster and the storage schema.
 pub(crate) fn version_json(handle: &StoreHandle) -> String {
     versions(handle, version::SERVER, "")
 }
 
-/// The versions for other members. A reversible member reports the release that it can be swapped for.
+/// Returns the versions for peers. A reversible member reports the etcd release that it can be
+/// rolled back to.
 pub(crate) fn peer_version_json(handle: &StoreHandle) -> String {
     let release = handle.reversible().release(&handle.status().shared().membership());
     match release {
@@ -101,7 +84,8 @@ fn versions(handle: &StoreHandle, server: &str, more: &str) -> String {
     let cluster =
         handle.status().shared().membership().cluster_version().map(|version| version.to_string());
     let cluster = cluster.as_deref().unwrap_or("not_decided");
-    // Other members go by the versions of the server and the cluster, also where a row is damaged.
+    // Peers rely on the server and cluster versions, so those are reported even if this row is
+    // corrupt.
     let storage = storage::version(handle).ok().flatten().map(|version| version.to_string());
     let storage = storage.as_deref().unwrap_or("unknown");
     format!(r#"{{"etcdserver":"{server}","etcdcluster":"{cluster}","storage":"{storage}"{more}}}"#)

@@ -1,7 +1,7 @@
 //! Routes client requests to gRPC, the JSON gateway, the v2 API or a plain HTTP handler.
 //!
-//! The HTTP/2 server first calls `method` to see whether a request has a fast path (`grpc/fast_path.rs`), as a
-//! put does. All other requests arrive in `route`.
+//! The HTTP/2 server first calls `method` to see whether a request has a fast path, as a put does,
+//! and then passes it to `serve_unary`. All other requests arrive in `route`.
 
 use std::sync::Arc;
 
@@ -38,7 +38,6 @@ use crate::listen::Surface;
 pub(super) struct Router {
     pub(super) surface: Surface,
     pub(super) member: Handle,
-    pages: Arc<plain::Pages>,
     pub(super) grpc: Arc<Grpc>,
     pub(super) gateway: Option<Gateway>,
     pub(super) v2: Option<crate::v2http::V2>,
@@ -56,8 +55,7 @@ impl Router {
         let gateway = access.gateway.then(gateway);
         let v2 = access.v2.then(|| crate::v2http::V2::new(handle.into(), access.cert_auth));
         let access = Arc::new(access);
-        let (member, pages) = (handle.clone(), Arc::new(handle.into()));
-        Router { surface, member, pages, grpc, gateway, v2, access, connection }
+        Router { surface, member: handle.clone(), grpc, gateway, v2, access, connection }
     }
 
     /// Makes this copy of a listener's router serve one connection.
@@ -126,7 +124,7 @@ impl Router {
         let path = request.uri().path();
         let clean = match &self.gateway {
             Some(_) if path == "/v3" => Some("/v3/".to_owned()),
-            _ => clean::other_path(path),
+            _ => clean::redirect_target(path),
         };
         if let Some(clean) = clean.filter(|_| request.method() != Method::CONNECT) {
             return redirect(&with_path(request.uri(), &clean));
@@ -141,7 +139,7 @@ impl Router {
         }
         match &self.gateway {
             Some(gateway) if path.starts_with("/v3/") => gateway.route(request).await,
-            _ => plain::route(&self.pages, self.surface, request).await,
+            _ => plain::route(&self.member, self.surface, request).await,
         }
     }
 }
@@ -170,7 +168,7 @@ impl Application for Router {
                 self.grpc.call(request.map(Body::new), &self.connection).await
             }
             Surface::Grpc => not_grpc(kind),
-            Surface::Metrics => plain::route(&self.pages, self.surface, request).await,
+            Surface::Metrics => plain::route(&self.member, self.surface, request).await,
             Surface::Client | Surface::Http => self.http(request).await,
         }
     }
@@ -250,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queries_stay_with_their_paths() {
+    fn replacing_a_path_keeps_its_query() {
         let uri: Uri = "/v3beta/kv?a=b".parse().unwrap();
         assert_eq!(with_path(&uri, "/v3/kv").to_string(), "/v3/kv?a=b");
     }

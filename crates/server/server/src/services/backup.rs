@@ -1,4 +1,5 @@
-//! The continuous backup of this member: its status, and full backups on demand. etcd has no such service.
+//! The Backup service, which etcd does not have: the status of the continuous backup, and full
+//! backups on demand.
 
 use api::{
     error::{Code, Error},
@@ -12,7 +13,6 @@ use member_runtime::{auth::Caller, backup::view, common::clock::unix_ms, handle:
 
 use super::{Result, failure};
 
-/// The answer of a member without a backup.
 const NO_BACKUP: &str =
     "oxetcd: continuous backup is not enabled on this member; start it with --backup-url";
 
@@ -56,12 +56,10 @@ pub(crate) fn describe(member: &Handle) -> Option<(BackupStatusResponse, Vec<(u6
     Some((to_proto(backup.place(), current), periods))
 }
 
-/// The backup of this member, if it has one.
 fn running(member: &Handle) -> Result<&view::Backup> {
     member.backup_slot().get().ok_or_else(|| failure(Code::FailedPrecondition, NO_BACKUP))
 }
 
-/// The problems of a backup, as clients receive them.
 pub(super) fn problems(status: &shipper::Status) -> Vec<BackupProblem> {
     let problems = status.problems.iter().map(|problem| BackupProblem {
         kind: problem.aspect.name().to_owned(),

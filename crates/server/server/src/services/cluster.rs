@@ -1,4 +1,5 @@
-//! Cluster: the members, and changes of them (`docs/internals/spec/grpc.md`, section 7).
+//! The Cluster service, which lists and changes the members (`docs/internals/spec/grpc.md`, section
+//! 7).
 
 use api::{
     etcdserverpb::{
@@ -93,7 +94,7 @@ fn to_proto(members: &[membership::Member]) -> Vec<Member> {
     members.iter().map(membership::Member::to_proto).collect()
 }
 
-/// The token of a call, for the leader to which it is passed on.
+/// Returns the token of a call, so that it can be forwarded to the leader.
 fn token(metadata: &MetadataMap) -> Option<HeaderValue> {
     let token = metadata.get("token").or_else(|| metadata.get("authorization"))?;
     HeaderValue::from_bytes(token.as_bytes()).ok()

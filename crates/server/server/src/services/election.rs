@@ -1,5 +1,5 @@
-//! Election: one leader of a name at a time, with a value that it proclaims (`docs/internals/spec/grpc.md`,
-//! section 10).
+//! The Election service. Each name has at most one leader, which proclaims a value
+//! (`docs/internals/spec/grpc.md`, section 10).
 
 use api::{
     error::Code,
@@ -25,7 +25,7 @@ use super::{
     },
 };
 
-/// Leaders that may wait for a client that observes.
+/// The number of responses that may be queued for an observing client.
 const OBSERVED_MAX: usize = 16;
 
 pub(crate) async fn campaign(
@@ -38,16 +38,16 @@ pub(crate) async fn campaign(
     let lease = session.lease(lease).await?;
     let prefix = prefix_of(&name);
     let key = session_key(&prefix, lease);
-    let answer = session
+    let response = session
         .txn(TxnRequest {
             compare: vec![created_at(&key, 0)],
             success: vec![put_op(&key, value.clone(), lease)],
             failure: vec![range_op(get(&key))],
         })
         .await?;
-    let header = answer.header;
+    let header = response.header;
     let mut rev = header.map_or(0, |header| header.revision);
-    let own = match answer.responses.first().and_then(|op| op.response.as_ref()) {
+    let own = match response.responses.first().and_then(|op| op.response.as_ref()) {
         Some(OpResponse::ResponseRange(range)) => first(range),
         _ => None,
     };
@@ -81,11 +81,11 @@ pub(crate) async fn leader(
     request: LeaderRequest,
 ) -> Result<LeaderResponse> {
     let session = Session::new(member, caller);
-    let answer = session.range(first_created(&prefix_of(&request.name))).await?;
-    let Some(kv) = answer.kvs.into_iter().next() else {
+    let response = session.range(first_created(&prefix_of(&request.name))).await?;
+    let Some(kv) = response.kvs.into_iter().next() else {
         return Err(failure(Code::Unknown, "election: no leader"));
     };
-    Ok(LeaderResponse { header: answer.header, kv: Some(kv) })
+    Ok(LeaderResponse { header: response.header, kv: Some(kv) })
 }
 
 pub(crate) async fn observe(
@@ -100,7 +100,7 @@ pub(crate) async fn observe(
         let client_gone = observer.leaders.clone();
         tokio::select! {
             () = client_gone.closed() => {}
-            // The stream ends without a word when leaders cannot be followed, as in etcd.
+            // As in etcd, the stream closes without an error if observing fails.
             _ended = observer.run() => {}
         }
     });
@@ -114,8 +114,8 @@ pub(crate) async fn resign(
 ) -> Result<ResignResponse> {
     let session = Session::new(member, caller);
     let leader = request.leader.ok_or_else(missing_leader)?;
-    let answer = session.txn(release(&leader.key, leader.rev)).await?;
-    Ok(ResignResponse { header: answer.header })
+    let response = session.txn(release(&leader.key, leader.rev)).await?;
+    Ok(ResignResponse { header: response.header })
 }
 
 fn not_leader() -> Failure {
@@ -126,7 +126,7 @@ fn missing_leader() -> Failure {
     failure(Code::Unknown, "\"leader\" field must be provided")
 }
 
-/// Sets the value of a leader, if it still is the one of this revision.
+/// Sets the value of a leader's key, unless the key was deleted since its creation at `rev`.
 async fn set_value(
     session: &Session,
     key: &Bytes,
@@ -139,14 +139,14 @@ async fn set_value(
         success: vec![put_op(key, value, lease)],
         failure: Vec::new(),
     };
-    let answer = session.txn(txn).await?;
-    if answer.succeeded {
-        return Ok(answer.header);
+    let response = session.txn(txn).await?;
+    if response.succeeded {
+        return Ok(response.header);
     }
     Err(not_leader())
 }
 
-/// Follows the leaders of a name: who leads now, each value it proclaims, and who leads after it.
+/// Sends the current leader of a name, each value that it proclaims, and then its successors.
 struct Observer {
     session: Session,
     prefix: Bytes,
@@ -156,19 +156,19 @@ struct Observer {
 impl Observer {
     async fn run(&self) -> Result<()> {
         loop {
-            let answer = self.session.range(first_created(&self.prefix)).await?;
-            let revision = answer.header.map_or(0, |header| header.revision);
-            let (revision, kv) = match answer.kvs.into_iter().next() {
+            let response = self.session.range(first_created(&self.prefix)).await?;
+            let revision = response.header.map_or(0, |header| header.revision);
+            let (revision, kv) = match response.kvs.into_iter().next() {
                 Some(kv) => (revision, kv),
                 None => self.next_candidate(revision).await?,
             };
-            let key = kv.decode().expect("the store holds encoded key-values only").key;
+            let key = kv.decode().expect("stored key-values are valid").key;
             self.send(revision, kv).await?;
             self.follow(key, revision + 1).await?;
         }
     }
 
-    /// The first key that is put below the prefix.
+    /// Waits for the first key that is put under the prefix.
     async fn next_candidate(&self, from: i64) -> Result<(i64, RawKeyValue)> {
         let range = KeyRange::new(self.prefix.clone(), prefix_end(&self.prefix));
         let mut watch = self.session.watch(range, from).await?;
@@ -176,13 +176,13 @@ impl Observer {
             let (_, events) = watch.next().await?;
             let put = events.iter().find(|event| event.r#type == EventType::Put as i32);
             if let Some(kv) = put.and_then(|event| event.kv.clone()) {
-                let at = kv.decode().expect("events hold encoded key-values only").mod_revision;
+                let at = kv.decode().expect("stored key-values are valid").mod_revision;
                 return Ok((at, kv));
             }
         }
     }
 
-    /// Sends what a leader proclaims until its key is gone.
+    /// Sends each value that a leader proclaims, until its key is deleted.
     async fn follow(&self, key: Bytes, from: i64) -> Result<()> {
         let mut watch = self.session.watch(KeyRange::Single(key), from).await?;
         loop {

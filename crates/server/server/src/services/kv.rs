@@ -41,7 +41,6 @@ pub(crate) use self::{
 };
 use super::Result;
 
-/// Reads a range.
 pub(crate) async fn range(
     member: &Handle,
     caller: &Caller,
@@ -59,23 +58,23 @@ pub(crate) async fn range(
         call.asks(Asked::Range(request.clone()));
     });
     let span = trace::child("range", || trace::range(&request));
-    let answer = trace::within(span, read(member, caller, &request, began)).await;
-    let error = answer.as_ref().err().map(|failure| failure.message());
+    let result = trace::within(span, read(member, caller, &request, began)).await;
+    let error = result.as_ref().err().map(|failure| failure.message());
     slow::warn_of_apply(
         member.observers().slow_apply(),
         "read-only range ",
         began.elapsed(),
         error,
         || {
-            let answer = answer.as_ref().map_or(String::new(), |(response, lists)| {
+            let summary = result.as_ref().map_or(String::new(), |(response, lists)| {
                 let (count, bytes) =
                     (count_of(response, &mut sizes(lists)), size_of_response(response, lists));
                 format!("range_response_count:{count} size:{bytes}")
             });
-            (describe::range(&request), answer)
+            (describe::range(&request), summary)
         },
     );
-    let (response, lists) = answer?;
+    let (response, lists) = result?;
     note_response(response.count, true, response.header);
     Ok(Reply::new(response, lists))
 }
@@ -99,7 +98,6 @@ pub(crate) async fn put(
     }
 }
 
-/// Deletes keys.
 pub(crate) async fn delete_range(
     member: &Handle,
     caller: &Caller,
@@ -167,9 +165,9 @@ async fn complete(member: &Handle, applied: Applied) -> Result<Read<Applied>> {
 
 async fn finish(member: &Handle, unfinished: Box<Unfinished>) -> Result<Read<Applied>> {
     let store = member.status().shared().store();
-    let (answers, lists) =
+    let (ranges, lists) =
         member.lists().ranges(store, unfinished.queries(), unfinished.pin()).await?;
-    Ok((unfinished.finish(answers), lists))
+    Ok((unfinished.finish(ranges), lists))
 }
 
 pub(crate) async fn compact(
@@ -238,12 +236,12 @@ async fn read(
     }
     let who = member.auth().permitted(caller, |permit| permit.range(request)).await?;
     let reading = Instant::now();
-    let answer = read_current(member, request).await;
+    let result = read_current(member, request).await;
     let requests = &member.observers().metrics().requests;
-    requests.observe_range(answer.is_ok(), reading.elapsed());
-    member.observers().metrics().observe_request("Range", answer.is_ok(), began.elapsed());
+    requests.observe_range(result.is_ok(), reading.elapsed());
+    member.observers().metrics().observe_request("Range", result.is_ok(), began.elapsed());
     member.auth().still_permitted(&who)?;
-    answer
+    result
 }
 
 fn sizes(lists: &Option<Box<Lists>>) -> impl Iterator<Item = &ListSize> {
@@ -262,28 +260,28 @@ fn size_of_response(message: &impl Message, lists: &Option<Box<Lists>>) -> usize
 }
 
 /// Formats the sizes of a transaction's reads as etcd's log does.
-fn sizes_of_reads((answer, lists): &Read<TxnResponse>) -> String {
+fn sizes_of_reads((txn, lists): &Read<TxnResponse>) -> String {
     let mut sizes = sizes(lists);
-    let counts = answer.responses.iter().filter_map(|response| match &response.response {
+    let counts = txn.responses.iter().filter_map(|response| match &response.response {
         Some(OpResponse::ResponseRange(range)) => {
             Some(format!("range_response_count:{}", count_of(range, &mut sizes)))
         }
         _ => None,
     });
     let counts = counts.collect::<Vec<_>>().join(" ");
-    format!("responses:<{counts}> size:{}", size_of_response(answer, lists))
+    format!("responses:<{counts}> size:{}", size_of_response(txn, lists))
 }
 
 /// Reads a range from the current state. If a compaction overtakes a read of the current revision, the
 /// read is repeated, so that the client sees it as having happened after the compaction.
 async fn read_current(member: &Handle, request: &RangeRequest) -> Result<Read<RangeResponse>> {
     let store = member.status().shared().store();
-    let (answer, lists) = member.lists().range(store, RangeQuery::from(request)).await?;
+    let (range, lists) = member.lists().range(store, RangeQuery::from(request)).await?;
     let response = RangeResponse {
-        header: Some(member.status().header(answer.revision)),
-        kvs: answer.kvs,
-        more: answer.more,
-        count: answer.count,
+        header: Some(member.status().header(range.revision)),
+        kvs: range.kvs,
+        more: range.more,
+        count: range.count,
     };
     Ok((response, lists))
 }

@@ -1,5 +1,5 @@
-//! Lease: grant and revoke through raft, the rest as `leases` has it (`docs/internals/spec/grpc.md`,
-//! section 6).
+//! The Lease service (`docs/internals/spec/grpc.md`, section 6). Grants and revocations are
+//! proposed to Raft, and `member_runtime::operations::leases` handles renewals and TTLs.
 
 use std::{
     pin::Pin,
@@ -29,24 +29,25 @@ use tokio::time::{Sleep, sleep};
 
 use super::{Messages, Result};
 
-/// Pause between two looks at leases whose end is on its way.
+/// The interval at which leases with a pending revocation are checked again.
 const UNDECIDED_PAUSE: Duration = Duration::from_millis(200);
 
-/// The results for the first of the leases to renew, and the header for answers.
+/// The response header, and the results for the first leases of a batch.
 type Renewal = Result<(ResponseHeader, Vec<Renewed>)>;
 
-/// The answers of one stream of renewals, in the order of its requests. These are taken as they come:
-/// while some wait for their renewal, the others gather. There is no task but the connection's.
+/// The responses of one keep-alive stream, in the order of its requests. Requests that arrive
+/// during a renewal form the next batch. The stream runs in the connection's task.
 ///
-/// A lease whose end is on its way holds up no other: its answer comes when that is decided.
+/// A lease with a pending revocation does not delay the others. Its response is sent once the
+/// revocation is decided.
 pub(crate) struct KeepAlives {
     client: Arc<Client>,
     span: Option<Span>,
     requests: Messages<LeaseKeepAliveRequest>,
-    /// The end of the requests, if they have ended: `Err` for a failure.
+    /// Set once the request stream has closed or failed.
     end: Option<Result<()>>,
     queue: Queue,
-    /// Until when leases whose end is on its way are left alone.
+    /// The timer until leases with a pending revocation are checked again.
     pause: Option<Pin<Box<Sleep>>>,
     renewing: Option<BoxFuture<'static, Renewal>>,
     stopping: BoxFuture<'static, ()>,
@@ -61,7 +62,7 @@ struct Client {
 }
 
 impl KeepAlives {
-    /// Takes the next request, if it has come. False if nothing was taken.
+    /// Queues the next request if it has arrived. Returns false if there was none.
     fn take_request(&mut self, cx: &mut Context<'_>) -> bool {
         if self.end.is_some() || self.queue.is_full() {
             return false;
@@ -79,7 +80,7 @@ impl KeepAlives {
         true
     }
 
-    /// Begins to renew what is due. False if nothing is.
+    /// Starts to renew the leases that are due. Returns false if there are none.
     fn begin(&mut self, cx: &mut Context<'_>) -> bool {
         if self.queue.has_undecided() && self.pause.is_none() {
             self.pause = Some(Box::pin(sleep(UNDECIDED_PAUSE)));
@@ -92,7 +93,7 @@ impl KeepAlives {
         if ids.is_empty() {
             return false;
         }
-        // With a span each renewal has one of its own.
+        // A traced stream needs a span for each renewal, so it skips this shortcut.
         if self.span.is_none() {
             let header = self.client.member.status().header(0);
             if let Some(renewed) = leases::renew_at_once(&self.client.leases, &ids) {
@@ -112,8 +113,8 @@ impl Stream for KeepAlives {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
         loop {
-            if let Some(answer) = this.queue.answer() {
-                return Poll::Ready(Some(Ok(answer)));
+            if let Some(response) = this.queue.answer() {
+                return Poll::Ready(Some(Ok(response)));
             }
             if this.ended {
                 return Poll::Ready(None);
@@ -133,7 +134,8 @@ impl Stream for KeepAlives {
                 }
                 continue;
             }
-            // Most come one at a time, and need not wait: only what does is worth looking for more.
+            // Most renewals arrive alone and complete at once, so further requests are read only
+            // while one waits.
             if !this.queue.has_waiting() {
                 this.take_request(cx);
             }
@@ -158,7 +160,7 @@ pub(crate) async fn grant(
     mut request: LeaseGrantRequest,
 ) -> Result<LeaseGrantResponse> {
     while request.id == 0 {
-        // A positive id: the sign bit is cleared.
+        // Clearing the sign bit keeps the ID positive.
         request.id = (member.proposer().next_id() & (u64::MAX >> 1)) as i64;
     }
     let span = trace::child("lease_grant", || trace::grant(&request));
@@ -237,7 +239,7 @@ pub(crate) async fn list(
     Ok(LeaseLeasesResponse { header: Some(member.status().header(0)), leases })
 }
 
-/// Renews leases, some of the first ones at least. The header is taken before the renewals, as in etcd.
+/// Renews at least the first of the leases. As in etcd, the header is read before the renewals.
 async fn renew(client: Arc<Client>, ids: Vec<LeaseId>) -> Renewal {
     let Client { member, leases, caller } = &*client;
     let header = member.status().header(0);

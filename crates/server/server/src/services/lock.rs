@@ -1,4 +1,5 @@
-//! Lock: one holder of a name at a time, in the order of asking (`docs/internals/spec/grpc.md`, section 10).
+//! The Lock service. Each name has at most one holder, and waiters get it in the order of their
+//! requests (`docs/internals/spec/grpc.md`, section 10).
 
 use api::{
     error::Code,
@@ -25,22 +26,22 @@ pub(crate) async fn lock(
     let lease = session.lease(request.lease).await?;
     let prefix = prefix_of(&request.name);
     let key = session_key(&prefix, lease);
-    let answer = session
+    let response = session
         .txn(TxnRequest {
             compare: vec![created_at(&key, 0)],
             success: vec![put_op(&key, Bytes::new(), lease), range_op(first_created(&prefix))],
             failure: vec![range_op(get(&key)), range_op(first_created(&prefix))],
         })
         .await?;
-    let found = |at: usize| match &answer.responses[at].response {
+    let found = |at: usize| match &response.responses[at].response {
         Some(OpResponse::ResponseRange(range)) => first(range),
         _ => None,
     };
-    let revision = answer.header.map_or(0, |header| header.revision);
-    // A session that asks again has its key already.
+    let revision = response.header.map_or(0, |header| header.revision);
+    // A session that repeats its request already has its key.
     let created = found(0).map_or(revision, |own| own.create_revision);
     if found(1).is_none_or(|owner| owner.create_revision == created) {
-        return Ok(LockResponse { header: answer.header, key });
+        return Ok(LockResponse { header: response.header, key });
     }
     let header = Contender::new(&session, prefix, &key, created).wait().await?;
     let header = header.ok_or_else(|| failure(Code::Unknown, "mutex: session is expired"))?;

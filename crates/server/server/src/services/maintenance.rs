@@ -1,4 +1,5 @@
-//! Maintenance: status, hashes, alarms, defragmentation (`docs/internals/spec/grpc.md`, section 8).
+//! The Maintenance service: status, hashes, alarms, defragmentation, snapshots, leadership
+//! transfers and downgrades (`docs/internals/spec/grpc.md`, section 8).
 
 use std::time::{Duration, Instant};
 
@@ -25,8 +26,8 @@ use tonic::metadata::MetadataMap;
 use super::{Messages, Result, failure};
 use crate::periodic::cluster_version::{self, downgrade};
 
-/// Transfers of leadership and defragmentations have no time limit but their client's.
-const UNTIL_THE_CLIENT_LEAVES: Duration = Duration::from_secs(u32::MAX as u64);
+/// Leadership transfers and defragmentations are limited only by their client's deadline.
+const NO_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
 
 pub(crate) async fn alarm(
     member: &Handle,
@@ -38,7 +39,7 @@ pub(crate) async fn alarm(
         _ => member.auth().require_admin(caller).await?,
     }
     if AlarmAction::try_from(request.action).is_err() {
-        // Real etcd crashes here; nothing of it reaches raft.
+        // etcd crashes on such a request, so it must not reach Raft.
         let message = format!("etcdserver: unknown alarm action {}", request.action);
         return Err(failure(Code::InvalidArgument, message));
     }
@@ -59,13 +60,14 @@ pub(crate) async fn status(
     _: StatusRequest,
 ) -> Result<StatusResponse> {
     member.auth().require_user(caller).await?;
-    // A view of the store waits for a disk that hangs, which the thread of connections must not.
+    // A read transaction can block on a stalled disk, which a connection's thread must not.
     let handle = member.store().clone();
     blocking(move || Ok(full_status(&handle))).await
 }
 
-/// Answers when the space is given back, or after four fifths of the client's time: the copy is
-/// slow on purpose, nobody waits for it, and a deadline that does for etcd must do here.
+/// Responds when the space has been freed, or after four fifths of the client's timeout. The copy
+/// is throttled and blocks no request, so it may take longer than in etcd, but a timeout that suits
+/// etcd must not fail here.
 pub(crate) async fn defragment(
     member: &Handle,
     caller: &Caller,
@@ -74,8 +76,8 @@ pub(crate) async fn defragment(
 ) -> Result<DefragmentResponse> {
     let deadline = http_stack::grpc::deadline(metadata.as_ref());
     member.auth().require_admin(caller).await?;
-    let patience = deadline.map_or(UNTIL_THE_CLIENT_LEAVES, |deadline| deadline / 5 * 4);
-    space::defrag::request(member.store(), patience).await?;
+    let timeout = deadline.map_or(NO_TIMEOUT, |deadline| deadline / 5 * 4);
+    space::defrag::request(member.store(), timeout).await?;
     Ok(DefragmentResponse { header: Some(member.status().header(0)) })
 }
 
@@ -107,7 +109,7 @@ pub(crate) async fn snapshot(
     _: SnapshotRequest,
     metadata: &MetadataMap,
 ) -> Result<Messages<SnapshotResponse>> {
-    // `etcdutl rebuild` asks for the v2 keys, too: a member cannot do without them.
+    // `etcdutl rebuild` also requests the v2 keys, because a member needs them.
     let with_v2 = metadata.contains_key("oxetcd-v2-keys");
     member.auth().require_admin(caller).await?;
     Ok(Box::pin(super::snapshot::stream(member.store(), with_v2).await))
@@ -129,7 +131,7 @@ pub(crate) async fn move_leader(
     if !known {
         return Err(Error::BadLeaderTransferee.into());
     }
-    member.proposer().transfer_leader(target, UNTIL_THE_CLIENT_LEAVES).await?;
+    member.proposer().transfer_leader(target, NO_TIMEOUT).await?;
     Ok(MoveLeaderResponse { header: Some(member.status().header(0)) })
 }
 
@@ -197,7 +199,7 @@ pub(super) fn status_in_memory(handle: &StoreHandle) -> StatusResponse {
         // The doctor relies on the revision being read before the commit index.
         header: Some(handle.status().header(0)),
         version: version::SERVER.to_owned(),
-        // Reports the size that the quota counts: free pages are used again, and cost nothing.
+        // This is the size that the quota counts. It excludes free pages, because they are reused.
         db_size: in_use as i64,
         leader: leader.0,
         raft_index: handle.status().progress().committed().0,

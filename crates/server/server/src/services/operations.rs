@@ -1,5 +1,5 @@
-//! Operations: everything that `etcdctl doctor` asks of a member, and the settings of the autopilot. Not
-//! a service of etcd.
+//! The Operations service, which etcd does not have: the report for `etcdctl doctor`, the
+//! autopilot's settings, and finalizing a migration.
 
 use std::time::Duration;
 
@@ -110,8 +110,8 @@ pub(crate) async fn set_autopilot(
             .transpose()
             .map_err(|why| failure(Code::InvalidArgument, format!("oxetcd: {why}")))?;
     }
-    // Members of etcd end at an entry without a request that they know. They take this one for
-    // a listing of alarms, which changes nothing.
+    // etcd exits on an entry without a request that it knows. It takes this one for a listing of
+    // alarms, which changes nothing.
     let (alarm, set_autopilot) = (Some(AlarmRequest::default()), Some(request));
     let request = InternalRaftRequest { alarm, set_autopilot, ..Default::default() };
     member.admission().propose(caller, request).await?;

@@ -1,9 +1,9 @@
-//! The common part of the lock and election services: calls of KV, Lease and Watch, made in the name
-//! of the client that asked (`docs/internals/spec/grpc.md`, section 10).
+//! The common part of the lock and election services, which call KV, Lease and Watch on behalf of
+//! their client (`docs/internals/spec/grpc.md`, section 10).
 //!
-//! A session is a lease. Who competes for a name puts a key below it, made of the name and the
-//! lease; the key that was created first wins. Everybody else waits until the one created just
-//! before its own is gone, so that each release wakes one.
+//! A session is a lease. Each contender for a name puts the key `NAME/LEASE`, and the key with the
+//! lowest create revision wins. Every other contender waits for the deletion of the key just before
+//! its own, so a release wakes only one of them.
 
 use std::{future::poll_fn, sync::Arc};
 
@@ -33,7 +33,7 @@ use super::{
     watch::{Subscription, large},
 };
 
-/// The life of a session's lease when the client brings none.
+/// The TTL of the lease that is granted if the client has none.
 const LEASE_TTL_S: i64 = 60;
 
 /// Makes calls on behalf of one client.
@@ -48,7 +48,7 @@ impl Session {
         Session { member: member.clone(), caller: caller.clone() }
     }
 
-    /// The lease to work under: the client's, or a new one that nobody keeps alive.
+    /// Returns the client's lease, or grants one that is not kept alive.
     pub(super) async fn lease(&self, given: i64) -> Result<i64> {
         if given != 0 {
             return Ok(given);
@@ -57,17 +57,14 @@ impl Session {
         Ok(lease::grant(&self.member, &self.caller, grant).await.map_err(as_unknown)?.id)
     }
 
-    /// Runs a transaction.
     pub(super) async fn txn(&self, txn: TxnRequest) -> Result<TxnResponse> {
         kv::txn(&self.member, &self.caller, txn).await.map_err(as_unknown)?.whole().await
     }
 
-    /// Reads keys.
     pub(super) async fn range(&self, range: RangeRequest) -> Result<RangeResponse> {
         kv::range(&self.member, &self.caller, range).await.map_err(as_unknown)?.whole().await
     }
 
-    /// Deletes a key; returns the header.
     pub(super) async fn delete(&self, key: Bytes) -> Result<Option<ResponseHeader>> {
         let delete = DeleteRangeRequest { key, ..Default::default() };
         let deleted =
@@ -75,15 +72,15 @@ impl Session {
         Ok(deleted.whole().await?.header)
     }
 
-    /// Waits until no key below `prefix` is left that was created at `until` or before.
+    /// Waits until all keys under `prefix` that were created at or before `until` are deleted.
     async fn wait_deletes(&self, prefix: &Bytes, until: i64) -> Result<()> {
         loop {
             let mut last = first_created(prefix);
             last.set_sort_order(SortOrder::Descend);
             last.max_create_revision = until;
-            let answer = self.range(last).await?;
-            let Some(kv) = first(&answer) else { return Ok(()) };
-            let from = answer.header.map_or(0, |header| header.revision);
+            let response = self.range(last).await?;
+            let Some(kv) = first(&response) else { return Ok(()) };
+            let from = response.header.map_or(0, |header| header.revision);
             self.wait_delete(kv.key, from).await?;
         }
     }
@@ -98,7 +95,7 @@ impl Session {
         }
     }
 
-    /// Watches keys from a revision on.
+    /// Watches a range from the revision `from`.
     pub(super) async fn watch(&self, range: KeyRange, from: i64) -> Result<Events> {
         let auth = self.member.auth();
         let permitted =
@@ -119,13 +116,13 @@ impl Session {
     }
 }
 
-/// The server is its own client here, and what its client says reaches the caller as it is, but for
-/// the code.
+/// As in etcd, the error of an inner call reaches the client with its text but with the code
+/// Unknown.
 fn as_unknown(error: Failure) -> Failure {
     failure(Code::Unknown, error.message().to_owned())
 }
 
-/// The key of a session below a name; a negative lease shows its sign.
+/// Returns the key of a session. A negative lease ID keeps its sign.
 pub(super) fn session_key(prefix: &Bytes, lease: i64) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     let mut key = prefix.to_vec();
@@ -133,14 +130,14 @@ pub(super) fn session_key(prefix: &Bytes, lease: i64) -> Bytes {
     key.into()
 }
 
-/// The prefix of a name's keys.
+/// Returns the prefix of a name's keys.
 pub(super) fn prefix_of(name: &Bytes) -> Bytes {
     let mut prefix = name.to_vec();
     prefix.push(b'/');
     prefix.into()
 }
 
-/// Asks for the key below a prefix that was created first.
+/// Returns a request for the oldest key under a prefix.
 pub(super) fn first_created(prefix: &Bytes) -> RangeRequest {
     RangeRequest {
         key: prefix.clone(),
@@ -152,18 +149,18 @@ pub(super) fn first_created(prefix: &Bytes) -> RangeRequest {
     }
 }
 
-/// Asks for one key.
 pub(super) fn get(key: &Bytes) -> RangeRequest {
     RangeRequest { key: key.clone(), ..Default::default() }
 }
 
-/// The first key of an answer.
-pub(super) fn first(answer: &RangeResponse) -> Option<KeyValue> {
-    let raw = answer.kvs.first()?;
-    Some(raw.decode().expect("the store holds encoded key-values only"))
+/// Returns the first key-value of a response.
+pub(super) fn first(response: &RangeResponse) -> Option<KeyValue> {
+    let raw = response.kvs.first()?;
+    Some(raw.decode().expect("stored key-values are valid"))
 }
 
-/// A guard: the key was created at this revision; 0 for one that is not there.
+/// Returns a comparison that holds if the key was created at `revision`. A missing key has the
+/// revision 0.
 pub(super) fn created_at(key: &Bytes, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal as i32,
@@ -174,18 +171,16 @@ pub(super) fn created_at(key: &Bytes, revision: i64) -> Compare {
     }
 }
 
-/// An operation: put a key under a lease.
 pub(super) fn put_op(key: &Bytes, value: Bytes, lease: i64) -> RequestOp {
     let put = PutRequest { key: key.clone(), value, lease, ..Default::default() };
     RequestOp { request: Some(Op::RequestPut(put)) }
 }
 
-/// An operation: read.
 pub(super) fn range_op(range: RangeRequest) -> RequestOp {
     RequestOp { request: Some(Op::RequestRange(range)) }
 }
 
-/// A transaction that deletes a key, if it still is the one that was created at this revision.
+/// Returns a transaction that deletes a key, unless it was deleted since its creation at `created`.
 pub(super) fn release(key: &Bytes, created: i64) -> TxnRequest {
     let delete = DeleteRangeRequest { key: key.clone(), ..Default::default() };
     TxnRequest {

@@ -1,10 +1,10 @@
-//! Maintenance.Snapshot: the store as a bbolt file, streamed (`docs/internals/spec/grpc.md`, section 8).
+//! Streams a snapshot of the backend as a bbolt file (`docs/internals/spec/grpc.md`, section 8).
 //!
-//! The stream is that of etcd: pieces of 32 KiB with the count of bytes to come and the version of
-//! the schema, then one message with the SHA-256 of the file. The file is made from a view while it is
-//! sent, so writes never wait for it, and a client that reads slowly holds a few pieces of memory.
-//! When the client has gone, the next piece ends the work. A client so slow that the view keeps too much
-//! freed space from being used again gets an error, and may ask for the store of that time.
+//! As in etcd, each message has 32 KiB of the file, the number of remaining bytes and the storage
+//! version, and the last message has the file's SHA-256. The file is generated from a read
+//! transaction while it is sent, so writes never wait for it and a slow client holds only a few
+//! messages in memory. The transfer is aborted if the client disconnects, or if it is so slow that
+//! the read transaction keeps too much free space from being reused.
 
 use std::{
     io,
@@ -28,17 +28,17 @@ use member_runtime::disk::{self, StoreHandle, space};
 
 use super::{Result, failure};
 
-/// Messages that are made and not yet taken by the connection.
+/// The number of messages that may wait for the connection.
 const QUEUED_MAX: usize = 8;
 
-/// A client that takes nothing for so long is given up: the view it holds keeps freed space from being
-/// used again, and its place is wanted.
+/// A transfer is aborted if its client reads nothing for this long. Its read transaction keeps free
+/// space from being reused, and other snapshots may be waiting.
 const STALLED_MAX: Duration = Duration::from_secs(120);
-/// How often, while a client takes nothing, the sender looks what that costs.
-const LOOK: Duration = Duration::from_millis(100);
+/// The interval at which a blocked sender checks whether to abort.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The last word to a client that was given up. It does not wait behind pieces that nobody takes.
-type LastWord = Arc<OnceLock<&'static str>>;
+/// The reason why a transfer was aborted. It bypasses the queue, which is full at that point.
+type AbortReason = Arc<OnceLock<&'static str>>;
 
 const STALLED: &str = "snapshot aborted: the client read no data for two minutes";
 const TOO_SLOW: &str = "snapshot aborted: the download was so slow that it prevented too much free \
@@ -46,36 +46,36 @@ const TOO_SLOW: &str = "snapshot aborted: the download was so slow that it preve
 
 type Message = Result<SnapshotResponse>;
 
-/// Begins a snapshot of everything applied by now, `with_v2` for the v2 keys too. It waits while too
-/// many are under way.
+/// Starts a snapshot of the applied state, which includes the v2 keys if `with_v2` is set. Waits
+/// while too many snapshots are in progress.
 pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
-    // From now on, so that the connection has moved when the first piece is there.
+    // This moves the connection to a background thread before the first message is ready.
     let long = LongAnswer::begin();
     let permit = handle.snapshots().clone().acquire_owned().await;
     let permit = permit.expect("the semaphore is never closed");
     let (sender, receiver) = mpsc::channel(QUEUED_MAX);
     let handle = handle.clone();
-    let last_word = LastWord::default();
+    let abort_reason = AbortReason::default();
     let work = {
-        let (sender, last_word) = (sender.clone(), last_word.clone());
+        let (sender, abort_reason) = (sender.clone(), abort_reason.clone());
         move || {
             let _permit = permit;
-            send(&handle, &sender, &last_word, with_v2);
+            send(&handle, &sender, &abort_reason, with_v2);
         }
     };
     if let Err(error) = executor::spawn_thread("snapshot", work) {
         tracing::error!(%error, "failed to start a thread for a database snapshot");
-        // There is room for it: nothing was sent.
+        // The queue is empty, so this cannot fail.
         let message = format!("failed to start a thread for the snapshot: {error}");
         let _ = sender.try_send(Err(failure(Code::Unavailable, message)));
     }
-    Messages { received: ReceiverStream::new(receiver), last_word, _long: long }
+    Messages { received: ReceiverStream::new(receiver), abort_reason, _long: long }
 }
 
-/// The pieces of a snapshot: a long answer, as far as its connection is concerned.
+/// The messages of a snapshot.
 pub(crate) struct Messages {
     received: ReceiverStream<Message>,
-    last_word: LastWord,
+    abort_reason: AbortReason,
     _long: Option<LongAnswer>,
 }
 
@@ -85,7 +85,7 @@ impl Stream for Messages {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Message>> {
         let next = Pin::new(&mut self.received).poll_next(cx);
         if let Poll::Ready(None) = next
-            && let Some(why) = std::mem::take(&mut self.last_word).get()
+            && let Some(why) = std::mem::take(&mut self.abort_reason).get()
         {
             return Poll::Ready(Some(Err(failure(Code::Unavailable, *why))));
         }
@@ -97,13 +97,18 @@ impl Stream for Messages {
     }
 }
 
-/// Sends everything, or as much as the client takes.
-fn send(handle: &StoreHandle, sender: &mpsc::Sender<Message>, last_word: &LastWord, with_v2: bool) {
+/// Sends the snapshot and logs the outcome.
+fn send(
+    handle: &StoreHandle,
+    sender: &mpsc::Sender<Message>,
+    abort_reason: &AbortReason,
+    with_v2: bool,
+) {
     let began = Instant::now();
     disk::flush(handle);
-    // From here on it holds no lock: the view is its own.
+    // The thread may be preempted from here on, because it holds no lock.
     priority::set_background();
-    match send_view(handle, sender, last_word, with_v2) {
+    match send_view(handle, sender, abort_reason, with_v2) {
         Ok(bytes) => {
             let took = began.elapsed();
             handle.observers().metrics().snapshot_duration.observe(took.as_secs_f64());
@@ -114,50 +119,50 @@ fn send(handle: &StoreHandle, sender: &mpsc::Sender<Message>, last_word: &LastWo
             );
         }
         Err(backend::Error::Image(backend::bbolt::Error::Io(_))) => {
-            let why = last_word.get().unwrap_or(&"the client disconnected");
+            let why = abort_reason.get().unwrap_or(&"the client disconnected");
             tracing::warn!(why, "aborted sending a database snapshot");
         }
         Err(error) => {
             tracing::error!(%error, "failed to create a database snapshot");
-            // If the client has gone too, there is nobody to tell.
+            // This fails only if the client has disconnected.
             let _ = sender.blocking_send(Err(failure(Code::Unknown, error.to_string())));
         }
     }
 }
 
-/// How long a client may take before that is worth a warning, and again after as long.
-struct Watch {
+/// Decides when to warn that a transfer is slow. The warning repeats at the same interval.
+struct SlowWarning {
     began: Instant,
-    patience: Duration,
+    interval: Duration,
     next: Instant,
 }
 
-impl Watch {
-    /// A connection is expected to take 100 MiB in a second, and half a minute is never too long.
-    fn new(bytes: u64, began: Instant) -> Watch {
+impl SlowWarning {
+    /// The interval is the time that the transfer takes at 100 MiB/s, but at least 30 s.
+    fn new(bytes: u64, began: Instant) -> SlowWarning {
         const BYTES_PER_SECOND: f64 = 100.0 * 1024.0 * 1024.0;
         let expected = Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND);
-        let patience = expected.max(Duration::from_secs(30));
-        Watch { began, patience, next: began + patience }
+        let interval = expected.max(Duration::from_secs(30));
+        SlowWarning { began, interval, next: began + interval }
     }
 
-    /// How long it has been, when it is time for a warning.
-    fn late(&mut self, now: Instant) -> Option<Duration> {
+    /// Returns the duration of the transfer if a warning is due.
+    fn due(&mut self, now: Instant) -> Option<Duration> {
         if now < self.next {
             return None;
         }
         while self.next <= now {
-            self.next += self.patience;
+            self.next += self.interval;
         }
         Some(now - self.began)
     }
 }
 
-/// Returns the size of the file.
+/// Sends the snapshot from a new read transaction, and returns the size of the file.
 fn send_view(
     handle: &StoreHandle,
     sender: &mpsc::Sender<Message>,
-    last_word: &LastWord,
+    abort_reason: &AbortReason,
     with_v2: bool,
 ) -> Result<u64, backend::Error> {
     let view = handle.backend().read()?;
@@ -179,7 +184,7 @@ fn send_view(
             if space::keeper::pins_too_much(handle, &*view) {
                 break TOO_SLOW;
             }
-            match handle.tasks().block_on(sender.send_timeout(message, LOOK)) {
+            match handle.tasks().block_on(sender.send_timeout(message, CHECK_INTERVAL)) {
                 Ok(()) => return Ok(()),
                 Err(SendTimeoutError::Closed(_)) => return Err(io::ErrorKind::BrokenPipe.into()),
                 Err(SendTimeoutError::Timeout(_)) if began.elapsed() > STALLED_MAX => {
@@ -188,18 +193,18 @@ fn send_view(
                 Err(SendTimeoutError::Timeout(kept)) => message = kept,
             }
         };
-        let _first_reason = last_word.set(why);
+        let _first_reason = abort_reason.set(why);
         Err(io::ErrorKind::TimedOut.into())
     };
     let mut hash = digest::Context::new(&digest::SHA256);
     let mut left = total;
-    let mut watch = Watch::new(total, Instant::now());
+    let mut warning = SlowWarning::new(total, Instant::now());
     image.write(&mut |chunk| {
         hash.update(&chunk);
         left -= chunk.len() as u64;
         post(left, chunk)?;
         priority::yield_now();
-        if let Some(taking) = watch.late(Instant::now()) {
+        if let Some(taking) = warning.due(Instant::now()) {
             let size = size::bytes(total);
             tracing::warn!(
                 taking = %GoDuration::from(taking),
@@ -220,18 +225,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_that_takes_long_is_worth_a_warning_now_and_then() {
+    fn a_slow_transfer_is_warned_about_periodically() {
         let began = Instant::now();
         let at = |seconds| began + Duration::from_secs(seconds);
-        let mut small = Watch::new(1 << 20, began);
-        assert_eq!(small.late(at(29)), None);
-        assert_eq!(small.late(at(31)), Some(Duration::from_secs(31)));
-        assert_eq!(small.late(at(32)), None);
-        assert_eq!(small.late(at(100)), Some(Duration::from_secs(100)));
-        assert_eq!(small.late(at(119)), None);
+        let mut small = SlowWarning::new(1 << 20, began);
+        assert_eq!(small.due(at(29)), None);
+        assert_eq!(small.due(at(31)), Some(Duration::from_secs(31)));
+        assert_eq!(small.due(at(32)), None);
+        assert_eq!(small.due(at(100)), Some(Duration::from_secs(100)));
+        assert_eq!(small.due(at(119)), None);
         // 10 GiB are expected to take 102.4 seconds.
-        let mut large = Watch::new(10 << 30, began);
-        assert_eq!(large.late(at(102)), None);
-        assert!(large.late(at(103)).is_some());
+        let mut large = SlowWarning::new(10 << 30, began);
+        assert_eq!(large.due(at(102)), None);
+        assert!(large.due(at(103)).is_some());
     }
 }

@@ -1,5 +1,7 @@
-//! Watch: one stream carries many watchers (`docs/internals/spec/grpc.md`, section 5). Requests are judged
-//! here, the watch thread does the rest; what it delivers and what is replied here share one queue.
+//! The Watch service. One stream carries many watchers (`docs/internals/spec/grpc.md`, section 5).
+//!
+//! A task for each stream checks its requests and passes them to the watch thread. The replies to
+//! those requests and the watch thread's events share one queue, which [`Responses`] reads.
 
 pub(super) mod large;
 mod memory;
@@ -119,24 +121,25 @@ async fn serve_requests(
         match message {
             Some(Ok(request)) => {
                 let span = spans.begin(&request);
-                // The stream's credentials are judged at each watcher that it creates.
+                // The stream's credentials are checked again for each watcher that it creates.
                 let creates = matches!(request.request_union, Some(RequestUnion::CreateRequest(_)));
                 let who = match creates {
                     true => member.auth().identify(caller).await,
                     false => Ok(None),
                 };
-                let known_as =
+                let name =
                     who.as_ref().ok().and_then(|who| who.as_ref()).map(|who| who.user.clone());
-                let user = known_as.unwrap_or_default();
+                let user = name.unwrap_or_default();
                 let revision = member.status().shared().store().revision();
                 let permit = |range: &KeyRange| {
-                    let judged = who.and_then(|who| {
+                    let checked = who.and_then(|who| {
                         let auth = member.status().shared().auth();
                         Ok(auth.check_read(&who.unwrap_or_default(), range)?)
                     });
-                    let judged = judged.map_err(known).and_then(|()| memory.reserve(range));
-                    account.watches(&user, range, judged.err());
-                    judged
+                    let checked =
+                        checked.map_err(refusal_error).and_then(|()| memory.reserve(range));
+                    account.watches(&user, range, checked.err());
+                    checked
                 };
                 for action in state.handle(request, revision, permit) {
                     spans.follow(&action, &span);
@@ -155,12 +158,13 @@ async fn serve_requests(
     }
 }
 
-/// The spans of watchers: each lasts until its watcher is cancelled, or the stream ends.
+/// The trace spans of a stream's watchers. Each lasts until its watcher is canceled or the stream
+/// closes.
 #[derive(Default)]
 struct Spans(HashMap<i64, Span>);
 
 impl Spans {
-    /// Begins the span of a watcher that is asked for, if the stream is traced.
+    /// Begins the span of a new watcher, if the stream is traced.
     fn begin(&self, request: &WatchRequest) -> Option<Span> {
         let Some(RequestUnion::CreateRequest(create)) = &request.request_union else {
             return None;
@@ -179,21 +183,22 @@ impl Spans {
     }
 }
 
-/// The refusals that clients of watches are told; everything else is a missing permission.
-fn known(failure: Failure) -> Error {
-    let told = [Error::InvalidAuthToken, Error::AuthOldRevision, Error::UserEmpty];
-    let found = told.into_iter().find(|error| Failure::from(*error) == failure);
+/// Returns the error that a refused watcher reports. Anything but these three becomes "permission
+/// denied".
+fn refusal_error(failure: Failure) -> Error {
+    let reported = [Error::InvalidAuthToken, Error::AuthOldRevision, Error::UserEmpty];
+    let found = reported.into_iter().find(|error| Failure::from(*error) == failure);
     found.unwrap_or(Error::PermissionDenied)
 }
 
-/// The client's side of a stream. Replies and deliveries share one queue: a watcher is made known
-/// before the hub learns of it, and nothing of it comes after it was cancelled.
+/// The response stream. Replies and events share one queue, so a watcher's `created` response
+/// precedes its events, and no event follows its cancellation.
 pub(crate) struct Responses {
     member: Handle,
     subscription: Subscription,
-    /// Resolves to the status that the stream ends with; `None` once it has.
+    /// Receives the error that closes the stream. It is `None` once it has resolved.
     ended: Option<oneshot::Receiver<Failure>>,
-    /// The rest of a response that is sent in parts.
+    /// The remaining fragments of a response.
     fragments: VecDeque<WatchResponse>,
     connection: Arc<Connection>,
     measuring: Arc<Semaphore>,
@@ -220,7 +225,8 @@ impl Responses {
         self.sent.publish(self.member.observers().metrics());
     }
 
-    /// Turns a delivery into responses; the first is returned, the rest waits in `fragments`.
+    /// Converts a delivery to a response. If that is fragmented, returns the first fragment and
+    /// queues the others.
     fn unpack(&mut self, delivery: Delivery) -> WatchResponse {
         self.member.observers().usage().delivered(&delivery);
         let fragmented = matches!(delivery, Delivery::Events { fragment: true, .. });

@@ -1,11 +1,12 @@
-//! Passes the headers of an HTTP request on to its call, by the rules of grpc-gateway: its own
-//! metadata without their prefix, the standard headers with one, the deadline.
+//! Converts the headers of an HTTP request to the metadata of its gRPC call, by the rules of
+//! grpc-gateway. `grpc-metadata-` headers lose that prefix, standard headers get the prefix
+//! `grpcgateway-`, and the timeout is kept.
 
 use base64::{Engine as _, alphabet, engine::general_purpose as base64_engines};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use tonic::Status;
 
-/// Headers of HTTP itself that are passed on with a prefix.
+/// The standard HTTP headers that are passed on with a prefix.
 const STANDARD: &[&str] = &[
     "accept",
     "accept-charset",
@@ -33,7 +34,7 @@ const STANDARD: &[&str] = &[
     "warning",
 ];
 
-/// The headers of the call that a request makes.
+/// Returns the metadata of the call that a request makes.
 pub(super) fn metadata(request: &HeaderMap) -> Result<HeaderMap, Status> {
     let mut metadata = HeaderMap::new();
     metadata.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
@@ -85,7 +86,7 @@ fn checked_timeout(value: &HeaderValue) -> Result<HeaderValue, Status> {
     converted().ok_or_else(|| Status::invalid_argument(format!("invalid grpc-timeout: {text}")))
 }
 
-/// A binary header must be base64, for the call would not get through otherwise.
+/// Checks that a binary header is valid base64, which gRPC requires.
 fn check_binary(name: &str, value: &HeaderValue) -> Result<(), Status> {
     let rules = base64_engines::GeneralPurposeConfig::new()
         .with_decode_padding_mode(base64::engine::DecodePaddingMode::Indifferent);

@@ -1,5 +1,5 @@
-//! The two sides of a call made within the process: JSON values from a request's body as gRPC
-//! messages, and the messages of the answer.
+//! Converts the JSON values of a request body to gRPC messages, and reads the messages of the gRPC
+//! response.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ fn framed(message: &[u8]) -> Bytes {
     frame.freeze()
 }
 
-/// JSON values of a body, at most `limit` bytes each.
+/// Splits a body into JSON values of at most `limit` bytes each.
 pub(super) struct Values {
     body: Body,
     splitter: Splitter,
@@ -66,7 +66,7 @@ impl Values {
         Values { body, splitter, limit, connection: connection.clone(), memory, is_broken: false }
     }
 
-    /// The next value; `None` at the end.
+    /// Returns the next value, or `None` at the end of the body.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         let broken = |error: go_text::protojson::Error| Status::invalid_argument(error.to_string());
         loop {
@@ -105,7 +105,8 @@ fn decoded(method: &Method, value: &[u8]) -> Result<Bytes, Status> {
     Ok(framed(&message))
 }
 
-/// The body of a call with one request: the first value, or an empty message without any.
+/// Returns the gRPC body of a call with one request. That is the first value, or an empty message
+/// if there is none.
 pub(super) async fn single(method: &Method, mut values: Values) -> Result<Body, Status> {
     let frame = match values.next().await? {
         Some(value) => decoded(method, &value)?,
@@ -114,8 +115,8 @@ pub(super) async fn single(method: &Method, mut values: Values) -> Result<Body, 
     Ok(Body::new(Full::new(frame)))
 }
 
-/// The body of a call with a stream of requests: every value while it is JSON. What is not ends the
-/// requests and nothing else, as in etcd.
+/// Returns the gRPC body of a call with a stream of requests. As in etcd, an invalid value closes
+/// the request stream but not the call.
 pub(super) fn stream(method: &'static Method, mut values: Values) -> (Body, Feeding) {
     let (frames, requests) = mpsc::channel::<Bytes>(1);
     let (leave, left) = mpsc::channel(1);
@@ -148,8 +149,8 @@ pub(super) fn stream(method: &'static Method, mut values: Values) -> (Body, Feed
     (Body::new(StreamBody::new(requests)), Feeding(feeding, left))
 }
 
-/// The messages of a gRPC answer.
-pub(super) struct Answers {
+/// The messages of a gRPC response.
+pub(super) struct Responses {
     body: Body,
     decoder: Decoder,
     /// The status from the headers, when there is no body.
@@ -159,14 +160,14 @@ pub(super) struct Answers {
     long: Option<(Encoder, usize)>,
 }
 
-impl Answers {
-    pub(super) fn new(response: Response<Body>, feeding: Option<Feeding>) -> Answers {
+impl Responses {
+    pub(super) fn new(response: Response<Body>, feeding: Option<Feeding>) -> Responses {
         let (parts, body) = response.into_parts();
         let status = Status::from_header_map(&parts.headers);
-        Answers { body, decoder: Decoder::default(), status, feeding, long: None }
+        Responses { body, decoder: Decoder::default(), status, feeding, long: None }
     }
 
-    /// The next message; `None` at a good end.
+    /// Returns the next message, or `None` once the call has succeeded.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some(message) = self.decoder.next_message().map_err(internal)? {
@@ -214,7 +215,7 @@ impl Answers {
         }
     }
 
-    /// Waits for more bytes. Returns false at a good end.
+    /// Waits for more bytes. Returns false once the call has succeeded.
     async fn receive(&mut self) -> Result<bool, Status> {
         if let Some(status) = &self.status {
             return if status.code() == Code::Ok { Ok(false) } else { Err(status.clone()) };

@@ -1,8 +1,8 @@
-//! The JSON gateway: `POST /v3/...` with JSON calls the gRPC services of the same member, without a
-//! connection in between (`docs/internals/spec/http.md`, section 3).
+//! The JSON gateway. It converts `POST /v3/...` requests to gRPC calls within the same member
+//! (`docs/internals/spec/http.md`, section 3).
 //!
-//! Invariants: a call through the gateway has no certificate, only what its headers say; a body is
-//! held in memory up to [`JSON_FACTOR`] times the largest message.
+//! A gateway call is authenticated only by its headers, never by the certificate of its connection.
+//! A request body may be [`JSON_FACTOR`] times as large as the largest gRPC message.
 
 mod headers;
 mod messages;
@@ -23,13 +23,13 @@ use tonic::{Code, Status, body::Body};
 
 use super::grpc::{Grpc, InPieces};
 use member_runtime::{admission::calls::Connection, status::MemberStatus};
-use messages::{Answers, Values};
+use messages::{Responses, Values};
 
-/// How much longer JSON may be than the message that it says: base64 whose every character is
-/// escaped.
+/// How much longer JSON may be than the message that it encodes. The worst case is base64 in which
+/// every character is escaped.
 const JSON_FACTOR: usize = 8;
 
-/// Answers the paths below `/v3/`.
+/// Serves the paths below `/v3/`.
 #[derive(Clone)]
 pub(super) struct Gateway {
     status: Arc<MemberStatus>,
@@ -47,16 +47,16 @@ impl Gateway {
         Gateway { status, grpc, connection }
     }
 
-    /// Answers a request of the network, which may ask for a WebSocket.
+    /// Serves a request, which may be a WebSocket upgrade.
     pub(super) async fn route(&self, request: Request<Incoming>) -> Response<Body> {
-        if websocket::is_asked_for(&request) {
+        if websocket::is_requested(&request) {
             return websocket::accept(self, request);
         }
-        self.answer(request.map(Body::new)).await
+        self.serve_json(request.map(Body::new)).await
     }
 
-    /// Answers a request in HTTP's terms.
-    async fn answer(&self, request: Request<Body>) -> Response<Body> {
+    /// Serves a request whose body has the JSON values of a call.
+    async fn serve_json(&self, request: Request<Body>) -> Response<Body> {
         let Some(method) = routes::find(request.uri().path()) else {
             return failure(&Status::not_found("Not Found"));
         };
@@ -92,21 +92,21 @@ impl Gateway {
             response.extensions_mut().insert(InPieces);
             return Ok(response);
         }
-        let mut answers = Answers::new(response, feeding);
+        let mut responses = Responses::new(response, feeding);
         if method.server_streams {
-            return Ok(self.lines(method, answers).await);
+            return Ok(self.lines(method, responses).await);
         }
-        let message = answers.next().await?;
+        let message = responses.next().await?;
         let message =
             message.ok_or_else(|| Status::internal("the gRPC response contains no message"))?;
         let json = unsent(&self.connection, json(method, &message)?);
         drop(message);
-        // The status comes last: a call may fail after its message.
-        answers.next().await?;
+        // A call may still fail after its message.
+        responses.next().await?;
         let body = Full::new(json);
         let te = parts.headers.get(header::TE).and_then(|te| te.to_str().ok()).unwrap_or_default();
         if te.to_ascii_lowercase().contains("trailers") {
-            // For such clients etcd sends chunks, though there is nothing to put behind them.
+            // etcd uses chunked encoding for such clients, although it sends no trailers.
             return Ok(success(Body::new(StreamBody::new(
                 body.into_data_stream()
                     .map(|data| data.map(Frame::data).map_err(|never| match never {})),
@@ -138,16 +138,16 @@ impl Gateway {
         Body::new(StreamBody::new(BodyStream::new(body).map(convert)))
     }
 
-    /// A stream of answers, one a line. How it began is known with the first of them.
-    async fn lines(&self, method: &'static Method, mut answers: Answers) -> Response<Body> {
-        let first = match answers.next_line(method).await {
+    /// Sends a stream of responses as lines of JSON. The first one decides the HTTP status.
+    async fn lines(&self, method: &'static Method, mut responses: Responses) -> Response<Body> {
+        let first = match responses.next_line(method).await {
             Err(status) => {
                 let mut response = failure(&status);
                 *response.body_mut() = Body::new(Full::new(Bytes::from(error_line(&status))));
                 return response;
             }
             Ok(None) => {
-                // Of unknown length, as etcd has it: an empty stream.
+                // As in etcd, an empty stream has no `content-length`.
                 let nothing = tokio_stream::empty::<Result<Frame<Bytes>, Status>>();
                 return Response::new(Body::new(StreamBody::new(nothing)));
             }
@@ -167,7 +167,7 @@ impl Gateway {
                     // A client that has left cancels the call, even if its requests have ended too.
                     biased;
                     () = lines.closed() => return,
-                    next = answers.next_line(method) => next,
+                    next = responses.next_line(method) => next,
                 };
                 line = match next {
                     Ok(Some(line)) => line,
@@ -210,7 +210,7 @@ fn success(body: Body) -> Response<Body> {
     response
 }
 
-/// An error as an answer of its own.
+/// Returns the response for a call that has failed.
 fn failure(status: &Status) -> Response<Body> {
     let mut response = Response::new(Body::new(Full::new(Bytes::from(error_json(status)))));
     *response.status_mut() = http_status(status.code());
@@ -238,7 +238,7 @@ fn error_line(status: &Status) -> String {
     format!("{{\"error\":{}}}\n", error_json(status))
 }
 
-/// The HTTP status of a gRPC code (`docs/internals/spec/http.md`, section 3.3).
+/// Returns the HTTP status of a gRPC code (`docs/internals/spec/http.md`, section 3.3).
 fn http_status(code: Code) -> StatusCode {
     let number = match code {
         Code::Ok => 200,

@@ -2,7 +2,7 @@
 
 use go_text::protojson::Method;
 
-/// Path below `/v3/`, service, method.
+/// Each row has a path below `/v3/`, a service and a method.
 const ROUTES: &[(&str, &str, &str)] = &[
     ("kv/range", "etcdserverpb.KV", "Range"),
     ("kv/put", "etcdserverpb.KV", "Put"),
@@ -57,7 +57,7 @@ const ROUTES: &[(&str, &str, &str)] = &[
     ("election/resign", "v3electionpb.Election", "Resign"),
 ];
 
-/// The method that a path calls.
+/// Returns the method that a path calls.
 pub(super) fn find(path: &str) -> Option<&'static Method> {
     let below = path.strip_prefix("/v3/")?;
     let (_, service, method) = ROUTES.iter().find(|(path, ..)| *path == below)?;

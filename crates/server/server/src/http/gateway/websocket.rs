@@ -1,5 +1,6 @@
-//! A gateway call over a WebSocket: each message is one JSON request, each answer one message, for
-//! browsers that cannot read while they write (`docs/internals/spec/http.md`, section 2).
+//! Serves a gateway call over a WebSocket, for browsers that cannot read a response while they send
+//! its request. Each WebSocket message is one JSON request or response
+//! (`docs/internals/spec/http.md`, section 2).
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -31,14 +32,13 @@ use super::{Gateway, InPieces, JSON_FACTOR};
 /// The suffix that the protocol appends to a client's key.
 const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// Whether a header has this word in its list.
+/// Returns whether a comma-separated header contains `word`.
 fn lists(headers: &HeaderMap, name: header::HeaderName, word: &str) -> bool {
     let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).any(|item| item.trim().eq_ignore_ascii_case(word))
 }
 
-/// Whether a request asks for a WebSocket.
-pub(super) fn is_asked_for<B>(request: &Request<B>) -> bool {
+pub(super) fn is_requested<B>(request: &Request<B>) -> bool {
     let headers = request.headers();
     lists(headers, header::CONNECTION, "upgrade") && lists(headers, header::UPGRADE, "websocket")
 }
@@ -50,7 +50,7 @@ fn refusal(status: StatusCode) -> Response<Body> {
     response
 }
 
-/// Agrees to a WebSocket, and serves it once the client has it.
+/// Accepts a WebSocket upgrade, and serves the connection in a new task.
 pub(super) fn accept(gateway: &Gateway, mut request: Request<Incoming>) -> Response<Body> {
     if request.method() != Method::GET {
         return refusal(StatusCode::METHOD_NOT_ALLOWED);
@@ -61,7 +61,7 @@ pub(super) fn accept(gateway: &Gateway, mut request: Request<Incoming>) -> Respo
     if !whole || !lists(headers, header::SEC_WEBSOCKET_VERSION, "13") {
         return refusal(StatusCode::BAD_REQUEST);
     }
-    let answer = accept_value(key);
+    let accept = accept_value(key);
     let protocol = headers.get(header::SEC_WEBSOCKET_PROTOCOL).cloned();
     let forwarded = forwarded(headers);
     let upgrade = hyper::upgrade::on(&mut request);
@@ -71,14 +71,14 @@ pub(super) fn accept(gateway: &Gateway, mut request: Request<Incoming>) -> Respo
     let headers = response.headers_mut();
     headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
     headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
-    headers.insert(header::SEC_WEBSOCKET_ACCEPT, answer);
+    headers.insert(header::SEC_WEBSOCKET_ACCEPT, accept);
     if protocol.is_some_and(|protocol| protocol.as_bytes().starts_with(b"Bearer")) {
         headers.insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
     }
     response
 }
 
-/// The proof that a key was understood.
+/// Returns the `sec-websocket-accept` value for a client's key.
 fn accept_value(key: &[u8]) -> HeaderValue {
     let mut digest = aws_lc_rs::digest::Context::new(&aws_lc_rs::digest::SHA1_FOR_LEGACY_USE_ONLY);
     digest.update(key);
@@ -87,8 +87,8 @@ fn accept_value(key: &[u8]) -> HeaderValue {
     HeaderValue::try_from(text).expect("base64 is a header value")
 }
 
-/// The headers of the call: the token, from the protocol's name or a cookie, and where a script
-/// comes from.
+/// Returns the headers of the call: the origin, the referrer, and the token from the subprotocol or
+/// a cookie.
 fn forwarded(request: &HeaderMap) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for name in [header::ORIGIN, header::REFERER] {
@@ -97,12 +97,12 @@ fn forwarded(request: &HeaderMap) -> HeaderMap {
         }
     }
     let text = |name| request.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
-    let of_protocol = text(header::SEC_WEBSOCKET_PROTOCOL)
+    let in_protocol = text(header::SEC_WEBSOCKET_PROTOCOL)
         .and_then(|protocol| protocol.split_once("Bearer,"))
         .map(|(_, token)| token.trim_matches(' '));
     let cookies = text(header::COOKIE).unwrap_or_default();
-    let of_cookie = cookies.split(';').find_map(|cookie| cookie.trim().strip_prefix("token="));
-    if let Some(token) = of_cookie.or(of_protocol)
+    let in_cookie = cookies.split(';').find_map(|cookie| cookie.trim().strip_prefix("token="));
+    if let Some(token) = in_cookie.or(in_protocol)
         && let Ok(value) = HeaderValue::try_from(format!("Bearer {token}"))
     {
         headers.insert(header::AUTHORIZATION, value);
@@ -110,7 +110,7 @@ fn forwarded(request: &HeaderMap) -> HeaderMap {
     headers
 }
 
-/// Serves a WebSocket until its call or its client ends.
+/// Serves a WebSocket until its call finishes or its client disconnects.
 async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: HeaderMap) {
     let Ok(connection) = upgrade.await else { return };
     let limit = gateway.status.limits().grpc_bytes_max.saturating_mul(JSON_FACTOR);
@@ -131,7 +131,8 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
             };
             let sent = requests.send(data).await.is_ok()
                 && requests.send(Bytes::from_static(b"\n")).await.is_ok();
-            // The call wants no more; the client still may go.
+            // The call takes no more requests, but reading continues in order to notice a
+            // disconnect.
             if !sent {
                 continue;
             }
@@ -141,8 +142,8 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
     let mut request = Request::new(Body::new(StreamBody::new(body)));
     (*request.method_mut(), *request.uri_mut()) = (Method::POST, uri);
     *request.headers_mut() = headers;
-    let answer = async {
-        let (head, mut body) = gateway.answer(request).await.into_parts();
+    let write = async {
+        let (head, mut body) = gateway.serve_json(request).await.into_parts();
         if head.extensions.get::<InPieces>().is_some() {
             // A long response or line is one message in many frames, which lacks its last one after a
             // failure.
@@ -175,7 +176,7 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
         }
     };
     tokio::select! {
-        () = answer => {}
+        () = write => {}
         () = read => {}
         // A client that does not read would not receive the closing message either.
         () = gateway.connection.evicted() => return,
@@ -189,13 +190,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_answered_as_the_protocol_says() {
+    fn the_accept_value_follows_rfc_6455() {
         // The example of RFC 6455, section 1.3.
         assert_eq!(accept_value(b"dGhlIHNhbXBsZSBub25jZQ=="), "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
     }
 
     #[test]
-    fn a_token_comes_in_the_protocol_or_in_a_cookie() {
+    fn the_token_is_read_from_the_subprotocol_or_a_cookie() {
         let token = |name: &'static str, value: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(name, HeaderValue::from_static(value));

@@ -42,8 +42,8 @@ const PIECE_BYTES: usize = 256 << 10;
 const PIECE_COPIES: usize = 2;
 /// The same for a whole message, which is then compressed.
 const WHOLE_COPIES: usize = 4;
-/// The request timeouts for which a watcher waits for memory.
-const PATIENCE: u32 = 4;
+/// The number of request timeouts for which a watcher waits for memory.
+const MEMORY_TIMEOUTS: u32 = 4;
 
 /// Why the events cannot be sent.
 pub(in crate::services) enum Obstacle {
@@ -181,15 +181,15 @@ impl Sending {
             return Err(Obstacle::Refused(connection.never_fits(&what, bytes)));
         }
         pin.iter().for_each(TimedPin::waiting);
-        let patience = PATIENCE * self.status.limits().request_timeout;
+        let timeout = MEMORY_TIMEOUTS * self.status.limits().request_timeout;
         let memory = match connection.try_reserve(bytes, Need::Ordinary) {
             Some(memory) => memory,
             None if self.is_whole() => {
-                connection.wait_for_memory(bytes, patience).await.map_err(Obstacle::Refused)?
+                connection.wait_for_memory(bytes, timeout).await.map_err(Obstacle::Refused)?
             }
             // Like any other events, a piece waits for as long as it has to.
             None => loop {
-                if let Ok(memory) = connection.wait_for_memory(bytes, patience).await {
+                if let Ok(memory) = connection.wait_for_memory(bytes, timeout).await {
                     break memory;
                 }
             },
