@@ -77,6 +77,25 @@ async fn an_abandoned_lock_call_does_not_release_the_lock_that_its_retry_holds()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_event_that_hands_over_a_lock_does_not_stay_pending() {
+    let rig = Rig::started(1).await;
+    let (handle, caller) = (rig.handle(1), member_runtime::auth::Caller::default());
+    let lock = || lock::lock(handle, &caller, LockRequest { name: "door".into(), lease: 0 });
+    let key = lock().await.unwrap().key;
+    let mut waiting = Box::pin(lock());
+    eventually("the second call watches the holder's key", || {
+        assert!(waiting.as_mut().now_or_never().is_none());
+        let metrics = member_runtime::telemetry::metrics::exposition::text(handle);
+        String::from_utf8_lossy(&metrics).contains("etcd_debugging_mvcc_watcher_total 1\n")
+    })
+    .await;
+    lock::unlock(handle, &caller, api::v3lockpb::UnlockRequest { key }).await.unwrap();
+    waiting.await.unwrap();
+    assert_eq!(handle.observers().metrics().events_taken.get(), 1);
+    rig.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_expiry_does_not_revoke_a_later_lease_with_the_same_id() {
     let (rig, leader) = with_quick_leases().await;
     let (handle, proposer) = (rig.handle(leader), rig.handle(leader).proposer());

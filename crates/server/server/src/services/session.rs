@@ -272,6 +272,10 @@ impl Events {
                 item = poll_fn(|cx| self.subscription.poll_item(cx)) => item.ok_or_else(lost)?,
                 () = status.progress().wait_stopping() => return Err(lost()),
             };
+            if let Item::Delivery(delivery) = &item {
+                let metrics = self.subscription.commands.member.observers().metrics();
+                metrics.events_taken.inc_by(delivery.count() as u64);
+            }
             match item {
                 Item::Delivery(Delivery::Events { header_revision, events, .. }) => {
                     return Ok((header_revision, events));
