@@ -148,7 +148,7 @@ fn every_bucket_of_a_store_of_format_2_is_as_it_was() -> Result<()> {
             }
         };
         assert_eq!(i64::from(backend::hash_all(&*backend.read()?)?), kept.number("hash")?);
-        assert!(backend.take_damage().is_empty());
+        assert!(backend.take_corrupt_rows().is_empty());
     }
     Ok(())
 }

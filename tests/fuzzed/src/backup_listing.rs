@@ -4,7 +4,7 @@ use backup::{
     catalog::Catalog,
     info::{Info, Member, VERSION},
     merge,
-    names::{History, Object},
+    names::{Object, Timeline},
     plan::{Plan, Selection, Target},
     retention::{self, Keep},
 };
@@ -95,7 +95,7 @@ fn listing(input: &mut Input<'_>) -> &'static str {
     }
     let catalog = Catalog::read(names.iter().map(|name| (name, name.len() as u64)));
     catalog.spans().iter().for_each(|span| check_plan(&span.plan));
-    for (&timeline, contents) in &catalog.histories {
+    for (&timeline, contents) in &catalog.timelines {
         let _ = catalog
             .select(&Selection { timeline: Some(timeline), ..Selection::new(target, now_ms) });
         let segments: Vec<_> =
@@ -118,7 +118,7 @@ fn listing(input: &mut Input<'_>) -> &'static str {
 
 /// Each segment of a plan adds entries, and leaves no gap.
 fn check_plan(plan: &Plan) {
-    let mut reached = plan.base.index;
+    let mut reached = plan.full_backup.index;
     for (segment, _) in &plan.segments {
         assert!(segment.first.0 - 1 <= reached.0 && reached < segment.last, "{plan:?}");
         reached = segment.last;
@@ -126,13 +126,18 @@ fn check_plan(plan: &Plan) {
 }
 
 /// Checks that retention keeps the latest state of the writer's timeline.
-fn check_retention(catalog: &Catalog, names: &[String], own: History, (now_ms, keep): (u64, Keep)) {
+fn check_retention(
+    catalog: &Catalog,
+    names: &[String],
+    own: Timeline,
+    (now_ms, keep): (u64, Keep),
+) {
     let expired = retention::expired(catalog, own, now_ms, &keep);
     let expired: Vec<String> = expired.iter().map(Object::to_string).collect();
     let kept = names.iter().filter(|name| !expired.contains(name));
     let after = Catalog::read(kept.map(|name| (name, name.len() as u64)));
     let latest = |catalog: &Catalog| {
-        catalog.plan(Target::Latest, Some(own)).ok().map(|plan| (plan.base, plan.end()))
+        catalog.plan(Target::Latest, Some(own)).ok().map(|plan| (plan.full_backup, plan.end()))
     };
     assert_eq!(latest(&after), latest(catalog), "{expired:?}");
 }

@@ -12,7 +12,7 @@ use api::{
 use backend::mem::MemBackend;
 use backup::{
     catalog::Catalog,
-    names::{self, Base, History, Object},
+    names::{self, FullBackup, Object, Timeline},
     pack::{self, Parts},
     plan::Target,
     replay::{Replay, Rules},
@@ -27,7 +27,7 @@ use prost::{
 
 use crate::{input::Input, requests::Request};
 
-const TIMELINE: History = History { start_ms: 1, cluster: ClusterId(7) };
+const TIMELINE: Timeline = Timeline { start_ms: 1, cluster: ClusterId(7) };
 /// The length of a pack's label, which ends with the length of the part and a checksum.
 const LABEL_BYTES: usize = 32;
 
@@ -211,9 +211,9 @@ fn read(name: names::Segment, pack: &[u8], keys: &Keys) -> Result<Vec<Segment>, 
 /// Replays the segments on an empty full backup. A member must be able to open the result.
 fn replay(name: names::Segment, segments: &[Segment], target: Target) -> Result<(), &'static str> {
     const REFUSED: &str = "replay-refused";
-    let base = Base { index: RaftIndex(0), term: Term(0), revision: 1, time_ms: 0 };
+    let base = FullBackup { index: RaftIndex(0), term: Term(0), revision: 1, time_ms: 0 };
     let objects = [
-        Object::Image(TIMELINE, base),
+        Object::Snapshot(TIMELINE, base),
         Object::Info(TIMELINE, base),
         Object::Segment(TIMELINE, name),
     ];

@@ -22,14 +22,14 @@ use api::{
 use membership::Member;
 use mutants::{Mutant, is_on};
 
-use crate::lookout::{LOOK_MS, Standing};
+use crate::replication::{ReplicationStatus, SAMPLE_MS};
 
 /// A member is stable once it has been in sync for this long. etcd requires the same of a
 /// connection.
 pub const STABLE_MS: u64 = 5_000;
 /// A member counts as responding if its last response is at most this old. It is two sampling
 /// intervals, because one may contain no heartbeat.
-const RESPONDING_MS: u64 = 2 * LOOK_MS;
+const RESPONDING_MS: u64 = 2 * SAMPLE_MS;
 
 /// The effective autopilot settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub enum Obstacle {
     Snapshot,
     /// It is this many entries behind.
     Behind(u64),
-    Unproven,
+    NotStableYet,
     /// Too few voters have been in sync for long enough.
     UnstableQuorum,
     /// This voter is not responding, and another voter would enlarge the quorum.
@@ -96,7 +96,7 @@ impl fmt::Display for Obstacle {
             Obstacle::Silent => write!(f, "it is not responding to the leader"),
             Obstacle::Snapshot => write!(f, "it is still receiving a snapshot"),
             Obstacle::Behind(entries) => write!(f, "it is {entries} entries behind"),
-            Obstacle::Unproven => write!(f, "it has been in sync for less than {stable}s"),
+            Obstacle::NotStableYet => write!(f, "it has been in sync for less than {stable}s"),
             Obstacle::UnstableQuorum => write!(f, "too few voters have been in sync for {stable}s"),
             Obstacle::SilentVoter(id) => {
                 write!(f, "voter {id} is not responding and must recover or be removed first")
@@ -106,7 +106,11 @@ impl fmt::Display for Obstacle {
 }
 
 /// Returns the reason why `learner` cannot be promoted yet, if there is one.
-pub fn obstacle(view: &[Standing], learner: &Standing, policy: &Policy) -> Option<Obstacle> {
+pub fn obstacle(
+    view: &[ReplicationStatus],
+    learner: &ReplicationStatus,
+    policy: &Policy,
+) -> Option<Obstacle> {
     let quorum_grows = voters(view).count() % 2 == 1;
     let silent = voters(view).find(|voter| matches!(voter.state, State::Silent | State::Unstarted));
     own_obstacle(learner, policy)
@@ -114,7 +118,7 @@ pub fn obstacle(view: &[Standing], learner: &Standing, policy: &Policy) -> Optio
         .or(silent.filter(|_| quorum_grows).map(|voter| Obstacle::SilentVoter(voter.member.id)))
 }
 
-fn own_obstacle(learner: &Standing, policy: &Policy) -> Option<Obstacle> {
+fn own_obstacle(learner: &ReplicationStatus, policy: &Policy) -> Option<Obstacle> {
     match learner.state {
         _ if policy.is_permanent(&learner.member) => Some(Obstacle::Permanent),
         _ if is_on(Mutant::PromotedUnready) => None,
@@ -122,18 +126,19 @@ fn own_obstacle(learner: &Standing, policy: &Policy) -> Option<Obstacle> {
         State::Silent => Some(Obstacle::Silent),
         State::Snapshot => Some(Obstacle::Snapshot),
         State::Behind => Some(Obstacle::Behind(learner.entries_behind)),
-        _ if learner.stable_ms < STABLE_MS => Some(Obstacle::Unproven),
+        _ if learner.stable_ms < STABLE_MS => Some(Obstacle::NotStableYet),
         _ => (learner.silent_ms > RESPONDING_MS).then_some(Obstacle::Silent),
     }
 }
 
-fn voters(view: &[Standing]) -> impl Iterator<Item = &Standing> {
+fn voters(view: &[ReplicationStatus]) -> impl Iterator<Item = &ReplicationStatus> {
     view.iter().filter(|status| !status.member.is_learner)
 }
 
-fn has_stable_quorum(view: &[Standing]) -> bool {
-    let is_stable =
-        |voter: &&Standing| voter.stable_ms >= STABLE_MS && voter.silent_ms <= RESPONDING_MS;
+fn has_stable_quorum(view: &[ReplicationStatus]) -> bool {
+    let is_stable = |voter: &&ReplicationStatus| {
+        voter.stable_ms >= STABLE_MS && voter.silent_ms <= RESPONDING_MS
+    };
     voters(view).filter(is_stable).count() > voters(view).count() / 2
 }
 
@@ -173,7 +178,7 @@ pub struct Autopilot {
 }
 
 impl Autopilot {
-    pub fn step(&mut self, view: &[Standing], policy: &Policy) -> Option<Step> {
+    pub fn step(&mut self, view: &[ReplicationStatus], policy: &Policy) -> Option<Step> {
         if !policy.enabled || !has_stable_quorum(view) {
             return None;
         }

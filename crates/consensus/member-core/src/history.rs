@@ -65,7 +65,7 @@ impl History for StoreHistory<'_> {
             Err(ReadError::Compacted | ReadError::Future) => None,
             // The backend has recorded the corruption. The event gets no previous value, as after a
             // compaction.
-            Err(ReadError::Storage(error)) if error.is_damage() => None,
+            Err(ReadError::Storage(error)) if error.is_corruption() => None,
             Err(error) => (self.fail)(&error),
         }
     }

@@ -35,7 +35,7 @@ pub enum Step<R> {
     /// that ID.
     Ask {
         /// The ID of the previous request, if it has timed out.
-        unanswered: Option<u64>,
+        timed_out: Option<u64>,
     },
     /// Pass [`raft_node::Input::HurryReads`] to Raft, because the followers that it asked first are late.
     Hurry,
@@ -111,7 +111,7 @@ impl<R> Reads<R> {
                 index: None,
                 outcome: None,
             });
-            return Step::Ask { unanswered: None };
+            return Step::Ask { timed_out: None };
         };
         if round.outcome.is_none() && now_ms >= round.deadline_ms {
             let confirmed = round.index.is_some();
@@ -127,8 +127,8 @@ impl<R> Reads<R> {
             return Step::Wait { until_ms: round.deadline_ms, index: round.index };
         }
         match round.retry_at_ms {
-            None => Step::Ask { unanswered: None },
-            Some(at) if at <= now_ms => Step::Ask { unanswered: round.ids.last().copied() },
+            None => Step::Ask { timed_out: None },
+            Some(at) if at <= now_ms => Step::Ask { timed_out: round.ids.last().copied() },
             Some(_) if round.hurry_at_ms.take_if(|at| *at <= now_ms).is_some() => Step::Hurry,
             Some(at) => {
                 let at = round.hurry_at_ms.map_or(at, |hurry_at| hurry_at.min(at));

@@ -15,8 +15,8 @@
 //! (`raft_node::Node::serves_reads_alone`).
 //!
 //! ```text
-//! everything committed is applied -> renew -> Proof::Given  -> respond
-//!                                             Proof::Quorum -> ReadIndex round -> confirm -> respond
+//! everything committed is applied -> renew -> Confirmation::NotNeeded -> respond
+//!                                             Confirmation::Quorum -> ReadIndex -> confirm -> respond
 //! ```
 
 mod outdated;
@@ -58,9 +58,9 @@ pub struct NotPrimary;
 
 /// Whether the results of renewals may be returned to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proof {
+pub enum Confirmation {
     /// They may be returned now.
-    Given,
+    NotNeeded,
     /// They may be returned after a new ReadIndex round has succeeded and [`Renewals::confirm`] was
     /// called.
     Quorum,
@@ -116,15 +116,15 @@ impl Renewals {
 
     /// Decides whether these results may be returned without a ReadIndex round. The leases were renewed
     /// at `now_ms` or earlier.
-    pub fn proof(&self, renewed: &[Renewed], now_ms: u64) -> Proof {
+    pub fn confirmation(&self, renewed: &[Renewed], now_ms: u64) -> Confirmation {
         // A leader that was replaced without noticing may lack newer leases, so "not found" always
         // needs a quorum's confirmation.
         let gone = renewed.contains(&Renewed::Gone);
         let trusted = !gone && now_ms < self.trusted_until_ms.load(Ordering::Acquire);
         let unconfirmed = if gone { Mutant::GoneUnconfirmed } else { Mutant::RenewalUnconfirmed };
         match trusted || is_on(unconfirmed) {
-            true => Proof::Given,
-            false => Proof::Quorum,
+            true => Confirmation::NotNeeded,
+            false => Confirmation::Quorum,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The threads that serve connections, and the pools for slow work.
 //!
 //! Each thread of [`Cores`] has its own runtime and owns its connections. A connection with a large
-//! response moves to a background thread until the response is sent ([`LongAnswer`]). Other threads
+//! response moves to a background thread until the response is sent ([`LargeResponse`]). Other threads
 //! deliver results in batches ([`JobBatch`]). Blocking or long-running work goes to [`blocking`] or
 //! [`Workers`]. The threads of an embedded member belong to a [`FaultDomain`].
 
@@ -23,7 +23,7 @@ pub use fault_domain::{
     spawn_thread,
 };
 pub use isolated::spawn_isolated;
-pub use migration::LongAnswer;
+pub use migration::LargeResponse;
 pub use queue::{JobBatch, ThreadQueue};
 pub use shortcuts::Shortcut;
 pub use tasks::{blocking, spawn};

@@ -32,19 +32,19 @@ thread_local! {
 
 /// A guard that keeps a connection on its background thread while a large response is sent.
 #[derive(Debug)]
-pub struct LongAnswer(Arc<AtomicUsize>);
+pub struct LargeResponse(Arc<AtomicUsize>);
 
-impl LongAnswer {
+impl LargeResponse {
     /// Marks the start of a large response on the current connection. Returns `None` outside of a
     /// connection's task.
-    pub fn begin() -> Option<LongAnswer> {
+    pub fn begin() -> Option<LargeResponse> {
         let large_responses = POLLED.with_borrow(Clone::clone)?;
         large_responses.fetch_add(1, Ordering::Relaxed);
-        Some(LongAnswer(large_responses))
+        Some(LargeResponse(large_responses))
     }
 }
 
-impl Drop for LongAnswer {
+impl Drop for LargeResponse {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }

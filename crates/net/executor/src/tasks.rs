@@ -49,7 +49,7 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
-    use crate::{Cores, LongAnswer, priority};
+    use crate::{Cores, LargeResponse, priority};
 
     /// Returns the name and nice value of this thread.
     fn thread() -> (String, i32) {
@@ -63,7 +63,7 @@ mod tests {
         let (sender, receiver) = mpsc::channel();
         cores.spawn(move || async move {
             for is_long in [false, true] {
-                let _long = is_long.then(LongAnswer::begin);
+                let _long = is_long.then(LargeResponse::begin);
                 tokio::task::yield_now().await;
                 let task = spawn(async { thread() }).await.unwrap();
                 let blocking = blocking(thread).await.unwrap();

@@ -204,7 +204,7 @@ impl Drop for Cores {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::LongAnswer;
+    use crate::LargeResponse;
 
     #[test]
     fn threads_start_with_connections_up_to_the_limit_and_share_them_out() {
@@ -234,12 +234,12 @@ mod tests {
     async fn a_task_runs_on_the_background_thread_while_it_has_a_large_response() {
         let cores = Cores::start(2).unwrap();
         let (report, mut reports) = mpsc::unbounded_channel();
-        assert!(LongAnswer::begin().is_none());
+        assert!(LargeResponse::begin().is_none());
         cores.spawn(move || async move {
             let name = || std::thread::current().name().unwrap_or_default().to_owned();
             let mut held = Vec::new();
             for (begin, end) in [(0, 0), (2, 0), (0, 1), (0, 1), (1, 1), (1, 0), (0, 1)] {
-                (0..begin).for_each(|_| held.push(LongAnswer::begin().unwrap()));
+                (0..begin).for_each(|_| held.push(LargeResponse::begin().unwrap()));
                 drop(held.drain(..end));
                 tokio::task::yield_now().await;
                 report.send((name(), held.len())).unwrap();
@@ -250,7 +250,7 @@ mod tests {
                 tokio::task::yield_now().await;
                 sender.send(()).unwrap();
             });
-            let _long = LongAnswer::begin();
+            let _long = LargeResponse::begin();
             receiver.await.unwrap();
             report.send((name(), 1)).unwrap();
         });

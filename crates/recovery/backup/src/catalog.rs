@@ -7,12 +7,12 @@ use api::ids::RaftIndex;
 
 use crate::{
     lineage::Marker,
-    names::{self, Base, History, Idle, Object, Proof},
+    names::{self, FullBackup, Idle, Object, Timeline, Verification},
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
-    pub histories: BTreeMap<History, Contents>,
+    pub timelines: BTreeMap<Timeline, Contents>,
     /// The markers of all timelines; see [`crate::lineage`].
     pub markers: BTreeSet<Marker>,
 }
@@ -20,14 +20,14 @@ pub struct Catalog {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
     /// The complete full backups, oldest first, with the sizes of their snapshots.
-    pub bases: BTreeMap<Base, u64>,
+    pub full_backups: BTreeMap<FullBackup, u64>,
     /// Full backups that lack their snapshot or their `info.json`, because the upload is in
     /// progress or was abandoned. The value is the size of the snapshot, or 0.
-    pub fragments: BTreeMap<Base, u64>,
+    pub fragments: BTreeMap<FullBackup, u64>,
     /// The segments in order of their first entry, with their sizes. They may overlap.
     pub segments: BTreeMap<names::Segment, u64>,
     /// The verification markers, oldest first.
-    pub proofs: BTreeSet<Proof>,
+    pub verifications: BTreeSet<Verification>,
     pub idle: BTreeSet<Idle>,
 }
 
@@ -42,30 +42,30 @@ impl Catalog {
                 catalog.markers.extend(Marker::parse(name.as_ref()));
                 continue;
             };
-            let contents = catalog.histories.entry(object.history()).or_default();
+            let contents = catalog.timelines.entry(object.timeline()).or_default();
             match object {
-                Object::Image(_, base) => {
-                    contents.fragments.insert(base, bytes);
+                Object::Snapshot(_, full_backup) => {
+                    contents.fragments.insert(full_backup, bytes);
                 }
-                Object::Proof(_, proof) => {
-                    contents.proofs.insert(proof);
+                Object::Verification(_, verification) => {
+                    contents.verifications.insert(verification);
                 }
                 Object::Idle(_, idle) => {
                     contents.idle.insert(idle);
                 }
-                Object::Info(history, base) => {
-                    infos.insert((history, base));
+                Object::Info(timeline, full_backup) => {
+                    infos.insert((timeline, full_backup));
                 }
                 Object::Segment(_, segment) => {
                     contents.segments.insert(segment, bytes);
                 }
             }
         }
-        for (history, base) in infos {
-            let contents = catalog.histories.entry(history).or_default();
-            match contents.fragments.remove(&base) {
-                Some(bytes) => contents.bases.insert(base, bytes),
-                None => contents.fragments.insert(base, 0),
+        for (timeline, full_backup) in infos {
+            let contents = catalog.timelines.entry(timeline).or_default();
+            match contents.fragments.remove(&full_backup) {
+                Some(bytes) => contents.full_backups.insert(full_backup, bytes),
+                None => contents.fragments.insert(full_backup, 0),
             };
         }
         catalog
@@ -132,15 +132,17 @@ impl Contents {
     /// A full backup shows that too, unless later entries exist: a deposed leader may have taken it.
     pub fn idle_until(&self, index: RaftIndex) -> u64 {
         let markers = self.idle.iter().filter(|idle| idle.index == index).map(|idle| idle.time_ms);
-        let bases =
-            self.bases.keys().filter(|base| base.index == index && !self.continues_after(index));
-        markers.chain(bases.map(|base| base.time_ms)).max().unwrap_or(0)
+        let full_backups = self
+            .full_backups
+            .keys()
+            .filter(|full_backup| full_backup.index == index && !self.continues_after(index));
+        markers.chain(full_backups.map(|full_backup| full_backup.time_ms)).max().unwrap_or(0)
     }
 
     /// Returns whether a full backup or a segment has entries after an index.
     pub fn continues_after(&self, index: RaftIndex) -> bool {
         self.segments.keys().any(|segment| segment.last > index)
-            || self.bases.keys().any(|base| base.index > index)
+            || self.full_backups.keys().any(|full_backup| full_backup.index > index)
     }
 
     /// Returns the last entry that contiguous segments reach from `from`.

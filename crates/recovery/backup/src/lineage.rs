@@ -22,7 +22,7 @@ use api::ids::{RaftIndex, Term};
 
 use crate::{
     catalog::{Catalog, Contents},
-    names::{History, ROOT},
+    names::{ROOT, Timeline},
 };
 
 /// The relation of a timeline to an older one.
@@ -92,13 +92,13 @@ impl Kind {
 pub struct Origin {
     pub kind: Kind,
     /// The older timeline; `None` only for [`Kind::First`].
-    pub predecessor: Option<History>,
+    pub predecessor: Option<Timeline>,
 }
 
 impl Origin {
     pub const FIRST: Origin = Origin { kind: Kind::First, predecessor: None };
 
-    pub fn of(kind: Kind, predecessor: History) -> Origin {
+    pub fn of(kind: Kind, predecessor: Timeline) -> Origin {
         Origin { kind, predecessor: Some(predecessor) }
     }
 }
@@ -129,7 +129,7 @@ pub enum Fact {
 /// An empty object whose name states a fact about a timeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Marker {
-    pub timeline: History,
+    pub timeline: Timeline,
     pub fact: Fact,
 }
 
@@ -137,7 +137,7 @@ impl Marker {
     /// Parses an object name; `None` if it is not a marker's.
     pub fn parse(name: &str) -> Option<Marker> {
         let (timeline, file) = name.strip_prefix(ROOT)?.split_once('/')?;
-        let timeline = History::parse(timeline)?;
+        let timeline = Timeline::parse(timeline)?;
         let number = || u64::from_str_radix(file.rsplit_once('-')?.1, 16).ok();
         let fact = match file.split_once('-')? {
             ("key", _) => Fact::Key(number()?),
@@ -148,7 +148,7 @@ impl Marker {
             ("origin", rest) => {
                 let (word, predecessor) = rest.split_once('-')?;
                 let (kind, _) = KINDS[1..].iter().find(|(_, name)| *name == word)?;
-                let predecessor = History::parse(predecessor).filter(|older| *older < timeline)?;
+                let predecessor = Timeline::parse(predecessor).filter(|older| *older < timeline)?;
                 Fact::Origin(Origin::of(*kind, predecessor))
             }
             _ => return None,
@@ -174,13 +174,13 @@ impl fmt::Display for Marker {
 }
 
 impl Catalog {
-    pub fn markers_of(&self, timeline: History) -> impl Iterator<Item = Marker> {
+    pub fn markers_of(&self, timeline: Timeline) -> impl Iterator<Item = Marker> {
         let from = Marker { timeline, fact: Fact::Key(0) };
         self.markers.range(from..).take_while(move |marker| marker.timeline == timeline).copied()
     }
 
     /// The fingerprint in the key marker of a timeline, if it has one.
-    pub fn key(&self, timeline: History) -> Option<u64> {
+    pub fn key(&self, timeline: Timeline) -> Option<u64> {
         self.markers_of(timeline).find_map(|marker| match marker.fact {
             Fact::Key(fingerprint) => Some(fingerprint),
             _ => None,
@@ -189,26 +189,29 @@ impl Catalog {
 
     /// Returns the time of the last test restore of a timeline, and whether it succeeded. Checksum
     /// comparisons do not count, because they cannot find everything that makes a restore fail.
-    pub fn last_test_restore(&self, timeline: History) -> Option<(u64, bool)> {
+    pub fn last_test_restore(&self, timeline: Timeline) -> Option<(u64, bool)> {
         let failed = self.markers_of(timeline).filter_map(|marker| match marker.fact {
             Fact::VerifyFailed(time_ms) => Some((time_ms, false)),
             _ => None,
         });
-        let proofs = self.histories.get(&timeline).into_iter().flat_map(|it| &it.proofs);
-        let passed = proofs.filter(|proof| proof.is_restored).map(|proof| (proof.time_ms, true));
+        let verifications =
+            self.timelines.get(&timeline).into_iter().flat_map(|it| &it.verifications);
+        let passed = verifications
+            .filter(|verification| verification.is_restored)
+            .map(|verification| (verification.time_ms, true));
         failed.chain(passed).max()
     }
 
     /// Returns the time with which to record the result of a test restore. It is later than any
     /// opposite result that it replaces, even if another clock dated that.
-    pub fn date_test_restore(&self, timeline: History, time_ms: u64, has_passed: bool) -> u64 {
+    pub fn date_test_restore(&self, timeline: Timeline, time_ms: u64, has_passed: bool) -> u64 {
         let last = self.last_test_restore(timeline).filter(|last| last.1 != has_passed);
         last.map_or(time_ms, |(last_ms, _)| time_ms.max(last_ms.saturating_add(1)))
     }
 
     /// Returns how a timeline began. This is inferred if it has no markers, as with earlier
     /// releases.
-    pub fn origins(&self, timeline: History) -> Vec<Origin> {
+    pub fn origins(&self, timeline: Timeline) -> Vec<Origin> {
         let stated = self.markers_of(timeline).filter_map(|marker| match marker.fact {
             Fact::Origin(origin) => Some(origin),
             _ => None,
@@ -221,9 +224,9 @@ impl Catalog {
     ///
     /// Another cluster's timeline can look the same. So if either has a key marker, which earlier releases did
     /// not write, the storage is taken to have lost the origin, and that stays unknown.
-    fn infer(&self, timeline: History) -> Option<Origin> {
-        let (index, revision) = positions(self.histories.get(&timeline)?).next()?;
-        let older = self.histories.range(..timeline).rev();
+    fn infer(&self, timeline: Timeline) -> Option<Origin> {
+        let (index, revision) = positions(self.timelines.get(&timeline)?).next()?;
+        let older = self.timelines.range(..timeline).rev();
         let mut older = older.filter(|(older, _)| older.cluster == timeline.cluster);
         let Some((predecessor, contents)) = older.find(|(_, contents)| has_data(contents)) else {
             return Some(Origin::FIRST);
@@ -236,33 +239,34 @@ impl Catalog {
     }
 
     /// Returns a timeline and all that it supersedes, directly or indirectly.
-    pub fn lineage(&self, timeline: History) -> BTreeSet<History> {
+    pub fn lineage(&self, timeline: Timeline) -> BTreeSet<Timeline> {
         let mut lineage = self.predecessors(vec![timeline], Kind::supersedes);
         lineage.insert(timeline);
         lineage
     }
 
     /// The timelines with a full backup that no other such timeline supersedes, oldest first.
-    pub fn heads(&self) -> Vec<History> {
-        self.not_superseded(|contents| !contents.bases.is_empty())
+    pub fn heads(&self) -> Vec<Timeline> {
+        self.not_superseded(|contents| !contents.full_backups.is_empty())
     }
 
     /// As [`Catalog::heads`], but including timelines that have only segments so far.
-    pub fn tips(&self) -> Vec<History> {
+    pub fn tips(&self) -> Vec<Timeline> {
         self.not_superseded(has_data)
     }
 
     /// The highest revision that the names in a timeline show.
-    pub fn last_revision(&self, timeline: History) -> i64 {
-        let positions = self.histories.get(&timeline).into_iter().flat_map(positions);
+    pub fn last_revision(&self, timeline: Timeline) -> i64 {
+        let positions = self.timelines.get(&timeline).into_iter().flat_map(positions);
         positions.map(|(_, revision)| revision).max().unwrap_or(0)
     }
 
     /// Returns the last entry of a timeline if the timeline may have writes beyond a recovery point.
-    pub fn end_beyond(&self, timeline: History, point: &RecoveryPoint) -> Option<RaftIndex> {
-        let contents = self.histories.get(&timeline)?;
-        let bases = contents.bases.keys().map(|base| (base.term, base.index));
-        let ends = bases.chain(contents.segments.keys().map(|it| (it.term, it.last)));
+    pub fn end_beyond(&self, timeline: Timeline, point: &RecoveryPoint) -> Option<RaftIndex> {
+        let contents = self.timelines.get(&timeline)?;
+        let full_backups =
+            contents.full_backups.keys().map(|full_backup| (full_backup.term, full_backup.index));
+        let ends = full_backups.chain(contents.segments.keys().map(|it| (it.term, it.last)));
         let (term, end) = ends.max().filter(|end| *end > (point.term, point.index))?;
         // Each new leader adds one empty entry, and may have replaced the entries that were not committed.
         let elections = term.0 - point.term.0;
@@ -273,9 +277,9 @@ impl Catalog {
         has_writes.then_some(end)
     }
 
-    fn not_superseded(&self, counts: impl Fn(&Contents) -> bool) -> Vec<History> {
-        let counted = self.histories.iter().filter(|(_, contents)| counts(contents));
-        let mut timelines: Vec<History> = counted.map(|(timeline, _)| *timeline).collect();
+    fn not_superseded(&self, counts: impl Fn(&Contents) -> bool) -> Vec<Timeline> {
+        let counted = self.timelines.iter().filter(|(_, contents)| counts(contents));
+        let mut timelines: Vec<Timeline> = counted.map(|(timeline, _)| *timeline).collect();
         let superseded = self.predecessors(timelines.clone(), Kind::supersedes);
         timelines.retain(|timeline| !superseded.contains(timeline));
         timelines
@@ -284,9 +288,9 @@ impl Catalog {
     /// Returns the timelines that `successors` lead back to through origins of the kinds that `follows` accepts.
     pub(crate) fn predecessors(
         &self,
-        mut successors: Vec<History>,
+        mut successors: Vec<Timeline>,
         follows: fn(Kind) -> bool,
-    ) -> BTreeSet<History> {
+    ) -> BTreeSet<Timeline> {
         let mut found = BTreeSet::new();
         while let Some(successor) = successors.pop() {
             let origins = self.origins(successor).into_iter();
@@ -299,13 +303,14 @@ impl Catalog {
 }
 
 pub(crate) fn has_data(contents: &Contents) -> bool {
-    !(contents.bases.is_empty() && contents.segments.is_empty())
+    !(contents.full_backups.is_empty() && contents.segments.is_empty())
 }
 
 /// The index and revision of each full backup, oldest first, and then of the end of each segment.
 fn positions(contents: &Contents) -> impl Iterator<Item = (RaftIndex, i64)> {
-    let bases = contents.bases.keys().map(|base| (base.index, base.revision));
-    bases.chain(contents.segments.keys().map(|segment| (segment.last, segment.revision)))
+    let full_backups =
+        contents.full_backups.keys().map(|full_backup| (full_backup.index, full_backup.revision));
+    full_backups.chain(contents.segments.keys().map(|segment| (segment.last, segment.revision)))
 }
 
 #[cfg(test)]
@@ -313,18 +318,22 @@ mod tests {
     use api::ids::ClusterId;
 
     use super::*;
-    use crate::names::{Base, Object};
+    use crate::names::{FullBackup, Object};
 
-    fn timeline(start_ms: u64, cluster: u64) -> History {
-        History { start_ms, cluster: ClusterId(cluster) }
+    fn timeline(start_ms: u64, cluster: u64) -> Timeline {
+        Timeline { start_ms, cluster: ClusterId(cluster) }
     }
 
-    fn base(timeline: History, at: u64) -> Vec<String> {
-        let base = Base { index: RaftIndex(at), term: Term(2), revision: at as i64, time_ms: 1 };
-        vec![Object::Image(timeline, base).to_string(), Object::Info(timeline, base).to_string()]
+    fn full_backup(timeline: Timeline, at: u64) -> Vec<String> {
+        let full_backup =
+            FullBackup { index: RaftIndex(at), term: Term(2), revision: at as i64, time_ms: 1 };
+        vec![
+            Object::Snapshot(timeline, full_backup).to_string(),
+            Object::Info(timeline, full_backup).to_string(),
+        ]
     }
 
-    fn origin(timeline: History, kind: Kind, predecessor: History) -> Vec<String> {
+    fn origin(timeline: Timeline, kind: Kind, predecessor: Timeline) -> Vec<String> {
         vec![Marker { timeline, fact: Fact::Origin(Origin::of(kind, predecessor)) }.to_string()]
     }
 
@@ -363,7 +372,8 @@ mod tests {
     fn only_a_known_continuation_supersedes() {
         let (old, new) = (timeline(1, 7), timeline(2, 8));
         for (kind, _) in &KINDS[1..] {
-            let catalog = catalog(&[base(old, 5), base(new, 9), origin(new, *kind, old)]);
+            let catalog =
+                catalog(&[full_backup(old, 5), full_backup(new, 9), origin(new, *kind, old)]);
             let heads = if kind.supersedes() { vec![new] } else { vec![old, new] };
             assert_eq!(catalog.heads(), heads, "{kind:?}");
             assert_eq!(catalog.lineage(new).contains(&old), kind.supersedes());
@@ -374,9 +384,9 @@ mod tests {
     fn a_timeline_without_a_full_backup_links_others_but_supersedes_nothing() {
         let [a, b, c] = [1, 2, 3].map(|start_ms| timeline(start_ms, 7));
         let mut names =
-            vec![base(a, 5), origin(b, Kind::Continued, a), origin(c, Kind::Continued, b)];
+            vec![full_backup(a, 5), origin(b, Kind::Continued, a), origin(c, Kind::Continued, b)];
         assert_eq!(catalog(&names).heads(), [a]);
-        names.push(base(c, 9));
+        names.push(full_backup(c, 9));
         assert_eq!(catalog(&names).heads(), [c]);
     }
 
@@ -384,7 +394,7 @@ mod tests {
     fn a_timeline_is_beyond_a_recovery_point_unless_it_has_only_the_entries_of_elections() {
         let old = timeline(1, 7);
         // The timeline ends with entry 9 of term 2, at revision 9.
-        let catalog = catalog(&[base(old, 9)]);
+        let catalog = catalog(&[full_backup(old, 9)]);
         let is_beyond = |term, index, committed, revision| {
             let (index, committed) = (RaftIndex(index), RaftIndex(committed));
             let point = RecoveryPoint { index, term: Term(term), committed, revision };
@@ -398,7 +408,12 @@ mod tests {
     fn origins_of_earlier_releases_are_inferred() {
         let [a, b, c] = [1, 2, 3].map(|start_ms| timeline(start_ms, 7));
         let other = timeline(4, 8);
-        let catalog = catalog(&[base(a, 5), base(b, 9), base(c, 1), base(other, 20)]);
+        let catalog = catalog(&[
+            full_backup(a, 5),
+            full_backup(b, 9),
+            full_backup(c, 1),
+            full_backup(other, 20),
+        ]);
         assert_eq!(catalog.origins(b), [Origin::of(Kind::Continued, a)]);
         assert_eq!(catalog.origins(c), [Origin::of(Kind::Reset, b)]);
         assert_eq!(catalog.heads(), [b, c, other]);

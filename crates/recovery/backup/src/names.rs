@@ -21,7 +21,7 @@ pub const ROOT: &str = "v1/";
 
 /// A timeline: an unbroken series of full backups and segments of one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct History {
+pub struct Timeline {
     /// When it began, in Unix milliseconds.
     pub start_ms: u64,
     pub cluster: ClusterId,
@@ -29,7 +29,7 @@ pub struct History {
 
 /// A full backup: a snapshot of the backend after an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Base {
+pub struct FullBackup {
     /// The last entry in the snapshot.
     pub index: RaftIndex,
     pub term: Term,
@@ -56,10 +56,10 @@ pub struct Segment {
 
 /// An empty object which records that a full backup and the segments after it were verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Proof {
+pub struct Verification {
     /// When the verification began, in Unix milliseconds.
     pub time_ms: u64,
-    pub base: Base,
+    pub full_backup: FullBackup,
     /// Whether it was a test restore. Without the secret key, only checksums can be compared.
     pub is_restored: bool,
 }
@@ -84,42 +84,44 @@ impl Idle {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Object {
     /// The snapshot of a full backup.
-    Image(History, Base),
+    Snapshot(Timeline, FullBackup),
     /// The metadata of a full backup. It is written after the snapshot, and completes the full
     /// backup.
-    Info(History, Base),
-    Segment(History, Segment),
-    Proof(History, Proof),
-    Idle(History, Idle),
+    Info(Timeline, FullBackup),
+    Segment(Timeline, Segment),
+    Verification(Timeline, Verification),
+    Idle(Timeline, Idle),
 }
 
 impl Object {
     /// Parses an object name. Returns `None` if it is none of these.
     pub fn parse(name: &str) -> Option<Object> {
         let mut parts = name.strip_prefix(ROOT)?.split('/');
-        let history = History::parse(parts.next()?)?;
+        let timeline = Timeline::parse(parts.next()?)?;
         let (kind, rest) = (parts.next()?, parts.next()?);
         let file = parts.next();
         if parts.next().is_some() {
             return None;
         }
         match (kind, file) {
-            ("base", Some("db")) => Some(Object::Image(history, Base::parse(rest)?)),
-            ("base", Some("info.json")) => Some(Object::Info(history, Base::parse(rest)?)),
-            ("base", Some(file)) => Some(Object::Proof(history, Proof::parse(rest, file)?)),
-            ("idle", None) => Some(Object::Idle(history, Idle::parse(rest)?)),
-            ("log", None) => Some(Object::Segment(history, Segment::parse(rest)?)),
+            ("base", Some("db")) => Some(Object::Snapshot(timeline, FullBackup::parse(rest)?)),
+            ("base", Some("info.json")) => Some(Object::Info(timeline, FullBackup::parse(rest)?)),
+            ("base", Some(file)) => {
+                Some(Object::Verification(timeline, Verification::parse(rest, file)?))
+            }
+            ("idle", None) => Some(Object::Idle(timeline, Idle::parse(rest)?)),
+            ("log", None) => Some(Object::Segment(timeline, Segment::parse(rest)?)),
             _ => None,
         }
     }
 
-    pub fn history(&self) -> History {
+    pub fn timeline(&self) -> Timeline {
         match self {
-            Object::Image(history, _)
-            | Object::Info(history, _)
-            | Object::Segment(history, _)
-            | Object::Idle(history, _)
-            | Object::Proof(history, _) => *history,
+            Object::Snapshot(timeline, _)
+            | Object::Info(timeline, _)
+            | Object::Segment(timeline, _)
+            | Object::Idle(timeline, _)
+            | Object::Verification(timeline, _) => *timeline,
         }
     }
 }
@@ -127,21 +129,25 @@ impl Object {
 impl fmt::Display for Object {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Object::Image(history, base) => write!(f, "{}base/{base}/db", history.prefix()),
-            Object::Info(history, base) => write!(f, "{}base/{base}/info.json", history.prefix()),
-            Object::Segment(history, segment) => write!(f, "{}{segment}", history.log_prefix()),
-            Object::Idle(history, Idle { index, time_ms }) => {
-                write!(f, "{}idle/{:016x}-{time_ms:012x}", history.prefix(), index.0)
+            Object::Snapshot(timeline, full_backup) => {
+                write!(f, "{}base/{full_backup}/db", timeline.prefix())
             }
-            Object::Proof(history, Proof { time_ms, base, is_restored }) => {
+            Object::Info(timeline, full_backup) => {
+                write!(f, "{}base/{full_backup}/info.json", timeline.prefix())
+            }
+            Object::Segment(timeline, segment) => write!(f, "{}{segment}", timeline.log_prefix()),
+            Object::Idle(timeline, Idle { index, time_ms }) => {
+                write!(f, "{}idle/{:016x}-{time_ms:012x}", timeline.prefix(), index.0)
+            }
+            Object::Verification(timeline, Verification { time_ms, full_backup, is_restored }) => {
                 let kind = if *is_restored { "restored" } else { "checked" };
-                write!(f, "{}base/{base}/{kind}-{time_ms:012x}", history.prefix())
+                write!(f, "{}base/{full_backup}/{kind}-{time_ms:012x}", timeline.prefix())
             }
         }
     }
 }
 
-impl History {
+impl Timeline {
     /// Returns the prefix of all objects of the timeline.
     pub fn prefix(&self) -> String {
         format!("{ROOT}{self}/")
@@ -153,45 +159,46 @@ impl History {
     }
 
     /// Parses the timeline name that operators see.
-    pub fn parse(text: &str) -> Option<History> {
+    pub fn parse(text: &str) -> Option<Timeline> {
         let mut fields = Fields(Some(text));
-        let history = History { start_ms: fields.next(12)?, cluster: ClusterId(fields.next(16)?) };
-        fields.end(history)
+        let timeline =
+            Timeline { start_ms: fields.next(12)?, cluster: ClusterId(fields.next(16)?) };
+        fields.end(timeline)
     }
 }
 
-impl fmt::Display for History {
+impl fmt::Display for Timeline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:012x}-{:016x}", self.start_ms, self.cluster.0)
     }
 }
 
-impl Base {
-    fn parse(text: &str) -> Option<Base> {
+impl FullBackup {
+    fn parse(text: &str) -> Option<FullBackup> {
         let mut fields = Fields(Some(text));
-        let base = Base {
+        let full_backup = FullBackup {
             index: fields.index()?,
             term: Term(fields.next(16)?),
             revision: fields.next(16)?.try_into().ok()?,
             time_ms: fields.next(12)?,
         };
-        fields.end(base)
+        fields.end(full_backup)
     }
 }
 
-impl fmt::Display for Base {
+impl fmt::Display for FullBackup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Base { index, term, revision, time_ms } = self;
+        let FullBackup { index, term, revision, time_ms } = self;
         write!(f, "{:016x}-{:016x}-{revision:016x}-{time_ms:012x}", index.0, term.0)
     }
 }
 
-impl Proof {
-    fn parse(base: &str, file: &str) -> Option<Proof> {
+impl Verification {
+    fn parse(full_backup: &str, file: &str) -> Option<Verification> {
         let restored = file.strip_prefix("restored-");
         let mut fields = Fields(restored.or(file.strip_prefix("checked-")));
-        let (time_ms, base) = (fields.next(12)?, Base::parse(base)?);
-        fields.end(Proof { time_ms, base, is_restored: restored.is_some() })
+        let (time_ms, full_backup) = (fields.next(12)?, FullBackup::parse(full_backup)?);
+        fields.end(Verification { time_ms, full_backup, is_restored: restored.is_some() })
     }
 }
 

@@ -144,7 +144,7 @@ mod tests {
     use api::ids::{ClusterId, Term};
 
     use super::*;
-    use crate::names::History;
+    use crate::names::Timeline;
 
     /// Entries 1 to 5 in three parts, in version 1 of the format.
     const PACK_V1: &[u8] = include_bytes!("../testdata/pack-v1");
@@ -155,7 +155,7 @@ mod tests {
     }
 
     fn single(name: Segment) -> io::Result<io::Cursor<Bytes>> {
-        let object = Object::Segment(History { start_ms: 1, cluster: ClusterId(1) }, name);
+        let object = Object::Segment(Timeline { start_ms: 1, cluster: ClusterId(1) }, name);
         let content = format!("{} to {}", name.first, name.last);
         Ok(io::Cursor::new(stored(&object.to_string(), content.into())))
     }

@@ -18,7 +18,7 @@ pub use self::{
 };
 use crate::{
     catalog::{Catalog, Contents},
-    names::{self, Base, History},
+    names::{self, FullBackup, Timeline},
     segment::CLOCK_STEP_MS,
 };
 
@@ -37,10 +37,10 @@ pub enum Target {
 /// The objects that a restore reads, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    pub history: History,
-    pub base: Base,
+    pub timeline: Timeline,
+    pub full_backup: FullBackup,
     /// The size of its snapshot.
-    pub base_bytes: u64,
+    pub snapshot_bytes: u64,
     /// Whether it claims an earlier time than entries that it contains.
     pub is_backdated: bool,
     /// The segments after it, with their sizes.
@@ -58,31 +58,31 @@ pub struct Plan {
 impl Plan {
     /// Returns the number of bytes to download.
     pub fn bytes(&self) -> u64 {
-        self.base_bytes + self.segments.iter().map(|(_, bytes)| bytes).sum::<u64>()
+        self.snapshot_bytes + self.segments.iter().map(|(_, bytes)| bytes).sum::<u64>()
     }
 
     pub fn end(&self) -> RaftIndex {
-        self.segments.last().map_or(self.base.index, |(segment, _)| segment.last)
+        self.segments.last().map_or(self.full_backup.index, |(segment, _)| segment.last)
     }
 
     /// Returns the latest time that the objects cover, in Unix milliseconds.
     pub fn end_ms(&self) -> u64 {
         // A segment that overlaps a backdated full backup may have its last timestamp before that.
         let follows =
-            |segment: &names::Segment| !self.is_backdated || segment.first > self.base.index;
+            |segment: &names::Segment| !self.is_backdated || segment.first > self.full_backup.index;
         let times = self.segments.iter().filter(|(it, _)| follows(it)).map(|(it, _)| it.time_ms);
-        times.fold(self.base.time_ms.max(self.idle_ms), u64::max)
+        times.fold(self.full_backup.time_ms.max(self.idle_ms), u64::max)
     }
 
     /// Returns a lower bound for the revision at the end of the objects.
     pub fn end_revision(&self) -> i64 {
         let revisions = self.segments.iter().map(|(segment, _)| segment.revision);
-        revisions.fold(self.base.revision, i64::max)
+        revisions.fold(self.full_backup.revision, i64::max)
     }
 
     pub fn end_point(&self) -> Point {
         let (index, revision, time_ms) = (self.end(), self.end_revision(), self.end_ms());
-        Point { timeline: self.history, index, revision, time_ms }
+        Point { timeline: self.timeline, index, revision, time_ms }
     }
 }
 
@@ -100,16 +100,19 @@ impl Target {
 impl Catalog {
     /// Plans a restore from the newest timeline that has the target, or from the given one. A target beyond
     /// the end of the backup yields a plan that is not [`Plan::is_reached`].
-    pub fn plan(&self, target: Target, timeline: Option<History>) -> Result<Plan, PlanError> {
-        let all = self.histories.keys().copied();
+    pub fn plan(&self, target: Target, timeline: Option<Timeline>) -> Result<Plan, PlanError> {
+        let all = self.timelines.keys().copied();
         let timelines: Vec<_> = all.filter(|of| timeline.is_none_or(|only| only == *of)).collect();
         self.plan_within(&timelines, target)
     }
 
     /// Like [`Catalog::plan`], for several timelines that are given oldest first.
-    fn plan_within(&self, timelines: &[History], target: Target) -> Result<Plan, PlanError> {
+    fn plan_within(&self, timelines: &[Timeline], target: Target) -> Result<Plan, PlanError> {
         let restorable = timelines.iter().rev().filter_map(|timeline| {
-            Some((*timeline, self.histories.get(timeline).filter(|of| !of.bases.is_empty())?))
+            Some((
+                *timeline,
+                self.timelines.get(timeline).filter(|of| !of.full_backups.is_empty())?,
+            ))
         });
         let (newest, contents) = restorable.clone().next().ok_or(PlanError::Nothing)?;
         // A time belongs to the newest timeline that had begun by then. An older one can have it only if a
@@ -121,7 +124,7 @@ impl Catalog {
         let mut plans = restorable.filter_map(|(timeline, of)| of.plan(timeline, target));
         let plan = plans.clone().find(decides).or_else(|| plans.next());
         let is_at_end =
-            |plan: &Plan| plan.history == newest && !contents.continues_after(plan.end());
+            |plan: &Plan| plan.timeline == newest && !contents.continues_after(plan.end());
         plan.filter(|plan| plan.is_reached || target == Target::Latest || is_at_end(plan))
             .ok_or_else(|| {
                 let nearest = self.nearest(timelines, target);
@@ -131,7 +134,7 @@ impl Catalog {
     }
 
     /// Returns the restore points on either side of a target that no span contains.
-    fn nearest(&self, timelines: &[History], target: Target) -> Nearest {
+    fn nearest(&self, timelines: &[Timeline], target: Target) -> Nearest {
         let spans = self.spans_of(timelines);
         let has_begun = |span: &&Span| target.is_at_or_after(&span.first());
         Nearest {
@@ -143,45 +146,51 @@ impl Catalog {
 
 impl Contents {
     /// Plans from the newest full backup that is not later than the target.
-    fn plan(&self, timeline: History, target: Target) -> Option<Plan> {
-        let is_usable = |base: &Base| match target {
+    fn plan(&self, timeline: Timeline, target: Target) -> Option<Plan> {
+        let is_usable = |full_backup: &FullBackup| match target {
             Target::Time(time_ms) => {
-                base.time_ms < time_ms && (!self.is_backdated(base) || self.precedes(base, time_ms))
+                full_backup.time_ms < time_ms
+                    && (!self.is_backdated(full_backup) || self.precedes(full_backup, time_ms))
             }
-            _ => target.is_at_or_after(&Point::of_base(timeline, base)),
+            _ => target.is_at_or_after(&Point::of_full_backup(timeline, full_backup)),
         };
         // A listed time names its full backup, even if the clock was ahead and later ones are dated earlier.
-        let listed = self.bases.keys().rfind(|base| target == Target::Time(base.time_ms));
-        let base = listed.or_else(|| self.bases.keys().rfind(|base| is_usable(base)));
+        let listed = self
+            .full_backups
+            .keys()
+            .rfind(|full_backup| target == Target::Time(full_backup.time_ms));
+        let full_backup =
+            listed.or_else(|| self.full_backups.keys().rfind(|full_backup| is_usable(full_backup)));
         if let Target::Time(time_ms) = target {
             // Likewise, the listed end of a span names that span.
-            let plan_from = |base: &Base| self.plan_from(timeline, *base, target);
+            let plan_from =
+                |full_backup: &FullBackup| self.plan_from(timeline, *full_backup, target);
             let is_end = |plan: &Plan| plan.is_reached && plan.end_ms() == time_ms;
-            return match base.map(plan_from) {
+            return match full_backup.map(plan_from) {
                 Some(plan) if plan.is_reached => Some(plan),
-                other => self.bases.keys().rev().map(plan_from).find(is_end).or(other),
+                other => self.full_backups.keys().rev().map(plan_from).find(is_end).or(other),
             };
         }
-        let base = base?;
-        if target != Target::Revision(base.revision) {
-            return Some(self.plan_from(timeline, *base, target));
+        let full_backup = full_backup?;
+        if target != Target::Revision(full_backup.revision) {
+            return Some(self.plan_from(timeline, *full_backup, target));
         }
         // Users, roles and leases change without a new revision, so a full backup that has the revision may be
         // later than its first state.
-        let older = self.bases.keys().rfind(|of| of.revision < base.revision);
-        let oldest = self.bases.keys().find(|of| of.revision == base.revision);
+        let older = self.full_backups.keys().rfind(|of| of.revision < full_backup.revision);
+        let oldest = self.full_backups.keys().find(|of| of.revision == full_backup.revision);
         let mut plans =
             older.into_iter().chain(oldest).map(|of| self.plan_from(timeline, *of, target));
         plans.find(|plan| plan.is_reached)
     }
 
     /// Plans from a given full backup, as far towards the target as the segments lead.
-    pub fn plan_from(&self, timeline: History, base: Base, target: Target) -> Plan {
+    pub fn plan_from(&self, timeline: Timeline, full_backup: FullBackup, target: Target) -> Plan {
         let is_full_backup = match target {
             // A full backup may lack entries from before its time, so the next segments are needed.
             Target::Latest | Target::Time(_) => false,
-            Target::Revision(revision) => base.revision == revision,
-            Target::Index(index) => base.index == index,
+            Target::Revision(revision) => full_backup.revision == revision,
+            Target::Index(index) => full_backup.index == index,
         };
         let is_enough = |segment: &names::Segment| match target {
             Target::Latest => false,
@@ -190,26 +199,31 @@ impl Contents {
             Target::Revision(revision) => {
                 segment.revision >= revision
                     || self
-                        .bases
+                        .full_backups
                         .keys()
                         .any(|of| of.revision >= revision && of.index <= segment.last)
             }
             Target::Index(index) => segment.last >= index,
         };
-        let (segments, is_reached) =
-            if is_full_backup { (Vec::new(), true) } else { self.chain(base.index, is_enough) };
-        let end = segments.last().map_or(base.index, |(segment, _)| segment.last);
+        let (segments, is_reached) = if is_full_backup {
+            (Vec::new(), true)
+        } else {
+            self.chain(full_backup.index, is_enough)
+        };
+        let end = segments.last().map_or(full_backup.index, |(segment, _)| segment.last);
         let idle_ms = self.idle_until(end);
         let is_reached = match target {
             Target::Latest => !self.continues_after(end),
-            Target::Time(time_ms) => is_reached || idle_ms >= time_ms || base.time_ms == time_ms,
+            Target::Time(time_ms) => {
+                is_reached || idle_ms >= time_ms || full_backup.time_ms == time_ms
+            }
             _ => is_reached,
         };
         Plan {
-            history: timeline,
-            base,
-            base_bytes: self.bases.get(&base).copied().unwrap_or(0),
-            is_backdated: self.is_backdated(&base),
+            timeline,
+            full_backup,
+            snapshot_bytes: self.full_backups.get(&full_backup).copied().unwrap_or(0),
+            is_backdated: self.is_backdated(&full_backup),
             segments,
             target,
             is_reached,
@@ -219,15 +233,17 @@ impl Contents {
     }
 
     /// Returns whether a later segment's timestamp shows that a full backup precedes a time.
-    fn precedes(&self, base: &Base, time_ms: u64) -> bool {
-        let mut later = self.segments.keys().filter(|segment| segment.first > base.index);
+    fn precedes(&self, full_backup: &FullBackup, time_ms: u64) -> bool {
+        let mut later = self.segments.keys().filter(|segment| segment.first > full_backup.index);
         later.any(|segment| (1..=time_ms).contains(&segment.time_ms))
     }
 
     /// Returns whether a full backup claims an earlier time than entries that it contains.
-    fn is_backdated(&self, base: &Base) -> bool {
-        let limit_ms = base.time_ms + CLOCK_STEP_MS;
-        self.segments.keys().any(|segment| segment.last <= base.index && segment.time_ms > limit_ms)
+    fn is_backdated(&self, full_backup: &FullBackup) -> bool {
+        let limit_ms = full_backup.time_ms + CLOCK_STEP_MS;
+        self.segments
+            .keys()
+            .any(|segment| segment.last <= full_backup.index && segment.time_ms > limit_ms)
     }
 }
 

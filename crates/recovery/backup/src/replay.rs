@@ -25,7 +25,7 @@ use mvcc::HashKv;
 
 use self::seek::{Found, Seek};
 use crate::{
-    names::History,
+    names::Timeline,
     plan::{Nearest, Plan, PlanError, Point, Reason, Target},
     segment::{Frame, Joint, Mark, Segment, TOLERANCE_MS},
 };
@@ -65,7 +65,7 @@ pub enum ReplayError {
     #[error(
         "the snapshot of the full backup ends at entry {found}, but its name has entry {expected}"
     )]
-    OtherBase { found: RaftIndex, expected: RaftIndex },
+    OtherFullBackup { found: RaftIndex, expected: RaftIndex },
     #[error("the segment belongs to cluster {found}, expected cluster {expected}")]
     OtherCluster { found: ClusterId, expected: ClusterId },
     #[error("entries {from} to {to} are missing")]
@@ -90,10 +90,10 @@ pub enum ReplayError {
 impl ReplayError {
     /// Returns whether the backup is corrupt, as opposed to a local failure or a release that is
     /// too old.
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         match self {
             ReplayError::Storage(error) | ReplayError::Open(OpenError::Storage(error)) => {
-                error.is_damage()
+                error.is_corruption()
             }
             ReplayError::Open(OpenError::OlderThanCluster(_)) => false,
             _ => true,
@@ -148,7 +148,7 @@ pub struct Replay {
     shared: Shared,
     window: Window,
     backend: Arc<dyn Backend>,
-    timeline: History,
+    timeline: Timeline,
     target: Target,
     /// The last entry of the plan, and the latest time at which it is known to have been the last one.
     end: (RaftIndex, u64),
@@ -165,34 +165,37 @@ impl Replay {
         rules: Rules,
         plan: &Plan,
     ) -> Result<Replay, ReplayError> {
-        let Plan { history: timeline, base, target, .. } = *plan;
+        let Plan { timeline, full_backup, target, .. } = *plan;
         let config = apply::Config {
             max_learners: rules.max_learners,
             store_checkpoints: rules.store_checkpoints,
             ..apply::Config::new(MemberId(0), timeline.cluster)
         };
         let (machine, (found, _)) = StateMachine::open(backend.clone(), config)?;
-        if found != base.index {
-            return Err(ReplayError::OtherBase { found, expected: base.index });
+        if found != full_backup.index {
+            return Err(ReplayError::OtherFullBackup { found, expected: full_backup.index });
         }
         let shared = machine.shared();
         // Hashing a compaction reads every value, and nothing here uses the result.
         shared.store().hash_compactions(false);
-        let (index, term) = (base.index, base.term);
+        let (index, term) = (full_backup.index, full_backup.term);
         let progress = Progress {
             index,
             term,
             revision: shared.store().revision(),
-            time_ms: base.time_ms,
+            time_ms: full_backup.time_ms,
             entries: 0,
             hashes: 0,
             is_reached: false,
             coarse_after: None,
         };
         let seek = match target {
-            Target::Time(time_ms) if time_ms != base.time_ms => {
-                Some(Seek::new(time_ms, plan.trusted_ms, Point::of_base(timeline, &base), term))
-            }
+            Target::Time(time_ms) if time_ms != full_backup.time_ms => Some(Seek::new(
+                time_ms,
+                plan.trusted_ms,
+                Point::of_full_backup(timeline, &full_backup),
+                term,
+            )),
             _ => None,
         };
         let (window, at) = (Window::new(), Joint { index, term, crc: None });

@@ -17,7 +17,7 @@ use mutants::{Mutant, is_on};
 use crate::{
     catalog::Catalog,
     lineage::{Fact, Marker, has_data},
-    names::{Base, History, Object, Proof},
+    names::{FullBackup, Object, Timeline, Verification},
 };
 
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -43,46 +43,48 @@ impl Default for Keep {
 struct Ages {
     /// The current time and those of the full backups before it, each with its age.
     points: BTreeMap<u64, u64>,
-    bases: BTreeMap<(History, Base), u64>,
+    full_backups: BTreeMap<(Timeline, FullBackup), u64>,
 }
 
 impl Ages {
     /// The full backups are in the order in which they were taken.
-    fn new(bases: &[(History, Base)], now_ms: u64) -> Ages {
-        let mut ages = Ages { points: BTreeMap::from([(now_ms, 0)]), bases: BTreeMap::new() };
+    fn new(full_backups: &[(Timeline, FullBackup)], now_ms: u64) -> Ages {
+        let mut ages =
+            Ages { points: BTreeMap::from([(now_ms, 0)]), full_backups: BTreeMap::new() };
         // A time in the future, or before that of an earlier full backup, comes from a wrong clock.
         let mut latest_ms = 0;
-        let plausible = bases.iter().map(|(_, base)| {
-            let is_plausible = (latest_ms..=now_ms).contains(&base.time_ms);
-            is_plausible.then(|| latest_ms = base.time_ms).is_some()
+        let plausible = full_backups.iter().map(|(_, full_backup)| {
+            let is_plausible = (latest_ms..=now_ms).contains(&full_backup.time_ms);
+            is_plausible.then(|| latest_ms = full_backup.time_ms).is_some()
         });
         let plausible: Vec<bool> = plausible.collect();
         // Such a full backup is at least as old as the next one.
         let mut age_ms = 0;
-        for ((timeline, base), is_plausible) in bases.iter().zip(plausible).rev() {
+        for ((timeline, full_backup), is_plausible) in full_backups.iter().zip(plausible).rev() {
             if is_plausible {
-                age_ms = ages.of(base.time_ms);
-                ages.points.insert(base.time_ms, age_ms);
+                age_ms = ages.of(full_backup.time_ms);
+                ages.points.insert(full_backup.time_ms, age_ms);
             }
-            ages.bases.insert((*timeline, *base), age_ms);
+            ages.full_backups.insert((*timeline, *full_backup), age_ms);
         }
         ages
     }
 
-    fn of_lineage(catalog: &Catalog, lineage: &BTreeSet<History>, now_ms: u64) -> Ages {
-        let timelines = catalog.histories.iter().filter(|(timeline, _)| lineage.contains(timeline));
-        let bases = timelines.flat_map(|(of, contents)| contents.bases.keys().map(|b| (*of, *b)));
-        Ages::new(&bases.collect::<Vec<_>>(), now_ms)
+    fn of_lineage(catalog: &Catalog, lineage: &BTreeSet<Timeline>, now_ms: u64) -> Ages {
+        let timelines = catalog.timelines.iter().filter(|(timeline, _)| lineage.contains(timeline));
+        let full_backups =
+            timelines.flat_map(|(of, contents)| contents.full_backups.keys().map(|b| (*of, *b)));
+        Ages::new(&full_backups.collect::<Vec<_>>(), now_ms)
     }
 
     /// The full backup of a timeline that the retention period begins with. It cannot lie in the future.
-    fn anchor(&self, timeline: History, now_ms: u64, keep: &Keep) -> Option<&Base> {
-        let found = self.bases.iter().rfind(|((of, base), age_ms)| {
+    fn anchor(&self, timeline: Timeline, now_ms: u64, keep: &Keep) -> Option<&FullBackup> {
+        let found = self.full_backups.iter().rfind(|((of, full_backup), age_ms)| {
             *of == timeline
-                && (base.time_ms <= now_ms || **age_ms > 0)
+                && (full_backup.time_ms <= now_ms || **age_ms > 0)
                 && **age_ms >= keep.moments_ms
         });
-        found.map(|((_, base), _)| base)
+        found.map(|((_, full_backup), _)| full_backup)
     }
 
     fn of(&self, time_ms: u64) -> u64 {
@@ -94,19 +96,19 @@ impl Ages {
 }
 
 /// The entry up to which the segments of a timeline have expired, or 0 if none has.
-pub fn expired_through(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> RaftIndex {
+pub fn expired_through(catalog: &Catalog, own: Timeline, now_ms: u64, keep: &Keep) -> RaftIndex {
     let ages = Ages::of_lineage(catalog, &catalog.lineage(own), now_ms);
-    ages.anchor(own, now_ms, keep).map_or(RaftIndex(0), |base| base.index)
+    ages.anchor(own, now_ms, keep).map_or(RaftIndex(0), |full_backup| full_backup.index)
 }
 
 /// The objects that the writer of `own` may delete at a time (Unix milliseconds), in order: a full backup loses
 /// its `info.json` first, so that a half-deleted one does not count. The listing must be complete.
-pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec<Object> {
+pub fn expired(catalog: &Catalog, own: Timeline, now_ms: u64, keep: &Keep) -> Vec<Object> {
     let lineage = catalog.lineage(own);
-    let timelines = || catalog.histories.iter().filter(|(timeline, _)| lineage.contains(timeline));
+    let timelines = || catalog.timelines.iter().filter(|(timeline, _)| lineage.contains(timeline));
     let ages = Ages::of_lineage(catalog, &lineage, now_ms);
     let daily_ms = keep.days.saturating_mul(DAY_MS);
-    let newest_verifications = |among: &BTreeSet<History>| {
+    let newest_verifications = |among: &BTreeSet<Timeline>| {
         [false, true].map(|restored| newest_verification(catalog, among, restored, now_ms))
     };
     // The verification of an older timeline does not count for this one.
@@ -117,37 +119,48 @@ pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec
     // Timelines whose successor has a full backup from before the retention period.
     let mut replaced = BTreeSet::new();
     for (&timeline, contents) in timelines().rev() {
-        let age_ms = |base: &Base| ages.bases[&(timeline, *base)];
+        let age_ms = |full_backup: &FullBackup| ages.full_backups[&(timeline, *full_backup)];
         let is_replaced = replaced.contains(&timeline);
         let verified = if timeline == own { of_own } else { of_all };
         let anchor = ages.anchor(timeline, now_ms, keep);
-        let (proofs, outdated): (Vec<Proof>, Vec<Proof>) =
-            contents.proofs.iter().partition(|proof| verified.contains(&Some(**proof)));
-        let outdated = outdated.into_iter().filter(|proof| proof.time_ms <= now_ms);
-        objects.extend(outdated.map(|proof| Object::Proof(timeline, proof)));
+        let (verifications, outdated): (Vec<Verification>, Vec<Verification>) = contents
+            .verifications
+            .iter()
+            .partition(|verification| verified.contains(&Some(**verification)));
+        let outdated = outdated.into_iter().filter(|verification| verification.time_ms <= now_ms);
+        objects.extend(outdated.map(|verification| Object::Verification(timeline, verification)));
 
         let mut day = None;
-        let bases = contents.bases.keys().filter(|base| {
-            let of = Some(base.time_ms / DAY_MS);
-            let is_daily = std::mem::replace(&mut day, of) != of && age_ms(base) <= daily_ms;
-            let is_needed = !is_replaced && anchor.is_none_or(|anchor| *base >= anchor);
-            !is_needed && !is_daily && proofs.iter().all(|proof| proof.base != **base)
+        let full_backups = contents.full_backups.keys().filter(|full_backup| {
+            let of = Some(full_backup.time_ms / DAY_MS);
+            let is_daily = std::mem::replace(&mut day, of) != of && age_ms(full_backup) <= daily_ms;
+            let is_needed = !is_replaced && anchor.is_none_or(|anchor| *full_backup >= anchor);
+            !is_needed
+                && !is_daily
+                && verifications
+                    .iter()
+                    .all(|verification| verification.full_backup != **full_backup)
         });
         // No upload takes this long.
-        let abandoned = contents.fragments.keys().filter(|base| ages.of(base.time_ms) > DAY_MS);
-        for base in bases.chain(abandoned) {
-            objects.extend([Object::Info(timeline, *base), Object::Image(timeline, *base)]);
+        let abandoned =
+            contents.fragments.keys().filter(|full_backup| ages.of(full_backup.time_ms) > DAY_MS);
+        for full_backup in full_backups.chain(abandoned) {
+            objects.extend([
+                Object::Info(timeline, *full_backup),
+                Object::Snapshot(timeline, *full_backup),
+            ]);
         }
 
         // The next leader compares its Raft log with the last segment.
         let end = contents.ends().pop().filter(|_| timeline == own);
         // These segments do expire eventually, because verification may have been turned off.
-        let last_verification = verified[0]
-            .filter(|proof| proofs.contains(proof) && ages.of(proof.time_ms) <= daily_ms);
+        let last_verification = verified[0].filter(|verification| {
+            verifications.contains(verification) && ages.of(verification.time_ms) <= daily_ms
+        });
         for segment in contents.segments.keys() {
             let is_needed = !is_replaced && anchor.is_none_or(|anchor| segment.last > anchor.index);
-            let is_verified =
-                last_verification.is_some_and(|proof| segment.last > proof.base.index);
+            let is_verified = last_verification
+                .is_some_and(|verification| segment.last > verification.full_backup.index);
             if !is_needed && !is_verified && end != Some(*segment) {
                 objects.push(Object::Segment(timeline, *segment));
             }
@@ -164,9 +177,9 @@ pub fn expired(catalog: &Catalog, own: History, now_ms: u64, keep: &Keep) -> Vec
 
 /// The markers of superseded timelines that are empty and no longer link to any data, and those of failed
 /// verifications that a later failure has replaced.
-pub fn expired_markers(catalog: &Catalog, own: History) -> Vec<Marker> {
-    let is_empty = |timeline: &History| {
-        let contents = catalog.histories.get(timeline);
+pub fn expired_markers(catalog: &Catalog, own: Timeline) -> Vec<Marker> {
+    let is_empty = |timeline: &Timeline| {
+        let contents = catalog.timelines.get(timeline);
         *timeline != own && contents.is_none_or(|it| !has_data(it) && it.fragments.is_empty())
     };
     let unused = catalog.lineage(own).into_iter();
@@ -181,14 +194,16 @@ pub fn expired_markers(catalog: &Catalog, own: History) -> Vec<Marker> {
 /// in the future are ignored.
 pub(crate) fn newest_verification(
     catalog: &Catalog,
-    lineage: &BTreeSet<History>,
+    lineage: &BTreeSet<Timeline>,
     only_restores: bool,
     now_ms: u64,
-) -> Option<Proof> {
-    let timelines = lineage.iter().filter_map(|timeline| catalog.histories.get(timeline));
-    let proofs = timelines.flat_map(|contents| &contents.proofs);
-    let counts = |proof: &&Proof| proof.time_ms <= now_ms && (proof.is_restored || !only_restores);
-    proofs.filter(counts).max().copied()
+) -> Option<Verification> {
+    let timelines = lineage.iter().filter_map(|timeline| catalog.timelines.get(timeline));
+    let verifications = timelines.flat_map(|contents| &contents.verifications);
+    let counts = |verification: &&Verification| {
+        verification.time_ms <= now_ms && (verification.is_restored || !only_restores)
+    };
+    verifications.filter(counts).max().copied()
 }
 
 #[cfg(test)]

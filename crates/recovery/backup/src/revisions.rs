@@ -41,7 +41,7 @@ pub fn start(catalog: &Catalog, earlier: Option<Earlier>, now_ms: u64) -> i64 {
 }
 
 pub fn highest(catalog: &Catalog) -> i64 {
-    catalog.histories.keys().map(|timeline| catalog.last_revision(*timeline)).max().unwrap_or(0)
+    catalog.timelines.keys().map(|timeline| catalog.last_revision(*timeline)).max().unwrap_or(0)
 }
 
 /// Returns a revision above all that can have been served, if `known` is the highest that was seen.
@@ -66,15 +66,15 @@ mod tests {
     use api::ids::{ClusterId, RaftIndex, Term};
 
     use super::*;
-    use crate::names::{Base, History};
+    use crate::names::{FullBackup, Timeline};
 
     const NOW_MS: u64 = 1_800_000_000_000;
 
     fn backup_at(revision: i64) -> Catalog {
         let mut catalog = Catalog::default();
-        let base = Base { index: RaftIndex(1), term: Term(1), revision, time_ms: 1 };
-        let timeline = History { start_ms: 1, cluster: ClusterId(1) };
-        catalog.histories.entry(timeline).or_default().bases.insert(base, 1);
+        let full_backup = FullBackup { index: RaftIndex(1), term: Term(1), revision, time_ms: 1 };
+        let timeline = Timeline { start_ms: 1, cluster: ClusterId(1) };
+        catalog.timelines.entry(timeline).or_default().full_backups.insert(full_backup, 1);
         catalog
     }
 

@@ -58,11 +58,11 @@ use self::{
     upkeep::Upkeep,
 };
 pub use self::{
-    event::{Answer, Event, LogState, Request, Work},
+    event::{Event, LogState, Request, Response, Work},
     settings::Settings,
     status::{Aspect, Doing, Problem, Status},
 };
-use crate::names::History;
+use crate::names::Timeline;
 
 /// The most hashes that wait for their entry to be shipped.
 const HASHES_MAX: usize = 16;
@@ -131,11 +131,11 @@ impl Shipper {
         Shipper { settings, cluster, ..Shipper::default() }
     }
 
-    /// Sets the last [`Status::history`] of this data directory, and the clusters that this one was
+    /// Sets the last [`Status::timeline`] of this data directory, and the clusters that this one was
     /// recovered from.
-    pub fn with_past(mut self, timeline: Option<History>, ancestors: Vec<ClusterId>) -> Shipper {
-        self.status.history = timeline.filter(|timeline| timeline.cluster == self.cluster);
-        self.identity.own.extend(self.status.history);
+    pub fn with_past(mut self, timeline: Option<Timeline>, ancestors: Vec<ClusterId>) -> Shipper {
+        self.status.timeline = timeline.filter(|timeline| timeline.cluster == self.cluster);
+        self.identity.own.extend(self.status.timeline);
         self.identity.ancestors = ancestors;
         self
     }
@@ -146,9 +146,9 @@ impl Shipper {
             Event::Log(state) => self.log(state, now_ms),
             Event::Appended(appends) => return self.notes.appended(appends),
             Event::Idle(confirmed) => self.confirmed_idle(confirmed),
-            Event::Done { number, answer } => {
+            Event::Done { number, response } => {
                 if let Some(call) = self.calls.end(number) {
-                    self.handle_response(call, answer, now_ms, out);
+                    self.handle_response(call, response, now_ms, out);
                 }
             }
             Event::Hash { index, hash } => {
@@ -167,7 +167,7 @@ impl Shipper {
             Event::Key(Err(error)) => self.errors.failed(Aspect::Key, error, now_ms, (0, 0)),
             Event::Location(risk) => self.safeguards.location_risk = risk,
             Event::AllowUnencrypted => self.safeguards.allows_unencrypted = self.state.leads,
-            Event::MakeBase { accept } => {
+            Event::TakeFullBackup { accept } => {
                 self.acknowledge_vanishing();
                 self.errors.hurry(Aspect::FullBackup);
                 (self.wants_full_backup, self.list_at_ms) = (true, now_ms);
@@ -220,7 +220,7 @@ impl Shipper {
         self.notes.distrust_clock(self.clocks.ahead_ms() != 0);
         self.notes.note(&state);
         self.commits.note(state.committed, now_ms);
-        if before.term != state.term && self.status.base_time_ms == 0 {
+        if before.term != state.term && self.status.full_backup_time_ms == 0 {
             // The new leader may be about to take the first full backup.
             self.safeguards.steady_since_ms = now_ms;
             self.list_at_ms = self.list_at_ms.min(now_ms + self.follow_ms());
@@ -294,17 +294,21 @@ impl Shipper {
         let is_placed =
             self.active.as_ref().map_or(!self.writes(), |active| self.has_full_backup(active));
         // Newer timelines have later names, so a listing that starts at this cluster's shows them too.
-        let own = self.status.history.filter(|_| is_placed && !is_audit);
+        let own = self.status.timeline.filter(|_| is_placed && !is_audit);
         let after = own.map(|own| self.list_from(own)).unwrap_or_default();
-        let limit_ms = if own.is_some() { self.settings.request_ms } else { self.settings.base_ms };
+        let limit_ms = if own.is_some() {
+            self.settings.request_ms
+        } else {
+            self.settings.full_backup_limit_ms
+        };
         let work = Work::List { after: after.clone() };
         self.calls.ask(Call::List { began_ms: now_ms, after }, work, now_ms + limit_ms, out);
         self.list_at_ms = now_ms + self.follow_ms();
     }
 
     /// The name after which the next listing of a timeline starts.
-    fn list_from(&mut self, timeline: History) -> String {
-        let count = self.listing.catalog.histories.get(&timeline).map(|it| it.segments.len());
+    fn list_from(&mut self, timeline: Timeline) -> String {
+        let count = self.listing.catalog.timelines.get(&timeline).map(|it| it.segments.len());
         let changed = self.upkeep.changed.take();
         // The marker of a successful verification is stored with its full backup.
         let needs_full_backups =
@@ -321,8 +325,8 @@ impl Shipper {
 
     fn listed(&mut self, after: &str, objects: Vec<(String, u64)>, began_ms: u64, now_ms: u64) {
         let gaps = |shipper: &Shipper| {
-            let own = shipper.status.history.filter(|own| after > own.prefix().as_str())?;
-            Some(shipper.listing.catalog.histories.get(&own)?.ends().len())
+            let own = shipper.status.timeline.filter(|own| after > own.prefix().as_str())?;
+            Some(shipper.listing.catalog.timelines.get(&own)?.ends().len())
         };
         let before = gaps(self);
         self.listing.update(after, objects);
@@ -346,58 +350,69 @@ impl Shipper {
         self.list_at_ms = self.list_at_ms.min(began_ms + self.settings.list_ms);
     }
 
-    fn handle_response(&mut self, call: Call, answer: Answer, now_ms: u64, out: &mut Vec<Request>) {
+    fn handle_response(
+        &mut self,
+        call: Call,
+        response: Response,
+        now_ms: u64,
+        out: &mut Vec<Request>,
+    ) {
         if let Call::Idle(marker) = call {
-            if let (Some(marker), Answer::Done) = (marker, answer) {
+            if let (Some(marker), Response::Done) = (marker, response) {
                 self.marked_idle(marker, now_ms, out);
             }
             return;
         }
-        if let Answer::Failed(error) = answer {
+        if let Response::Failed(error) = response {
             return self.failed(call, error, now_ms);
         }
         self.errors.clear(call.aspect());
-        match (call, answer) {
-            (Call::List { began_ms, after }, Answer::Listing(objects)) => {
+        match (call, response) {
+            (Call::List { began_ms, after }, Response::Listing(objects)) => {
                 self.listed(&after, objects, began_ms, now_ms);
             }
-            (Call::Compare { timeline, end }, Answer::Entries(entries)) if !entries.is_empty() => {
+            (Call::Compare { timeline, end }, Response::Entries(entries))
+                if !entries.is_empty() =>
+            {
                 self.compared(timeline, end, &entries[0]);
             }
-            (Call::Compare { end, .. }, Answer::Gone) => self.purged(end.last),
-            (Call::Begin { timeline, origins }, Answer::Entries(entries))
+            (Call::Compare { end, .. }, Response::Gone) => self.purged(end.last),
+            (Call::Begin { timeline, origins }, Response::Entries(entries))
                 if !entries.is_empty() =>
             {
                 self.begun(timeline, &origins, &entries[0], now_ms, out);
             }
-            (Call::Compare { .. } | Call::Begin { .. }, Answer::Entries(_) | Answer::Gone) => {
+            (Call::Compare { .. } | Call::Begin { .. }, Response::Entries(_) | Response::Gone) => {
                 self.review = None;
                 self.retry_review(now_ms);
             }
-            (Call::Read, Answer::Entries(entries)) => self.cut(&entries, now_ms),
-            (Call::Read, Answer::Gone) => self.gone(now_ms),
-            (Call::Put(segment), Answer::Stored(pack)) => self.put_done(segment, pack, now_ms),
-            (Call::Mark, Answer::Done) => {
+            (Call::Read, Response::Entries(entries)) => self.cut(&entries, now_ms),
+            (Call::Read, Response::Gone) => self.gone(now_ms),
+            (Call::Put(segment), Response::Stored(pack)) => self.put_done(segment, pack, now_ms),
+            (Call::Mark, Response::Done) => {
                 if !self.calls.has(Aspect::Marker) {
                     self.list_at_ms = now_ms;
                 }
             }
-            (Call::Base, Answer::Base(_)) => self.full_backup_done(now_ms),
-            (Call::Combine(parts) | Call::Merge(parts), Answer::Done) => {
+            (Call::FullBackup, Response::FullBackup(_)) => self.full_backup_done(now_ms),
+            (Call::Combine(parts) | Call::Merge(parts), Response::Done) => {
                 self.merged(&parts, now_ms, out);
             }
-            (Call::Confirm(segments) | Call::Check(segments), Answer::Done) => {
+            (Call::Confirm(segments) | Call::Check(segments), Response::Done) => {
                 self.read_back(segments, now_ms, out);
             }
-            (Call::Confirm(_) | Call::Check(_) | Call::Merge(_), Answer::Damaged(segment, why)) => {
+            (
+                Call::Confirm(_) | Call::Check(_) | Call::Merge(_),
+                Response::Corrupt(segment, why),
+            ) => {
                 self.found_corrupt(segment, why, now_ms);
             }
-            (Call::Verify, Answer::Done) => self.verified(true, now_ms),
-            (Call::Delete(names), Answer::Deleted { refused }) => {
+            (Call::Verify, Response::Done) => self.verified(true, now_ms),
+            (Call::Delete(names), Response::Deleted { refused }) => {
                 self.deleted(&names, refused, now_ms, out);
             }
-            (call, answer) => {
-                let kind = std::mem::discriminant(&answer);
+            (call, response) => {
+                let kind = std::mem::discriminant(&response);
                 self.failed(call, format!("unexpected type of response: {kind:?}"), now_ms);
             }
         }
@@ -420,7 +435,7 @@ impl Shipper {
                 let failed = self.puts.iter_mut().filter(|put| put.name == segment);
                 failed.for_each(|put| put.is_sent = false);
             }
-            Call::Base => {
+            Call::FullBackup => {
                 // Each attempt may upload the whole backend.
                 pauses.1 *= 10;
                 self.wants_full_backup = true;

@@ -7,7 +7,7 @@ use backend::{
     engine::{self, Adoption, DATA_NAME, LmdbBackend, LmdbOptions, STORE_NAME},
     mem::MemBackend,
 };
-use repair::standing::{Fault, Standing};
+use repair::member_report::{Fault, MemberReport};
 use vfs::os::OsFs;
 
 use crate::place::{Held, flock};
@@ -15,7 +15,7 @@ use crate::place::{Held, flock};
 impl Held {
     /// Keeps oxetcd and etcd from opening the backend until the result is dropped. Fails if either
     /// is running.
-    pub fn lock_store(&self) -> Result<Option<File>, backend::Error> {
+    pub fn lock_backend(&self) -> Result<Option<File>, backend::Error> {
         let (store, db) = (self.dir.store(), self.dir.snap().join(engine::DB_NAME));
         let store = store.is_dir().then(|| engine::hold(&store)).transpose()?;
         // etcd cannot be running on a file that is missing or cannot be opened.
@@ -26,8 +26,8 @@ impl Held {
     }
 
     /// Reads the WAL and every page and row of the backend. Returns `None` if a member is running on them.
-    pub fn examine(&self) -> Result<Option<Standing>> {
-        match self.lock_store() {
+    pub fn examine(&self) -> Result<Option<MemberReport>> {
+        match self.lock_backend() {
             Err(backend::Error::Locked(_)) => return Ok(None),
             lock => drop(lock?),
         }
@@ -57,21 +57,21 @@ fn corrupt_page(store: &Path) -> Result<Option<String>> {
     Ok(page)
 }
 
-pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<Standing> {
-    let (mut report, log) = Standing::of_log(&OsFs, wal)
+pub(crate) fn examine(wal: &Path, snap: &Path) -> Result<MemberReport> {
+    let (mut report, log) = MemberReport::of_log(&OsFs, wal)
         .with_context(|| format!("{} does not contain a valid WAL", wal.display()))?;
     let (store, first) = (snap.join(STORE_NAME), log.as_ref().map_or(0, |log| log.first));
     let is_wal_intact = report.fault.is_none();
     if store.join(DATA_NAME).exists() {
         match open_store(&store)? {
-            Ok(backend) => report.read_store(Arc::new(backend), log.as_ref())?,
+            Ok(backend) => report.read_backend(Arc::new(backend), log.as_ref())?,
             Err(fault) => report.note(fault),
         }
     } else if Adoption::is_due(snap) || snap.join(engine::DB_NAME).exists() {
         report.note(Fault::Unopened);
     } else {
         // A WAL that still has its first entry rebuilds the backend.
-        report.read_store(Arc::new(MemBackend::new()), log.as_ref().filter(|_| first > 0))?;
+        report.read_backend(Arc::new(MemBackend::new()), log.as_ref().filter(|_| first > 0))?;
         if report.last.is_some_and(|last| last.index > 0) {
             report.note(Fault::NoBackend);
         }
@@ -89,7 +89,7 @@ fn open_store(store: &Path) -> Result<Result<LmdbBackend, Fault>> {
         return Ok(Err(Fault::Files(format!("its backend is corrupt: {what}"))));
     }
     match LmdbBackend::open(store, LmdbOptions::default()) {
-        Err(error) if error.is_damage() => Ok(Err(Fault::Files(error.to_string()))),
+        Err(error) if error.is_corruption() => Ok(Err(Fault::Files(error.to_string()))),
         backend => Ok(Ok(backend?)),
     }
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use repair::{plan::Order, standing::Peer};
+use repair::{member_report::Peer, plan::Order};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::place::{At, DataDir, rename, sync, with_suffix};

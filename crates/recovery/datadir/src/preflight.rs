@@ -1,5 +1,5 @@
 //! The checks that every repair passes before it changes anything: links and mounts, permissions, and
-//! free space. Locks are taken by [`DataDir::hold`] and [`crate::Held::lock_store`].
+//! free space. Locks are taken by [`DataDir::hold`] and [`crate::Held::lock_backend`].
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Result, bail, ensure};
-use backend::engine::{DATA_NAME, DB_NAME, disk_room};
+use backend::engine::{DATA_NAME, DB_NAME, free_disk_space};
 use rustix::fs::Access;
 
 use crate::place::{At, DataDir, files_below, is_accessible, quoted, staged};
@@ -69,7 +69,7 @@ impl DataDir {
             let _wal_parent = self.act_in_parent_of(self.wal())?;
             self.check_permissions(repair)?;
         }
-        self.check_space(repair, disk_room)
+        self.check_space(repair, free_disk_space)
     }
 
     /// Like [`DataDir::preflight`], for a repair that the running member performs without root's permissions.
@@ -77,7 +77,7 @@ impl DataDir {
         let _owner = self.act_strictly_as_owner()?;
         self.check_renames(repair)?;
         self.check_permissions(repair)?;
-        self.check_space(repair, disk_room)
+        self.check_space(repair, free_disk_space)
     }
 
     fn check_renames(&self, repair: Repair) -> Result<()> {

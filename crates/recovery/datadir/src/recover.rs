@@ -11,9 +11,9 @@ use backend::{
 use repair::{
     fence::Fence,
     log::Log,
+    member_report::{Fault, MemberReport},
     plan::Order,
-    refound::{NewLog, refound},
-    standing::{Fault, Standing},
+    recreate::{NewLog, recreate},
 };
 use serde::{Deserialize, Serialize};
 use vfs::os::OsFs;
@@ -35,7 +35,7 @@ impl Note for DroppedRows {
     const PATH: &str = "member/oxetcd.dropped-rows";
 }
 
-fn intact(report: Standing) -> Result<Standing> {
+fn intact(report: MemberReport) -> Result<MemberReport> {
     match &report.fault {
         Some(fault) => bail!("cannot recover from the surviving member: {fault}"),
         None => Ok(report),
@@ -53,13 +53,13 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 /// stay held for as long as this lives.
 pub struct Recovered {
     staged: Staged,
-    report: Standing,
+    report: MemberReport,
     _stopped: Option<fs::File>,
 }
 
 impl Recovered {
     /// Replaces the old directories. Returns the Raft state of the new member, and where the old data is.
-    pub fn commit(self) -> Result<(Standing, String)> {
+    pub fn commit(self) -> Result<(MemberReport, String)> {
         let dir = self.staged.0.clone();
         let old = inode(&dir.member());
         let aside = self.staged.swap("before-recovery")?;
@@ -76,7 +76,7 @@ impl Recovered {
 impl Held {
     /// Performs a recovery on a copy of the backend, which is read in full before and after.
     pub fn recover(&self, order: &Order) -> Result<Recovered> {
-        let stopped = self.lock_store()?;
+        let stopped = self.lock_backend()?;
         ensure!(
             order.overrule.is_some() || !self.dir.path_of::<Fence>().exists(),
             "the recovery was cancelled, because another member has recovered the cluster"
@@ -115,7 +115,7 @@ impl Held {
         let new =
             NewLog { fs: Arc::new(OsFs), wal_dir: &wal, snap_dir: &snap, options: wal_options() };
         let wal_parent = self.dir.act_in_parent_of(&wal)?;
-        refound(order, &log, backend, new)?;
+        recreate(order, &log, backend, new)?;
         drop(wal_parent);
         let report = intact(examine(&wal, &snap)?)?;
         Ok(Recovered { staged, report, _stopped: stopped })
@@ -125,7 +125,12 @@ impl Held {
 impl Staged {
     /// Replaces the member with a new one that has these IDs and an empty WAL. Returns where the old data
     /// is, or an empty string if there was none.
-    pub fn begin_anew(self, ids: &Metadata, roster: &Roster, label: &str) -> Result<String> {
+    pub fn replace_with_empty(
+        self,
+        ids: &Metadata,
+        roster: &Roster,
+        label: &str,
+    ) -> Result<String> {
         let store = self.0.store();
         let _stopped = store.is_dir().then(|| backend::engine::hold(&store)).transpose()?;
         self.create_wal(ids)?.close()?;

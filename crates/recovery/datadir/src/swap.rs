@@ -313,7 +313,7 @@ mod tests {
         let ids = api::walpb::Metadata { node_id: 1, cluster_id: 2 };
         let roster = crate::Roster(vec![Default::default()]);
         let staged = held.prepare(Repair::Heal).unwrap();
-        assert_eq!(staged.begin_anew(&ids, &roster, "damaged").unwrap(), "");
+        assert_eq!(staged.replace_with_empty(&ids, &roster, "damaged").unwrap(), "");
         assert_eq!(Wal::owner(&OsFs, dir.wal()).unwrap(), ids);
         assert_eq!(dir.roster(), roster.0);
     }

@@ -9,9 +9,9 @@ use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    member_report::{Activity, MemberReport, Peer},
     plan::Order,
     record::Recovery,
-    standing::{Activity, Peer, Standing},
 };
 
 /// What a fenced member knows about the cluster that has replaced its own.
@@ -31,7 +31,7 @@ pub struct Fence {
 
 impl Fence {
     /// Describes the cluster of this member.
-    pub fn of(winner: &Standing) -> Fence {
+    pub fn of(winner: &MemberReport) -> Fence {
         let voters = winner.members.iter().filter(|peer| !peer.is_learner);
         let client_urls = voters.filter_map(|peer| winner.client_urls.get(&peer.id)).flatten();
         Fence {
@@ -56,27 +56,28 @@ pub(crate) fn fork<'a>(
 }
 
 /// Returns whether the members belong to clusters that were recovered from the same one independently.
-pub fn are_twins(one: &Standing, other: &Standing) -> bool {
+pub fn are_twins(one: &MemberReport, other: &MemberReport) -> bool {
     fork(&one.recoveries, &other.recoveries).is_some()
         && !one.supersedes(other.cluster)
         && !other.supersedes(one.cluster)
 }
 
 /// Returns whether `own` must stop because of the cluster that `other` belongs to.
-pub fn yields_to(own: &Standing, other: &Standing) -> bool {
+pub fn yields_to(own: &MemberReport, other: &MemberReport) -> bool {
     // Members of one cluster can report different records, for example if one has a corrupt row. A fenced
     // member's cluster has lost already, and must not take another one with it.
     if own.cluster == other.cluster || other.activity == Activity::Fenced {
         return false;
     }
     // A recovery that overrules a cluster also overrules those that were recovered from that cluster.
-    let overrules = |one: &Standing, other: &Standing| {
+    let overrules = |one: &MemberReport, other: &MemberReport| {
         let is_foreign = |id: u64| one.recoveries.iter().all(|ours| ours.to != id);
         other.recoveries.iter().any(|theirs| is_foreign(theirs.to) && one.supersedes(theirs.to))
             || one.supersedes(other.cluster)
     };
     // If each has overruled the other, the operator's latest decision counts.
-    let latest = |one: &Standing| (one.recoveries.last().map(|last| last.decided_ms), one.cluster);
+    let latest =
+        |one: &MemberReport| (one.recoveries.last().map(|last| last.decided_ms), one.cluster);
     match (overrules(other, own), overrules(own, other)) {
         (true, true) => latest(other) > latest(own),
         (true, false) => true,
@@ -90,7 +91,11 @@ pub fn yields_to(own: &Standing, other: &Standing) -> bool {
 
 /// Returns the peer URLs that a running member polls for reports: those of current and former
 /// members that are not connected. `roster` lists the members until the first snapshot has arrived.
-pub fn absent(own: &Standing, roster: &[Peer], is_connected: impl Fn(u64) -> bool) -> Vec<String> {
+pub fn absent(
+    own: &MemberReport,
+    roster: &[Peer],
+    is_connected: impl Fn(u64) -> bool,
+) -> Vec<String> {
     let known = if own.members.is_empty() { roster } else { &own.members };
     let (present, away): (Vec<&Peer>, Vec<&Peer>) =
         known.iter().partition(|peer| peer.id == own.member || is_connected(peer.id));
@@ -109,7 +114,7 @@ pub fn former_urls(recoveries: &[Recovery]) -> impl Iterator<Item = &String> {
 }
 
 /// Brings a fenced member's marker up to date: its cluster may have other members now, or have been replaced.
-pub fn refreshed(own: &Standing, mark: Fence, others: &[Standing]) -> Fence {
+pub fn refreshed(own: &MemberReport, mark: Fence, others: &[MemberReport]) -> Fence {
     let winners = || others.iter().filter(|other| yields_to(own, other));
     let best = winners().find(|one| winners().all(|other| !yields_to(one, other)));
     best.map_or(mark, Fence::of)
@@ -129,10 +134,10 @@ pub enum Claim {
 
 /// Decides a claim. The survivor must report [`Activity::Claiming`] before it collects `others`, so that of
 /// two survivors that reach each other at least one sees the other.
-pub fn claim(order: &Order, others: &[Standing]) -> Claim {
+pub fn claim(order: &Order, others: &[MemberReport]) -> Claim {
     let own = order.survivor.id;
-    let is_rival = |other: &&Standing| other.cluster == order.cluster && other.member != own;
-    let is_ahead = |other: &&Standing| match other.activity {
+    let is_rival = |other: &&MemberReport| other.cluster == order.cluster && other.member != own;
+    let is_ahead = |other: &&MemberReport| match other.activity {
         Activity::Recovering => is_rival(other),
         Activity::Claiming => is_rival(other) && other.member < own,
         Activity::Fenced => false,

@@ -19,7 +19,7 @@ use membership::{Member, Membership};
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
-use crate::standing::Peer;
+use crate::member_report::Peer;
 
 /// The number of replacements that a member can have. An ID is used up when the replacement is removed.
 const REPLACEMENTS_MAX: u8 = 4;
@@ -41,17 +41,17 @@ pub struct Request {
 
 /// The leader's response to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum Decision {
     /// Nothing has changed, and the member must wait for this reason.
     Wait(String),
     /// The next step is possible, or was taken.
     #[serde(rename = "GoOn")]
-    GoOn,
+    Proceed,
     /// The member must start with an empty data dir.
     Join {
         /// The member's new ID.
         #[serde(rename = "heir")]
-        heir: u64,
+        new_id: u64,
         members: Vec<Peer>,
     },
     /// The member cannot rejoin: it was already replaced, or removed without a replacement.
@@ -61,7 +61,7 @@ pub enum Answer {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     Propose(ConfChange),
-    Answer(Answer),
+    Respond(Decision),
 }
 
 /// The cluster as its leader sees it.
@@ -70,7 +70,7 @@ pub struct View<'a> {
     pub members: &'a Membership,
     pub commit: u64,
     /// The members that have just responded and reported no corruption, each with the last entry on its disk.
-    pub sound: Vec<(MemberId, u64)>,
+    pub intact: Vec<(MemberId, u64)>,
     /// Whether a process has just responded as the member that the request names.
     pub is_running: bool,
 }
@@ -78,7 +78,7 @@ pub struct View<'a> {
 impl View<'_> {
     fn is_healthy(&self, id: MemberId) -> bool {
         let is_caught_up = |matched: u64| matched > 0 && matched + LAG_MAX >= self.commit;
-        self.sound.iter().any(|(sound, matched)| *sound == id && is_caught_up(*matched))
+        self.intact.iter().any(|(intact, matched)| *intact == id && is_caught_up(*matched))
     }
 }
 
@@ -117,14 +117,14 @@ pub fn next_step(view: &View, request: &Request) -> Step {
     match (view.members.member(old), replacement(view.members, old)) {
         // A member that heals has stopped, so this request comes from a corrupt copy of its data.
         (Some(_), _) if view.is_running && !request.dry_run => {
-            Step::Answer(Answer::Wait("a member with this ID is still running".to_owned()))
+            Step::Respond(Decision::Wait("a member with this ID is still running".to_owned()))
         }
         (Some(corrupt), new) => {
             let step = may_leave(view, old, new.is_some()).and_then(|()| match new {
                 Some(_) => Ok(propose(ConfChangeType::ConfChangeRemoveNode, old, Vec::new())),
                 None => add_replacement(view.members, corrupt),
             });
-            step.unwrap_or_else(|why| Step::Answer(Answer::Wait(why)))
+            step.unwrap_or_else(|why| Step::Respond(Decision::Wait(why)))
         }
         (None, Some((new, _))) if new.peer_urls == placeholder(old) => {
             let moved = Member { peer_urls: request.urls.clone(), ..new.clone() };
@@ -139,9 +139,9 @@ pub fn next_step(view: &View, request: &Request) -> Step {
         // entries.
         (None, Some((new, _))) if new.is_learner => {
             let members = view.members.members().map(Peer::from).collect();
-            Step::Answer(Answer::Join { heir: new.id.0, members })
+            Step::Respond(Decision::Join { new_id: new.id.0, members })
         }
-        (None, _) => Step::Answer(Answer::Gone),
+        (None, _) => Step::Respond(Decision::Gone),
     }
 }
 

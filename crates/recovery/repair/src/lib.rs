@@ -18,12 +18,12 @@ pub mod fence;
 pub mod healing;
 pub mod log;
 pub mod loss;
+pub mod member_report;
 pub mod plan;
 pub mod record;
-pub mod refound;
+pub mod recreate;
 pub mod rejoin;
 pub mod salvage;
-pub mod standing;
 pub mod tail;
 
 #[cfg(test)]

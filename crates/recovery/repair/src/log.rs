@@ -6,7 +6,7 @@ use api::{ids::RaftIndex, walpb};
 use vfs::Fs;
 use wal::{Keep, Outline, Wal};
 
-use crate::standing::Position;
+use crate::member_report::Position;
 
 /// The Raft log that a start would read from a WAL.
 pub struct Log<'a> {

@@ -15,8 +15,8 @@ use vfs::Fs;
 use crate::{
     fence::fork,
     log::Log,
+    member_report::{MemberReport, Position},
     record::Recovery,
-    standing::{Position, Standing},
 };
 
 /// What would be lost with a fenced member's data.
@@ -118,7 +118,7 @@ enum Shared<'a> {
 }
 
 impl<'a> Shared<'a> {
-    fn of(own: &Standing, log: Option<&Summary>, winner: &'a [Recovery]) -> Shared<'a> {
+    fn of(own: &MemberReport, log: Option<&Summary>, winner: &'a [Recovery]) -> Shared<'a> {
         if let Some(recovery) = winner.iter().find(|recovery| recovery.from == own.cluster) {
             return match recovery.had_published && never_saw_start(own, log, recovery.survivor) {
                 true => Shared::Nothing { start: 0, inherited: None },
@@ -150,7 +150,7 @@ impl<'a> Shared<'a> {
 
 /// Returns whether `survivor` is a member that has never started in the history of `own`. Members that lost
 /// their data and were started with their original flags form such a history under the old cluster ID.
-fn never_saw_start(own: &Standing, log: Option<&Summary>, survivor: u64) -> bool {
+fn never_saw_start(own: &MemberReport, log: Option<&Summary>, survivor: u64) -> bool {
     let Some(log) = log.filter(|_| !own.client_urls.contains_key(&survivor)) else { return false };
     let known = own.members.iter().map(Member::from);
     let mut members = Membership::from_members(ClusterId(own.cluster), usize::MAX, known);
@@ -160,7 +160,7 @@ fn never_saw_start(own: &Standing, log: Option<&Summary>, survivor: u64) -> bool
 
 /// Compares a fenced member with the cluster that the recoveries `winner` led to. `log` is `None` if the
 /// member's WAL cannot be read, in which case only its backend is considered.
-pub fn assess(own: &Standing, log: Option<&Summary>, winner: &[Recovery]) -> Loss {
+pub fn assess(own: &MemberReport, log: Option<&Summary>, winner: &[Recovery]) -> Loss {
     if own.applied == 0 && log.is_some_and(|log| log.first.index == 0 && !log.has_entries) {
         return Loss::default();
     }
@@ -191,7 +191,7 @@ pub fn assess(own: &Standing, log: Option<&Summary>, winner: &[Recovery]) -> Los
 
 /// Returns the ascending indexes of the entries that [`assess`] counts. Those up to `own.commit` are
 /// committed.
-pub fn lost_writes(own: &Standing, log: &Summary, winner: &[Recovery]) -> Vec<u64> {
+pub fn lost_writes(own: &MemberReport, log: &Summary, winner: &[Recovery]) -> Vec<u64> {
     Shared::of(own, Some(log), winner).lost(log)
 }
 

@@ -10,14 +10,14 @@ use api::ids::MemberId;
 use mutants::{Mutant, is_on};
 use serde::{Deserialize, Serialize};
 
-use crate::standing::{Activity, Fault, Peer, Position, Standing, State};
+use crate::member_report::{Activity, Fault, MemberReport, Peer, Position, State};
 
 /// The time within which a running member must pick up an [`Order`].
 pub const ORDER_VALID: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// The operator's options.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Wishes {
+pub struct PlanOptions {
     /// Overrides the choice of the survivor.
     pub from: Option<u64>,
     /// Recovers although enough members were found to make a quorum.
@@ -45,7 +45,7 @@ pub struct Order {
     pub new_cluster: u64,
     /// The survivor's ID in the new cluster.
     pub new_member: u64,
-    /// See [`Wishes::bump_revision`].
+    /// See [`PlanOptions::bump_revision`].
     pub bump_revision: u32,
     /// The revision at which the new cluster starts. It takes precedence over `bump_revision`, which is all
     /// that a running survivor of an earlier release reads.
@@ -54,13 +54,13 @@ pub struct Order {
     /// Whether corrupt rows may be dropped, including any that the survivor has not found yet.
     #[serde(default)]
     pub drop_corrupt_rows: bool,
-    /// See [`Wishes::now_ms`].
+    /// See [`PlanOptions::now_ms`].
     #[serde(default)]
     pub decided_ms: u64,
-    /// See [`Wishes::overrule`].
+    /// See [`PlanOptions::overrule`].
     #[serde(default)]
     pub overrule: Option<u64>,
-    /// See [`Wishes::force`].
+    /// See [`PlanOptions::force`].
     #[serde(default)]
     pub force: bool,
     /// Members whose WALs were not read. Writes that they acknowledged without the survivor are
@@ -125,8 +125,8 @@ pub enum Refusal {
 
 /// Returns the members that any report lists and none lists as removed. The most up-to-date report
 /// supplies the details of each.
-pub fn members(found: &[Standing]) -> Vec<Peer> {
-    let mut oldest_first: Vec<&Standing> = found.iter().collect();
+pub fn members(found: &[MemberReport]) -> Vec<Peer> {
+    let mut oldest_first: Vec<&MemberReport> = found.iter().collect();
     oldest_first.sort_by_key(|one| (one.applied, one.member));
     let known = oldest_first.into_iter().flat_map(|one| &one.members);
     let known: BTreeMap<u64, &Peer> = known.map(|peer| (peer.id, peer)).collect();
@@ -139,8 +139,8 @@ pub fn members(found: &[Standing]) -> Vec<Peer> {
 /// Members that lose their data and are started with their original flags can form a quorum of their own. A
 /// serving member has applied everything that its cluster has committed, so if it has never seen the start of
 /// a member whose own data shows that start, the two have different histories.
-fn impostors(found: &[Standing]) -> Vec<u64> {
-    let missed = |one: &Standing, id: u64| {
+fn impostors(found: &[MemberReport]) -> Vec<u64> {
+    let missed = |one: &MemberReport, id: u64| {
         one.members.iter().any(|peer| peer.id == id) && !one.client_urls.contains_key(&id)
     };
     // A member of an earlier release reports no client URLs at all.
@@ -159,17 +159,17 @@ fn impostors(found: &[Standing]) -> Vec<u64> {
 /// Plans from the reports of members of one cluster, in any order. Of equally good members, the one with the
 /// lowest ID is chosen. `salt` is random, so that no two recoveries create the same cluster ID, not even from
 /// copies of one data dir.
-pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refusal> {
+pub fn plan(found: &[MemberReport], options: PlanOptions, salt: u64) -> Result<Plan, Refusal> {
     let mut found = found.to_vec();
     found.sort_by_key(|one| one.member);
     let impostors = impostors(&found);
-    let has_keys = |one: &&Standing| impostors.contains(&one.member) && one.revision > 1;
-    if let Some(other) = found.iter().find(has_keys).filter(|_| !wishes.force) {
+    let has_keys = |one: &&MemberReport| impostors.contains(&one.member) && one.revision > 1;
+    if let Some(other) = found.iter().find(has_keys).filter(|_| !options.force) {
         return Err(Refusal::OtherHistory(MemberId(other.member)));
     }
     found.retain(|one| !impostors.contains(&one.member));
     let is_busy =
-        |one: &&Standing| matches!(one.activity, Activity::Claiming | Activity::Recovering);
+        |one: &&MemberReport| matches!(one.activity, Activity::Claiming | Activity::Recovering);
     if let Some(busy) = found.iter().find(is_busy) {
         return Err(Refusal::InProgress(MemberId(busy.member)));
     }
@@ -184,21 +184,21 @@ pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refus
             .filter(|one| matches!(one.fault, None | Some(Fault::Unopened | Fault::NoBackend)))
     };
     let present = voters().filter(|peer| startable().any(|one| one.member == peer.id)).count();
-    if present > voters().count() / 2 && !wishes.force {
+    if present > voters().count() / 2 && !options.force {
         return Err(Refusal::QuorumFound { found: present, voters: voters().count() });
     }
     let (survivor, own, last) = found
         .iter()
         .filter(|one| matches!(one.fault, None | Some(Fault::Rows(_))))
-        .filter(|one| wishes.from.is_none_or(|id| id == one.member))
+        .filter(|one| options.from.is_none_or(|id| id == one.member))
         .filter_map(|one| Some((one, one.own()?, one.last?)))
-        .min_by_key(|(one, _, last)| match wishes.salvage {
+        .min_by_key(|(one, _, last)| match options.salvage {
             true => (false, Reverse(*last), one.fault.is_some()),
             false => (one.fault.is_some(), Reverse(*last), false),
         })
-        .ok_or(wishes.from.map_or(Refusal::NoSurvivor, |id| Refusal::Unfit(MemberId(id))))?;
+        .ok_or(options.from.map_or(Refusal::NoSurvivor, |id| Refusal::Unfit(MemberId(id))))?;
     let salvages = survivor.fault.is_some();
-    if salvages && !(wishes.salvage || wishes.force) {
+    if salvages && !(options.salvage || options.force) {
         return Err(Refusal::CorruptRows(MemberId(survivor.member)));
     }
 
@@ -220,12 +220,12 @@ pub fn plan(found: &[Standing], wishes: Wishes, salt: u64) -> Result<Plan, Refus
         last,
         new_cluster,
         new_member: new_member.0,
-        bump_revision: wishes.bump_revision,
+        bump_revision: options.bump_revision,
         start_revision: None,
-        drop_corrupt_rows: wishes.salvage || wishes.force,
-        decided_ms: wishes.now_ms,
-        overrule: wishes.overrule,
-        force: wishes.force,
+        drop_corrupt_rows: options.salvage || options.force,
+        decided_ms: options.now_ms,
+        overrule: options.overrule,
+        force: options.force,
         unheard: unheard.collect(),
         impostors,
     };
@@ -242,7 +242,7 @@ pub enum Outdated {
 
 /// Checks an order against the latest reports of the other members, just before the survivor's data is
 /// replaced. The order may have waited for a restart and for a copy of the backend.
-pub fn recheck(order: &Order, others: &[Standing]) -> Result<(), Outdated> {
+pub fn recheck(order: &Order, others: &[MemberReport]) -> Result<(), Outdated> {
     let own = &order.survivor;
     let mut others = others.to_vec();
     others.retain(|one| {
@@ -252,7 +252,7 @@ pub fn recheck(order: &Order, others: &[Standing]) -> Result<(), Outdated> {
     });
     // A member with several peer URLs reports once for each.
     let is_present = |peer: &&Peer| {
-        let is_intact = |one: &Standing| one.state != State::Stopped && one.fault.is_none();
+        let is_intact = |one: &MemberReport| one.state != State::Stopped && one.fault.is_none();
         peer.id == own.id || others.iter().any(|one| one.member == peer.id && is_intact(one))
     };
     let mut voters = members(&others);

@@ -9,7 +9,7 @@ use backend::{Op, ReadTx, schema};
 use membership::Membership;
 use serde::{Deserialize, Serialize};
 
-use crate::standing::{Peer, Position};
+use crate::member_report::{Peer, Position};
 
 const KEPT_MAX: usize = 16;
 

@@ -9,9 +9,9 @@ use membership::{Member, Membership};
 use mutants::{Mutant, is_on};
 
 use crate::{
-    healing::{self, Answer, Step},
+    healing::{self, Decision, Step},
+    member_report::{Activity, MemberReport, Peer, State},
     record::{Expected, Recovery},
-    standing::{Activity, Peer, Standing, State},
 };
 
 /// Returns the former members that have not finished rejoining.
@@ -52,19 +52,19 @@ pub fn next_step(recoveries: &[Recovery], members: &Membership, urls: &[String])
     let pending: Vec<&Expected> =
         recoveries.last().iter().flat_map(|last| last.pending(members)).collect();
     let Some(own) = pending.iter().find(|one| one.peer.is_at(urls)) else {
-        return Step::Answer(Answer::Gone);
+        return Step::Respond(Decision::Gone);
     };
     let id = MemberId(own.successor);
     match members.member(id) {
         // It has acknowledged entries under this ID, and must not begin again with an empty WAL.
-        Some(new) if new.is_started() => return Step::Answer(Answer::Gone),
+        Some(new) if new.is_started() => return Step::Respond(Decision::Gone),
         Some(_) => {
             let members = members.members().map(Peer::from).collect();
-            return Step::Answer(Answer::Join { heir: id.0, members });
+            return Step::Respond(Decision::Join { new_id: id.0, members });
         }
         None => {}
     }
-    let wait = |why: String| Step::Answer(Answer::Wait(why));
+    let wait = |why: String| Step::Respond(Decision::Wait(why));
     if let Some(other) =
         pending.iter().find(|one| members.member(MemberId(one.successor)).is_some())
     {
@@ -107,23 +107,24 @@ pub fn empty_start(
     urls: &[String],
     founds: Option<u64>,
     has_waited: bool,
-    others: &[Standing],
+    others: &[MemberReport],
 ) -> EmptyStart {
     let running = || others.iter().filter(|other| other.state != State::Stopped);
-    let expects = |other: &&Standing| other.expected.iter().any(|peer| peer.is_at(urls));
+    let expects = |other: &&MemberReport| other.expected.iter().any(|peer| peer.is_at(urls));
     if let Some(other) = running().find(expects) {
         return EmptyStart::Rejoin(other.cluster);
     }
     if let Some(other) = running().find(|other| founds.is_some_and(|id| other.supersedes(id))) {
         return EmptyStart::Refuse(other.cluster);
     }
-    let has_run = |other: &Standing| {
+    let has_run = |other: &MemberReport| {
         other
             .members
             .iter()
             .any(|peer| peer.is_at(urls) && other.client_urls.contains_key(&peer.id))
     };
-    let knows_cluster = |other: &Standing| other.cluster != 0 || other.activity == Activity::Empty;
+    let knows_cluster =
+        |other: &MemberReport| other.cluster != 0 || other.activity == Activity::Empty;
     let exists = match running().next() {
         Some(_) => running().any(has_run),
         None => has_waited || founds.is_some() && others.iter().any(knows_cluster),

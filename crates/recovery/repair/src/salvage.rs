@@ -11,7 +11,7 @@ use std::{
 
 use api::kv::KeyValue;
 use backend::{
-    Backend, Bucket, Damage, Op,
+    Backend, Bucket, CorruptRow, Op,
     image::key_value,
     schema::{key, revision},
 };
@@ -31,7 +31,7 @@ pub struct Salvage {
 pub enum Error {
     /// The cluster depends on the row, or the extent of the corruption is unknown.
     #[error("the corrupt data at {0} cannot be dropped")]
-    Essential(Damage),
+    Essential(CorruptRow),
     #[error(transparent)]
     Backend(#[from] backend::Error),
 }
@@ -57,7 +57,7 @@ pub fn survey(backend: &dyn Backend) -> Result<Salvage, Error> {
             }
             _ => return Err(Error::Essential(row.clone())),
         };
-        if corrupt.contains(&Damage { bucket: other, key: row.key.clone() }) {
+        if corrupt.contains(&CorruptRow { bucket: other, key: row.key.clone() }) {
             let outcome = "dropped; its key is unknown, and may return to its previous value";
             salvage.add(row, outcome, [delete]);
             continue;
@@ -94,14 +94,14 @@ pub fn survey(backend: &dyn Backend) -> Result<Salvage, Error> {
 }
 
 impl Salvage {
-    fn add(&mut self, row: &Damage, outcome: &str, ops: impl IntoIterator<Item = Op>) {
+    fn add(&mut self, row: &CorruptRow, outcome: &str, ops: impl IntoIterator<Item = Op>) {
         self.rows.push(format!("{row}: {outcome}"));
         self.ops.extend(ops);
     }
 }
 
 /// Returns whether a cluster works without a row that is not part of the key space.
-fn is_dispensable(row: &Damage) -> bool {
+fn is_dispensable(row: &CorruptRow) -> bool {
     match row.bucket {
         // A cluster with authentication enabled cannot be administered without the root user and
         // role.
@@ -145,7 +145,7 @@ fn scan(
     backend: &dyn Backend,
     bucket: Bucket,
     visit: &mut dyn FnMut(&[u8], &[u8]),
-) -> Result<Vec<Damage>, Error> {
+) -> Result<Vec<CorruptRow>, Error> {
     let (mut corrupt, mut from) = (Vec::new(), Vec::new());
     loop {
         let scanned = backend.read()?.scan(bucket, &from, &mut |key, value| {
@@ -155,10 +155,10 @@ fn scan(
         match scanned {
             Ok(()) => return Ok(corrupt),
             // An unreadable page is reported at the start of the scan, and hides the rows after it.
-            Err(backend::Error::Damaged(row)) if row.key <= from => {
+            Err(backend::Error::CorruptRow(row)) if row.key <= from => {
                 return Err(Error::Essential(row));
             }
-            Err(backend::Error::Damaged(row)) => {
+            Err(backend::Error::CorruptRow(row)) => {
                 from = [&row.key[..], &[0]].concat();
                 corrupt.push(row);
             }

@@ -8,9 +8,9 @@ use api::ids::{ClusterId, MemberId};
 use membership::{Change, Member, Membership};
 
 use crate::{
-    healing::{self, Answer, Request, Step, View},
-    plan::{Outdated, Refusal, Wishes, plan, recheck},
-    standing::{Activity, Fault, Peer, Position, Standing, State},
+    healing::{self, Decision, Request, Step, View},
+    member_report::{Activity, Fault, MemberReport, Peer, Position, State},
+    plan::{Outdated, PlanOptions, Refusal, plan, recheck},
 };
 
 /// Members 1 to 5 vote, and 6 is a learner.
@@ -18,14 +18,15 @@ fn peer(id: u64) -> Peer {
     Peer { id, name: format!("m{id}"), urls: vec![format!("http://m{id}:1")], is_learner: id == 6 }
 }
 
-fn at(member: u64, term: u64, index: u64) -> Standing {
+fn at(member: u64, term: u64, index: u64) -> MemberReport {
     let (last, members) = (Some(Position { term, index }), (1..=6).map(peer).collect());
-    Standing { cluster: 9, member, last, commit: 5, members, ..Standing::default() }
+    MemberReport { cluster: 9, member, last, commit: 5, members, ..MemberReport::default() }
 }
 
 #[test]
 fn the_later_term_wins_over_the_longer_log_and_a_learner_may_win() {
-    let made = plan(&[at(1, 2, 90), at(2, 3, 40), at(6, 3, 41)], Wishes::default(), 1).unwrap();
+    let made =
+        plan(&[at(1, 2, 90), at(2, 3, 40), at(6, 3, 41)], PlanOptions::default(), 1).unwrap();
     assert_eq!(
         (made.order.survivor.id, made.ahead, made.order.unheard),
         (6, vec![], vec![3, 4, 5])
@@ -34,42 +35,42 @@ fn the_later_term_wins_over_the_longer_log_and_a_learner_may_win() {
 
 #[test]
 fn an_order_is_dropped_if_members_return_with_a_quorum_or_with_newer_data() {
-    let running = |id, index| Standing { state: State::Running, ..at(id, 2, index) };
+    let running = |id, index| MemberReport { state: State::Running, ..at(id, 2, index) };
     let order = |force| {
         let found = [at(1, 2, 9), running(2, 9)];
-        plan(&found, Wishes { force, ..Wishes::default() }, 1).unwrap().order
+        plan(&found, PlanOptions { force, ..PlanOptions::default() }, 1).unwrap().order
     };
-    let check = |force, others: &[Standing]| recheck(&order(force), others);
+    let check = |force, others: &[MemberReport]| recheck(&order(force), others);
     assert_eq!(check(false, &[]), Ok(()));
     assert_eq!(check(false, &[running(3, 9), running(3, 9), running(6, 9)]), Ok(()));
     assert_eq!(check(false, &[running(2, 9), running(3, 9)]), Err(Outdated::Quorum));
     assert_eq!(check(true, &[running(2, 9), running(3, 9)]), Ok(()));
     assert_eq!(check(true, &[running(3, 10)]), Err(Outdated::Ahead(MemberId(3))));
-    let serving = Standing { state: State::Serving, ..at(2, 2, 9) };
-    assert_eq!(check(true, &[Standing { cluster: 8, ..serving.clone() }]), Ok(()));
+    let serving = MemberReport { state: State::Serving, ..at(2, 2, 9) };
+    assert_eq!(check(true, &[MemberReport { cluster: 8, ..serving.clone() }]), Ok(()));
     assert_eq!(check(true, &[serving]), Err(Outdated::Quorum));
 }
 
 #[test]
 fn corrupt_and_removed_members_are_skipped_and_their_entries_are_reported_as_lost() {
-    let corrupt = Standing { fault: Some(Fault::Alarm), ..at(1, 2, 90) };
-    let mut removed = Standing { removed: vec![2], ..at(2, 2, 80) };
+    let corrupt = MemberReport { fault: Some(Fault::Alarm), ..at(1, 2, 90) };
+    let mut removed = MemberReport { removed: vec![2], ..at(2, 2, 80) };
     removed.members.remove(1);
     let found = [corrupt, removed, at(3, 2, 70)];
-    let made = plan(&found, Wishes::default(), 1).unwrap();
+    let made = plan(&found, PlanOptions::default(), 1).unwrap();
     assert_eq!((made.order.survivor.id, made.ahead), (3, vec![(1, 90), (2, 80)]));
-    let wishes = Wishes { from: Some(1), ..Wishes::default() };
-    assert_eq!(plan(&found, wishes, 1), Err(Refusal::Unfit(MemberId(1))));
-    assert_eq!(plan(&found[..2], Wishes::default(), 1), Err(Refusal::NoSurvivor));
+    let options = PlanOptions { from: Some(1), ..PlanOptions::default() };
+    assert_eq!(plan(&found, options, 1), Err(Refusal::Unfit(MemberId(1))));
+    assert_eq!(plan(&found[..2], PlanOptions::default(), 1), Err(Refusal::NoSurvivor));
 }
 
 #[test]
 fn a_quorum_of_data_dirs_needs_force_and_a_serving_cluster_is_never_recovered() {
-    let mut found: Vec<Standing> = (1..=6).map(|id| at(id, 2, 9)).collect();
+    let mut found: Vec<MemberReport> = (1..=6).map(|id| at(id, 2, 9)).collect();
     found[2].fault = Some(Fault::Unopened);
     let refusal = Refusal::QuorumFound { found: 3, voters: 5 };
-    assert_eq!(plan(&found[..3], Wishes::default(), 1), Err(refusal));
-    let force = Wishes { force: true, ..Wishes::default() };
+    assert_eq!(plan(&found[..3], PlanOptions::default(), 1), Err(refusal));
+    let force = PlanOptions { force: true, ..PlanOptions::default() };
     let (one, other) = (plan(&found, force, 1).unwrap(), plan(&found, force, 2).unwrap());
     assert!(one.loses_nothing());
     assert_ne!(one.order.new_cluster, other.order.new_cluster);
@@ -83,13 +84,13 @@ fn cluster(size: u64, learners_max: usize) -> Membership {
 }
 
 /// Runs healing steps for `member`, with member 1 as the leader, until the leader responds.
-fn heal(members: &mut Membership, member: u64, sound: &[u64]) -> Answer {
+fn heal(members: &mut Membership, member: u64, intact: &[u64]) -> Decision {
     let request = Request { cluster: 9, member, urls: peer(member).urls, dry_run: false };
     loop {
-        let sound = sound.iter().map(|id| (MemberId(*id), 7)).collect();
-        let view = View { leader: MemberId(1), members, commit: 7, sound, is_running: false };
+        let intact = intact.iter().map(|id| (MemberId(*id), 7)).collect();
+        let view = View { leader: MemberId(1), members, commit: 7, intact, is_running: false };
         match healing::next_step(&view, &request) {
-            Step::Answer(response) => return response,
+            Step::Respond(response) => return response,
             Step::Propose(change) => {
                 members.apply(&members.validate(&change).unwrap(), &mut vec![])
             }
@@ -97,22 +98,22 @@ fn heal(members: &mut Membership, member: u64, sound: &[u64]) -> Answer {
     }
 }
 
-fn waits(response: Answer, why: &str) -> bool {
-    matches!(response, Answer::Wait(reason) if reason.contains(why))
+fn waits(response: Decision, why: &str) -> bool {
+    matches!(response, Decision::Wait(reason) if reason.contains(why))
 }
 
 #[test]
 fn two_corrupt_members_heal_one_after_the_other() {
     let mut members = cluster(5, 2);
-    let Answer::Join { heir, .. } = heal(&mut members, 5, &[1, 2, 3]) else {
+    let Decision::Join { new_id, .. } = heal(&mut members, 5, &[1, 2, 3]) else {
         panic!("no replacement")
     };
-    assert_eq!(members.member(MemberId(heir)).unwrap().peer_urls, peer(5).urls);
-    assert_eq!(healing::awaited_vote(&members, MemberId(heir)), Some(MemberId(5)));
+    assert_eq!(members.member(MemberId(new_id)).unwrap().peer_urls, peer(5).urls);
+    assert_eq!(healing::awaited_vote(&members, MemberId(new_id)), Some(MemberId(5)));
     assert!(waits(heal(&mut members, 4, &[1, 2, 3]), "member 5 must finish healing first"));
-    assert_eq!(heal(&mut members, 5, &[1, 2, 3, heir]), Answer::Gone);
+    assert_eq!(heal(&mut members, 5, &[1, 2, 3, new_id]), Decision::Gone);
     assert_eq!(members.voters().count(), 5);
-    assert!(matches!(heal(&mut members, 4, &[1, 2, 3]), Answer::Join { .. }));
+    assert!(matches!(heal(&mut members, 4, &[1, 2, 3]), Decision::Join { .. }));
 }
 
 #[test]
@@ -125,13 +126,13 @@ fn a_member_is_not_removed_while_the_quorum_needs_it_or_no_learner_can_be_added(
 
 #[test]
 fn a_corrupt_copy_cannot_have_its_running_member_removed() {
-    let (members, sound) = (&cluster(3, 1), vec![(MemberId(1), 7), (MemberId(2), 7)]);
-    let view = View { leader: MemberId(1), members, commit: 7, sound, is_running: true };
+    let (members, intact) = (&cluster(3, 1), vec![(MemberId(1), 7), (MemberId(2), 7)]);
+    let view = View { leader: MemberId(1), members, commit: 7, intact, is_running: true };
     let step = |dry_run| {
         healing::next_step(&view, &Request { cluster: 9, member: 3, urls: peer(3).urls, dry_run })
     };
     assert!(
-        matches!(step(false), Step::Answer(Answer::Wait(why)) if why.contains("is still running"))
+        matches!(step(false), Step::Respond(Decision::Wait(why)) if why.contains("is still running"))
     );
     assert!(matches!(step(true), Step::Propose(_)), "a running member may ask whether it can stop");
 }
@@ -139,43 +140,43 @@ fn a_corrupt_copy_cannot_have_its_running_member_removed() {
 #[test]
 fn a_learner_stays_a_learner_and_a_removed_member_stays_removed() {
     let mut members = cluster(6, 2);
-    let Answer::Join { heir, .. } = heal(&mut members, 6, &[1, 2, 3]) else {
+    let Decision::Join { new_id, .. } = heal(&mut members, 6, &[1, 2, 3]) else {
         panic!("no replacement")
     };
-    heal(&mut members, 6, &[1, 2, 3, heir]);
-    assert!(members.member(MemberId(heir)).unwrap().is_learner);
+    heal(&mut members, 6, &[1, 2, 3, new_id]);
+    assert!(members.member(MemberId(new_id)).unwrap().is_learner);
     members.apply(&Change::Remove(MemberId(5)), &mut Vec::new());
-    assert_eq!(heal(&mut members, 5, &[1, 2, 3, 4]), Answer::Gone);
+    assert_eq!(heal(&mut members, 5, &[1, 2, 3, 4]), Decision::Gone);
 }
 
 #[test]
 fn the_replacement_of_a_corrupt_unpromoted_replacement_is_promoted() {
     let mut members = cluster(5, 2);
-    let Answer::Join { heir: first, .. } = heal(&mut members, 5, &[1, 2, 3]) else {
+    let Decision::Join { new_id: first, .. } = heal(&mut members, 5, &[1, 2, 3]) else {
         panic!("no replacement")
     };
-    let Answer::Join { heir, .. } = heal(&mut members, first, &[1, 2, 3]) else {
+    let Decision::Join { new_id, .. } = heal(&mut members, first, &[1, 2, 3]) else {
         panic!("it waits")
     };
-    assert_eq!(heal(&mut members, first, &[1, 2, 3, heir]), Answer::Gone);
+    assert_eq!(heal(&mut members, first, &[1, 2, 3, new_id]), Decision::Gone);
     assert_eq!(members.voters().count(), 5);
 }
 
 #[test]
 fn the_plan_does_not_depend_on_the_order_of_the_reports() {
     let (one, two) = (at(1, 2, 9), at(2, 2, 9));
-    let from_one = plan(&[one.clone(), two.clone()], Wishes::default(), 1).unwrap();
-    assert_eq!(plan(&[two.clone(), one.clone()], Wishes::default(), 1), Ok(from_one));
-    let busy = Standing { activity: Activity::Recovering, ..one };
-    let forced = Wishes { from: Some(2), force: true, ..Wishes::default() };
+    let from_one = plan(&[one.clone(), two.clone()], PlanOptions::default(), 1).unwrap();
+    assert_eq!(plan(&[two.clone(), one.clone()], PlanOptions::default(), 1), Ok(from_one));
+    let busy = MemberReport { activity: Activity::Recovering, ..one };
+    let forced = PlanOptions { from: Some(2), force: true, ..PlanOptions::default() };
     assert_eq!(plan(&[two, busy], forced, 1), Err(Refusal::InProgress(MemberId(1))));
 }
 
 #[test]
 fn corrupt_rows_are_dropped_only_on_request() {
-    let corrupt = Standing { fault: Some(Fault::Rows("one row".to_owned())), ..at(1, 2, 9) };
-    let survivor = |found: &[Standing], salvage| {
-        let made = plan(found, Wishes { salvage, ..Wishes::default() }, 1);
+    let corrupt = MemberReport { fault: Some(Fault::Rows("one row".to_owned())), ..at(1, 2, 9) };
+    let survivor = |found: &[MemberReport], salvage| {
+        let made = plan(found, PlanOptions { salvage, ..PlanOptions::default() }, 1);
         made.map(|made| (made.order.survivor.id, made.salvages))
     };
     let found = [corrupt.clone(), at(2, 2, 8)];
@@ -187,15 +188,15 @@ fn corrupt_rows_are_dropped_only_on_request() {
 
 #[test]
 fn a_quorum_of_members_that_were_started_empty_does_not_hide_the_survivor() {
-    let knows = |one: Standing, started: &[u64]| Standing {
+    let knows = |one: MemberReport, started: &[u64]| MemberReport {
         client_urls: started.iter().map(|id| (*id, vec![format!("http://m{id}:2")])).collect(),
         revision: 1,
         ..one
     };
-    let empty = |id| Standing { state: State::Serving, ..knows(at(id, 7, 9), &[2, 3, 4]) };
+    let empty = |id| MemberReport { state: State::Serving, ..knows(at(id, 7, 9), &[2, 3, 4]) };
     let mut found = [knows(at(1, 2, 90), &[1, 2, 3, 4, 5]), empty(2), empty(3), empty(4)];
-    let made = plan(&found, Wishes::default(), 1).unwrap();
+    let made = plan(&found, PlanOptions::default(), 1).unwrap();
     assert_eq!((made.order.survivor.id, made.order.impostors), (1, vec![2, 3, 4]));
     found[1].revision = 2;
-    assert_eq!(plan(&found, Wishes::default(), 1), Err(Refusal::OtherHistory(MemberId(2))));
+    assert_eq!(plan(&found, PlanOptions::default(), 1), Err(Refusal::OtherHistory(MemberId(2))));
 }

@@ -16,7 +16,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use backup::{
     catalog::Catalog,
     info::Info,
-    names::{self, History, Object, Proof},
+    names::{self, Object, Timeline, Verification},
     pack::{PART_BYTES_MAX, PackError, Parts},
     plan::{Plan, PlanError, Selection},
     segment::Segment,
@@ -86,7 +86,7 @@ pub struct Fetch {
     pub(crate) reporter: Reporter,
     /// The flag that cancels the work, if that runs in the background.
     cancel: Option<Arc<AtomicBool>>,
-    has_found_damage: AtomicBool,
+    has_found_corruption: AtomicBool,
 }
 
 impl Fetch {
@@ -96,8 +96,8 @@ impl Fetch {
         let keys = key_file.map(Keys::read).transpose().map_err(Failure::error)?;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(2).enable_all().build().map_err(Failure::error)?;
-        let (keys, has_found_damage) = (keys.unwrap_or_default(), AtomicBool::new(false));
-        Ok(Fetch { runtime, bucket, keys, reporter, cancel: None, has_found_damage })
+        let (keys, has_found_corruption) = (keys.unwrap_or_default(), AtomicBool::new(false));
+        Ok(Fetch { runtime, bucket, keys, reporter, cancel: None, has_found_corruption })
     }
 
     /// Makes restores decode and apply on the calling thread alone, one part at a time, and fail soon after
@@ -115,12 +115,12 @@ impl Fetch {
 
     /// Returns whether a restore has found the backup corrupt or incomplete. Other failures, such
     /// as a full disk, a wrong key or an unreachable server, do not count.
-    pub fn has_found_damage(&self) -> bool {
-        self.has_found_damage.load(Ordering::Relaxed)
+    pub fn has_found_corruption(&self) -> bool {
+        self.has_found_corruption.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_corruption(&self, is_damage: bool) {
-        self.has_found_damage.fetch_or(is_damage, Ordering::Relaxed);
+    pub(crate) fn note_corruption(&self, is_corruption: bool) {
+        self.has_found_corruption.fetch_or(is_corruption, Ordering::Relaxed);
     }
 
     /// Returns the location, which displays as a URL without options.
@@ -146,8 +146,10 @@ impl Fetch {
 
     /// Records in the backup that a test restore, which began at the given time, has succeeded.
     pub fn record_verification(&self, plan: &Plan, time_ms: u64) -> Result<(), Failure> {
-        let proof = Proof { time_ms, base: plan.base, is_restored: true };
-        self.put(&Object::Proof(plan.history, proof).to_string(), Bytes::new()).map(drop)
+        let verification =
+            Verification { time_ms, full_backup: plan.full_backup, is_restored: true };
+        self.put(&Object::Verification(plan.timeline, verification).to_string(), Bytes::new())
+            .map(drop)
     }
 
     pub(crate) fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, Failure> {
@@ -165,7 +167,7 @@ impl Fetch {
 
     /// Reads the metadata of the plan's full backup.
     pub(crate) fn info(&self, plan: &Plan) -> Result<Info, Fault> {
-        let name = Object::Info(plan.history, plan.base);
+        let name = Object::Info(plan.timeline, plan.full_backup);
         let info = self.runtime.block_on(self.bucket.get(&name.to_string()));
         let info = info.map_err(|error| Fault::of_bucket(name, &error))?;
         Info::read(&info).map_err(|error| Fault::Corrupt(format!("{name}: {error}")))
@@ -179,7 +181,7 @@ impl Fetch {
     /// Writes the snapshot of the plan's full backup to a file, and returns its metadata.
     pub(crate) fn snapshot(&self, plan: &Plan, path: &Path) -> Result<Info, Fault> {
         let info = self.info(plan)?;
-        let name = Object::Image(plan.history, plan.base);
+        let name = Object::Snapshot(plan.timeline, plan.full_backup);
         let _inside = self.runtime.enter();
         let reader = self.read(name)?;
         let progress = (self.reporter.begin)("downloading the full backup", reader.bytes());
@@ -218,7 +220,7 @@ impl Fetch {
     /// returns false. The segment is streamed unless it is being downloaded.
     pub(crate) fn segment(
         &self,
-        (timeline, name): (History, names::Segment),
+        (timeline, name): (Timeline, names::Segment),
         download: Option<Download>,
         after: RaftIndex,
         mut take: impl FnMut(&Segment) -> Result<bool, Failure>,

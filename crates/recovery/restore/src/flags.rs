@@ -4,7 +4,7 @@ use std::path::Path;
 
 use api::ids::RaftIndex;
 use backup::{
-    names::History,
+    names::Timeline,
     plan::{Selection, Target},
 };
 use go_flags::{
@@ -84,7 +84,7 @@ pub fn selection(flags: &Flags) -> Result<Selection, Failure> {
     };
     let timeline = text(flags, &TIMELINE).map(|name| {
         let invalid = || Failure::bad_args(format!("{name:?} is not a valid timeline name"));
-        History::parse(name).ok_or_else(invalid)
+        Timeline::parse(name).ok_or_else(invalid)
     });
     Ok(Selection { timeline: timeline.transpose()?, ..Selection::new(target, now_ms) })
 }

@@ -60,17 +60,18 @@ impl<'a> Route<'a> {
                 Ok(info) => return Ok(info),
                 Err(fault) => self.list_again(fault)?,
             };
-            match contents.bases.range(..self.plan.base).next_back() {
-                Some((base, bytes)) if self.revise(&contents, base.index) => {
-                    (self.plan.base, self.plan.base_bytes) = (*base, *bytes);
+            match contents.full_backups.range(..self.plan.full_backup).next_back() {
+                Some((full_backup, bytes)) if self.revise(&contents, full_backup.index) => {
+                    (self.plan.full_backup, self.plan.snapshot_bytes) = (*full_backup, *bytes);
                 }
                 older => {
-                    let before = older.map(|(base, _)| {
-                        let plan = contents.plan_from(self.plan.history, *base, self.plan.target);
+                    let before = older.map(|(full_backup, _)| {
+                        let plan =
+                            contents.plan_from(self.plan.timeline, *full_backup, self.plan.target);
                         plan.end_point()
                     });
                     let why = format!("{why}; no older full backup leads to this state");
-                    return Err(self.failure(&why, &contents, before, self.plan.base.index));
+                    return Err(self.failure(&why, &contents, before, self.plan.full_backup.index));
                 }
             }
         }
@@ -81,7 +82,7 @@ impl<'a> Route<'a> {
         replay: &mut Replay,
         observe: &mut dyn FnMut(&Change<'_>),
     ) -> Result<(), Failure> {
-        let (timeline, entries) = (self.plan.history, self.end.0 - self.plan.base.index.0);
+        let (timeline, entries) = (self.plan.timeline, self.end.0 - self.plan.full_backup.index.0);
         let mut progress = (self.fetch.reporter.begin)("replaying entries", entries);
         // The downloads of the first segments of the plan.
         let mut downloads: VecDeque<Option<Download>> = VecDeque::new();
@@ -95,7 +96,7 @@ impl<'a> Route<'a> {
             let applied = self.fetch.segment((timeline, name), download, after, |part| {
                 let before = replay.progress().entries;
                 let now = replay.apply(part, observe);
-                self.fetch.note_corruption(now.as_ref().is_err_and(ReplayError::is_damage));
+                self.fetch.note_corruption(now.as_ref().is_err_and(ReplayError::is_corruption));
                 let now = now.map_err(|error| match error {
                     ReplayError::Target(error) => Failure::error(error),
                     error => Failure::error(format!("segment {name}: {error}")),
@@ -124,9 +125,11 @@ impl<'a> Route<'a> {
         at: RaftIndex,
     ) -> Failure {
         self.fetch.note_corruption(true);
-        let later = contents.bases.keys().find(|base| base.index > at);
-        let nearest =
-            Nearest { before, after: later.map(|of| Point::of_base(self.plan.history, of)) };
+        let later = contents.full_backups.keys().find(|full_backup| full_backup.index > at);
+        let nearest = Nearest {
+            before,
+            after: later.map(|of| Point::of_full_backup(self.plan.timeline, of)),
+        };
         let message = format!("cannot restore {}: {why}", self.plan.target);
         let advice = match self.corrupt.is_empty() {
             true => "",
@@ -152,7 +155,7 @@ impl<'a> Route<'a> {
             }
         };
         let mut contents =
-            self.fetch.catalog()?.histories.remove(&self.plan.history).unwrap_or_default();
+            self.fetch.catalog()?.timelines.remove(&self.plan.timeline).unwrap_or_default();
         contents.segments.retain(|segment, _| !self.avoided.contains(segment));
         Ok((why, contents))
     }
@@ -174,7 +177,7 @@ mod tests {
     use api::ids::{ClusterId, Term};
     use backup::{
         info,
-        names::{Base, History},
+        names::{FullBackup, Timeline},
         plan::Target,
     };
 
@@ -188,11 +191,12 @@ mod tests {
         let put = |object: Object, body: Vec<u8>| {
             fetch.put(&object.to_string(), body.into()).unwrap();
         };
-        let (timeline, term) = (History { start_ms: 1, cluster: ClusterId(7) }, Term(1));
+        let (timeline, term) = (Timeline { start_ms: 1, cluster: ClusterId(7) }, Term(1));
         let put_full_backup = |index: u64, metadata: Vec<u8>| {
-            let base = Base { index: RaftIndex(index), term, revision: 1, time_ms: index };
-            put(Object::Image(timeline, base), b"image".to_vec());
-            put(Object::Info(timeline, base), metadata);
+            let full_backup =
+                FullBackup { index: RaftIndex(index), term, revision: 1, time_ms: index };
+            put(Object::Snapshot(timeline, full_backup), b"image".to_vec());
+            put(Object::Info(timeline, full_backup), metadata);
         };
         let read = || {
             let plan = fetch.catalog().unwrap().plan(Target::Latest, None).unwrap();

@@ -77,12 +77,12 @@ impl State {
         let backend: Arc<dyn Backend> = Arc::new(layered.inspect_err(|error| {
             fetch.note_corruption(match error {
                 backend::Error::Image(error) => !matches!(error, backend::bbolt::Error::Io(_)),
-                error => error.is_damage(),
+                error => error.is_corruption(),
             });
         })??);
 
         let failed = |error: ReplayError| {
-            fetch.note_corruption(error.is_damage());
+            fetch.note_corruption(error.is_corruption());
             Failure::error(error)
         };
         let replay = Replay::open(backend.clone(), info.rules(), &route.plan);

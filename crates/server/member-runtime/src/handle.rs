@@ -28,7 +28,7 @@ use crate::{
     disk::StoreHandle,
     operations::leases::waiting::Waiting,
     peers::client::PeerClient,
-    status::{MemberStatus, Oversight, Progress},
+    status::{MemberStatus, Monitoring, Progress},
     telemetry::Observers,
     threads::{Backlog, WatchCommand},
 };
@@ -53,7 +53,7 @@ pub struct HandleParts {
     /// The lease renewals that wait to be forwarded to the leader.
     pub(crate) forwards: Arc<Waiting>,
     pub(crate) watch: Arc<Inbox<WatchCommand>>,
-    pub(crate) oversight: Arc<Oversight>,
+    pub(crate) monitoring: Arc<Monitoring>,
     pub(crate) clients: Arc<Clients>,
     pub(crate) lists: Arc<RangeReaders>,
     pub(crate) auth: Arc<Authenticator>,
@@ -174,8 +174,8 @@ impl Handle {
     }
 
     /// Returns the findings about members, the disk and certificates.
-    pub fn oversight(&self) -> &Arc<Oversight> {
-        &self.inner.oversight
+    pub fn monitoring(&self) -> &Arc<Monitoring> {
+        &self.inner.monitoring
     }
 
     /// Returns the directory of the snapshot files.

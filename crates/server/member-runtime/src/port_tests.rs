@@ -28,7 +28,7 @@ use crate::{
         v2::{V2Failure, V2Keys},
     },
     peers::client::PeerClient,
-    status::{MemberStatus, Oversight, Progress},
+    status::{MemberStatus, Monitoring, Progress},
     telemetry::Observers,
 };
 
@@ -53,7 +53,7 @@ fn store_port(proposer: &Arc<Proposer>, observers: Arc<Observers>, dir: &Path) -
         proposer: proposer.clone(),
         node_inbox: proposer.node_inbox().clone(),
         compactions: CompactionProgress::new(0),
-        damaged: CorruptRows::default(),
+        corrupt_rows: CorruptRows::default(),
         disks: Disks::new(dir, dir),
         reversible: Default::default(),
         window: Arc::new(backend::Window::new()),
@@ -71,9 +71,12 @@ fn peers() -> Arc<PeerClient> {
 
 fn members_port(strict: bool) -> (Members, Arc<Proposer>) {
     let (proposer, observers) = ports(|limits| limits.strict_reconfig = strict);
-    let oversight = Arc::new(Oversight::new(&config::Config::default()));
+    let monitoring = Arc::new(Monitoring::new(&config::Config::default()));
     let status = proposer.status().clone();
-    (Members { status, observers, oversight, peers: peers(), proposer: proposer.clone() }, proposer)
+    (
+        Members { status, observers, monitoring, peers: peers(), proposer: proposer.clone() },
+        proposer,
+    )
 }
 
 /// Returns the port of a leader that has granted lease 1 for an hour.
@@ -126,7 +129,7 @@ async fn a_proposal_is_pending_until_it_has_a_result() {
     let mut proposal = pin!(proposer.propose(InternalRaftRequest::default()));
     assert!(proposal.as_mut().now_or_never().is_none());
     assert_eq!(observers.metrics().proposals_pending.get(), 1);
-    proposer.waiters().answer([(request_id(&proposer).await, Err(Error::NoSpace.into()))]);
+    proposer.waiters().deliver([(request_id(&proposer).await, Err(Error::NoSpace.into()))]);
     assert!(proposal.await.unwrap_err().is(Error::NoSpace));
     assert_eq!(observers.metrics().proposals_pending.get(), 0);
 }
@@ -157,7 +160,7 @@ async fn a_read_waits_until_the_confirmed_index_is_applied() {
         Arc::new(Reader::new(proposer.status().clone(), observers, proposer.node_inbox().clone()));
     let mut read = pin!(reader.linearizable());
     assert!(read.as_mut().now_or_never().is_none());
-    reader.answer(request_id(&proposer).await, RaftIndex(5));
+    reader.confirm(request_id(&proposer).await, RaftIndex(5));
     proposer.status().progress().set_applied(RaftIndex(4));
     tokio::task::yield_now().await;
     assert!(read.as_mut().now_or_never().is_none());
@@ -184,7 +187,7 @@ async fn the_store_reports_a_full_disk_and_still_admits_deletes() {
     let store = store_port(&proposer, observers, dir.path());
     assert_eq!(store.check_quota(1024).await, Ok(()));
     assert!(keeper::trouble(&store).is_none());
-    store.status().progress().set_db_size(backend::Size { room: 0, ..backend::Size::default() });
+    store.status().progress().set_db_size(backend::Size { free: 0, ..backend::Size::default() });
     assert!(keeper::trouble(&store).is_some());
     assert_eq!(store.check_quota(0).now_or_never(), Some(Ok(())));
 }
@@ -199,12 +202,12 @@ async fn writes_measure_the_disk_again_before_any_commit() {
         store
             .status()
             .progress()
-            .set_db_size(backend::Size { room: outdated, ..backend::Size::default() });
+            .set_db_size(backend::Size { free: outdated, ..backend::Size::default() });
         for _ in 0..4 {
-            assert_eq!(store.status().progress().db_room(), outdated);
+            assert_eq!(store.status().progress().db_free(), outdated);
             assert_eq!(store.check_quota(1 << 20).await, Ok(()));
         }
-        assert!(store.status().progress().db_room() < outdated);
+        assert!(store.status().progress().db_free() < outdated);
     }
 }
 
@@ -213,7 +216,7 @@ async fn the_first_renewal_waits_for_a_quorum_and_the_next_does_not() {
     let (port, proposer, reader) = leases_port();
     let mut first = pin!(leases::renew_one_here(&port, LeaseId(1)));
     assert!(first.as_mut().now_or_never().is_none());
-    reader.answer(request_id(&proposer).await, RaftIndex(5));
+    reader.confirm(request_id(&proposer).await, RaftIndex(5));
     port.status.progress().set_applied(RaftIndex(5));
     assert_eq!(first.await, Ok(3600));
     assert_eq!(leases::renew_one_here(&port, LeaseId(1)).now_or_never(), Some(Ok(3600)));
@@ -225,12 +228,12 @@ async fn a_lease_is_reported_unknown_only_if_the_term_outlasts_the_quorum() {
     {
         let (port, proposer, reader) = leases_port();
         let request = LeaseTimeToLiveRequest { id: 2, keys: false };
-        let mut answer = pin!(leases::time_to_live_here(&port, request));
-        assert!(answer.as_mut().now_or_never().is_none());
-        reader.answer(request_id(&proposer).await, RaftIndex(5));
+        let mut response = pin!(leases::time_to_live_here(&port, request));
+        assert!(response.as_mut().now_or_never().is_none());
+        reader.confirm(request_id(&proposer).await, RaftIndex(5));
         port.status.progress().set_term(term);
         port.status.progress().set_applied(RaftIndex(5));
-        assert_eq!(answer.await.unwrap_err(), expected);
+        assert_eq!(response.await.unwrap_err(), expected);
     }
 }
 
@@ -246,7 +249,7 @@ async fn the_only_member_reports_a_lease_unknown_only_after_applying_what_is_com
     assert!(ttl.as_mut().now_or_never().is_none());
     assert!(renewal.as_mut().now_or_never().is_none());
     // Entry 5 is the grant, which a removed member has already acknowledged.
-    reader.answer(request_id(&proposer).await, RaftIndex(5));
+    reader.confirm(request_id(&proposer).await, RaftIndex(5));
     let now_ms = port.status.clock().now_ms();
     port.status.shared().lessor().lock().grant(LeaseId(2), 3600, now_ms, &mut Vec::new()).unwrap();
     port.status.progress().set_applied(RaftIndex(5));
@@ -277,7 +280,7 @@ async fn adding_a_learner_proposes_it_and_returns_the_members() {
     };
     assert_eq!(change.r#type(), ConfChangeType::ConfChangeAddLearnerNode);
     assert_eq!(change.node_id, new.id.0);
-    proposer.waiters().answer([(change.id, Ok(Response::Members(vec![new.clone()])))]);
+    proposer.waiters().deliver([(change.id, Ok(Response::Members(vec![new.clone()])))]);
     assert_eq!(added.await, Ok(vec![new.clone()]));
 }
 
@@ -318,7 +321,7 @@ async fn an_overtaken_change_is_waited_for_if_the_leader_may_still_append_it() {
     proposer.status().progress().set_members_changed(RaftIndex(20));
     assert!(changed.as_mut().now_or_never().is_none());
     assert!(drain(&proposer).is_empty());
-    proposer.waiters().answer([(change.id, Ok(Response::Members(Vec::new())))]);
+    proposer.waiters().deliver([(change.id, Ok(Response::Members(Vec::new())))]);
     assert_eq!(changed.await, Ok(Vec::new()));
 }
 
@@ -352,7 +355,7 @@ async fn v2_reads_stay_local_and_changes_carry_their_id_and_time_through_raft() 
     let entry = V2Request::decode(data.clone()).unwrap();
     assert_eq!(entry.id, *id);
     assert!(entry.time > 0);
-    proposer.waiters().answer([(*id, Ok(Response::V2(Err(missing.clone()))))]);
+    proposer.waiters().deliver([(*id, Ok(Response::V2(Err(missing.clone()))))]);
     assert_eq!(deleted.await, Err(V2Failure::Store(missing)));
 }
 
@@ -369,6 +372,6 @@ async fn a_bad_token_is_ignored_while_authentication_is_off() {
     let (caller, request) = Caller::split(request);
     let mut proposal = pin!(port.propose(&caller, request));
     assert!(proposal.as_mut().now_or_never().is_none());
-    proposer.waiters().answer([(request_id(&proposer).await, Ok(Response::Empty))]);
+    proposer.waiters().deliver([(request_id(&proposer).await, Ok(Response::Empty))]);
     assert_eq!(proposal.await, Ok(Response::Empty));
 }

@@ -81,7 +81,7 @@ impl Member {
         let options = options(settings, dial);
         let handle = running::handle(&options, &mut parts, client)?;
         let release = Release(handle.clone());
-        handle.store().damaged().add(is_corrupt.into());
+        handle.store().corrupt_rows().add(is_corrupt.into());
         if parts.had_data && settings.config.feature_gates().enabled("InitialCorruptCheck") {
             corruption::check_initially(&handle).await?;
         }

@@ -176,7 +176,7 @@ async fn hash_kv(handle: &Handle, request: Request<Incoming>) -> Response<Body> 
             let text = match error {
                 mvcc::ReadError::Compacted => "mvcc: required revision has been compacted",
                 mvcc::ReadError::Future => "mvcc: required revision is a future revision",
-                mvcc::ReadError::Storage(error) if error.is_damage() => {
+                mvcc::ReadError::Storage(error) if error.is_corruption() => {
                     api::error::Error::Corrupt.message()
                 }
                 // Any other backend error is fatal.

@@ -108,7 +108,7 @@ async fn route(server: &PeerServer, sender: &Sender, request: Request<Incoming>)
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
     let request = match transport.serve(request).await {
-        Served::Answer(response) => return response.map(boxed),
+        Served::Response(response) => return response.map(boxed),
         Served::NotMine(request) => request,
     };
     match request.uri().path() {

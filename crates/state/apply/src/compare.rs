@@ -16,7 +16,7 @@ use api::{
     range::KeyRange,
 };
 use bytes::Bytes;
-use mvcc::{RangeAnswer, RangeQuery, ReadError};
+use mvcc::{RangeQuery, RangeResult, ReadError};
 
 /// The number of keys that a comparison holds at a time, with and without their values.
 const PAGE_VALUES: i64 = 32;
@@ -42,7 +42,7 @@ pub(crate) trait Before {
 /// Implements [`Before::all_keys`] by reading `query` page by page.
 pub(crate) fn all_in_pages(
     mut query: RangeQuery,
-    read: impl Fn(&RangeQuery) -> Result<RangeAnswer, ReadError>,
+    read: impl Fn(&RangeQuery) -> Result<RangeResult, ReadError>,
     test: &mut dyn FnMut(&KeyValue) -> bool,
 ) -> Result<bool, ReadError> {
     query.limit = if query.keys_only { PAGE_KEYS } else { PAGE_VALUES };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use api::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse, response_op::Response as Op,
 };
-use mvcc::{Meter, Pin, RangeAnswer, RangeQuery, ReadError, Store, WriteTxn};
+use mvcc::{Meter, Pin, RangeQuery, RangeResult, ReadError, Store, WriteTxn};
 
 use crate::outcome::{Response, Unfinished};
 
@@ -34,7 +34,7 @@ impl Reads {
         &mut self,
         txn: &WriteTxn<'_>,
         query: Option<RangeQuery>,
-    ) -> Result<RangeAnswer, ReadError> {
+    ) -> Result<RangeResult, ReadError> {
         self.operations += 1;
         if let Some(query) = query {
             match txn.range_within(&query, &mut self.meter) {
@@ -48,7 +48,7 @@ impl Reads {
             self.positions.push(self.operations - 1);
             self.queries.push(txn.for_later(query));
         }
-        Ok(RangeAnswer { revision: txn.revision(), ..RangeAnswer::default() })
+        Ok(RangeResult { revision: txn.revision(), ..RangeResult::default() })
     }
 
     /// Returns `response`, which is unfinished if any read was deferred.
@@ -97,7 +97,7 @@ impl Unfinished {
     }
 
     /// Completes the response with the results of [`Unfinished::queries`], in the same order.
-    pub fn finish(self, results: Vec<RangeAnswer>) -> Response {
+    pub fn finish(self, results: Vec<RangeResult>) -> Response {
         assert_eq!(results.len(), self.positions.len(), "apply: every deferred read has a result");
         let mut results = self.positions.into_iter().zip(results).peekable();
         let mut position = 0;
@@ -123,7 +123,7 @@ impl Unfinished {
     }
 }
 
-fn fill_txn(txn: &mut TxnResponse, next: &mut dyn FnMut() -> Option<RangeAnswer>) {
+fn fill_txn(txn: &mut TxnResponse, next: &mut dyn FnMut() -> Option<RangeResult>) {
     for op in txn.responses.iter_mut().filter_map(|op| op.response.as_mut()) {
         match op {
             Op::ResponseRange(range) => fill_range(range, next()),
@@ -134,19 +134,19 @@ fn fill_txn(txn: &mut TxnResponse, next: &mut dyn FnMut() -> Option<RangeAnswer>
     }
 }
 
-fn fill_range(range: &mut RangeResponse, result: Option<RangeAnswer>) {
-    if let Some(RangeAnswer { kvs, count, more, .. }) = result {
+fn fill_range(range: &mut RangeResponse, result: Option<RangeResult>) {
+    if let Some(RangeResult { kvs, count, more, .. }) = result {
         (range.kvs, range.count, range.more) = (kvs, count, more);
     }
 }
 
-fn fill_put(put: &mut PutResponse, result: Option<RangeAnswer>) {
+fn fill_put(put: &mut PutResponse, result: Option<RangeResult>) {
     if let Some(mut result) = result {
         put.prev_kv = result.kvs.pop();
     }
 }
 
-fn fill_deletion(delete: &mut DeleteRangeResponse, result: Option<RangeAnswer>) {
+fn fill_deletion(delete: &mut DeleteRangeResponse, result: Option<RangeResult>) {
     if let Some(result) = result {
         delete.prev_kvs = result.kvs;
     }

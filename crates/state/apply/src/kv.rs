@@ -17,7 +17,7 @@ use api::{
     range::KeyRange,
 };
 use bytes::Bytes;
-use mvcc::{RangeAnswer, RangeQuery, ReadError, WriteTxn};
+use mvcc::{RangeQuery, RangeResult, ReadError, WriteTxn};
 use parking_lot::Mutex;
 
 use crate::{
@@ -138,7 +138,7 @@ pub(crate) fn delete_in(
     Ok(DeleteRangeResponse { header: header(txn.revision()), deleted, prev_kvs })
 }
 
-pub(crate) fn range_response(result: RangeAnswer) -> RangeResponse {
+pub(crate) fn range_response(result: RangeResult) -> RangeResponse {
     RangeResponse {
         header: header(result.revision),
         kvs: result.kvs,

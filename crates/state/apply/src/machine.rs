@@ -221,7 +221,7 @@ impl StateMachine {
         out: &mut Effects,
     ) -> Result<Response, ApplyError> {
         admit(&request, &self.shared, || {
-            request.header.as_ref().map_or_else(Identity::nobody, |header| Identity {
+            request.header.as_ref().map_or_else(Identity::anonymous, |header| Identity {
                 user: header.username.clone(),
                 revision: header.auth_revision,
             })
@@ -316,7 +316,7 @@ fn check_alarms(request: &InternalRaftRequest, alarms: &Alarms) -> Result<(), Er
 /// Returns whether a request fits in the quota. This differs between members, so the request runs
 /// either way.
 fn fits_quota(request: &InternalRaftRequest, quota: Quota, size_in_use: u64) -> bool {
-    quota.has_room(quota::cost(request), size_in_use)
+    quota.fits(quota::cost(request), size_in_use)
 }
 
 /// Returns whether the request reads or changes keys or leases. As in etcd, lease checkpoints, alarms

@@ -180,7 +180,7 @@ impl From<ReadError> for ApplyError {
             ReadError::Future => Error::FutureRev.into(),
             // Only a response can fail this way. Values that decide a write panic where they are
             // read.
-            ReadError::Storage(error) if error.is_damage() => Error::Corrupt.into(),
+            ReadError::Storage(error) if error.is_corruption() => Error::Corrupt.into(),
             ReadError::Storage(error) => panic!("apply: the store cannot be read: {error}"),
         }
     }

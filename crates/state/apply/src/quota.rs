@@ -32,7 +32,7 @@ impl Quota {
 
     /// Returns whether a write of this cost fits in a backend of `size_in_use` bytes. A cost of 0
     /// always fits.
-    pub fn has_room(self, cost: u64, size_in_use: u64) -> bool {
+    pub fn fits(self, cost: u64, size_in_use: u64) -> bool {
         cost == 0 || self.0.is_none_or(|quota| size_in_use.saturating_add(cost) < quota)
     }
 }
@@ -101,9 +101,9 @@ mod tests {
     #[test]
     fn the_quota_is_reached_at_equality() {
         let quota = Quota::new(1000);
-        assert!(quota.has_room(100, 899) && !quota.has_room(100, 900));
-        assert!(quota.has_room(0, u64::MAX) && !quota.has_room(1, u64::MAX));
-        assert!(Quota::new(-1).has_room(1, u64::MAX));
+        assert!(quota.fits(100, 899) && !quota.fits(100, 900));
+        assert!(quota.fits(0, u64::MAX) && !quota.fits(1, u64::MAX));
+        assert!(Quota::new(-1).fits(1, u64::MAX));
         assert_eq!(Quota::new(0).bytes(), Some(2_147_483_648));
     }
 }

@@ -19,7 +19,7 @@ pub struct Identity {
 
 impl Identity {
     /// Returns the identity of a request without credentials.
-    pub fn nobody() -> Identity {
+    pub fn anonymous() -> Identity {
         Identity::default()
     }
 }

@@ -33,7 +33,7 @@ pub use checkpoint::{CheckpointDir, CheckpointError, Origin, rules::CheckpointRu
 pub use error::ReadError;
 pub use index::KeyMeta;
 pub use meter::{Meter, SELECTED_KEY_BYTES};
-pub use query::{RangeAnswer, RangeQuery, SortOrder, SortTarget};
+pub use query::{RangeQuery, RangeResult, SortOrder, SortTarget};
 pub use raw::key_and_value_bytes;
 pub use recent::RecentLimits;
 pub use sizes::{Listing, Size, SizeStep, Sizes};

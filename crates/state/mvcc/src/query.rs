@@ -141,7 +141,7 @@ impl From<&RangeRequest> for RangeQuery {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RangeAnswer {
+pub struct RangeResult {
     /// The key-values after sorting, filtering and applying the limit. It is empty for
     /// `count_only`.
     pub kvs: Vec<RawKeyValue>,

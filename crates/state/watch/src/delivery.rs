@@ -92,7 +92,7 @@ pub struct Full;
 
 /// The server's bounded queues to its clients, one per stream.
 ///
-/// After [`Full`], the hub offers nothing to that stream until `WatchHub::stream_has_room`. The
+/// After [`Full`], the hub offers nothing to that stream until `WatchHub::resume_stream`. The
 /// server must not lose that wake-up, even if the queue is drained before its consumer learns that
 /// it was full. It can check the queue again after marking it as full, or periodically compare
 /// `WatchHub::blocked_streams` with the queues.

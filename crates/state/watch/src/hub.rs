@@ -195,7 +195,7 @@ impl WatchHub {
 
     /// Resumes deliveries to a stream whose queue was full. Calling it for any other stream is
     /// harmless.
-    pub fn stream_has_room(&mut self, stream: StreamId) {
+    pub fn resume_stream(&mut self, stream: StreamId) {
         self.scheduler.unblock(stream);
     }
 

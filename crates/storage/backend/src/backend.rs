@@ -5,7 +5,7 @@ use std::{borrow::Cow, ops::ControlFlow};
 use bytes::Bytes;
 use mutants::{Mutant, is_on};
 
-use crate::{Bucket, Damage, Error, KEY_BYTES_MAX, Op, Stored};
+use crate::{Bucket, CorruptRow, Error, KEY_BYTES_MAX, Op, Stored};
 
 /// The size of bbolt's header for each key-value pair in a leaf page. The logical size includes it.
 pub(crate) const ELEMENT_BYTES: u64 = 16;
@@ -26,7 +26,7 @@ pub trait Backend: Send + Sync {
     fn replace(&self, ops: &mut dyn Iterator<Item = Result<Op, Error>>) -> Result<(), Error>;
 
     /// Returns the corrupt rows that reads have found since the last call. Each is reported once.
-    fn take_damage(&self) -> Vec<Damage> {
+    fn take_corrupt_rows(&self) -> Vec<CorruptRow> {
         Vec::new()
     }
 
@@ -144,7 +144,7 @@ pub struct Size {
     /// The size of the keys, uncompressed values and element headers that bbolt would store.
     pub logical: u64,
     /// How much the file can still grow before it runs out of disk space or address space.
-    pub room: u64,
+    pub free: u64,
 }
 
 impl Size {

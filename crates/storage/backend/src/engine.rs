@@ -37,7 +37,7 @@ mod store;
 pub use adopt::{ADOPTED_NAME, Adopted, Adoption, DB_NAME, EXPORTED_NAME, STORE_NAME, adopt};
 pub use backend::{LmdbBackend, compact, hold};
 pub use db_file::{DbFile, Share, open_db, read_cluster_buckets};
-pub use free_space::disk_room;
+pub use free_space::free_disk_space;
 pub use pages::check_pages;
 pub use signals::explain_signals;
 pub use store::file::{DATA_NAME, LmdbOptions};

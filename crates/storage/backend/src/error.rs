@@ -15,7 +15,7 @@ pub enum Error {
     Corrupt { bucket: &'static str, what: &'static str },
     /// A row that failed its checksum, which points to a faulty disk or memory.
     #[error("the backend is corrupt: {0}; run `etcdutl rebuild` to rebuild it from a healthy peer")]
-    Damaged(crate::Damage),
+    CorruptRow(crate::CorruptRow),
     #[error("storage {action} {}: {source}", .path.display())]
     Io { action: &'static str, path: PathBuf, source: std::io::Error },
     #[error("write {}: no space left on device", .0.display())]
@@ -51,8 +51,8 @@ pub enum Error {
 
 impl Error {
     /// Whether the stored data is corrupt, so that it must be restored from another member.
-    pub fn is_damage(&self) -> bool {
-        matches!(self, Error::Damaged(_) | Error::Corrupt { .. })
+    pub fn is_corruption(&self) -> bool {
+        matches!(self, Error::CorruptRow(_) | Error::Corrupt { .. })
     }
 }
 

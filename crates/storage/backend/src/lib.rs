@@ -11,7 +11,7 @@
 mod backend;
 pub mod bbolt;
 mod bucket;
-mod damage;
+mod corruption;
 mod db_sum;
 #[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "LMDB maps a real file")]
 pub mod engine;
@@ -26,7 +26,7 @@ mod window;
 
 pub use backend::{Backend, Defragmented, ReadTx, Size, Visit, to_bytes};
 pub use bucket::{Bucket, Op};
-pub use damage::Damage;
+pub use corruption::CorruptRow;
 pub use db_sum::{DbSum, SUM_SUFFIX};
 pub use error::Error;
 pub use hash::hash_all;

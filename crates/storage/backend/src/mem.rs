@@ -11,8 +11,8 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use crate::{
-    Backend, Bucket, Damage, Error, Op, ReadTx, Size, Visit, backend::check_key,
-    damage::CorruptionLog,
+    Backend, Bucket, CorruptRow, Error, Op, ReadTx, Size, Visit, backend::check_key,
+    corruption::CorruptionLog,
 };
 
 /// One map per bucket. A map is copied on write if a read transaction still holds it.
@@ -24,7 +24,7 @@ pub struct MemBackend {
     maps: Arc<RwLock<Maps>>,
     /// The rows that reads report as corrupt.
     broken: Arc<RwLock<BTreeSet<(Bucket, Bytes)>>>,
-    damage: Arc<CorruptionLog>,
+    corruption: Arc<CorruptionLog>,
 }
 
 impl MemBackend {
@@ -33,7 +33,7 @@ impl MemBackend {
         MemBackend {
             maps: Arc::new(RwLock::new(maps)),
             broken: Arc::default(),
-            damage: Arc::default(),
+            corruption: Arc::default(),
         }
     }
 
@@ -42,13 +42,13 @@ impl MemBackend {
         MemBackend {
             maps: Arc::new(RwLock::new(self.maps.read().clone())),
             broken: Arc::new(RwLock::new(self.broken.read().clone())),
-            damage: Arc::default(),
+            corruption: Arc::default(),
         }
     }
 
     /// Makes reads of a row fail as corrupt until it is written again. Returns whether the row
     /// exists.
-    pub fn damage_row(&self, bucket: Bucket, key: &[u8]) -> bool {
+    pub fn corrupt_row(&self, bucket: Bucket, key: &[u8]) -> bool {
         let exists = self.maps.read()[bucket as usize].contains_key(key);
         if exists {
             self.broken.write().insert((bucket, Bytes::copy_from_slice(key)));
@@ -67,7 +67,7 @@ impl Backend for MemBackend {
     fn read(&self) -> Result<Box<dyn ReadTx + '_>, Error> {
         let maps = self.maps.read().clone();
         let broken = self.broken.read().clone();
-        Ok(Box::new(MemRead { maps, broken, damage: self.damage.clone() }))
+        Ok(Box::new(MemRead { maps, broken, corruption: self.corruption.clone() }))
     }
 
     fn commit(&self, ops: &[Op]) -> Result<(), Error> {
@@ -92,19 +92,19 @@ impl Backend for MemBackend {
         }
         *self.maps.write() = maps;
         self.broken.write().clear();
-        self.damage.forget();
+        self.corruption.forget();
         Ok(())
     }
 
-    fn take_damage(&self) -> Vec<Damage> {
-        self.damage.take()
+    fn take_corrupt_rows(&self) -> Vec<CorruptRow> {
+        self.corruption.take()
     }
 
     fn size(&self) -> Result<Size, Error> {
         let maps = self.maps.read();
         let entries = maps.iter().flat_map(|map| map.iter());
         let in_use = entries.map(|(key, value)| (key.len() + value.len()) as u64).sum();
-        Ok(Size { allocated: in_use, in_use, logical: in_use, room: u64::MAX })
+        Ok(Size { allocated: in_use, in_use, logical: in_use, free: u64::MAX })
     }
 }
 
@@ -119,14 +119,14 @@ fn apply(maps: &mut Maps, op: &Op) {
 struct MemRead {
     maps: Maps,
     broken: BTreeSet<(Bucket, Bytes)>,
-    damage: Arc<CorruptionLog>,
+    corruption: Arc<CorruptionLog>,
 }
 
 impl MemRead {
     fn check(&self, bucket: Bucket, key: &[u8]) -> Result<(), Error> {
         let is_broken =
             !self.broken.is_empty() && self.broken.contains(&(bucket, Bytes::copy_from_slice(key)));
-        if is_broken { Err(self.damage.add(bucket, key)) } else { Ok(()) }
+        if is_broken { Err(self.corruption.add(bucket, key)) } else { Ok(()) }
     }
 }
 

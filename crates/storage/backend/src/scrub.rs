@@ -39,7 +39,7 @@ pub struct Step {
     /// The size of those rows.
     pub bytes: u64,
     /// The number of corrupt rows.
-    pub damaged: u64,
+    pub corrupt: u64,
 }
 
 /// Reads about `bytes_max` bytes of rows, starting at `from`. The backend records each corrupt row,
@@ -47,7 +47,7 @@ pub struct Step {
 pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<Step, Error> {
     let mut tx = backend.read()?;
     let mut at = from.clone();
-    let mut step = Step { next: None, rows: 0, bytes: 0, damaged: 0 };
+    let mut step = Step { next: None, rows: 0, bytes: 0, corrupt: 0 };
     while let Some(&bucket) = Bucket::ALL.get(at.bucket) {
         let mut last = None;
         let scanned = tx.scan(bucket, &at.key, &mut |key, value| {
@@ -60,14 +60,14 @@ pub fn step(backend: &dyn Backend, from: &Position, bytes_max: u64) -> Result<St
             ControlFlow::Break(())
         });
         let resume_after = match scanned {
-            Err(Error::Damaged(damage)) => {
-                step.damaged += 1;
+            Err(Error::CorruptRow(corruption)) => {
+                step.corrupt += 1;
                 tx.forget();
                 // After an unreadable page, LMDB fails every further read of the transaction.
                 tx = backend.read()?;
                 // An unreadable page is reported with the key at which the scan started. It cannot
                 // be skipped, so the scrub continues with the next bucket.
-                Some(damage.key).filter(|key| *key > at.key)
+                Some(corruption.key).filter(|key| *key > at.key)
             }
             Err(error) => return Err(error),
             Ok(()) => last,

@@ -40,7 +40,7 @@ pub struct Recovered {
     pub repaired: Option<Repaired>,
     /// The segment and offset of each length word that had a flipped bit. They were corrected while
     /// reading, and [`Wal::open`] has also corrected them on disk.
-    pub turned: Vec<(PathBuf, u64)>,
+    pub flipped: Vec<(PathBuf, u64)>,
 }
 
 /// Accumulates the state that a sequence of records describes.
@@ -54,7 +54,7 @@ pub(crate) struct Collector<'a> {
     /// The index of the last entry, or of a later snapshot with a higher index.
     pub(crate) last_index: u64,
     snapshot_seen: bool,
-    pub(crate) turned: Vec<FlippedBit>,
+    pub(crate) flipped: Vec<FlippedBit>,
 }
 
 impl<'a> Collector<'a> {
@@ -67,7 +67,7 @@ impl<'a> Collector<'a> {
             outline: Outline::new((RaftIndex(at.index), Term(at.term))),
             last_index: 0,
             snapshot_seen: false,
-            turned: Vec::new(),
+            flipped: Vec::new(),
         }
     }
 
@@ -75,7 +75,7 @@ impl<'a> Collector<'a> {
         while let Some((kind, record)) = reader.next()? {
             self.take(kind, record, reader)?;
         }
-        self.turned = reader.take_flipped();
+        self.flipped = reader.take_flipped();
         Ok(())
     }
 
@@ -164,15 +164,15 @@ impl<'a> Collector<'a> {
             position: 0,
             source,
         })?;
-        let Collector { hard_state, kept, outline, turned, .. } = self;
+        let Collector { hard_state, kept, outline, flipped, .. } = self;
         let entries = Vec::from(kept.entries);
         let start = RaftIndex(outline.last().0.0 - entries.len() as u64);
         let start = (start, outline.term(start).expect("the kept entries follow the snapshot"));
-        let turned =
-            turned.iter().map(|bit| (PathBuf::from(bit.segment.to_string()), bit.position));
-        let turned = turned.collect();
+        let flipped =
+            flipped.iter().map(|bit| (PathBuf::from(bit.segment.to_string()), bit.position));
+        let flipped = flipped.collect();
         Ok((
-            Recovered { metadata, hard_state, start, entries, outline, repaired: None, turned },
+            Recovered { metadata, hard_state, start, entries, outline, repaired: None, flipped },
             raw,
         ))
     }

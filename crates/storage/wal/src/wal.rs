@@ -205,7 +205,7 @@ impl Wal {
         let looked_back = collector.look_back(&*fs, dir)?;
         let (crc, offset) = (reader.crc, reader.offset);
         let last_index = collector.last_index;
-        repair::correct_length_words(&segments, dir, &collector.turned)?;
+        repair::correct_length_words(&segments, dir, &collector.flipped)?;
         let (recovered, metadata) = collector.finish()?;
         let mut wal = Wal::new(fs, dir, options, metadata, segments);
         wal.encoder.crc = crc;

@@ -136,7 +136,7 @@ mutants! {
         "a read at a compacted revision succeeds instead of returning an error";
     RecoveryKeepsId = "recovery-keeps-id", "etcd, --force-new-cluster", "repair::plan",
         "a recovered cluster keeps the ID of the cluster that lost quorum";
-    RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "repair::refound",
+    RecoveryDropsTail = "recovery-drops-tail", "etcd, --force-new-cluster", "repair::recreate",
         "a surviving member drops the entries that it does not know to be committed";
     TwinsIgnored = "twins-ignored", "oxetcd", "repair::fence",
         "two clusters that were recovered from the same one both continue after they meet";

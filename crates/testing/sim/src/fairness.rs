@@ -72,7 +72,7 @@ impl Member {
         self.now = done.responds_at;
         connection.outstanding -= connection.cost;
         self.load.running[done.lane as usize] -= connection.cost;
-        while self.load.has_room()
+        while self.load.has_capacity()
             && let Some((next, arrived_at)) = self.queue.pop()
         {
             self.start(next, Lane::Ordinary, arrived_at);

@@ -215,19 +215,19 @@ fn check_bucket(
         let scanned = view.scan(bucket, &from, &mut |key, value| {
             rows += 1;
             if let Err(what) = check_row(view, bucket, key, value) {
-                let key = backend::Damage { bucket, key: key.to_vec() };
+                let key = backend::CorruptRow { bucket, key: key.to_vec() };
                 findings.fault(&format!("backend: {key}: {what}"));
             }
             ControlFlow::Continue(())
         });
         match scanned {
             Ok(()) => return Ok(rows),
-            Err(backend::Error::Damaged(damage)) if damage.key > from => {
+            Err(backend::Error::CorruptRow(damage)) if damage.key > from => {
                 findings.fault(&format!("backend: {damage}: the checksum does not match"));
                 from = damage.key;
                 from.push(0);
             }
-            Err(error) if error.is_damage() => {
+            Err(error) if error.is_corruption() => {
                 findings.fault(&format!("backend: {error}"));
                 return Ok(rows);
             }
@@ -244,7 +244,7 @@ fn check_row(view: &dyn ReadTx, bucket: Bucket, key: &[u8], value: &[u8]) -> Res
             let (_, deleted, kv) = kv.map_err(|error| error.to_string())?;
             let row = match view.get(Bucket::Revision, key) {
                 // The scan of that bucket reports it.
-                Err(error) if error.is_damage() => return Ok(()),
+                Err(error) if error.is_corruption() => return Ok(()),
                 row => row.map_err(|error| error.to_string())?,
             };
             let row = row.ok_or("the row is missing from the revision index")?;
@@ -262,7 +262,7 @@ fn check_row(view: &dyn ReadTx, bucket: Bucket, key: &[u8], value: &[u8]) -> Res
         }
         Bucket::Revision => match view.get(Bucket::Key, key) {
             Ok(None) => Err("the revision index refers to a row that does not exist".to_owned()),
-            Err(error) if !error.is_damage() => Err(error.to_string()),
+            Err(error) if !error.is_corruption() => Err(error.to_string()),
             _ => Ok(()),
         },
         _ => Ok(()),

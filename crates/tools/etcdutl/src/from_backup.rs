@@ -63,7 +63,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         )));
     }
     let view = restored.backend.read()?;
-    let membership = Membership::load(&*view, plan.history.cluster, 0)?;
+    let membership = Membership::load(&*view, plan.timeline.cluster, 0)?;
     let (members, v2) =
         (Vec::from_iter(membership.members().cloned()), v2store::Store::load(&*view)?);
     drop(view);
@@ -71,7 +71,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         members::adopt(&mut config.member, config.has_name, &members)?;
     }
 
-    let point = format!("--timeline {} --index {}", plan.history, state.index);
+    let point = format!("--timeline {} --index {}", plan.timeline, state.index);
     let cluster = members::cluster(&config.member);
     let new = NewMember { name: &config.member.name, state: &point, cluster: &cluster };
     let start = match config.start_revision {
@@ -83,7 +83,7 @@ pub(crate) fn restore(mut config: FromBackup) -> Result<String, Failure> {
         bump_revision: u64::try_from(revision.saturating_sub(state.revision)).unwrap_or(0),
         mark_compacted: true,
         // Members that differ in state or start revision get different cluster IDs, and reject each other.
-        token: format!("{}/{}/{}/{revision}", config.member.token, plan.history, state.index),
+        token: format!("{}/{}/{}/{revision}", config.member.token, plan.timeline, state.index),
         ..config.member.clone()
     };
     let written = creation.write(&member, &&*restored.backend, Some(&v2))?;
@@ -135,10 +135,10 @@ fn describe(plan: &Plan, members: &str) -> String {
         "target: {}\ncluster {}, members {members}, timeline {}\n\
          full backup of {} at revision {}; segments to replay: {}; download size: {}\n",
         plan.target,
-        plan.history.cluster,
-        plan.history,
-        Moment(plan.base.time_ms),
-        plan.base.revision,
+        plan.timeline.cluster,
+        plan.timeline,
+        Moment(plan.full_backup.time_ms),
+        plan.full_backup.revision,
         plan.segments.len(),
         go_text::size::bytes(plan.bytes()),
     )

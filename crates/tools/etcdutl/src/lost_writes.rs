@@ -21,7 +21,7 @@ use repair::{
     fence::{are_twins, yields_to},
     log::Log,
     loss::{self, Loss, Summary},
-    standing::{Fault, Standing},
+    member_report::{Fault, MemberReport},
 };
 use serde_json::{Value, json};
 use vfs::os::OsFs;
@@ -37,12 +37,12 @@ use crate::{
 const SHOWN_BYTES_MAX: usize = 60;
 
 /// Returns what would be lost with the data of a fenced member.
-pub(crate) fn assess(dir: &DataDir, own: &Standing, fence: &Superseded) -> Loss {
+pub(crate) fn assess(dir: &DataDir, own: &MemberReport, fence: &Superseded) -> Loss {
     loss::assess(own, Summary::read(&OsFs, dir.wal()).ok().as_ref(), &fence.recoveries)
 }
 
 /// Returns whether `other` belongs to a cluster that was recovered from the one of `own`, or alongside it.
-pub(crate) fn has_replaced(other: &Standing, own: &Standing) -> bool {
+pub(crate) fn has_replaced(other: &MemberReport, own: &MemberReport) -> bool {
     other.cluster != own.cluster && (yields_to(own, other) || are_twins(own, other))
 }
 
@@ -126,7 +126,7 @@ pub(crate) fn list(
 }
 
 /// Returns the last revision that the member and the recovered cluster have in common.
-fn shared_revision(own: &Standing, fence: &Superseded) -> Option<i64> {
+fn shared_revision(own: &MemberReport, fence: &Superseded) -> Option<i64> {
     fence.recoveries.iter().find_map(|theirs| {
         let twin =
             own.recoveries.iter().find(|ours| ours.from == theirs.from && ours.to != theirs.to);

@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow, ensure};
 use api::walpb::Metadata;
 use datadir::{Acting, DataDir, Held};
 use go_flags::progress::Step;
-use repair::standing::Standing;
+use repair::member_report::MemberReport;
 use vfs::os::OsFs;
 use wal::Wal;
 
@@ -47,14 +47,14 @@ impl MemberDir<'_> {
 
     /// Fails if the member is running, and keeps it from opening its backend while the result lives.
     pub(crate) fn stopped(&self) -> Result<Option<File>> {
-        self.held.lock_store().map_err(|error| match error {
+        self.held.lock_backend().map_err(|error| match error {
             backend::Error::Locked(_) => anyhow!("{error}: stop the member first"),
             error => error.into(),
         })
     }
 
     /// Reads and verifies all of the member's data. Returns `None` if the member is running.
-    pub(crate) fn examine(&self) -> Result<Option<Standing>> {
+    pub(crate) fn examine(&self) -> Result<Option<MemberReport>> {
         let _step = Step::begin(format!("Verifying the data in {}", self.dir.root().display()));
         self.held.examine()
     }

@@ -8,7 +8,7 @@ use datadir::DataDir;
 use futures_util::future::join_all;
 use go_flags::progress::Step;
 use rafthttp::{Dial, url::PeerUrl};
-use repair::standing::{ANSWER_BYTES_MAX, PATH, QUORUM_QUERY, Standing};
+use repair::member_report::{MemberReport, PATH, QUORUM_QUERY, RESPONSE_BYTES_MAX};
 
 use crate::certificates::Certificates;
 
@@ -19,7 +19,7 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(20);
 
 /// The outcome of a query to one URL.
 pub(crate) enum Reply {
-    Reported(Box<Standing>),
+    Reported(Box<MemberReport>),
     /// The connection was refused, or the machine cannot be reached.
     Unreachable,
     /// The peer accepts connections, but does not respond.
@@ -30,7 +30,7 @@ pub(crate) enum Reply {
 
 impl Reply {
     /// Returns the Raft state of a member that has data.
-    pub(crate) fn into_state(self) -> Option<Standing> {
+    pub(crate) fn into_state(self) -> Option<MemberReport> {
         match self {
             Reply::Reported(state) if state.cluster != 0 => Some(*state),
             _ => None,
@@ -107,7 +107,7 @@ impl PeerQuery {
         ensure!(status != 404, "the peer runs etcd or an earlier release of oxetcd");
         ensure!(status != 403, "the peer serves only members; pass a peer certificate with --cert");
         ensure!(status.is_success(), "the peer responded with {status}");
-        let body = connection.collect(response.into_body(), ANSWER_BYTES_MAX).await?;
+        let body = connection.collect(response.into_body(), RESPONSE_BYTES_MAX).await?;
         Ok(Reply::Reported(serde_json::from_slice(&body)?))
     }
 }

@@ -20,8 +20,8 @@ use api::ids::{ClusterId, MemberId};
 use datadir::{DataDir, DroppedRows, Failure, Repair, Superseded};
 use go_flags::progress::Step;
 use repair::{
-    plan::{self, Order, Refusal, Wishes},
-    standing::{Standing, State},
+    member_report::{MemberReport, State},
+    plan::{self, Order, PlanOptions, Refusal},
 };
 
 use self::{collect::Found, proposal::Proposal};
@@ -150,7 +150,7 @@ fn changed_members(before: &Found, after: &Found) -> String {
 /// started.
 fn nothing_to_do(found: &Found, config: &Recover) -> Option<String> {
     let cluster = ClusterId(found.cluster());
-    match plan::plan(&found.states, Wishes::default(), 0) {
+    match plan::plan(&found.states, PlanOptions::default(), 0) {
         Err(Refusal::HasQuorum) => {
             Some(format!("Cluster {cluster} has quorum: nothing to recover.\n"))
         }
@@ -181,7 +181,11 @@ fn check_responses(found: &Found, config: &Recover) -> Result<()> {
 
 /// Marks the data dirs of members that are not part of the recovered cluster, and returns
 /// instructions for rejoining it.
-fn fence_all(old: &[(DataDir, Standing)], fence: &Superseded, config: &Recover) -> Result<String> {
+fn fence_all(
+    old: &[(DataDir, MemberReport)],
+    fence: &Superseded,
+    config: &Recover,
+) -> Result<String> {
     let mut text = String::new();
     for (dir, own) in old {
         let (member, root) = (MemberDir::hold(dir, config.members.timeout)?, dir.root().display());
@@ -219,15 +223,16 @@ fn apply(
     found: &Found,
     peers: &PeerQuery,
     config: &Recover,
-) -> Result<(Standing, String)> {
+) -> Result<(MemberReport, String)> {
     let member = MemberDir::hold(dir, config.members.timeout)?;
-    if !matches!(member.held.lock_store(), Err(backend::Error::Locked(_))) {
+    if !matches!(member.held.lock_backend(), Err(backend::Error::Locked(_))) {
         dir.remove::<Order>()?;
         let step = Step::begin("Copying and verifying the backend");
         let recovered = member.held.recover(order)?;
         drop(step);
         let replies = peers.ask(&found.urls_of_others(&order.survivor));
-        let reports: Vec<Standing> = replies.into_iter().filter_map(Reply::into_state).collect();
+        let reports: Vec<MemberReport> =
+            replies.into_iter().filter_map(Reply::into_state).collect();
         plan::recheck(order, &reports).context("nothing was changed")?;
         return recovered.commit();
     }
@@ -247,7 +252,12 @@ fn apply(
 }
 
 /// Waits until the survivor has committed an entry as the new cluster.
-fn verify(dir: &DataDir, order: &Order, peers: &PeerQuery, config: &Recover) -> Result<Standing> {
+fn verify(
+    dir: &DataDir,
+    order: &Order,
+    peers: &PeerQuery,
+    config: &Recover,
+) -> Result<MemberReport> {
     let step = Step::begin("The member is copying and verifying its backend");
     let began = Instant::now();
     while dir.path_of::<Order>().exists() {

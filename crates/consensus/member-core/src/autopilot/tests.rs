@@ -8,7 +8,7 @@ use membership::Membership;
 use raft_node::{PeerProgress, ReplicationState, Role, Status, progress::Positions};
 
 use super::*;
-use crate::lookout::Lookout;
+use crate::replication::ReplicationTracker;
 
 /// A cluster that member 1 leads.
 struct Rig {
@@ -21,9 +21,9 @@ struct Rig {
     term: u64,
     committed: u64,
     now_ms: u64,
-    tracker: Lookout,
+    tracker: ReplicationTracker,
     pilot: Autopilot,
-    view: Vec<Standing>,
+    view: Vec<ReplicationStatus>,
 }
 
 impl Rig {
@@ -41,7 +41,7 @@ impl Rig {
             term: 1,
             committed: 0,
             now_ms: 0,
-            tracker: Lookout::new(1_000),
+            tracker: ReplicationTracker::new(1_000),
             pilot: Autopilot::default(),
             view: Vec::new(),
         };
@@ -65,11 +65,11 @@ impl Rig {
 
     /// Advances the clock, and returns the steps that were taken.
     fn run(&mut self, seconds: u64) -> Vec<Step> {
-        (0..seconds * 1000 / LOOK_MS).filter_map(|_| self.look()).collect()
+        (0..seconds * 1000 / SAMPLE_MS).filter_map(|_| self.sample()).collect()
     }
 
-    fn look(&mut self) -> Option<Step> {
-        self.now_ms += LOOK_MS;
+    fn sample(&mut self) -> Option<Step> {
+        self.now_ms += SAMPLE_MS;
         self.committed += 10;
         let committed = RaftIndex(self.committed);
         for (member, peer) in self.members.iter_mut().filter(|m| !self.down.contains(&m.0.id.0)) {
@@ -93,7 +93,7 @@ impl Rig {
         };
         let (members, peers): (Vec<_>, Vec<_>) = self.members.iter().cloned().unzip();
         let members = Membership::from_members(ClusterId(1), 1, members);
-        self.view = self.tracker.look(&status, &peers, &members, self.now_ms);
+        self.view = self.tracker.sample(&status, &peers, &members, self.now_ms);
         let step = self.pilot.step(&self.view, &self.policy)?;
         let at = peers.iter().position(|peer| peer.id == step.member()).unwrap();
         match step {
@@ -120,7 +120,7 @@ fn a_learner_is_promoted_five_seconds_after_it_has_caught_up() {
     assert_eq!(rig.run(100), [], "a responding member counts as started");
     assert_eq!(rig.obstacle(), Some(Obstacle::Behind(rig.committed)));
     rig.stuck.clear();
-    assert_eq!((rig.run(4), rig.obstacle()), (vec![], Some(Obstacle::Unproven)));
+    assert_eq!((rig.run(4), rig.obstacle()), (vec![], Some(Obstacle::NotStableYet)));
     assert_eq!(rig.run(1), [Step::Promote(MemberId(4))]);
 }
 
@@ -204,7 +204,7 @@ fn lag_is_reported_in_entries_and_time_however_long_it_lasts() {
     rig.run(1_000);
     rig.stuck.insert(4);
     rig.run(3);
-    let lag = |s: &Standing| (s.state, s.entries_behind, s.behind_ms, s.silent_ms);
+    let lag = |s: &ReplicationStatus| (s.state, s.entries_behind, s.behind_ms, s.silent_ms);
     assert_eq!(lag(&rig.view[2]), (State::InSync, 0, 0, 0));
     assert_eq!(lag(&rig.view[3]), (State::Behind, 120, 2_750, 0));
     assert_eq!(lag(&rig.view[4]), (State::Silent, 40_120, 1_002_750, 1_003_000));

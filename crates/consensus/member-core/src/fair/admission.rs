@@ -60,11 +60,11 @@ impl Load {
         if is_urgent && self.running[Lane::Urgent as usize] < self.window {
             return Some(Lane::Urgent);
         }
-        if !self.has_waiting && self.has_room() {
+        if !self.has_waiting && self.has_capacity() {
             return Some(Lane::Ordinary);
         }
-        let has_room = self.running[Lane::Light as usize] < self.window / 4;
-        (self.is_light(outstanding) && has_room).then_some(Lane::Light)
+        let has_capacity = self.running[Lane::Light as usize] < self.window / 4;
+        (self.is_light(outstanding) && has_capacity).then_some(Lane::Light)
     }
 
     /// Returns whether a connection with this cost outstanding asks for very little.
@@ -79,7 +79,7 @@ impl Load {
 
     /// Returns whether the next waiting request may start. Its own cost does not matter, so a request
     /// that is larger than the window is served too.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.running[Lane::Ordinary as usize]
             < if self.is_narrowed { self.window / 3 } else { self.window }
     }
@@ -120,7 +120,7 @@ pub fn overlap<'a>(ranges: impl IntoIterator<Item = &'a KeyRange>) -> usize {
 
 /// Returns how long the next long write waits after one that took `took` microseconds. While the
 /// member has other requests, long writes get a fifth of the time, so that they delay few of them.
-pub fn rest_after_long_write(took: u64, has_others: bool) -> u64 {
+pub fn pause_after_long_write(took: u64, has_others: bool) -> u64 {
     if has_others { took.saturating_mul(4).min(REST_MAX) } else { 0 }
 }
 

@@ -11,7 +11,7 @@ fn reads() -> Reads<&'static str> {
 /// Begins a round for `reader`, and requests its read index under `id`.
 fn begin(reads: &mut Reads<&'static str>, reader: &'static str, id: u64, now_ms: u64) {
     reads.join(reader);
-    assert_eq!(reads.step(now_ms), Step::Ask { unanswered: None });
+    assert_eq!(reads.step(now_ms), Step::Ask { timed_out: None });
     reads.asked(id, now_ms);
 }
 
@@ -19,7 +19,7 @@ fn begin(reads: &mut Reads<&'static str>, reader: &'static str, id: u64, now_ms:
 fn readers_that_come_during_a_round_wait_for_the_next_one() {
     let mut reads = reads();
     assert!(reads.join("a"), "the first reader drives the rounds");
-    assert_eq!(reads.step(0), Step::Ask { unanswered: None });
+    assert_eq!(reads.step(0), Step::Ask { timed_out: None });
     reads.asked(1, 0);
     assert!(!reads.join("late"));
     reads.confirmed(1, RaftIndex(7));
@@ -28,7 +28,7 @@ fn readers_that_come_during_a_round_wait_for_the_next_one() {
     assert!(matches!(reads.step(4), Step::Wait { .. }));
     reads.applied(RaftIndex(9));
     assert_eq!(reads.step(5), Step::Ended(vec!["a"], Ok(())));
-    assert_eq!(reads.step(5), Step::Ask { unanswered: None });
+    assert_eq!(reads.step(5), Step::Ask { timed_out: None });
     reads.asked(2, 5);
     // The response to the previous round predates this reader.
     reads.confirmed(1, RaftIndex(7));
@@ -47,11 +47,11 @@ fn requests_are_retried_until_the_deadline() {
     // The round is limited by time, not by the number of requests.
     for id in 2..40 {
         reads.first_commit();
-        assert_eq!(reads.step(110), Step::Ask { unanswered: None });
+        assert_eq!(reads.step(110), Step::Ask { timed_out: None });
         reads.asked(id, 110);
     }
     assert_eq!(reads.step(609), Step::Wait { until_ms: 610, index: None });
-    assert_eq!(reads.step(610), Step::Ask { unanswered: Some(39) });
+    assert_eq!(reads.step(610), Step::Ask { timed_out: Some(39) });
     reads.asked(40, 4_900);
     assert_eq!(reads.step(4_900), Step::Wait { until_ms: 5_100, index: None });
     assert_eq!(reads.step(5_100), Step::Ended(vec!["a"], Err(Failed::Unconfirmed)));
@@ -61,7 +61,7 @@ fn requests_are_retried_until_the_deadline() {
 fn a_response_to_any_request_confirms_the_round() {
     let mut reads = reads();
     begin(&mut reads, "a", 1, 0);
-    assert_eq!(reads.step(500), Step::Ask { unanswered: Some(1) });
+    assert_eq!(reads.step(500), Step::Ask { timed_out: Some(1) });
     reads.asked(2, 500);
     reads.confirmed(1, RaftIndex(3));
     reads.confirmed(2, RaftIndex(8));

@@ -64,9 +64,9 @@ pub const HEADERS_MAX_BYTES: u32 = 768 << 10;
 /// The size that HTTP/2 counts for the smallest header.
 const HEADER_MIN_BYTES: u32 = 33;
 /// The capacity of the library's header map, which panics if it is exceeded.
-const HEADERS_ROOM: u32 = 24_576;
+const HEADERS_CAPACITY: u32 = 24_576;
 // A request with the most headers leaves capacity for those that a server adds.
-const _: () = assert!(HEADERS_MAX_BYTES / HEADER_MIN_BYTES + 500 < HEADERS_ROOM);
+const _: () = assert!(HEADERS_MAX_BYTES / HEADER_MIN_BYTES + 500 < HEADERS_CAPACITY);
 
 /// The limit on the number of headers of an HTTP/1 request. Go's server limits only their size, and
 /// reverse proxies add a few dozen.

@@ -36,7 +36,7 @@ trait RequestBody: hyper::body::Body<Error: std::fmt::Display> + Unpin {}
 impl<B: hyper::body::Body<Error: std::fmt::Display> + Unpin> RequestBody for B {}
 
 pub enum Served<B> {
-    Answer(http::Response<Body>),
+    Response(http::Response<Body>),
     /// The path is not under `/raft`, so the request is returned for other peer handlers.
     NotMine(Request<B>),
 }
@@ -71,7 +71,7 @@ impl Transport {
         if path != RAFT && !path.starts_with("/raft/") {
             return Served::NotMine(request);
         }
-        Served::Answer(match path {
+        Served::Response(match path {
             RAFT => self.serve_post(request).await,
             SNAPSHOT => self.serve_snapshot(request).await,
             probe::PATH => probing(),

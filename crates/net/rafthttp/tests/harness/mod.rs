@@ -154,7 +154,7 @@ pub async fn serve(transport: Transport, stream: impl Io + 'static, stalled: Dur
         let transport = transport.clone();
         async move {
             match transport.serve(request).await {
-                Served::Answer(response) => response,
+                Served::Response(response) => response,
                 Served::NotMine(_) => http::Response::new(Body::full("not mine")),
             }
         }

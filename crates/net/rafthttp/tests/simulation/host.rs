@@ -108,7 +108,7 @@ async fn serve(world: Shared, transport: Transport, link: Link, socket: Socket) 
         let (world, transport) = (world.clone(), transport.clone());
         async move {
             let path = request.uri().path().to_owned();
-            let Served::Answer(mut response) = transport.serve(request).await else {
+            let Served::Response(mut response) = transport.serve(request).await else {
                 panic!("the transport does not serve its own request for {path}");
             };
             let mut world = world.lock();

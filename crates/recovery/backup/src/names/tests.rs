@@ -15,19 +15,19 @@ fn segment(first: u64, last: u64) -> Segment {
     }
 }
 
-const HISTORY: History = History { start_ms: 1_766_499_999_999, cluster: ClusterId(0xcdf8) };
+const HISTORY: Timeline = Timeline { start_ms: 1_766_499_999_999, cluster: ClusterId(0xcdf8) };
 
 #[test]
 fn names_are_as_documented() {
-    let base = Base { index: RaftIndex(10), term: Term(2), revision: 9, time_ms: 255 };
+    let full_backup = FullBackup { index: RaftIndex(10), term: Term(2), revision: 9, time_ms: 255 };
     let names = [
         (
-            Object::Image(HISTORY, base),
+            Object::Snapshot(HISTORY, full_backup),
             "v1/019b4b9ae0ff-000000000000cdf8/base/\
              000000000000000a-0000000000000002-0000000000000009-0000000000ff/db",
         ),
         (
-            Object::Info(HISTORY, base),
+            Object::Info(HISTORY, full_backup),
             "v1/019b4b9ae0ff-000000000000cdf8/base/\
              000000000000000a-0000000000000002-0000000000000009-0000000000ff/info.json",
         ),
@@ -40,7 +40,7 @@ fn names_are_as_documented() {
     for (object, name) in names {
         assert_eq!(object.to_string(), name);
         assert_eq!(Object::parse(name), Some(object));
-        assert_eq!(object.history(), HISTORY);
+        assert_eq!(object.timeline(), HISTORY);
         assert!(name.starts_with(&HISTORY.prefix()));
     }
 }

@@ -5,12 +5,12 @@ use std::fmt;
 use api::ids::RaftIndex;
 
 use super::Target;
-use crate::names::{Base, History};
+use crate::names::{FullBackup, Timeline};
 
 /// A state that can be restored. Its timeline and index identify it exactly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Point {
-    pub timeline: History,
+    pub timeline: Timeline,
     /// The last entry that the state contains.
     pub index: RaftIndex,
     /// Its revision, or a lower bound if only object names were read.
@@ -20,8 +20,13 @@ pub struct Point {
 }
 
 impl Point {
-    pub fn of_base(timeline: History, base: &Base) -> Point {
-        Point { timeline, index: base.index, revision: base.revision, time_ms: base.time_ms }
+    pub fn of_full_backup(timeline: Timeline, full_backup: &FullBackup) -> Point {
+        Point {
+            timeline,
+            index: full_backup.index,
+            revision: full_backup.revision,
+            time_ms: full_backup.time_ms,
+        }
     }
 }
 

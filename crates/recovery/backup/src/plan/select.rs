@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{Moment, Nearest, Plan, PlanError, Reason, Span, Target};
-use crate::{catalog::Catalog, lineage::Kind, names::History, segment::CLOCK_STEP_MS};
+use crate::{catalog::Catalog, lineage::Kind, names::Timeline, segment::CLOCK_STEP_MS};
 
 /// How far the clock of the machine that restores may be behind the leader's.
 const SKEW_MS: u64 = 60_000;
@@ -17,7 +17,7 @@ const OVERLAP: &str = "several clusters wrote to this URL or the leader's clock 
 pub struct Selection {
     pub target: Target,
     /// The timeline, if one is named. Its timestamps are then taken as they are.
-    pub timeline: Option<History>,
+    pub timeline: Option<Timeline>,
     /// The current time, in Unix milliseconds.
     pub now_ms: u64,
     /// The current revision of the cluster, if it is running. A backup that ends at this revision is up to
@@ -73,11 +73,11 @@ impl Catalog {
     }
 
     /// If a timeline begins at the target revision, plans from the one in which the Raft log reached it.
-    fn first_with_revision(&self, plan: &Plan, timelines: &[History]) -> Option<Plan> {
-        if plan.target != Target::Revision(plan.base.revision) {
+    fn first_with_revision(&self, plan: &Plan, timelines: &[Timeline]) -> Option<Plan> {
+        if plan.target != Target::Revision(plan.full_backup.revision) {
             return None;
         }
-        let same_log = self.same_log(plan.history);
+        let same_log = self.same_log(plan.timeline);
         let older = timelines.iter().copied().filter(|timeline| same_log.contains(timeline));
         let mut plans = older.filter_map(|timeline| self.plan(plan.target, Some(timeline)).ok());
         plans.find(|older| older.is_reached)
@@ -85,14 +85,14 @@ impl Catalog {
 
     /// Returns the timelines that a selection refers to, oldest first: the named one, or the only lineage
     /// that had begun by the target.
-    pub fn timelines(&self, selection: &Selection) -> Result<Vec<History>, PlanError> {
+    pub fn timelines(&self, selection: &Selection) -> Result<Vec<Timeline>, PlanError> {
         if let Some(timeline) = selection.timeline {
             return Ok(vec![timeline]);
         }
         let target = selection.target;
         let lineages = self.heads().into_iter().map(|head| Vec::from_iter(self.lineage(head)));
-        let mut lineages: Vec<Vec<History>> = lineages.collect();
-        let has_begun = |lineage: &Vec<History>| {
+        let mut lineages: Vec<Vec<Timeline>> = lineages.collect();
+        let has_begun = |lineage: &Vec<Timeline>| {
             self.spans_of(lineage).iter().any(|span| target.is_at_or_after(&span.first()))
         };
         if lineages.len() > 1 && lineages.iter().any(has_begun) {
@@ -101,9 +101,9 @@ impl Catalog {
         if lineages.len() <= 1 {
             return lineages.pop().ok_or(PlanError::Nothing);
         }
-        let choice = |lineage: &Vec<History>| {
+        let choice = |lineage: &Vec<Timeline>| {
             let plan = self.plan_within(lineage, target).ok();
-            plan.map(|plan| plan.history).or(lineage.last().copied())
+            plan.map(|plan| plan.timeline).or(lineage.last().copied())
         };
         let why = "this URL has backups of several clusters, or of a cluster that lost its data \
                    and started again";
@@ -112,43 +112,43 @@ impl Catalog {
 
     /// Returns whether the backup shows entries after the end of a plan that no full backup leads to.
     fn has_lost_end(&self, plan: &Plan, selection: &Selection) -> bool {
-        self.histories.range(plan.history..).any(|(timeline, contents)| {
-            if *timeline == plan.history {
+        self.timelines.range(plan.timeline..).any(|(timeline, contents)| {
+            if *timeline == plan.timeline {
                 return contents.idle.last().is_some_and(|idle| idle.index > plan.end());
             }
             selection.timeline.is_none()
                 && contents.segments.keys().any(|segment| segment.revision > plan.end_revision())
-                && self.lineage(*timeline).contains(&plan.history)
+                && self.lineage(*timeline).contains(&plan.timeline)
         })
     }
 
     /// Lists the timelines if the one that lacks a time may not be the one that is meant: an older one has
     /// the time, or none had superseded it yet.
-    fn ambiguous_gap(&self, timelines: &[History], selection: &Selection) -> Option<PlanError> {
+    fn ambiguous_gap(&self, timelines: &[Timeline], selection: &Selection) -> Option<PlanError> {
         let Selection { target, now_ms, .. } = *selection;
         if !matches!(target, Target::Time(_)) {
             return None;
         }
-        let plan_of = |timeline: &History| self.histories.get(timeline)?.plan(*timeline, target);
+        let plan_of = |timeline: &Timeline| self.timelines.get(timeline)?.plan(*timeline, target);
         let begun: Vec<Plan> = timelines.iter().filter_map(plan_of).collect();
-        let is_superseded = |timeline: History| {
+        let is_superseded = |timeline: Timeline| {
             begun
                 .iter()
-                .any(|of| of.history > timeline && self.lineage(of.history).contains(&timeline))
+                .any(|of| of.timeline > timeline && self.lineage(of.timeline).contains(&timeline))
         };
         let choices = begun.iter().filter(|plan| {
-            plan.is_reached && plan.end_ms() < now_ms + SKEW_MS || !is_superseded(plan.history)
+            plan.is_reached && plan.end_ms() < now_ms + SKEW_MS || !is_superseded(plan.timeline)
         });
-        let choices: BTreeSet<History> = choices.map(|plan| plan.history).collect();
+        let choices: BTreeSet<Timeline> = choices.map(|plan| plan.timeline).collect();
         (choices.len() > 1).then(|| self.ambiguous(target, OVERLAP, choices))
     }
 
     /// Fails if an older timeline of the same lineage has a different state for the target.
     fn check_rivals(&self, plan: &Plan, spans: &[Span], now_ms: u64) -> Result<(), PlanError> {
-        let (target, same_log) = (plan.target, self.same_log(plan.history));
+        let (target, same_log) = (plan.target, self.same_log(plan.timeline));
         let is_rival = |span: &&Span| {
-            let (timeline, end) = (span.plan.history, span.plan.end_point());
-            let has_begun = timeline < plan.history && target.is_at_or_after(&span.first());
+            let (timeline, end) = (span.plan.timeline, span.plan.end_point());
+            let has_begun = timeline < plan.timeline && target.is_at_or_after(&span.first());
             has_begun
                 && match target {
                     Target::Latest => false,
@@ -158,19 +158,19 @@ impl Catalog {
                     }
                     _ if same_log.contains(&timeline) => false,
                     // A recovered cluster starts with the state at which its predecessor ends.
-                    Target::Revision(revision) if revision == plan.base.revision => {
+                    Target::Revision(revision) if revision == plan.full_backup.revision => {
                         end.revision > revision
                     }
                     Target::Revision(revision) => end.revision >= revision,
                     Target::Index(index) => end.index >= index,
                 }
         };
-        let mut timelines: BTreeSet<History> =
-            spans.iter().filter(is_rival).map(|span| span.plan.history).collect();
+        let mut timelines: BTreeSet<Timeline> =
+            spans.iter().filter(is_rival).map(|span| span.plan.timeline).collect();
         if timelines.is_empty() {
             return Ok(());
         }
-        timelines.insert(plan.history);
+        timelines.insert(plan.timeline);
         let why = match target {
             Target::Time(_) => OVERLAP,
             _ => "the cluster reached it again after it was recovered or replaced",
@@ -179,12 +179,12 @@ impl Catalog {
     }
 
     /// Returns the timelines whose Raft log a timeline continues.
-    fn same_log(&self, timeline: History) -> BTreeSet<History> {
+    fn same_log(&self, timeline: Timeline) -> BTreeSet<Timeline> {
         self.predecessors(vec![timeline], |kind| kind == Kind::Continued)
     }
 
-    fn ambiguous(&self, target: Target, why: &'static str, of: BTreeSet<History>) -> PlanError {
-        let describe = |timeline: History| {
+    fn ambiguous(&self, target: Target, why: &'static str, of: BTreeSet<Timeline>) -> PlanError {
+        let describe = |timeline: Timeline| {
             let spans = self.spans_of(&[timeline]);
             let (first, last) = (spans.first()?.first(), spans.last()?.plan.end_point());
             let origin = self.origins(timeline).pop().filter(|origin| origin.kind != Kind::First);
@@ -205,15 +205,16 @@ impl Catalog {
 /// Returns the period in which the timestamps of a plan must lie: after the end of earlier timelines, before the
 /// start of later ones, and not in the future.
 fn trusted_ms(plan: &Plan, spans: &[Span], now_ms: u64) -> (u64, u64) {
-    let earlier = spans.iter().filter(|span| span.plan.history < plan.history);
+    let earlier = spans.iter().filter(|span| span.plan.timeline < plan.timeline);
     let is_past = |time_ms: &u64| *time_ms < now_ms + SKEW_MS;
     let ends = earlier.filter_map(|span| {
         // A span that ends in the future lasted at least until its last plausible time.
-        let bases = span.bases.iter().map(|(base, _)| base.time_ms);
-        let times = bases.chain(span.plan.segments.iter().map(|(segment, _)| segment.time_ms));
+        let full_backups = span.full_backups.iter().map(|(full_backup, _)| full_backup.time_ms);
+        let times =
+            full_backups.chain(span.plan.segments.iter().map(|(segment, _)| segment.time_ms));
         Some(span.plan.end_ms()).filter(is_past).or_else(|| times.filter(is_past).max())
     });
-    let later = spans.iter().filter(|span| span.plan.history > plan.history);
+    let later = spans.iter().filter(|span| span.plan.timeline > plan.timeline);
     let starts = later.map(|span| span.first().time_ms + CLOCK_STEP_MS);
     (ends.max().unwrap_or(0).saturating_sub(CLOCK_STEP_MS), starts.fold(now_ms + SKEW_MS, u64::min))
 }

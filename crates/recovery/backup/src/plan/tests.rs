@@ -11,13 +11,18 @@ use crate::{
 
 const CLUSTER: ClusterId = ClusterId(7);
 
-fn timeline_at(start_ms: u64) -> History {
-    History { start_ms, cluster: CLUSTER }
+fn timeline_at(start_ms: u64) -> Timeline {
+    Timeline { start_ms, cluster: CLUSTER }
 }
 
 /// Entry N is acknowledged at N seconds and creates revision N.
-fn base(index: u64) -> Base {
-    Base { index: RaftIndex(index), term: Term(1), revision: index as i64, time_ms: index * 1000 }
+fn full_backup(index: u64) -> FullBackup {
+    FullBackup {
+        index: RaftIndex(index),
+        term: Term(1),
+        revision: index as i64,
+        time_ms: index * 1000,
+    }
 }
 
 fn segment(first: u64, last: u64) -> names::Segment {
@@ -36,14 +41,14 @@ type Written<'a> = (u64, &'a [u64], &'a [(u64, u64)]);
 
 fn catalog(of: &[Written<'_>]) -> Catalog {
     let mut names = vec!["v1/other".to_owned(), "readme".to_owned()];
-    for (start_ms, bases, segments) in of {
-        let history = timeline_at(*start_ms);
-        for index in *bases {
-            names.push(Object::Image(history, base(*index)).to_string());
-            names.push(Object::Info(history, base(*index)).to_string());
+    for (start_ms, full_backups, segments) in of {
+        let timeline = timeline_at(*start_ms);
+        for index in *full_backups {
+            names.push(Object::Snapshot(timeline, full_backup(*index)).to_string());
+            names.push(Object::Info(timeline, full_backup(*index)).to_string());
         }
         for (first, last) in *segments {
-            names.push(Object::Segment(history, segment(*first, *last)).to_string());
+            names.push(Object::Segment(timeline, segment(*first, *last)).to_string());
         }
     }
     Catalog::read(names.into_iter().map(|name| (name, 10)))
@@ -59,7 +64,7 @@ fn show(plan: Result<Plan, PlanError>) -> String {
         Err(PlanError::Ambiguous { choices, .. }) => return format!("{} choices", choices.len()),
         Err(error) => return error.to_string(),
     };
-    let mut text = format!("{}", plan.base.index);
+    let mut text = format!("{}", plan.full_backup.index);
     for (segment, _) in &plan.segments {
         text.push_str(&format!(" {}-{}", segment.first, segment.last));
     }
@@ -101,8 +106,8 @@ fn the_fewest_segments_are_read() {
 fn a_revision_is_replayed_to_even_if_a_later_full_backup_has_it() {
     // The entries after 20 create no revision.
     let add_full_backup = |catalog: &mut Catalog, timeline: u64, index: u64| {
-        let contents = catalog.histories.entry(timeline_at(timeline)).or_default();
-        contents.bases.insert(Base { revision: 20, ..base(index) }, 10);
+        let contents = catalog.timelines.entry(timeline_at(timeline)).or_default();
+        contents.full_backups.insert(FullBackup { revision: 20, ..full_backup(index) }, 10);
     };
     for (segments, expected) in [(&[(11, 20)][..], "10 11-20"), (&[][..], "22")] {
         let mut catalog = catalog(&[(1, &[10], segments)]);
@@ -159,7 +164,7 @@ fn an_idle_cluster_is_not_a_gap() {
         let idle = Idle { index: RaftIndex(index), time_ms };
         let marker = Object::Idle(timeline_at(1), idle);
         assert_eq!(Object::parse(&marker.to_string()), Some(marker));
-        catalog.histories.get_mut(&timeline_at(1)).unwrap().idle.insert(idle);
+        catalog.timelines.get_mut(&timeline_at(1)).unwrap().idle.insert(idle);
         [Target::Time(60_000), Target::Latest].map(|target| select(&catalog, target))
     };
     assert_eq!(mark(20, 60_000), ["10 11-20", "10 11-20"]);
@@ -170,8 +175,8 @@ fn an_idle_cluster_is_not_a_gap() {
 #[test]
 fn an_empty_restart_makes_the_latest_state_ambiguous() {
     let mut catalog = catalog(&[(1, &[10], &[(11, 20)])]);
-    let empty = Base { index: RaftIndex(3), term: Term(1), revision: 1, time_ms: 50_000 };
-    catalog.histories.entry(timeline_at(2)).or_default().bases.insert(empty, 10);
+    let empty = FullBackup { index: RaftIndex(3), term: Term(1), revision: 1, time_ms: 50_000 };
+    catalog.timelines.entry(timeline_at(2)).or_default().full_backups.insert(empty, 10);
     assert_eq!(select(&catalog, Target::Latest), "2 choices");
     assert_eq!(select(&catalog, Target::Revision(15)), "2 choices");
     assert_eq!(select(&catalog, Target::Time(50_000)), "2 choices");
@@ -223,28 +228,28 @@ fn later_writes_without_a_full_backup_are_a_gap() {
 #[test]
 fn a_time_that_the_clock_showed_twice_is_ambiguous() {
     let mut catalog = catalog(&[(1, &[10], &[(11, 90)])]);
-    let contents = catalog.histories.entry(timeline_at(2)).or_default();
-    contents.bases.insert(Base { time_ms: 30_000, ..base(90) }, 10);
+    let contents = catalog.timelines.entry(timeline_at(2)).or_default();
+    contents.full_backups.insert(FullBackup { time_ms: 30_000, ..full_backup(90) }, 10);
     contents.segments.insert(names::Segment { time_ms: 40_000, ..segment(91, 95) }, 10);
     assert_eq!(select(&catalog, Target::Time(35_000)), "2 choices");
     let at = |time_ms, now_ms| catalog.select(&Selection::new(Target::Time(time_ms), now_ms));
     assert_eq!(at(20_000, NOW_MS).unwrap().trusted_ms, (0, 31_000));
     // The first timeline ends in the future, so its clock was the wrong one.
-    assert_eq!(at(35_000, 20_000).unwrap().history, timeline_at(2));
+    assert_eq!(at(35_000, 20_000).unwrap().timeline, timeline_at(2));
 }
 
 proptest! {
     #[test]
     fn every_listed_point_can_be_restored_by_its_time(
-        bases in proptest::collection::vec(1..40u64, 1..5),
+        full_backups in proptest::collection::vec(1..40u64, 1..5),
         segments in proptest::collection::vec((1..40u64, 0..8u64), 0..8),
     ) {
         let segments: Vec<_> = segments.iter().map(|(first, more)| (*first, first + more)).collect();
-        let catalog = catalog(&[(1, &bases, &segments)]);
+        let catalog = catalog(&[(1, &full_backups, &segments)]);
         for span in catalog.spans() {
             let at = |time_ms| catalog.select(&Selection::new(Target::Time(time_ms), NOW_MS));
-            for (base, _) in &span.bases {
-                prop_assert_eq!(at(base.time_ms).map(|plan| plan.base), Ok(*base));
+            for (full_backup, _) in &span.full_backups {
+                prop_assert_eq!(at(full_backup.time_ms).map(|plan| plan.full_backup), Ok(*full_backup));
             }
             prop_assert_eq!(at(span.plan.end_ms()).map(|plan| plan.end()), Ok(span.plan.end()));
         }
@@ -253,10 +258,10 @@ proptest! {
 
 #[test]
 fn a_full_backup_without_its_metadata_is_incomplete() {
-    let image = Object::Image(timeline_at(1), base(10)).to_string();
+    let image = Object::Snapshot(timeline_at(1), full_backup(10)).to_string();
     let catalog = Catalog::read([(image, 10)]);
     assert_eq!(catalog.plan(Target::Latest, None), Err(PlanError::Nothing));
-    assert_eq!(catalog.histories[&timeline_at(1)].fragments.len(), 1);
+    assert_eq!(catalog.timelines[&timeline_at(1)].fragments.len(), 1);
 }
 
 proptest! {
@@ -269,7 +274,7 @@ proptest! {
     ) {
         let segments: Vec<_> = segments.iter().map(|(first, more)| (*first, first + more)).collect();
         let catalog = catalog(&[(1, &[from], &segments)]);
-        let contents = &catalog.histories[&timeline_at(1)];
+        let contents = &catalog.timelines[&timeline_at(1)];
         let (chain, is_enough) =
             contents.chain(RaftIndex(from), |segment| segment.last.0 >= wanted);
         // The smallest number of segments that reaches each entry.
@@ -309,10 +314,10 @@ proptest! {
 #[test]
 fn a_full_backup_from_a_clock_that_was_ahead_is_found_by_its_time() {
     let mut catalog = catalog(&[(1, &[20], &[(11, 30)])]);
-    let ahead = Base { time_ms: 900_000, ..base(10) };
-    catalog.histories.get_mut(&timeline_at(1)).unwrap().bases.insert(ahead, 10);
+    let ahead = FullBackup { time_ms: 900_000, ..full_backup(10) };
+    catalog.timelines.get_mut(&timeline_at(1)).unwrap().full_backups.insert(ahead, 10);
     let plan = catalog.plan(Target::Time(ahead.time_ms), None).unwrap();
-    assert_eq!((plan.base, plan.is_reached), (ahead, true));
+    assert_eq!((plan.full_backup, plan.is_reached), (ahead, true));
 }
 
 /// The error of a leader's clock.
@@ -335,26 +340,26 @@ fn a_span_does_not_end_at_a_time_that_may_precede_its_backdated_full_backup() {
     let mut catalog = catalog(&[(1, &[20], &[])]);
     let ahead = |first, last| names::Segment { time_ms: AHEAD_MS + last, ..segment(first, last) };
     let untimed = names::Segment { time_ms: 0, ..segment(26, 30) };
-    let contents = catalog.histories.get_mut(&timeline_at(1)).unwrap();
+    let contents = catalog.timelines.get_mut(&timeline_at(1)).unwrap();
     contents.segments.extend([ahead(11, 19), ahead(20, 25), untimed].map(|it| (it, 10)));
     assert_eq!(unrestorable(&catalog), None);
-    assert_eq!(catalog.spans()[0].plan.end_ms(), base(20).time_ms);
+    assert_eq!(catalog.spans()[0].plan.end_ms(), full_backup(20).time_ms);
 }
 
 proptest! {
     #[test]
     fn listed_times_can_be_restored_whatever_the_clock_showed(
-        bases in proptest::collection::vec((1..40u64, any::<bool>()), 1..5),
+        full_backups in proptest::collection::vec((1..40u64, any::<bool>()), 1..5),
         segments in proptest::collection::vec((1..40u64, 0..8u64, any::<bool>()), 0..8),
         idle in proptest::collection::vec(1..48u64, 0..8),
         jump in 0..48u64,
     ) {
         let clock_ms = |index: u64| index * 1000 + if index >= jump { AHEAD_MS } else { 0 };
         let mut catalog = Catalog::default();
-        let contents = catalog.histories.entry(timeline_at(1)).or_default();
-        for (index, is_corrected) in bases {
+        let contents = catalog.timelines.entry(timeline_at(1)).or_default();
+        for (index, is_corrected) in full_backups {
             let time_ms = if is_corrected { index * 1000 } else { clock_ms(index) };
-            contents.bases.insert(Base { time_ms, ..base(index) }, 10);
+            contents.full_backups.insert(FullBackup { time_ms, ..full_backup(index) }, 10);
         }
         for (first, more, is_timed) in segments {
             let time_ms = if is_timed { clock_ms(first + more) } else { 0 };
@@ -370,10 +375,10 @@ proptest! {
 fn a_timeline_that_ends_in_the_future_still_shows_that_a_later_clock_was_behind() {
     let mut catalog = catalog(&[(1, &[10, 40], &[(11, 40)])]);
     let ahead = names::Segment { time_ms: AHEAD_MS, ..segment(41, 50) };
-    catalog.histories.get_mut(&timeline_at(1)).unwrap().segments.insert(ahead, 10);
-    let behind = catalog.histories.entry(timeline_at(2)).or_default();
-    behind.bases.insert(Base { time_ms: 1000, ..base(50) }, 10);
+    catalog.timelines.get_mut(&timeline_at(1)).unwrap().segments.insert(ahead, 10);
+    let behind = catalog.timelines.entry(timeline_at(2)).or_default();
+    behind.full_backups.insert(FullBackup { time_ms: 1000, ..full_backup(50) }, 10);
     behind.segments.insert(segment(51, 60), 10);
     let plan = catalog.select(&Selection::new(Target::Time(20_000), NOW_MS)).unwrap();
-    assert_eq!((plan.history, plan.trusted_ms.0), (timeline_at(2), 39_000));
+    assert_eq!((plan.timeline, plan.trusted_ms.0), (timeline_at(2), 39_000));
 }

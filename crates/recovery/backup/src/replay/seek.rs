@@ -39,9 +39,21 @@ pub(super) enum Found {
 
 impl Seek {
     /// Starts at a full backup that is not later than the target.
-    pub(super) fn new(target_ms: u64, trusted_ms: (u64, u64), base: Point, term: Term) -> Seek {
+    pub(super) fn new(
+        target_ms: u64,
+        trusted_ms: (u64, u64),
+        full_backup: Point,
+        term: Term,
+    ) -> Seek {
         let exact_in = Some(term);
-        Seek { target_ms, trusted_ms, before: base, has_doubt: false, exact_in, is_coarse: false }
+        Seek {
+            target_ms,
+            trusted_ms,
+            before: full_backup,
+            has_doubt: false,
+            exact_in,
+            is_coarse: false,
+        }
     }
 
     /// Notes that an entry has changed data.

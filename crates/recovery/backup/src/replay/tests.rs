@@ -13,7 +13,7 @@ use prost::Message;
 
 use super::*;
 use crate::{
-    names::{self, Base},
+    names::{self, FullBackup},
     segment::Writer,
 };
 
@@ -58,10 +58,10 @@ impl Original {
         self.states.push((self.backend.fork(), store.revision()));
     }
 
-    fn base(&self, after: usize) -> Base {
+    fn full_backup(&self, after: usize) -> FullBackup {
         let (index, revision) = (RaftIndex(after as u64), self.states[after].1);
         let term = Term(after.checked_sub(1).map_or(0, |last| self.entries[last].term));
-        Base { index, term, revision, time_ms: after as u64 * 1000 }
+        FullBackup { index, term, revision, time_ms: after as u64 * 1000 }
     }
 
     /// Returns a segment of `entries[from..to]`. Entry N has the timestamp N seconds.
@@ -115,15 +115,15 @@ fn request() -> impl Strategy<Value = InternalRaftRequest> {
     ]
 }
 
-fn plan(base: Base, target: Target, segments: &[Segment]) -> Plan {
+fn plan(full_backup: FullBackup, target: Target, segments: &[Segment]) -> Plan {
     let name = |segment: &Segment| {
         let (first, Joint { index: last, term, .. }) = (segment.first(), segment.last());
         (names::Segment { first, last, term, crc: 0, revision: 0, time_ms: 0 }, 0)
     };
     Plan {
-        history: History { start_ms: 1, cluster: CLUSTER },
-        base,
-        base_bytes: 0,
+        timeline: Timeline { start_ms: 1, cluster: CLUSTER },
+        full_backup,
+        snapshot_bytes: 0,
         segments: segments.iter().map(name).collect(),
         target,
         is_reached: true,
@@ -139,7 +139,7 @@ fn follow(
     segments: &[Segment],
     observe: &mut dyn FnMut(&Change<'_>),
 ) -> Result<(MemBackend, Progress), ReplayError> {
-    let backend = original.states[plan.base.index.0 as usize].0.fork();
+    let backend = original.states[plan.full_backup.index.0 as usize].0.fork();
     let mut replay = Replay::open(Arc::new(backend.clone()), Rules::default(), plan)?;
     for segment in segments {
         replay.apply(segment, observe)?;
@@ -149,11 +149,16 @@ fn follow(
 
 fn restored(
     original: &Original,
-    base: usize,
+    full_backup: usize,
     target: Target,
     segments: &[Segment],
 ) -> Result<(MemBackend, Progress), ReplayError> {
-    follow(original, &plan(original.base(base), target, segments), segments, &mut |_| {})
+    follow(
+        original,
+        &plan(original.full_backup(full_backup), target, segments),
+        segments,
+        &mut |_| {},
+    )
 }
 
 /// Builds a segment from a script: `e` is the next entry, a number is an exact timestamp, and a number with
@@ -188,7 +193,7 @@ fn a_time_is_restored_exactly_or_refused() {
     let original = ten_puts();
     // Entry 3 is from before a restart, and entry 4 has only a follower's timestamp.
     let segments = scripted(&original, "100 e 101 5000 e 5001 e e 7000? 9000 e 9001", true);
-    let at = |time_ms| plan(original.base(0), Target::Time(time_ms), &segments);
+    let at = |time_ms| plan(original.full_backup(0), Target::Time(time_ms), &segments);
     for (time_ms, expected) in [
         (100, "0"),
         (101, "1"),
@@ -212,7 +217,7 @@ fn a_time_is_restored_exactly_or_refused() {
 #[test]
 fn the_time_of_a_full_backup_has_the_earlier_writes_that_the_full_backup_lacks() {
     let original = ten_puts();
-    let base = Base { time_ms: 5000, ..original.base(0) };
+    let full_backup = FullBackup { time_ms: 5000, ..original.full_backup(0) };
     for (script, expected) in [
         ("100 e 101 200 e 201 6000 e 6001", "2"),
         ("100 e 101", "1"),
@@ -220,7 +225,7 @@ fn the_time_of_a_full_backup_has_the_earlier_writes_that_the_full_backup_lacks()
         ("e e", "0"),
     ] {
         let segments = scripted(&original, script, true);
-        let plan = plan(base, Target::Time(5000), &segments);
+        let plan = plan(full_backup, Target::Time(5000), &segments);
         assert_eq!(outcome(&original, &plan, &segments), expected, "{script}");
     }
 }
@@ -232,7 +237,7 @@ fn entries_that_change_nothing_need_no_timestamp() {
     original.apply(put(2, 99));
     original.apply(put(3, 0));
     let segments = scripted(&original, "100 e 101 e 9000 e 9001", true);
-    let plan = plan(original.base(0), Target::Time(5000), &segments);
+    let plan = plan(original.full_backup(0), Target::Time(5000), &segments);
     assert_eq!(outcome(&original, &plan, &segments), "2");
 }
 
@@ -248,7 +253,7 @@ fn sampled_timestamps_of_earlier_releases_are_used_but_reported() {
         (9000, "5"),
         (9600, "TooLate Some(5) Some(6)"),
     ] {
-        let plan = plan(original.base(0), Target::Time(time_ms), &segments);
+        let plan = plan(original.full_backup(0), Target::Time(time_ms), &segments);
         assert_eq!(outcome(&original, &plan, &segments), expected, "at {time_ms}");
     }
 }
@@ -261,7 +266,7 @@ fn every_change_is_observed_with_its_revision_and_time() {
     let mut observe = |change: &Change<'_>| {
         seen.push((change.revision, change.events[0].key[1], change.time_ms, change.is_time_exact));
     };
-    let plan = plan(original.base(0), Target::Latest, &segments);
+    let plan = plan(original.full_backup(0), Target::Latest, &segments);
     follow(&original, &plan, &segments, &mut observe).unwrap();
     assert_eq!(seen, [(2, 0, 101, true), (3, 1, 7000, false), (4, 2, 9001, true)]);
 }
@@ -276,7 +281,7 @@ proptest! {
     #[test]
     fn any_state_is_reproduced(
         requests in proptest::collection::vec(request(), 1..50),
-        base: prop::sample::Index,
+        full_backup: prop::sample::Index,
         end: prop::sample::Index,
         cuts in proptest::collection::vec((any::<prop::sample::Index>(), 0..3usize), 0..4),
         by_time: bool,
@@ -284,8 +289,8 @@ proptest! {
         let mut original = Original::new();
         requests.into_iter().for_each(|request| original.apply(request));
         let count = original.entries.len();
-        let base = base.index(count);
-        let end = base + end.index(count - base + 1);
+        let full_backup = full_backup.index(count);
+        let end = full_backup + end.index(count - full_backup + 1);
         // The segments start at or before the full backup, and overlap by a few entries.
         let mut places: Vec<usize> = cuts.iter().map(|(at, _)| at.index(count)).collect();
         places.extend([0, count]);
@@ -300,9 +305,9 @@ proptest! {
             true => Target::Time(end as u64 * 1000),
             false => Target::Revision(revision),
         };
-        let (backend, progress) = restored(&original, base, target, &segments).unwrap();
+        let (backend, progress) = restored(&original, full_backup, target, &segments).unwrap();
         // A revision selects the first state that has it. Later requests may not have changed it.
-        let first = (base..=end).find(|at| original.states[*at].1 >= revision).unwrap();
+        let first = (full_backup..=end).find(|at| original.states[*at].1 >= revision).unwrap();
         let expected = if by_time { end } else { first };
         prop_assert_eq!(progress.index, RaftIndex(expected as u64));
         prop_assert_eq!(progress.revision, revision);
@@ -337,8 +342,8 @@ fn recorded_hashes_are_compared() {
 #[test]
 fn invalid_segments_are_rejected_with_the_reason() {
     let original = ten_puts();
-    let replay = |base, segments: &[Segment]| {
-        let restored = restored(&original, base, Target::Latest, segments);
+    let replay = |full_backup, segments: &[Segment]| {
+        let restored = restored(&original, full_backup, Target::Latest, segments);
         restored.err().unwrap().to_string()
     };
     let (first, gap) = (original.segment(0, 3), original.segment(5, 9));
@@ -381,8 +386,11 @@ fn invalid_segments_are_rejected_with_the_reason() {
     assert_eq!(text, "the segment belongs to cluster 9, expected cluster 7");
 
     let backend = Arc::new(original.states[3].0.fork());
-    let opened =
-        Replay::open(backend, Rules::default(), &plan(original.base(4), Target::Latest, &[]));
+    let opened = Replay::open(
+        backend,
+        Rules::default(),
+        &plan(original.full_backup(4), Target::Latest, &[]),
+    );
     let text = opened.err().unwrap().to_string();
     assert_eq!(text, "the snapshot of the full backup ends at entry 3, but its name has entry 4");
 }

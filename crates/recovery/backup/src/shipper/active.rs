@@ -10,7 +10,7 @@ use super::{Aspect, Request, Shipper, Work, calls::Call};
 use crate::{
     catalog::{Catalog, Contents},
     lineage::{Fact, Marker},
-    names::{self, History, Object},
+    names::{self, Object, Timeline},
     retention,
     segment::{Joint, Writer},
 };
@@ -18,7 +18,7 @@ use crate::{
 /// The timeline that a member writes.
 #[derive(Debug)]
 pub(super) struct ActiveTimeline {
-    pub(super) history: History,
+    pub(super) timeline: Timeline,
     /// The entry after which this member began to write it.
     start: Joint,
     /// The last entry that was put into a segment.
@@ -65,13 +65,13 @@ pub(super) struct Stored {
 impl ActiveTimeline {
     /// A new timeline, whose first segment starts after the entry `index`.
     pub(super) fn new(
-        history: History,
+        timeline: Timeline,
         index: RaftIndex,
         markers: BTreeSet<Marker>,
     ) -> ActiveTimeline {
         let start = Joint { index, ..Joint::default() };
         ActiveTimeline {
-            history,
+            timeline,
             start,
             next: start,
             due: index,
@@ -92,18 +92,18 @@ impl ActiveTimeline {
 
     /// An existing timeline, to be continued after the segment `end`.
     pub(super) fn resume(
-        history: History,
+        timeline: Timeline,
         end: &names::Segment,
         catalog: &Catalog,
     ) -> ActiveTimeline {
         // Retention deletes the markers of failed verifications.
-        let markers = catalog.markers_of(history);
+        let markers = catalog.markers_of(timeline);
         let markers = markers.filter(|marker| !matches!(marker.fact, Fact::VerifyFailed(_)));
-        let mut active = ActiveTimeline::new(history, end.last, markers.collect());
+        let mut active = ActiveTimeline::new(timeline, end.last, markers.collect());
         (active.start, active.next) = (joint_of(end), joint_of(end));
         (active.time_ms, active.revision, active.is_open) = (end.time_ms, end.revision, true);
         let segments =
-            catalog.histories.get(&history).into_iter().flat_map(|it| it.segments.keys());
+            catalog.timelines.get(&timeline).into_iter().flat_map(|it| it.segments.keys());
         for segment in segments.filter(|segment| segment.last <= end.last) {
             active.learn(segment);
             // The last segment may have no timestamps.
@@ -143,7 +143,7 @@ impl ActiveTimeline {
     /// Moves past the entries that the backup has. If a gap and more segments follow, returns the last entry of
     /// the gap: copies of those segments would lack timestamps, and might displace the originals.
     fn skip_stored(&mut self, catalog: &Catalog) -> Option<RaftIndex> {
-        let segments = &catalog.histories.get(&self.history)?.segments;
+        let segments = &catalog.timelines.get(&self.timeline)?.segments;
         for segment in segments.keys() {
             if segment.last.0 <= self.next.index.0 {
                 continue;
@@ -166,8 +166,8 @@ impl Shipper {
     }
 
     pub(super) fn has_full_backup(&self, active: &ActiveTimeline) -> bool {
-        let contents = self.listing.catalog.histories.get(&active.history);
-        contents.is_some_and(|contents| !contents.bases.is_empty())
+        let contents = self.listing.catalog.timelines.get(&active.timeline);
+        contents.is_some_and(|contents| !contents.full_backups.is_empty())
     }
 
     /// The first segment after which entries are missing that the WAL has and that retention keeps, or else
@@ -177,7 +177,7 @@ impl Shipper {
     /// have expired.
     pub(super) fn open_end(
         &self,
-        timeline: History,
+        timeline: Timeline,
         contents: &Contents,
     ) -> Option<names::Segment> {
         let has_expired = |end: &names::Segment| {
@@ -194,13 +194,13 @@ impl Shipper {
     /// Uploads the markers that the listing lacks, and returns whether it had all.
     pub(super) fn put_markers(&mut self, now_ms: u64, out: &mut Vec<Request>) -> bool {
         let Some(active) = &mut self.active else { return false };
-        active.markers.extend(self.safeguards.markers(active.history));
+        active.markers.extend(self.safeguards.markers(active.timeline));
         let catalog = &self.listing.catalog;
         let mut missing: BTreeSet<Marker> =
             active.markers.difference(&catalog.markers).copied().collect();
         if missing.is_empty() {
             // Retention deletes the objects that the origin of an unmarked timeline is inferred from.
-            for timeline in catalog.lineage(active.history) {
+            for timeline in catalog.lineage(active.timeline) {
                 let origins = catalog.origins(timeline).into_iter();
                 let markers = origins.map(|origin| Marker { timeline, fact: Fact::Origin(origin) });
                 missing.extend(markers.filter(|marker| !catalog.markers.contains(marker)));
@@ -232,7 +232,7 @@ impl Shipper {
         for put in self.puts.iter_mut().filter(|put| !put.is_sent) {
             put.is_sent = true;
             active.learn(&put.name);
-            let name = Object::Segment(active.history, put.name).to_string();
+            let name = Object::Segment(active.timeline, put.name).to_string();
             let work = Work::Put { name, bytes: put.bytes.clone() };
             self.calls.ask(Call::Put(put.name), work, deadline_ms, out);
         }
@@ -360,18 +360,20 @@ impl Shipper {
     /// has them, replaced by a full backup.
     pub(super) fn find_missing(&mut self, began_ms: u64, now_ms: u64, out: &mut Vec<Request>) {
         self.upkeep.is_marked = self.put_markers(now_ms, out);
-        let Some(timeline) = self.active.as_ref().map(|active| active.history) else { return };
+        let Some(timeline) = self.active.as_ref().map(|active| active.timeline) else { return };
         let nothing = Contents::default();
-        let contents = self.listing.catalog.histories.get(&timeline).unwrap_or(&nothing);
+        let contents = self.listing.catalog.timelines.get(&timeline).unwrap_or(&nothing);
         let end = self.open_end(timeline, contents);
         let Some(active) = &mut self.active else { return };
         active.forget_deleted(contents, self.hold);
         let first = self.state.first;
         let seen = end.as_ref().map_or(active.start, joint_of);
-        let base = contents.bases.keys().next_back();
-        let reached = contents.reach(base.map_or(active.start.index, |base| base.index));
+        let full_backup = contents.full_backups.keys().next_back();
+        let reached =
+            contents.reach(full_backup.map_or(active.start.index, |full_backup| full_backup.index));
         let is_full_backup_lost =
-            std::mem::replace(&mut active.had_full_backup, base.is_some()) && base.is_none();
+            std::mem::replace(&mut active.had_full_backup, full_backup.is_some())
+                && full_backup.is_none();
 
         let is_due = |stored: &Stored| stored.at_ms + self.settings.late_ms <= began_ms;
         let due = self.stored.iter().filter(|stored| is_due(stored)).map(|it| it.last).max();

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     lineage::Origin,
-    names::{History, Object, Segment},
+    names::{Object, Segment, Timeline},
 };
 
 /// The purpose of a request.
@@ -20,12 +20,12 @@ pub(super) enum Call {
     },
     /// Reads the entry that a segment ends with from the WAL.
     Compare {
-        timeline: History,
+        timeline: Timeline,
         end: Segment,
     },
     /// Reads the first entry of a new timeline from the WAL.
     Begin {
-        timeline: History,
+        timeline: Timeline,
         origins: Vec<Origin>,
     },
     /// Reads the entries of the next segment from the WAL.
@@ -34,7 +34,7 @@ pub(super) enum Call {
     Mark,
     /// Uploads an idle marker, or deletes older ones.
     Idle(Option<Object>),
-    Base,
+    FullBackup,
     /// Uploads these segments as one, from memory.
     Combine(Vec<Segment>),
     /// Reads new segments back.
@@ -55,7 +55,7 @@ impl Call {
             Call::Compare { .. } | Call::Begin { .. } | Call::Read => Aspect::Wal,
             Call::Put(_) | Call::Idle(_) => Aspect::Segment,
             Call::Mark => Aspect::Marker,
-            Call::Base => Aspect::FullBackup,
+            Call::FullBackup => Aspect::FullBackup,
             Call::Combine(_) => Aspect::Combine,
             Call::Confirm(_) => Aspect::Read,
             Call::Check(_) => Aspect::Check,

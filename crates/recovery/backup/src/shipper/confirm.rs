@@ -10,7 +10,7 @@ use super::{Aspect, Request, Settings, Shipper, Work, calls::Call, listing::Laye
 use crate::{
     catalog::Contents,
     merge,
-    names::{History, Object, Segment},
+    names::{Object, Segment, Timeline},
     pack,
 };
 
@@ -44,7 +44,7 @@ impl Shipper {
         if pack::merge(&parts, |_| Ok(packs.next().unwrap_or_default()), &mut bytes).is_err() {
             return false;
         }
-        let name = Object::Segment(active.history, into).to_string();
+        let name = Object::Segment(active.timeline, into).to_string();
         let work = Work::Store { name, bytes: bytes.into() };
         self.calls.ask(Call::Combine(parts), work, now_ms + self.settings.request_ms, out);
         active.combined_ms = Some(now_ms);
@@ -53,14 +53,16 @@ impl Shipper {
 
     /// Returns the entry up to which a new leader assumes that its predecessors have read the
     /// segments back.
-    pub(super) fn presumed(&self, timeline: History) -> RaftIndex {
+    pub(super) fn presumed(&self, timeline: Timeline) -> RaftIndex {
         let outer = self.listing.layers(timeline).outer;
-        let contents = self.listing.catalog.histories.get(&timeline);
-        let base = contents.and_then(|it| it.bases.keys().next_back()).map(|base| base.index);
+        let contents = self.listing.catalog.timelines.get(&timeline);
+        let full_backup = contents
+            .and_then(|it| it.full_backups.keys().next_back())
+            .map(|full_backup| full_backup.index);
         let mut newer_bytes = 0;
         let mut older = outer.iter().rev().skip_while(|(segment, bytes)| {
             newer_bytes += bytes;
-            newer_bytes - bytes < REREAD_BYTES && base < Some(segment.last)
+            newer_bytes - bytes < REREAD_BYTES && full_backup < Some(segment.last)
         });
         older.next().map_or(RaftIndex(0), |(segment, _)| segment.last)
     }
@@ -95,7 +97,12 @@ impl Shipper {
         let into = merge::name(&chain).filter(|_| matches!(call, Call::Merge(_)));
         let time_ms = segments.iter().map(|(_, bytes)| SEGMENT_MS + Settings::transfer_ms(*bytes));
         let deadline_ms = now_ms + self.settings.request_ms + time_ms.sum::<u64>();
-        self.calls.ask(call, Work::Copy { history: active.history, chain, into }, deadline_ms, out);
+        self.calls.ask(
+            call,
+            Work::Copy { timeline: active.timeline, chain, into },
+            deadline_ms,
+            out,
+        );
     }
 
     pub(super) fn read_back(
@@ -113,12 +120,12 @@ impl Shipper {
     /// Records a corrupt segment, and schedules its entries to be uploaded again.
     pub(super) fn found_corrupt(&mut self, segment: Segment, why: String, now_ms: u64) {
         let Some(active) = &mut self.active else { return };
-        if !self.listing.found_corrupt(active.history, segment, &why) {
+        if !self.listing.found_corrupt(active.timeline, segment, &why) {
             return;
         }
         active.due = active.due.max(segment.last);
         self.upkeep.covered.clear();
-        self.upkeep.condemned.insert((active.history, segment));
+        self.upkeep.condemned.insert((active.timeline, segment));
         self.upkeep.merge_at_ms = now_ms + self.settings.pause_ms.1;
         self.list_at_ms = now_ms;
         self.status.failures += 1;
@@ -131,7 +138,8 @@ impl Shipper {
         let next = self.status.index.next();
         let mut corrupt = self.listing.corrupt.iter();
         let blocks = corrupt.find(|((timeline, segment), _)| {
-            Some(*timeline) == self.status.history && (segment.first..=segment.last).contains(&next)
+            Some(*timeline) == self.status.timeline
+                && (segment.first..=segment.last).contains(&next)
         });
         blocks.map(|(_, why)| &why[..])
     }
@@ -139,8 +147,8 @@ impl Shipper {
     /// Starts the work that follows from a listing, or from segments that were read back since.
     pub(super) fn settle(&mut self, now_ms: u64, out: &mut Vec<Request>) {
         let Some(active) = &self.active else { return };
-        let layers = self.listing.layers(active.history);
-        let contents = self.listing.catalog.histories.get(&active.history);
+        let layers = self.listing.layers(active.timeline);
+        let contents = self.listing.catalog.timelines.get(&active.timeline);
         // The next listing will combine the recent ones.
         let is_recent = |segment: &Segment| active.recent.iter().any(|(it, _)| it == segment);
         let unread = layers.outer.iter().filter(|(it, _)| !self.is_confirmed(it) && !is_recent(it));
@@ -148,7 +156,7 @@ impl Shipper {
         let (new, old): (Vec<_>, Vec<_>) = unread.partition(|(it, _)| it.last > read_to);
         // Older ones have their own requests, so that a large merge does not delay the restore point.
         let (new, old) = (self.batch(new.into_iter()), self.batch(old.into_iter()));
-        let has_full_backup = contents.is_some_and(|contents| !contents.bases.is_empty());
+        let has_full_backup = contents.is_some_and(|contents| !contents.full_backups.is_empty());
         let has_recent = !active.recent.is_empty();
 
         self.copy(Call::Confirm, &new, now_ms, out);
@@ -189,43 +197,49 @@ impl Shipper {
     pub(super) fn determine_point(&mut self, is_current: bool) -> Option<RaftIndex> {
         let catalog = &self.listing.catalog;
         let written = self.active.as_ref().and_then(|active| {
-            let listed = catalog.histories.get(&active.history)?;
+            let listed = catalog.timelines.get(&active.timeline)?;
             let segments = listed.segments.iter().filter(|(it, _)| self.is_confirmed(it));
             let segments = segments.map(|(segment, bytes)| (*segment, *bytes)).collect();
-            Some(Contents { bases: listed.bases.clone(), segments, ..Contents::default() })
+            Some(Contents {
+                full_backups: listed.full_backups.clone(),
+                segments,
+                ..Contents::default()
+            })
         });
         // Until a new timeline has a full backup, a restore uses the previous one.
-        let lineage = self.status.history.map(|own| catalog.lineage(own)).unwrap_or_default();
-        let is_own = |timeline: &&History| {
+        let lineage = self.status.timeline.map(|own| catalog.lineage(own)).unwrap_or_default();
+        let is_own = |timeline: &&Timeline| {
             self.identity.own.contains(timeline) && !self.identity.foreign.contains(timeline)
         };
         let listed = lineage
             .iter()
             .rev()
             .filter(is_own)
-            .filter_map(|it| Some((*it, catalog.histories.get(it)?)));
+            .filter_map(|it| Some((*it, catalog.timelines.get(it)?)));
         // Only a leader reads segments back. Other members, including a former leader, rely on the
         // listing.
         let active = self.active.as_ref().filter(|_| self.state.leads);
-        let current = active.map(|active| active.history).zip(written.as_ref());
-        let newest = current.into_iter().chain(listed).find(|(_, it)| !it.bases.is_empty());
+        let current = active.map(|active| active.timeline).zip(written.as_ref());
+        let newest = current.into_iter().chain(listed).find(|(_, it)| !it.full_backups.is_empty());
         let timeline = newest.map(|(timeline, _)| timeline);
         let point = newest.and_then(|(_, contents)| {
-            let base = contents.bases.keys().next_back()?;
-            let (chain, _) = contents.chain(base.index, |_| false);
-            let start = (base.index, base.revision, base.time_ms, base.time_ms);
+            let full_backup = contents.full_backups.keys().next_back()?;
+            let (chain, _) = contents.chain(full_backup.index, |_| false);
+            let start =
+                (full_backup.index, full_backup.revision, full_backup.time_ms, full_backup.time_ms);
             Some(chain.iter().fold(start, |(_, revision, time_ms, taken_ms), (next, _)| {
                 (next.last, revision.max(next.revision), time_ms.max(next.time_ms), taken_ms)
             }))
         });
-        let own: Vec<History> = lineage.iter().filter(is_own).copied().collect();
+        let own: Vec<Timeline> = lineage.iter().filter(is_own).copied().collect();
         let spans = catalog.spans_of(&own);
         let status = &mut self.status;
-        (status.index, status.revision, status.time_ms, status.base_time_ms) =
+        (status.index, status.revision, status.time_ms, status.full_backup_time_ms) =
             point.unwrap_or_default();
         // Segments beyond the restore point have not been read back yet.
         let end_ms = status.time_ms;
-        let periods = spans.iter().map(|it| (it.plan.base.time_ms, it.plan.end_ms().min(end_ms)));
+        let periods =
+            spans.iter().map(|it| (it.plan.full_backup.time_ms, it.plan.end_ms().min(end_ms)));
         status.periods = periods.filter(|(from_ms, to_ms)| from_ms <= to_ms).collect();
         self.commits.forget_through(status.index.min(self.hold));
         if is_current {
@@ -233,6 +247,6 @@ impl Shipper {
         }
         self.note_verifications(timeline);
         self.note_restore_point(timeline);
-        self.open_end(self.active.as_ref()?.history, &written?).map(|end| end.last)
+        self.open_end(self.active.as_ref()?.timeline, &written?).map(|end| end.last)
     }
 }

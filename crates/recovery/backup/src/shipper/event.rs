@@ -8,7 +8,7 @@ use bytes::Bytes;
 use mvcc::HashKv;
 
 use crate::{
-    names::{Base, History, Segment},
+    names::{FullBackup, Segment, Timeline},
     pack::PackError,
     plan::Plan,
 };
@@ -24,7 +24,7 @@ pub enum Event {
     /// A quorum has confirmed that the Raft log still ended at this entry at this time.
     Idle(crate::names::Idle),
     /// The [`Request`] with this number has finished.
-    Done { number: u64, answer: Answer },
+    Done { number: u64, response: Response },
     /// A hash of the key space, at a revision that the entries up to `index` reach. It is sent
     /// rarely, because each one reads the whole key space, both here and in a restore.
     Hash { index: RaftIndex, hash: HashKv },
@@ -39,7 +39,7 @@ pub enum Event {
     /// An operator allows this leader to continue an encrypted backup without encryption.
     AllowUnencrypted,
     /// An operator requests a full backup. That also acknowledges that an earlier backup has vanished.
-    MakeBase {
+    TakeFullBackup {
         /// Whether it starts a timeline that supersedes all others under the prefix.
         accept: bool,
     },
@@ -63,7 +63,7 @@ pub struct LogState {
     pub committed: RaftIndex,
     /// The last committed entry that can be read from the WAL.
     pub readable: RaftIndex,
-    /// The first entry in the WAL, or an earlier one. [`Answer::Gone`] corrects it.
+    /// The first entry in the WAL, or an earlier one. [`Response::Gone`] corrects it.
     pub first: RaftIndex,
     pub applied: RaftIndex,
     /// A lower bound for the revision after `applied`.
@@ -87,7 +87,7 @@ pub struct Request {
 /// to the backup URL, and the caller compresses and encrypts the contents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Work {
-    /// Read the committed entries `from..=to` from the WAL: [`Answer::Entries`].
+    /// Read the committed entries `from..=to` from the WAL: [`Response::Entries`].
     Read {
         from: RaftIndex,
         to: RaftIndex,
@@ -95,28 +95,28 @@ pub enum Work {
         bytes_max: usize,
     },
     /// List all names that sort after `after`, which is empty for a complete listing:
-    /// [`Answer::Listing`].
+    /// [`Response::Listing`].
     List { after: String },
-    /// Read stored segments, several at a time, and check them ([`crate::pack::merge`]): [`Answer::Done`] or
-    /// [`Answer::Damaged`].
+    /// Read stored segments, several at a time, and check them ([`crate::pack::merge`]): [`Response::Done`] or
+    /// [`Response::Corrupt`].
     Copy {
-        history: History,
+        timeline: Timeline,
         chain: Vec<Segment>,
         /// If set, the segments are stored as one under this name.
         into: Option<Segment>,
     },
-    /// Verify that the plan can be restored, and store a [`crate::names::Proof`]: [`Answer::Done`].
+    /// Verify that the plan can be restored, and store a [`crate::names::Verification`]: [`Response::Done`].
     Verify(Box<Plan>),
-    /// Store an object as it is, unless one with this name exists: [`Answer::Done`].
+    /// Store an object as it is, unless one with this name exists: [`Response::Done`].
     Store { name: String, bytes: Bytes },
-    /// Seal and store a segment ([`crate::pack::stored`]), unless one with this name exists: [`Answer::Stored`].
+    /// Seal and store a segment ([`crate::pack::stored`]), unless one with this name exists: [`Response::Stored`].
     Put { name: String, bytes: Bytes },
-    /// Delete objects: [`Answer::Deleted`].
+    /// Delete objects: [`Response::Deleted`].
     Delete { names: Vec<String> },
     /// Take a full backup: commit the window, open a read transaction, and store the snapshot
-    /// ([`crate::names::Object::Image`]) and then its [`crate::info::Info`]: [`Answer::Base`].
-    Base {
-        history: History,
+    /// ([`crate::names::Object::Snapshot`]) and then its [`crate::info::Info`]: [`Response::FullBackup`].
+    FullBackup {
+        timeline: Timeline,
         /// What to subtract from the wall clock for the time of the full backup.
         clock_ahead_ms: i64,
     },
@@ -124,7 +124,7 @@ pub enum Work {
 
 /// The result of a [`Request`].
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum Response {
     /// Consecutive entries, starting with the first requested one. They may be fewer than
     /// requested, and are empty if the first one is not in the WAL yet.
     Entries(Vec<Entry>),
@@ -133,7 +133,7 @@ pub enum Answer {
     /// Names and sizes, in any order.
     Listing(Vec<(String, u64)>),
     /// This segment is corrupt. The text is the error message.
-    Damaged(Segment, String),
+    Corrupt(Segment, String),
     Done,
     /// The storage has accepted a segment, in this form.
     Stored(Bytes),
@@ -142,15 +142,15 @@ pub enum Answer {
         /// The number of locked objects that remain. They do not count as a failure.
         refused: usize,
     },
-    Base(Base),
+    FullBackup(FullBackup),
     Failed(String),
 }
 
-impl From<PackError> for Answer {
-    fn from(error: PackError) -> Answer {
+impl From<PackError> for Response {
+    fn from(error: PackError) -> Response {
         match error {
-            PackError::Corrupt(segment, _) => Answer::Damaged(segment, error.to_string()),
-            PackError::Io(error) => Answer::Failed(error.to_string()),
+            PackError::Corrupt(segment, _) => Response::Corrupt(segment, error.to_string()),
+            PackError::Io(error) => Response::Failed(error.to_string()),
         }
     }
 }

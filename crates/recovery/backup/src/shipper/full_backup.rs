@@ -9,16 +9,22 @@ impl Shipper {
     /// corrupt segment follows it.
     pub(super) fn take_full_backup(&mut self, now_ms: u64, out: &mut Vec<Request>) {
         let Some(active) = &self.active else { return };
-        let Some(contents) = self.listing.catalog.histories.get(&active.history) else { return };
+        let Some(contents) = self.listing.catalog.timelines.get(&active.timeline) else { return };
         let settings = &self.settings;
         // A full backup from a clock that was ahead must not postpone all later ones.
-        let is_recent = |time_ms: u64| time_ms.abs_diff(self.time_ms()) < settings.base_every_ms;
-        let is_needed = contents.bases.last_key_value().is_none_or(|(base, bytes)| {
-            let (chain, _) = contents.chain(base.index, |_| false);
-            let after = chain.iter().filter(|(segment, _)| base.index < segment.first);
-            after.map(|(_, bytes)| bytes).sum::<u64>() > settings.base_after_bytes.max(*bytes)
-                || !contents.bases.keys().any(|base| is_recent(base.time_ms))
-        }) || self.blocking_corruption().is_some();
+        let is_recent =
+            |time_ms: u64| time_ms.abs_diff(self.time_ms()) < settings.full_backup_every_ms;
+        let is_needed =
+            contents.full_backups.last_key_value().is_none_or(|(full_backup, bytes)| {
+                let (chain, _) = contents.chain(full_backup.index, |_| false);
+                let after = chain.iter().filter(|(segment, _)| full_backup.index < segment.first);
+                after.map(|(_, bytes)| bytes).sum::<u64>()
+                    > settings.full_backup_after_bytes.max(*bytes)
+                    || !contents
+                        .full_backups
+                        .keys()
+                        .any(|full_backup| is_recent(full_backup.time_ms))
+            }) || self.blocking_corruption().is_some();
         if !(self.wants_full_backup || is_needed && self.full_backup_at_ms <= now_ms)
             || !self.state.leads
             || self.is_stopping
@@ -30,13 +36,15 @@ impl Shipper {
             return self.list_soon();
         }
         self.wants_full_backup = false;
-        let work = Work::Base { history: active.history, clock_ahead_ms: self.clocks.ahead_ms() };
-        let limit_ms = settings.base_ms + Settings::transfer_ms(self.state.backend_bytes);
-        self.calls.ask(Call::Base, work, now_ms + limit_ms, out);
+        let work =
+            Work::FullBackup { timeline: active.timeline, clock_ahead_ms: self.clocks.ahead_ms() };
+        let limit_ms =
+            settings.full_backup_limit_ms + Settings::transfer_ms(self.state.backend_bytes);
+        self.calls.ask(Call::FullBackup, work, now_ms + limit_ms, out);
     }
 
     pub(super) fn full_backup_done(&mut self, now_ms: u64) {
-        self.status.bases += 1;
+        self.status.full_backups += 1;
         self.wants_full_backup = false;
         self.full_backup_at_ms = now_ms + self.settings.late_ms;
         self.upkeep.changed = Some(RaftIndex(0));

@@ -8,7 +8,7 @@ use api::ids::RaftIndex;
 use super::status::{Aspect, Problem};
 use crate::{
     lineage::{Fact, Marker},
-    names::History,
+    names::Timeline,
 };
 
 /// Single requests fail at every provider. An operation is reported after this many consecutive failures, or
@@ -98,7 +98,7 @@ pub(super) struct Safeguards {
     /// When the last test restore failed, unless a later one has succeeded.
     pub(super) failed_ms: Option<u64>,
     /// The encrypted timeline that this member, which has no key, would have to continue.
-    pub(super) encrypted: Option<History>,
+    pub(super) encrypted: Option<Timeline>,
     pub(super) allows_unencrypted: bool,
     pub(super) location_risk: Option<String>,
     /// Whether there is a restore point, and the monotonic time since which that has been so.
@@ -112,7 +112,7 @@ pub(super) struct Safeguards {
 
 impl Safeguards {
     /// The markers that the leader adds to the timeline that it writes.
-    pub(super) fn markers(&self, timeline: History) -> impl Iterator<Item = Marker> {
+    pub(super) fn markers(&self, timeline: Timeline) -> impl Iterator<Item = Marker> {
         let facts =
             [self.vanished_ms.map(Fact::Vanished), self.acknowledged_ms.map(Fact::Acknowledged)];
         facts.into_iter().flatten().map(move |fact| Marker { timeline, fact })

@@ -51,7 +51,7 @@ impl Shipper {
     pub(super) fn mark_idle(&mut self, now_ms: u64, out: &mut Vec<Request>) {
         let (shipped, is_busy) = (self.shipped(), self.is_marking_idle());
         let (Some(active), Some(idling)) = (&self.active, &mut self.idling) else { return };
-        let Some(contents) = self.listing.catalog.histories.get(&active.history) else { return };
+        let Some(contents) = self.listing.catalog.timelines.get(&active.timeline) else { return };
         let Idle { index, time_ms } = idling.confirmed;
         let covered_ms = idling.sent_ms.unwrap_or(idling.since_ms);
         let interval_ms = match contents.idle.len() {
@@ -65,7 +65,7 @@ impl Shipper {
             return;
         }
         idling.sent_ms = Some(time_ms);
-        let marker = Object::Idle(active.history, idling.confirmed);
+        let marker = Object::Idle(active.timeline, idling.confirmed);
         let work = Work::Store { name: marker.to_string(), bytes: Bytes::new() };
         self.calls.ask(Call::Idle(Some(marker)), work, now_ms + self.settings.request_ms, out);
     }
@@ -76,12 +76,12 @@ impl Shipper {
 
     /// Deletes the markers that an accepted one replaces.
     pub(super) fn marked_idle(&mut self, marker: Object, now_ms: u64, out: &mut Vec<Request>) {
-        let timeline = marker.history();
+        let timeline = marker.timeline();
         let previous = self.idling.as_mut().and_then(|idling| idling.stored.replace(marker));
-        let contents = self.listing.catalog.histories.get(&timeline);
+        let contents = self.listing.catalog.timelines.get(&timeline);
         let listed = contents.into_iter().flat_map(|contents| &contents.idle).take(LISTED_MAX);
         let mut older: Vec<Object> = listed.map(|idle| Object::Idle(timeline, *idle)).collect();
-        older.extend(previous.filter(|of| of.history() == timeline && !older.contains(of)));
+        older.extend(previous.filter(|of| of.timeline() == timeline && !older.contains(of)));
         let names: Vec<String> =
             older.iter().filter(|of| **of < marker).map(Object::to_string).collect();
         if !names.is_empty() {

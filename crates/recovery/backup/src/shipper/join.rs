@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     lineage::{Fact, Kind, Marker, Origin, RecoveryPoint},
-    names::{History, Segment},
+    names::{Segment, Timeline},
     segment::Joint,
 };
 
@@ -34,13 +34,13 @@ const RETRY_MS: u64 = 500;
 #[derive(Debug, Default)]
 pub(super) struct Identity {
     /// Timelines that were shown to hold this Raft log.
-    pub(super) own: BTreeSet<History>,
+    pub(super) own: BTreeSet<Timeline>,
     /// Timelines that were shown to hold entries of another Raft log.
-    pub(super) foreign: BTreeSet<History>,
+    pub(super) foreign: BTreeSet<Timeline>,
     /// A timeline of this cluster that must not be continued.
-    closed: Option<History>,
+    closed: Option<Timeline>,
     /// For timelines that are ahead of the Raft log: their last entry, and since when (in `led_ms`).
-    pub(super) doubts: BTreeMap<History, (RaftIndex, u64)>,
+    pub(super) doubts: BTreeMap<Timeline, (RaftIndex, u64)>,
     /// The clusters that this one was recovered from.
     pub(super) ancestors: Vec<ClusterId>,
     /// The recovery point of each ancestor. Recoveries by earlier releases have no record.
@@ -50,7 +50,7 @@ pub(super) struct Identity {
     /// The operator wants the next timeline to supersede all others.
     pub(super) accepts: bool,
     /// The timelines that compete with this cluster's for the latest state.
-    pub(super) rivals: Vec<History>,
+    pub(super) rivals: Vec<Timeline>,
 }
 
 /// A listing that is being compared with the Raft log, one entry at a time.
@@ -58,7 +58,7 @@ pub(super) struct Identity {
 pub(super) struct Review {
     began_ms: u64,
     is_complete: bool,
-    matched: BTreeSet<(History, Segment)>,
+    matched: BTreeSet<(Timeline, Segment)>,
 }
 
 impl Review {
@@ -125,8 +125,8 @@ impl Shipper {
     /// the comparison at the point where it was copied. Returns whether all match; `None` while reading.
     fn review_other_writers(&mut self, now_ms: u64, out: &mut Vec<Request>) -> Option<bool> {
         let Some(active) = &self.active else { return Some(true) };
-        let timeline = active.history;
-        let contents = self.listing.catalog.histories.get(&timeline);
+        let timeline = active.timeline;
+        let contents = self.listing.catalog.timelines.get(&timeline);
         let segments = contents.into_iter().flat_map(|contents| contents.segments.keys());
         let unknown: Vec<Segment> = segments.filter(|end| !active.knows(end)).copied().collect();
         let mut is_clean = true;
@@ -150,12 +150,12 @@ impl Shipper {
         let mut is_decided = true;
         let tips = self.listing.catalog.tips().into_iter().rev();
         for tip in tips.filter(|tip| tip.cluster == self.cluster).collect::<Vec<_>>() {
-            let written = self.active.as_ref().map(|active| active.history);
+            let written = self.active.as_ref().map(|active| active.timeline);
             if written == Some(tip) {
                 continue;
             }
             // If entries are missing that the WAL still has, they come first.
-            let contents = self.listing.catalog.histories.get(&tip);
+            let contents = self.listing.catalog.timelines.get(&tip);
             let end = contents.and_then(|it| self.open_end(tip, it).or_else(|| it.ends().pop()));
             let verdict = end.map_or(Verdict::Purged, |end| self.compare(tip, end, now_ms, out));
             let is_older = written.is_some_and(|written| tip < written);
@@ -179,7 +179,7 @@ impl Shipper {
 
     fn compare(
         &mut self,
-        timeline: History,
+        timeline: Timeline,
         end: Segment,
         now_ms: u64,
         out: &mut Vec<Request>,
@@ -200,7 +200,7 @@ impl Shipper {
         } else if end.last <= state.readable {
             // Finding an entry means scanning a WAL file. A follower writes nothing, so it relies on its leader
             // for a timeline that it has compared before.
-            let is_known = self.hold > RaftIndex(0) && self.status.history == Some(timeline);
+            let is_known = self.hold > RaftIndex(0) && self.status.timeline == Some(timeline);
             if !self.writes() && is_known && end.term == state.term {
                 return Verdict::Same;
             }
@@ -227,7 +227,7 @@ impl Shipper {
     }
 
     /// Compares the end of a segment with the Raft log's entry at that index.
-    pub(super) fn compared(&mut self, timeline: History, end: Segment, entry: &Entry) {
+    pub(super) fn compared(&mut self, timeline: Timeline, end: Segment, entry: &Entry) {
         if !Joint::of(entry).fits(&joint_of(&end)) && !is_on(Mutant::HistoryJoinedUnproven) {
             self.identity.foreign.insert(timeline);
         } else if let Some(review) = &mut self.review {
@@ -241,14 +241,14 @@ impl Shipper {
     }
 
     /// Follows a timeline that matches the Raft log, and writes it if this member may.
-    fn join(&mut self, timeline: History, end: &Segment, now_ms: u64) {
+    fn join(&mut self, timeline: Timeline, end: &Segment, now_ms: u64) {
         if self.active.is_some() {
             let review = self.review.take();
             self.leave(now_ms);
             self.review = review;
         }
         self.identity.own.insert(timeline);
-        self.status.history = Some(timeline);
+        self.status.timeline = Some(timeline);
         // After a rollback or a clone, the timeline that this member remembers has continued without it.
         for other in self.rejected() {
             self.identity.own.remove(&other);
@@ -269,26 +269,27 @@ impl Shipper {
             self.active = Some(active);
             // A leader is about to read the listed segments back, so the entries that they make restorable do
             // not count as lag. A former leader does not read them.
-            let listed = catalog.histories.get(&timeline).filter(|_| self.state.leads);
-            let reach = listed.and_then(|it| Some(it.reach(it.bases.keys().next_back()?.index)));
+            let listed = catalog.timelines.get(&timeline).filter(|_| self.state.leads);
+            let reach =
+                listed.and_then(|it| Some(it.reach(it.full_backups.keys().next_back()?.index)));
             self.commits.forget_through(reach.unwrap_or_default().min(end.last));
         }
     }
 
     /// Makes the written timeline supersede an older one of the same Raft log.
-    fn link(&mut self, older: History) {
+    fn link(&mut self, older: Timeline) {
         self.identity.own.insert(older);
         if let Some(active) = &mut self.active {
             let fact = Fact::Origin(Origin::of(Kind::Continued, older));
-            active.markers.insert(Marker { timeline: active.history, fact });
+            active.markers.insert(Marker { timeline: active.timeline, fact });
         }
     }
 
     /// Whether a timeline holds this Raft log, or continues one that does.
-    pub(super) fn is_own(&self, timeline: History) -> bool {
+    pub(super) fn is_own(&self, timeline: Timeline) -> bool {
         let catalog = &self.listing.catalog;
         let lineage = catalog.lineage(timeline);
-        let current = self.status.history.map(|own| catalog.lineage(own)).unwrap_or_default();
+        let current = self.status.timeline.map(|own| catalog.lineage(own)).unwrap_or_default();
         // A timeline of another Raft log can share an ancestor with this cluster's.
         !self.identity.foreign.contains(&timeline)
             && !lineage.is_disjoint(&self.identity.own)
@@ -296,9 +297,9 @@ impl Shipper {
     }
 
     /// The timelines that a leader of this cluster did not recognize as its own when it started a new one.
-    fn rejected(&self) -> BTreeSet<History> {
+    fn rejected(&self) -> BTreeSet<Timeline> {
         let catalog = &self.listing.catalog;
-        let current = self.status.history.map(|own| catalog.lineage(own)).unwrap_or_default();
+        let current = self.status.timeline.map(|own| catalog.lineage(own)).unwrap_or_default();
         let origins = current.into_iter().flat_map(|timeline| catalog.origins(timeline));
         let origins = origins.filter(|origin| matches!(origin.kind, Kind::Reset | Kind::Diverged));
         origins.filter_map(|origin| origin.predecessor).collect()
@@ -306,17 +307,17 @@ impl Shipper {
 
     /// Closes the timeline; a new one will continue it.
     pub(super) fn renew(&mut self, now_ms: u64) {
-        self.identity.closed = self.status.history;
+        self.identity.closed = self.status.timeline;
         self.leave(now_ms);
     }
 
     fn find_rivals(&mut self) {
         let catalog = &self.listing.catalog;
-        let Some(own) = self.status.history else {
+        let Some(own) = self.status.timeline else {
             return self.note_other_timelines(&catalog.heads());
         };
         let lineage = catalog.lineage(own);
-        let is_successor = |head: &History| {
+        let is_successor = |head: &Timeline| {
             head.cluster == self.cluster
                 && !self.identity.foreign.contains(head)
                 && catalog.lineage(*head).contains(&own)
@@ -341,12 +342,12 @@ impl Shipper {
         }
         let catalog = &self.listing.catalog;
         let marked = catalog.markers.last().map(|marker| marker.timeline);
-        let newest = catalog.histories.keys().next_back().copied().max(marked);
-        let after_ms = newest.max(self.status.history).map_or(0, |newest| newest.start_ms + 1);
+        let newest = catalog.timelines.keys().next_back().copied().max(marked);
+        let after_ms = newest.max(self.status.timeline).map_or(0, |newest| newest.start_ms + 1);
         // After a timeline that is dated in the future, two clusters must not both choose the next name.
         let time_ms = self.time_ms();
         let start_ms = if time_ms < after_ms { after_ms + time_ms % 4096 } else { time_ms };
-        let timeline = History { start_ms, cluster: self.cluster };
+        let timeline = Timeline { start_ms, cluster: self.cluster };
         let at = self.state.applied.min(self.state.readable);
         let work = Work::Read { from: at, to: at, bytes_max: 1 };
         let call = Call::Begin { timeline, origins: self.origins() };
@@ -364,11 +365,11 @@ impl Shipper {
                 && is_alone(cluster)
                 && older.iter().all(|tip| tip.cluster != self.cluster)
         };
-        let recovered: Vec<History> =
+        let recovered: Vec<Timeline> =
             older.iter().copied().filter(|tip| is_recovered(tip.cluster)).collect();
-        let last = self.status.history.filter(|last| catalog.markers_of(*last).next().is_some());
+        let last = self.status.timeline.filter(|last| catalog.markers_of(*last).next().is_some());
         older.extend(last.filter(|last| !older.contains(last)));
-        let kind = |timeline: History| {
+        let kind = |timeline: Timeline| {
             let is_same_id = timeline.cluster == self.cluster;
             if is_same_id && (self.is_own(timeline) || is_on(Mutant::AnyTimelineSuperseded)) {
                 Kind::Continued
@@ -392,7 +393,7 @@ impl Shipper {
 
     /// Whether an ancestor's timeline has writes that the recovery has dropped. It may be their only copy, so it
     /// is not superseded until an operator agrees. An ancestor without a recovery point was overruled.
-    fn lacks_writes_of(&self, timeline: History) -> bool {
+    fn lacks_writes_of(&self, timeline: Timeline) -> bool {
         let points = &self.identity.points;
         points.get(&timeline.cluster).map_or(!points.is_empty(), |point| {
             self.listing.catalog.end_beyond(timeline, point).is_some()
@@ -401,7 +402,7 @@ impl Shipper {
 
     pub(super) fn begun(
         &mut self,
-        timeline: History,
+        timeline: Timeline,
         origins: &[Origin],
         entry: &Entry,
         now_ms: u64,
@@ -414,8 +415,8 @@ impl Shipper {
             Some(ActiveTimeline::new(timeline, RaftIndex(entry.index.saturating_sub(1)), markers));
         self.identity.own.insert(timeline);
         self.identity.accepts = false;
-        self.status.history = Some(timeline);
-        self.status.histories += 1;
+        self.status.timeline = Some(timeline);
+        self.status.timelines += 1;
         self.full_backup_at_ms = 0;
         self.put_markers(now_ms, out);
     }

@@ -7,7 +7,7 @@ use std::{
 
 use crate::{
     catalog::Catalog,
-    names::{History, Object, Segment},
+    names::{Object, Segment, Timeline},
 };
 
 /// The objects as last listed. A listing replaces the names after its starting point.
@@ -17,7 +17,7 @@ pub(super) struct Listing {
     /// The listed objects, without the corrupt segments.
     pub(super) catalog: Catalog,
     /// Listed segments that were found to be corrupt, with the reason.
-    pub(super) corrupt: BTreeMap<(History, Segment), String>,
+    pub(super) corrupt: BTreeMap<(Timeline, Segment), String>,
 }
 
 impl Listing {
@@ -35,7 +35,12 @@ impl Listing {
     }
 
     /// Records a corrupt segment; false if it is known or no longer listed.
-    pub(super) fn found_corrupt(&mut self, timeline: History, segment: Segment, why: &str) -> bool {
+    pub(super) fn found_corrupt(
+        &mut self,
+        timeline: Timeline,
+        segment: Segment,
+        why: &str,
+    ) -> bool {
         take(&mut self.catalog, timeline, &segment)
             && self.corrupt.insert((timeline, segment), why.to_owned()).is_none()
     }
@@ -49,8 +54,8 @@ impl Listing {
     }
 
     /// The segments of a timeline, split into those that a restore uses and those that others cover.
-    pub(super) fn layers(&self, timeline: History) -> Layers {
-        let segments = self.catalog.histories.get(&timeline).map(|contents| &contents.segments);
+    pub(super) fn layers(&self, timeline: Timeline) -> Layers {
+        let segments = self.catalog.timelines.get(&timeline).map(|contents| &contents.segments);
         let mut sorted: Vec<(Segment, u64)> =
             segments.into_iter().flatten().map(|(segment, bytes)| (*segment, *bytes)).collect();
         // Of two with the same entries, the one with later timestamps covers the other.
@@ -82,7 +87,7 @@ pub(super) struct Layers {
 }
 
 /// Removes a segment from a catalog, and returns whether it was there.
-fn take(catalog: &mut Catalog, timeline: History, segment: &Segment) -> bool {
-    let contents = catalog.histories.get_mut(&timeline);
+fn take(catalog: &mut Catalog, timeline: Timeline, segment: &Segment) -> bool {
+    let contents = catalog.timelines.get_mut(&timeline);
     contents.is_some_and(|contents| contents.segments.remove(segment).is_some())
 }

@@ -3,7 +3,7 @@
 use go_text::duration::GoDuration;
 
 use super::{Aspect, Doing, Problem, Shipper, Status};
-use crate::{lineage::Kind, names::History};
+use crate::{lineage::Kind, names::Timeline};
 
 impl Shipper {
     pub fn status(&self) -> Status {
@@ -49,7 +49,7 @@ impl Shipper {
     fn problems(&self, behind_ms: u64) -> Vec<Problem> {
         let mut problems = Vec::new();
         let mut add = |aspect, detail: &str| problems.push(Problem::new(aspect, detail));
-        let is_restorable = self.status.base_time_ms > 0;
+        let is_restorable = self.status.full_backup_time_ms > 0;
         if !is_restorable {
             let why = match self.listed_ms {
                 None => "the backup has not been listed yet",
@@ -95,14 +95,14 @@ impl Shipper {
             || self.safeguard_problems().iter().any(|problem| problem.aspect != Aspect::Location)
     }
 
-    pub(super) fn note_other_timelines(&mut self, timelines: &[History]) {
-        let describe = |it: &History| (*it, self.listing.catalog.last_revision(*it));
+    pub(super) fn note_other_timelines(&mut self, timelines: &[Timeline]) {
+        let describe = |it: &Timeline| (*it, self.listing.catalog.last_revision(*it));
         self.status.other_timelines = timelines.iter().map(describe).collect();
     }
 
-    fn describe_rival(&self, rival: History) -> String {
+    fn describe_rival(&self, rival: Timeline) -> String {
         let catalog = &self.listing.catalog;
-        let own = self.status.history.map(|own| catalog.lineage(own)).unwrap_or_default();
+        let own = self.status.timeline.map(|own| catalog.lineage(own)).unwrap_or_default();
         let mut origins = own.into_iter().flat_map(|timeline| catalog.origins(timeline));
         let why = match origins.find(|origin| origin.predecessor == Some(rival)) {
             Some(origin) if origin.kind == Kind::Behind => {

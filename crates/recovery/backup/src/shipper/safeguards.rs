@@ -6,20 +6,20 @@
 //! a restart.
 
 use super::{Aspect, Problem, Settings, Shipper, health::Safeguards};
-use crate::{lineage::Fact, names::History, plan::Moment};
+use crate::{lineage::Fact, names::Timeline, plan::Moment};
 
 /// The shortest interval between the listings of a follower that has no restore point.
 const SEARCH_MS: u64 = 1000;
 
 impl Shipper {
     /// Sets the last [`super::Status::backed_up`] of this data directory at this backup URL.
-    pub fn with_backed_up(mut self, timeline: Option<History>) -> Shipper {
+    pub fn with_backed_up(mut self, timeline: Option<Timeline>) -> Shipper {
         self.status.backed_up = timeline.filter(|timeline| timeline.cluster == self.cluster);
         self
     }
 
     /// Sets the last [`super::Status::encrypted`] of this data directory.
-    pub fn with_encrypted(mut self, timeline: Option<History>) -> Shipper {
+    pub fn with_encrypted(mut self, timeline: Option<Timeline>) -> Shipper {
         self.status.encrypted = timeline;
         self
     }
@@ -29,9 +29,11 @@ impl Shipper {
     pub(super) fn find_vanished(&mut self) {
         let Some(timeline) = self.status.backed_up else { return };
         let catalog = &self.listing.catalog;
-        let mut later = catalog.histories.range(timeline..);
+        let mut later = catalog.timelines.range(timeline..);
         let remains = catalog.key(timeline).is_some()
-            || later.any(|(it, contents)| it.cluster == self.cluster && !contents.bases.is_empty());
+            || later.any(|(it, contents)| {
+                it.cluster == self.cluster && !contents.full_backups.is_empty()
+            });
         if remains || self.safeguards.vanished_ms.is_some() {
             return;
         }
@@ -63,7 +65,7 @@ impl Shipper {
     }
 
     /// Updates the safeguards for the timeline that has the restore point.
-    pub(super) fn note_restore_point(&mut self, timeline: Option<History>) {
+    pub(super) fn note_restore_point(&mut self, timeline: Option<Timeline>) {
         let (catalog, guards) = (&self.listing.catalog, &mut self.safeguards);
         if std::mem::replace(&mut guards.has_point, timeline.is_some()) != timeline.is_some() {
             guards.steady_since_ms = self.tick_ms;
@@ -74,7 +76,7 @@ impl Shipper {
         let is_new = std::mem::replace(&mut guards.failed_ms, failed_ms) != failed_ms
             && self.errors.get(Aspect::Verify).is_none();
         self.wants_full_backup |=
-            is_new && self.state.leads && failed_ms > Some(self.status.base_time_ms);
+            is_new && self.state.leads && failed_ms > Some(self.status.full_backup_time_ms);
         if timeline.is_some() {
             self.status.backed_up = timeline;
             if self.active.as_ref().is_none_or(|active| active.markers.is_subset(&catalog.markers))
@@ -129,7 +131,7 @@ impl Shipper {
     }
 
     /// Whether a timeline is older than an encrypted one that has vanished.
-    pub(super) fn precedes_encrypted(&self, timeline: History) -> bool {
+    pub(super) fn precedes_encrypted(&self, timeline: Timeline) -> bool {
         let vanished =
             self.status.encrypted.filter(|seen| self.listing.catalog.key(*seen).is_none());
         Some(timeline) < vanished

@@ -24,7 +24,7 @@ pub struct Settings {
     /// The time limit of a request, long enough for a segment on a slow connection.
     pub request_ms: u64,
     /// The time limit of a full backup, a verification or an audit, in addition to the time for its bytes.
-    pub base_ms: u64,
+    pub full_backup_limit_ms: u64,
     /// The first and the longest pause after a failure; it doubles with each failure.
     pub pause_ms: (u64, u64),
     /// The lag, beyond `cut_ms`, that is reported. With `follow_ms` it stays below a minute.
@@ -33,9 +33,9 @@ pub struct Settings {
     /// after this time, they are another cluster's.
     pub doubt_ms: u64,
     /// The interval between full backups, which bounds the entries that a restore replays.
-    pub base_every_ms: u64,
+    pub full_backup_every_ms: u64,
     /// A full backup is also taken when the segments after the last one are larger than it and than this.
-    pub base_after_bytes: u64,
+    pub full_backup_after_bytes: u64,
     /// The size to which the WAL may grow while uploads fail (`--backup-wal-limit`).
     pub log_bytes_max: u64,
     /// The interval between verifications (`--backup-verify-interval`); 0 disables them.
@@ -73,12 +73,12 @@ impl Default for Settings {
             audit_ms: 3_600_000,
             listed_max: 2_000,
             request_ms: 60_000,
-            base_ms: 3_600_000,
+            full_backup_limit_ms: 3_600_000,
             pause_ms: (500, 30_000),
             lag_max_ms: 25_000,
             doubt_ms: 10_000,
-            base_every_ms: 24 * 3_600_000,
-            base_after_bytes: 256 << 20,
+            full_backup_every_ms: 24 * 3_600_000,
+            full_backup_after_bytes: 256 << 20,
             log_bytes_max: 4 << 30,
             verify_every_ms: 24 * 3_600_000,
             verify_first_ms: 600_000,

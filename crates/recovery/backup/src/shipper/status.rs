@@ -3,7 +3,7 @@
 
 use api::ids::RaftIndex;
 
-use crate::names::History;
+use crate::names::Timeline;
 
 /// The state of the backup. Counters start with the process.
 ///
@@ -14,13 +14,13 @@ use crate::names::History;
 pub struct Status {
     pub doing: Doing,
     /// The timeline of this cluster.
-    pub history: Option<History>,
+    pub timeline: Option<Timeline>,
     /// The last timeline in which this member has seen a full backup of this cluster.
-    pub backed_up: Option<History>,
+    pub backed_up: Option<Timeline>,
     /// The last encrypted timeline that this member has seen, until it sees the backup continue without encryption.
-    pub encrypted: Option<History>,
+    pub encrypted: Option<Timeline>,
     /// The timelines that this cluster does not continue, each with the revision that it has reached.
-    pub other_timelines: Vec<(History, i64)>,
+    pub other_timelines: Vec<(Timeline, i64)>,
     /// The fingerprint of this member's encryption keys; 0 if it has none.
     pub key: u64,
     /// Whether this member has had a restore point, or has lacked one, for longer than all members need to
@@ -38,7 +38,7 @@ pub struct Status {
     /// has been waiting by now if that is overdue.
     pub behind_ms: u64,
     /// The time of the restore point's full backup, in Unix milliseconds; 0 if there is none.
-    pub base_time_ms: u64,
+    pub full_backup_time_ms: u64,
     /// The periods of this cluster's timelines that can be restored, oldest first, each from its first to
     /// its last Unix millisecond.
     pub periods: Vec<(u64, u64)>,
@@ -58,7 +58,7 @@ pub struct Status {
     /// Their size before compression.
     pub bytes: u64,
     /// Full backups taken.
-    pub bases: u64,
+    pub full_backups: u64,
     /// Segments that were merged into larger ones.
     pub merged: u64,
     pub deleted: u64,
@@ -68,7 +68,7 @@ pub struct Status {
     pub lost: u64,
     pub last_loss: String,
     /// Timelines started.
-    pub histories: u64,
+    pub timelines: u64,
     /// Requests that failed or timed out.
     pub failures: u64,
     /// The longest current series of failures of one kind of operation.

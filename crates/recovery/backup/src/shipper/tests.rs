@@ -18,7 +18,7 @@ use super::*;
 use crate::{
     catalog::Catalog,
     merge::Policy,
-    names::{Base, Object, Proof},
+    names::{FullBackup, Object, Verification},
     pack,
     plan::{Plan, Target},
     segment::{Frame, Segment},
@@ -183,17 +183,17 @@ impl Bench {
         self.shipper.handle(event, self.now_ms, &mut requests);
         while let Some(request) = requests.pop() {
             let stalls = (self.stalls)(&request.work);
-            let Some(answer) = self.execute_unless(stalls, request.work) else { continue };
+            let Some(response) = self.execute_unless(stalls, request.work) else { continue };
             if self.has_clock {
                 let time = Event::StorageTime(CLOCK_MS + self.now_ms);
                 self.shipper.handle(time, self.now_ms, &mut requests);
             }
-            let done = Event::Done { number: request.number, answer };
+            let done = Event::Done { number: request.number, response };
             self.shipper.handle(done, self.now_ms, &mut requests);
         }
     }
 
-    fn execute_unless(&mut self, stalls: bool, work: Work) -> Option<Answer> {
+    fn execute_unless(&mut self, stalls: bool, work: Work) -> Option<Response> {
         self.asked.push(match &work {
             Work::Read { .. } => 'r',
             Work::List { .. } => 'l',
@@ -202,21 +202,21 @@ impl Bench {
             Work::Put { .. } => 'p',
             Work::Store { .. } => 's',
             Work::Delete { .. } => 'd',
-            Work::Base { .. } => 'b',
+            Work::FullBackup { .. } => 'b',
         });
         (!stalls).then(|| self.execute(work))
     }
 
-    fn execute(&mut self, work: Work) -> Answer {
+    fn execute(&mut self, work: Work) -> Response {
         if (self.refuses)(&work) {
-            return Answer::Failed("not today".to_owned());
+            return Response::Failed("not today".to_owned());
         }
         let lies = (self.lies)(&work);
         match work {
             Work::Read { from, to, bytes_max } => {
                 let mut bytes = 0;
                 if from.0 < self.first {
-                    return Answer::Gone;
+                    return Response::Gone;
                 }
                 let entries = self.log[from.0 as usize - 1..to.0 as usize].iter();
                 let enough = |entry: &&Entry| {
@@ -224,17 +224,17 @@ impl Bench {
                     bytes += entry.data.len();
                     more
                 };
-                Answer::Entries(entries.take_while(enough).cloned().collect())
+                Response::Entries(entries.take_while(enough).cloned().collect())
             }
             Work::List { after } => {
                 let found = self.bucket.range(after..);
                 let found: Vec<_> = found.map(|(name, b)| (name.clone(), b.len() as u64)).collect();
                 self.traffic.lists += 1 + found.len() as u64 / 1000;
-                Answer::Listing(found)
+                Response::Listing(found)
             }
-            Work::Copy { history, chain, into } => {
-                self.download(chain.iter().map(|segment| Object::Segment(history, *segment)));
-                let name = |segment| Object::Segment(history, segment).to_string();
+            Work::Copy { timeline, chain, into } => {
+                self.download(chain.iter().map(|segment| Object::Segment(timeline, *segment)));
+                let name = |segment| Object::Segment(timeline, segment).to_string();
                 let open = |segment| {
                     let found = self.bucket.get(&name(segment)).map(|bytes| &bytes[..]);
                     found.ok_or(std::io::ErrorKind::NotFound.into())
@@ -247,17 +247,19 @@ impl Bench {
                 if let Some(into) = into {
                     self.store(name(into), merged.into());
                 }
-                Answer::Done
+                Response::Done
             }
             Work::Verify(plan) => {
-                let Plan { history, base, .. } = *plan;
-                let segments = plan.segments.iter().map(|(it, _)| Object::Segment(history, *it));
-                self.download(
-                    segments.chain([Object::Info(history, base), Object::Image(history, base)]),
-                );
-                let proof = Proof { time_ms: self.wall_ms(), base, is_restored: true };
-                self.store(Object::Proof(history, proof).to_string(), Bytes::new());
-                Answer::Done
+                let Plan { timeline, full_backup, .. } = *plan;
+                let segments = plan.segments.iter().map(|(it, _)| Object::Segment(timeline, *it));
+                self.download(segments.chain([
+                    Object::Info(timeline, full_backup),
+                    Object::Snapshot(timeline, full_backup),
+                ]));
+                let verification =
+                    Verification { time_ms: self.wall_ms(), full_backup, is_restored: true };
+                self.store(Object::Verification(timeline, verification).to_string(), Bytes::new());
+                Response::Done
             }
             Work::Put { name, bytes } => {
                 let pack = pack::stored(&name, bytes);
@@ -265,29 +267,32 @@ impl Bench {
                 if !lies {
                     self.store(name, pack.clone());
                 }
-                Answer::Stored(pack)
+                Response::Stored(pack)
             }
             Work::Store { name, bytes } => {
                 if !lies {
                     self.store(name, bytes);
                 }
-                Answer::Done
+                Response::Done
             }
-            Work::Delete { names } if lies => Answer::Deleted { refused: names.len() },
+            Work::Delete { names } if lies => Response::Deleted { refused: names.len() },
             Work::Delete { names } => {
                 self.traffic.deletes += names.len() as u64;
                 names.iter().for_each(|name| drop(self.bucket.remove(name)));
-                Answer::Deleted { refused: 0 }
+                Response::Deleted { refused: 0 }
             }
-            Work::Base { history, clock_ahead_ms } => {
+            Work::FullBackup { timeline, clock_ahead_ms } => {
                 let index = RaftIndex(self.log.len() as u64);
                 let (term, revision) = (Term(self.term), index.0 as i64);
                 let time_ms = self.wall_ms().saturating_add_signed(-clock_ahead_ms);
-                let base = Base { index, term, revision, time_ms };
-                self.store(Object::Image(history, base).to_string(), vec![0; 5000].into());
-                self.download([Object::Image(history, base)].into_iter());
-                self.store(Object::Info(history, base).to_string(), Bytes::new());
-                Answer::Base(base)
+                let full_backup = FullBackup { index, term, revision, time_ms };
+                self.store(
+                    Object::Snapshot(timeline, full_backup).to_string(),
+                    vec![0; 5000].into(),
+                );
+                self.download([Object::Snapshot(timeline, full_backup)].into_iter());
+                self.store(Object::Info(timeline, full_backup).to_string(), Bytes::new());
+                Response::FullBackup(full_backup)
             }
         }
     }
@@ -300,7 +305,7 @@ impl Bench {
     fn segments(&self, plan: &Plan) -> Vec<Segment> {
         let mut segments = Vec::new();
         for (name, _) in &plan.segments {
-            let bytes = &self.bucket[&Object::Segment(plan.history, *name).to_string()];
+            let bytes = &self.bucket[&Object::Segment(plan.timeline, *name).to_string()];
             let mut parts = pack::Parts::new(*name, &bytes[..]);
             while let Some(part) = parts.read().unwrap() {
                 segments.push(Segment::read(Bytes::copy_from_slice(part)).unwrap());
@@ -311,14 +316,14 @@ impl Bench {
 
     /// Returns the last entry that a restore would reach, and the start time of its timeline.
     fn end(&self) -> (u64, u64) {
-        let plan = self.catalog().plan(Target::Latest, self.shipper.status().history).unwrap();
+        let plan = self.catalog().plan(Target::Latest, self.shipper.status().timeline).unwrap();
         assert!(plan.is_reached, "{plan:?}");
-        let mut at = plan.base.index;
+        let mut at = plan.full_backup.index;
         for segment in self.segments(&plan) {
             assert!(segment.first() <= at.next());
             at = segment.last().index;
         }
-        (at.0, plan.history.start_ms - CLOCK_MS)
+        (at.0, plan.timeline.start_ms - CLOCK_MS)
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     lineage::Marker,
     merge,
-    names::{History, Object, Segment},
+    names::{Object, Segment, Timeline},
     plan::Target,
     retention,
 };
@@ -52,7 +52,7 @@ pub(super) struct Upkeep {
     verify_at_ms: u64,
     /// The names of all segments that this member has found corrupt. A deletion can take effect long after it
     /// was sent, so a segment that is stored again under such a name does not replace its parts.
-    pub(super) condemned: BTreeSet<(History, Segment)>,
+    pub(super) condemned: BTreeSet<(Timeline, Segment)>,
 }
 
 impl Upkeep {
@@ -69,7 +69,7 @@ impl Shipper {
         else {
             return;
         };
-        let timeline = active.history;
+        let timeline = active.timeline;
         let may_delete = self.upkeep.locked_until_ms <= now_ms;
         // Nothing is deleted before this member has read what replaces it.
         let replaces = |it: &Segment| {
@@ -106,7 +106,7 @@ impl Shipper {
         }
     }
 
-    fn merge(&mut self, timeline: History, layers: &Layers, now_ms: u64, out: &mut Vec<Request>) {
+    fn merge(&mut self, timeline: Timeline, layers: &Layers, now_ms: u64, out: &mut Vec<Request>) {
         // An older listing cannot show the result of the last merge.
         if self.upkeep.merged_ms > self.listed_ms || now_ms < self.upkeep.merge_at_ms {
             return;
@@ -141,14 +141,15 @@ impl Shipper {
         self.list_at_ms = now_ms;
         if let Some(active) = self.active.as_ref().filter(|_| is_on(Mutant::PartsDeletedUnverified))
         {
-            let names = parts.iter().map(|part| Object::Segment(active.history, *part).to_string());
+            let names =
+                parts.iter().map(|part| Object::Segment(active.timeline, *part).to_string());
             self.upkeep.covered.extend(names);
             self.delete(now_ms, out);
         }
     }
 
     /// Returns the segments whose entries are safe elsewhere.
-    fn redundant(&self, timeline: History, layers: &Layers) -> VecDeque<String> {
+    fn redundant(&self, timeline: Timeline, layers: &Layers) -> VecDeque<String> {
         let Some(active) = &self.active else { return VecDeque::new() };
         let covered = layers.covered.iter().filter(|(_, by)| {
             active.read.contains(by) && !self.upkeep.condemned.contains(&(timeline, *by))
@@ -173,7 +174,7 @@ impl Shipper {
     }
 
     /// Finds the expired objects after an audit, unless the clock or the lineage is in doubt.
-    fn retain(&mut self, timeline: History) {
+    fn retain(&mut self, timeline: Timeline) {
         if !self.upkeep.is_audited || !self.upkeep.is_marked || self.clocks.ahead_ms() != 0 {
             return;
         }
@@ -220,7 +221,7 @@ impl Shipper {
 
     /// Verifies the latest state if that is due. Each verification leaves a marker, so the schedule survives
     /// restarts and leader changes.
-    fn verify(&mut self, timeline: History, now_ms: u64, out: &mut Vec<Request>) {
+    fn verify(&mut self, timeline: Timeline, now_ms: u64, out: &mut Vec<Request>) {
         let (catalog, every_ms) = (&self.listing.catalog, self.settings.verify_every_ms);
         if every_ms == 0
             || now_ms < self.upkeep.verify_at_ms
@@ -232,7 +233,7 @@ impl Shipper {
         let (own, time_ms) = (BTreeSet::from([timeline]), self.state.time_ms + TOLERANCE_MS);
         let (since_ms, wait_ms) =
             match retention::newest_verification(catalog, &own, false, time_ms) {
-                Some(proof) => (proof.time_ms, every_ms),
+                Some(verification) => (verification.time_ms, every_ms),
                 None => (timeline.start_ms, self.settings.verify_first_ms.min(every_ms)),
             };
         if self.state.time_ms.abs_diff(since_ms) < wait_ms {
@@ -242,9 +243,13 @@ impl Shipper {
         let plan = catalog.plan(Target::Latest, Some(timeline));
         let Some(plan) = plan.ok().filter(|plan| plan.is_reached) else { return };
         let segments = plan.segments.iter().map(|(it, _)| Object::Segment(timeline, *it));
-        let base = [Object::Info(timeline, plan.base), Object::Image(timeline, plan.base)];
-        self.upkeep.pinned = segments.chain(base).map(|object| object.to_string()).collect();
-        let deadline_ms = now_ms + self.settings.base_ms + Settings::transfer_ms(plan.bytes());
+        let full_backup = [
+            Object::Info(timeline, plan.full_backup),
+            Object::Snapshot(timeline, plan.full_backup),
+        ];
+        self.upkeep.pinned = segments.chain(full_backup).map(|object| object.to_string()).collect();
+        let deadline_ms =
+            now_ms + self.settings.full_backup_limit_ms + Settings::transfer_ms(plan.bytes());
         self.calls.ask(Call::Verify, Work::Verify(Box::new(plan)), deadline_ms, out);
     }
 
@@ -261,13 +266,13 @@ impl Shipper {
 
     /// Takes the times of the last verifications from the listing. Only those of the timeline that has the
     /// restore point count, because the others read different objects.
-    pub(super) fn note_verifications(&mut self, timeline: Option<History>) {
-        let own: BTreeSet<History> = timeline.into_iter().collect();
+    pub(super) fn note_verifications(&mut self, timeline: Option<Timeline>) {
+        let own: BTreeSet<Timeline> = timeline.into_iter().collect();
         let time_ms = self.state.time_ms.max(self.time_ms()) + TOLERANCE_MS;
         let [checked_ms, restored_ms] = [false, true].map(|only_restores| {
-            let proof =
+            let verification =
                 retention::newest_verification(&self.listing.catalog, &own, only_restores, time_ms);
-            proof.map_or(0, |proof| proof.time_ms)
+            verification.map_or(0, |verification| verification.time_ms)
         });
         if checked_ms > self.status.checked_ms {
             self.errors.clear(Aspect::Verify);

@@ -1,7 +1,7 @@
 //! Decides whether an etcd release can start from a backend and its WAL, and what the export must
 //! write for it.
 
-use crate::{log::Log, standing::Position};
+use crate::{log::Log, member_report::Position};
 use api::{
     etcdserverpb::InternalRaftRequest,
     ids::{ClusterId, MemberId, Term},

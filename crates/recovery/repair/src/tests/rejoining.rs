@@ -11,16 +11,16 @@ use prost::Message;
 use super::{at, cluster, peer, waits};
 use crate::{
     fence::{Claim, are_twins, claim, yields_to},
-    healing::{self, Answer, Step},
+    healing::{self, Decision, Step},
     loss::{Loss, Summary, assess},
-    plan::{Wishes, plan},
+    member_report::{Activity, MemberReport, Position, State},
+    plan::{PlanOptions, plan},
     record::Recovery,
     rejoin::{self, EmptyStart, empty_start},
-    standing::{Activity, Position, Standing, State},
 };
 
 /// Returns a member of the cluster that results from these recoveries of cluster 9: (new ID, time).
-fn recovered(steps: &[(u64, u64)]) -> Standing {
+fn recovered(steps: &[(u64, u64)]) -> MemberReport {
     let mut one = at(1, 2, 9);
     for &(to, decided_ms) in steps {
         one.recoveries.push(Recovery { from: one.cluster, to, decided_ms, ..Recovery::default() });
@@ -54,21 +54,21 @@ fn of_two_clusters_with_a_common_origin_exactly_one_yields() {
     }
     assert!(are_twins(&all[1], &all[3]) && yields_to(&all[3], &all[1]), "the earlier one wins");
     assert!(yields_to(&all[1], &all[5]) && yields_to(&all[4], &all[5]), "unless it is overruled");
-    let unrelated = Standing { cluster: 77, ..at(1, 2, 9) };
+    let unrelated = MemberReport { cluster: 77, ..at(1, 2, 9) };
     assert!(all.iter().all(|one| !yields_to(one, &unrelated) && !yields_to(&unrelated, one)));
 }
 
 #[test]
 fn a_cluster_does_not_yield_to_its_own_member_that_reports_no_recoveries() {
     let intact = recovered(&[(20, 5), (30, 9)]);
-    let corrupt = Standing { recoveries: Vec::new(), ..intact.clone() };
+    let corrupt = MemberReport { recoveries: Vec::new(), ..intact.clone() };
     assert!(!yields_to(&intact, &corrupt) && !yields_to(&corrupt, &intact));
 }
 
 #[test]
 fn of_two_survivors_with_an_order_only_one_proceeds() {
-    let order = |id| plan(&[at(id, 2, 9)], Wishes::default(), 1).unwrap().order;
-    let doing = |id, activity| [Standing { activity, ..at(id, 2, 9) }];
+    let order = |id| plan(&[at(id, 2, 9)], PlanOptions::default(), 1).unwrap().order;
+    let doing = |id, activity| [MemberReport { activity, ..at(id, 2, 9) }];
     assert_eq!(claim(&order(2), &doing(1, Activity::Claiming)), Claim::LostTo(1));
     assert_eq!(claim(&order(1), &doing(2, Activity::Claiming)), Claim::Undecided);
     assert_eq!(claim(&order(1), &doing(2, Activity::Recovering)), Claim::LostTo(2));
@@ -100,7 +100,8 @@ fn writes_after_or_diverging_from_the_recovery_point_are_counted() {
         ..Recovery::default()
     };
     let lost = |log: Option<Summary>, commit, winner: &[Recovery]| {
-        let own = Standing { commit, applied: commit, revision: commit as i64 + 1, ..at(2, 0, 0) };
+        let own =
+            MemberReport { commit, applied: commit, revision: commit as i64 + 1, ..at(2, 0, 0) };
         let Loss { writes, unconfirmed, is_partial } = assess(&own, log.as_ref(), winner);
         (writes, unconfirmed, is_partial)
     };
@@ -132,10 +133,10 @@ fn recover(mut members: Membership) -> (Vec<Recovery>, Membership) {
     (vec![Recovery { expected, removed, ..Recovery::default() }], members)
 }
 
-fn ask(record: &[Recovery], members: &mut Membership, old: u64) -> Answer {
+fn ask(record: &[Recovery], members: &mut Membership, old: u64) -> Decision {
     loop {
         match rejoin::next_step(record, members, &peer(old).urls) {
-            Step::Answer(answer) => return answer,
+            Step::Respond(answer) => return answer,
             Step::Propose(change) => {
                 members.apply(&members.validate(&change).unwrap(), &mut vec![])
             }
@@ -144,9 +145,9 @@ fn ask(record: &[Recovery], members: &mut Membership, old: u64) -> Answer {
 }
 
 fn join(record: &[Recovery], members: &mut Membership, old: u64) -> MemberId {
-    let Answer::Join { heir, .. } = ask(record, members, old) else { panic!("m{old} waits") };
-    members.set_attributes(MemberId(heir), "started", &[], &mut Vec::new());
-    MemberId(heir)
+    let Decision::Join { new_id, .. } = ask(record, members, old) else { panic!("m{old} waits") };
+    members.set_attributes(MemberId(new_id), "started", &[], &mut Vec::new());
+    MemberId(new_id)
 }
 
 #[test]
@@ -157,13 +158,13 @@ fn members_rejoin_one_at_a_time_as_learners_and_only_once() {
         let new = join(&record, &mut members, old);
         assert_eq!(healing::awaited_vote(&members, new), Some(MemberId(old)));
         assert!(waits(ask(&record, &mut members, old + 1), "must finish rejoining first"));
-        assert_eq!(ask(&record, &mut members, old), Answer::Gone, "it has lost its data again");
+        assert_eq!(ask(&record, &mut members, old), Decision::Gone, "it has lost its data again");
         members.apply(&Change::Promote(new), &mut Vec::new());
     }
     let learner = join(&record, &mut members, 6);
     assert_eq!(healing::awaited_vote(&members, learner), None);
     assert_eq!(rejoin::expected(&record, &members), []);
-    assert_eq!(ask(&record, &mut members, 7), Answer::Gone);
+    assert_eq!(ask(&record, &mut members, 7), Decision::Gone);
 }
 
 #[test]
@@ -185,27 +186,28 @@ fn a_member_is_no_longer_expected_once_the_operator_has_taken_over() {
 
 #[test]
 fn an_empty_member_rejoins_only_a_recovered_cluster_that_expects_it() {
-    let decide =
-        |has_waited, others: &[Standing]| empty_start(&peer(2).urls, Some(9), has_waited, others);
-    let fresh = Standing { state: State::Running, ..at(1, 2, 9) };
+    let decide = |has_waited, others: &[MemberReport]| {
+        empty_start(&peer(2).urls, Some(9), has_waited, others)
+    };
+    let fresh = MemberReport { state: State::Running, ..at(1, 2, 9) };
     let client_urls = [(2, vec!["http://m2:2".to_owned()])].into();
-    let old = Standing { client_urls, ..fresh.clone() };
-    let new = Standing { state: State::Running, ..recovered(&[(20, 5)]) };
+    let old = MemberReport { client_urls, ..fresh.clone() };
+    let new = MemberReport { state: State::Running, ..recovered(&[(20, 5)]) };
     assert_eq!(decide(false, &[]), EmptyStart::Ordinary);
     assert_eq!(decide(false, &[fresh]), EmptyStart::Ordinary);
     assert_eq!(
-        decide(true, &[Standing { state: State::Serving, ..old.clone() }]),
+        decide(true, &[MemberReport { state: State::Serving, ..old.clone() }]),
         EmptyStart::Ordinary
     );
     assert_eq!(decide(false, &[old]), EmptyStart::Wait);
     // While the survivor restarts, two empty members must not form a cluster.
     assert_eq!(decide(true, &[]), EmptyStart::Wait);
     assert_eq!(
-        decide(false, &[Standing { activity: Activity::Empty, ..Standing::default() }]),
+        decide(false, &[MemberReport { activity: Activity::Empty, ..MemberReport::default() }]),
         EmptyStart::Wait
     );
     assert_eq!(
-        decide(false, &[Standing { expected: vec![peer(2)], ..new.clone() }]),
+        decide(false, &[MemberReport { expected: vec![peer(2)], ..new.clone() }]),
         EmptyStart::Rejoin(20)
     );
     assert_eq!(decide(true, &[new]), EmptyStart::Refuse(20));

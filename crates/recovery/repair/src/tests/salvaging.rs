@@ -72,7 +72,7 @@ fn any_one_or_two_corrupt_rows_cost_only_the_values_in_them() {
     for corrupt in rows().flat_map(|one| rows().map(move |other| [one, other])) {
         let backend = whole.fork();
         for (bucket, at) in corrupt {
-            assert!(backend.damage_row(bucket, &keys[at]));
+            assert!(backend.corrupt_row(bucket, &keys[at]));
         }
         let salvage = survey(&backend).unwrap();
         backend.commit(&salvage.ops).unwrap();
@@ -115,7 +115,7 @@ fn rows_that_the_cluster_depends_on_are_never_dropped() {
     ] {
         let (backend, _) = written();
         backend.commit(&[Op::Put { bucket, key: key.into(), value: "value".into() }]).unwrap();
-        assert!(backend.damage_row(bucket, key.as_bytes()));
+        assert!(backend.corrupt_row(bucket, key.as_bytes()));
         match survey(&backend) {
             Ok(salvage) => {
                 assert!(!is_essential, "{:?}", salvage.rows);

@@ -368,7 +368,7 @@ flags! {
          of a login.";
         "auth-token-ttl" => auth_token_ttl: u64 = 300, Uint("uint"), AS_IN_ETCD,
         "Time in seconds after which an unused simple token expires.";
-        "watch-requires-permission" => watch_needs_right: bool = false, Bool, Extension,
+        "watch-requires-permission" => watch_requires_permission: bool = false, Bool, Extension,
         "Cancel a watch when its user loses read permission for the watched keys. By default, as \
          in etcd, permissions are checked only when a watch is created.",
         Same;

@@ -13,7 +13,7 @@ use config::GoDuration;
 use prometheus::IntCounter;
 use prost::Message;
 
-use super::calls::{Answered, Asked, Record};
+use super::calls::{CallRequest, Record, ResponseSummary};
 use crate::telemetry::describe;
 
 /// The number of operations in a request, its size and its description.
@@ -29,13 +29,13 @@ pub fn log_call(call: &Record, limit: Duration) {
     if took <= limit && !tracing::enabled!(tracing::Level::DEBUG) {
         return;
     }
-    let (path, ends, answered) = (call.method(), call.connection().ends(), call.answered());
-    let figures = call.asked().and_then(|asked| figures(asked, answered.as_ref()));
+    let (path, ends, response) = (call.method(), call.connection().ends(), call.response());
+    let figures = call.request().and_then(|request| figures(request, response.as_ref()));
     let counted = figures.is_some();
     let Figures { count, bytes, content } =
         figures.unwrap_or(Figures { count: -1, bytes: -1, content: String::new() });
-    let (response_count, response_bytes) = match answered.as_ref() {
-        Some(answered) if counted => (answered.count, call.cost().bytes_out as i64),
+    let (response_count, response_bytes) = match response.as_ref() {
+        Some(response) if counted => (response.count, call.cost().bytes_out as i64),
         None if counted => (0, 0),
         _ => (-1, -1),
     };
@@ -66,15 +66,15 @@ pub fn log_call(call: &Record, limit: Duration) {
 
 /// Returns the figures of the requests that etcd counts, which are those of the KV service except
 /// compactions.
-fn figures(asked: &Asked, answered: Option<&Answered>) -> Option<Figures> {
+fn figures(request: &CallRequest, response: Option<&ResponseSummary>) -> Option<Figures> {
     let of = |count, bytes: usize, content| Some(Figures { count, bytes: bytes as i64, content });
-    match asked {
-        Asked::Range(range) => of(0, range.encoded_len(), describe::range(range)),
-        Asked::Reads(txn) => transaction(txn, answered),
-        Asked::Proposal(data) => match InternalRaftRequest::decode(&data[..]).ok()? {
+    match request {
+        CallRequest::Range(range) => of(0, range.encoded_len(), describe::range(range)),
+        CallRequest::Reads(txn) => transaction(txn, response),
+        CallRequest::Proposal(data) => match InternalRaftRequest::decode(&data[..]).ok()? {
             InternalRaftRequest { put: Some(put), .. } => of_put(&put),
             InternalRaftRequest { delete_range: Some(delete), .. } => of_deletion(&delete),
-            InternalRaftRequest { txn: Some(txn), .. } => transaction(&txn, answered),
+            InternalRaftRequest { txn: Some(txn), .. } => transaction(&txn, response),
             _ => None,
         },
     }
@@ -91,11 +91,11 @@ fn of_deletion(delete: &DeleteRangeRequest) -> Option<Figures> {
 }
 
 /// Counts the branch that a transaction took, or nothing if it failed.
-fn transaction(txn: &TxnRequest, answered: Option<&Answered>) -> Option<Figures> {
-    let Some(answered) = answered else {
+fn transaction(txn: &TxnRequest, response: Option<&ResponseSummary>) -> Option<Figures> {
+    let Some(response) = response else {
         return Some(Figures { count: 0, bytes: 0, content: String::new() });
     };
-    let taken = if answered.succeeded { &txn.success } else { &txn.failure };
+    let taken = if response.succeeded { &txn.success } else { &txn.failure };
     let bytes: usize = taken.iter().map(RequestOp::encoded_len).sum();
     Some(Figures { count: taken.len() as i64, bytes: bytes as i64, content: describe::txn(txn) })
 }
@@ -131,8 +131,8 @@ mod tests {
 
     use super::*;
 
-    fn proposal(request: InternalRaftRequest) -> Asked {
-        Asked::Proposal(request.encode_to_vec().into())
+    fn proposal(request: InternalRaftRequest) -> CallRequest {
+        CallRequest::Proposal(request.encode_to_vec().into())
     }
 
     /// The numbers are those of etcd 3.7.1 for the same requests.
@@ -144,8 +144,8 @@ mod tests {
             lease: 119,
             ..PutRequest::default()
         };
-        let asked = proposal(InternalRaftRequest { put: Some(put), ..Default::default() });
-        let of = figures(&asked, None).unwrap();
+        let request = proposal(InternalRaftRequest { put: Some(put), ..Default::default() });
+        let of = figures(&request, None).unwrap();
         assert_eq!((of.count, of.bytes), (1, 14));
         assert_eq!(of.content, "key:\"nolease\" value_size:1 lease:119 ");
         let range = RangeRequest {
@@ -155,7 +155,7 @@ mod tests {
             revision: 2,
             ..RangeRequest::default()
         };
-        let of = figures(&Asked::Range(range), None).unwrap();
+        let of = figures(&CallRequest::Range(range), None).unwrap();
         assert_eq!((of.count, of.bytes), (0, 10));
         assert_eq!(of.content, "key:\"a\" range_end:\"b\" limit:3 revision:2");
         let compaction = Some(Default::default());
@@ -174,10 +174,10 @@ mod tests {
             })),
         };
         let txn = TxnRequest { failure: vec![op.clone(), op], ..TxnRequest::default() };
-        let answered = |succeeded| Answered { count: 0, succeeded, revision: 9 };
-        let of = transaction(&txn, Some(&answered(false))).unwrap();
+        let response = |succeeded| ResponseSummary { count: 0, succeeded, revision: 9 };
+        let of = transaction(&txn, Some(&response(false))).unwrap();
         assert_eq!((of.count, of.bytes), (2, 10));
-        let of = transaction(&txn, Some(&answered(true))).unwrap();
+        let of = transaction(&txn, Some(&response(true))).unwrap();
         assert_eq!((of.count, of.bytes), (0, 0));
         assert_eq!(transaction(&txn, None).unwrap().content, "");
     }

@@ -61,7 +61,7 @@ pub(crate) struct Wait<'a, T> {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Ended<T> {
     /// The result arrived.
-    Answered(T),
+    Completed(T),
     /// The deadline passed.
     Expired,
     /// The member stopped, so no result will arrive.
@@ -88,7 +88,7 @@ impl<T: Send + 'static> Waiters<T> {
 
     /// Delivers results, and discards those for which no task waits. Each thread that has waiting tasks
     /// is woken once.
-    pub(crate) fn answer(&self, results: impl IntoIterator<Item = (u64, T)>) {
+    pub(crate) fn deliver(&self, results: impl IntoIterator<Item = (u64, T)>) {
         let mut batch = JobBatch::default();
         for (id, result) in results {
             let waiter = self.shard(id).lock().remove(&id);
@@ -131,10 +131,10 @@ impl<T: Send + 'static> Waiters<T> {
 }
 
 impl<T> Wait<'_, T> {
-    /// Waits for the result from [`Waiters::answer`].
+    /// Waits for the result from [`Waiters::deliver`].
     pub(crate) async fn result(&mut self) -> Ended<T> {
         match (&mut self.receiver).await {
-            Ok(Some(result)) => Ended::Answered(result),
+            Ok(Some(result)) => Ended::Completed(result),
             Ok(None) => Ended::Expired,
             Err(_) => Ended::Dropped,
         }
@@ -156,10 +156,10 @@ mod tests {
         let waiters = Waiters::new();
         let mut wait = waiters.register(7, 100);
         assert!(waiters.waits(7));
-        waiters.answer([(8, "other")]);
+        waiters.deliver([(8, "other")]);
         assert!(waiters.waits(7));
-        waiters.answer([(9, "other"), (7, "mine")]);
-        assert_eq!(wait.result().await, Ended::Answered("mine"));
+        waiters.deliver([(9, "other"), (7, "mine")]);
+        assert_eq!(wait.result().await, Ended::Completed("mine"));
         drop(waiters.register(9, 100));
         assert!(!waiters.waits(9));
     }

@@ -21,7 +21,7 @@ impl Authenticator {
         let passwords = Passwords::new(checked_cost(config.bcrypt_cost()), threads);
         let trusts_certificates = config.client_tls().client_cert_auth;
         let logins = Semaphore::new(LOGINS_AT_ONCE_MAX);
-        let ends_watches = config.watch_needs_right();
+        let ends_watches = config.watch_requires_permission();
         Ok(Authenticator {
             status: proposer.status().clone(),
             proposer,

@@ -157,7 +157,7 @@ impl Authenticator {
     ) -> Outcome {
         let who = {
             let auth = self.status.shared().auth();
-            if auth.is_enabled() { auth.root() } else { Identity::nobody() }
+            if auth.is_enabled() { auth.root() } else { Identity::anonymous() }
         };
         let proposal = Proposal::from(request);
         self.proposer.check_pressure_on(&proposal)?;

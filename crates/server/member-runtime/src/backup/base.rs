@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use ::backup::{
     info::{self, Info},
-    names::{Base, History, Object},
+    names::{FullBackup, Object, Timeline},
 };
 use anyhow::{Context, Result, bail, ensure};
 use aws_lc_rs::digest::{self, SHA256};
@@ -30,14 +30,14 @@ const ATTEMPTS: usize = 5;
 pub(super) fn make(
     handle: &Handle,
     objects: &Objects,
-    history: History,
+    history: Timeline,
     clock_ahead_ms: i64,
     about: Info,
-) -> Result<Base> {
+) -> Result<FullBackup> {
     let (view, mut base, hash) = view(handle)?;
     base.time_ms = base.time_ms.saturating_add_signed(clock_ahead_ms.saturating_neg());
     let image = Image::plan_with_v2(&*view)?;
-    let name = Object::Image(history, base);
+    let name = Object::Snapshot(history, base);
     let writer = objects.write(name);
     let mut sealer = Sealer::new(&objects.keys, LEVEL, Hashed::new(writer))?;
     let mut sum = digest::Context::new(&SHA256);
@@ -100,7 +100,7 @@ pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result
 }
 
 /// Returns a read transaction that includes every applied entry, its position and its hash.
-fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, Base, HashKv)> {
+fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, FullBackup, HashKv)> {
     for _ in 0..ATTEMPTS {
         let near = handle.shared().store().revision();
         let began_ms = unix_ms();
@@ -114,7 +114,7 @@ fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, Base, HashKv)> {
         let compacted = schema::meta::read_scheduled_compact(&*view)?.unwrap_or(-1);
         match handle.shared().store().hash_kv(revision) {
             Ok(hash) if hash.compact_revision == compacted => {
-                return Ok((view, Base { index, term, revision, time_ms }, hash));
+                return Ok((view, FullBackup { index, term, revision, time_ms }, hash));
             }
             Ok(_) | Err(mvcc::ReadError::Compacted) => {}
             Err(error) => return Err(error).context("failed to hash the key space"),

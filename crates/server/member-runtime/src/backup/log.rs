@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ::backup::shipper::{Answer, LogState};
+use ::backup::shipper::{LogState, Response};
 use api::ids::RaftIndex;
 use wal::{Followed, Follower};
 
@@ -59,17 +59,17 @@ impl LogOnDisk {
     }
 
     /// Reads committed entries.
-    pub(super) fn read(&mut self, from: RaftIndex, to: RaftIndex, bytes_max: usize) -> Answer {
+    pub(super) fn read(&mut self, from: RaftIndex, to: RaftIndex, bytes_max: usize) -> Response {
         let follower = self.follower.take().filter(|follower| follower.next() == from);
         let new = || Follower::new(self.handle.fs.clone(), &self.dir, from);
         let mut follower = follower.unwrap_or_else(new);
         match follower.read(self.handle.progress().last_committed(), to, bytes_max) {
             Ok(Followed::Entries(entries)) => {
                 self.follower = Some(follower);
-                Answer::Entries(entries)
+                Response::Entries(entries)
             }
-            Ok(Followed::Gone) => Answer::Gone,
-            Err(error) => Answer::Failed(error.to_string()),
+            Ok(Followed::Gone) => Response::Gone,
+            Err(error) => Response::Failed(error.to_string()),
         }
     }
 }

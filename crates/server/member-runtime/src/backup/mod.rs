@@ -31,7 +31,7 @@ pub use ::backup::retention::Keep;
 use ::backup::{
     info::Info,
     lineage::RecoveryPoint,
-    shipper::{Answer, Doing, Event, Request, Settings, Shipper, Status, Work},
+    shipper::{Doing, Event, Request, Response, Settings, Shipper, Status, Work},
 };
 use anyhow::{Context, Result};
 use api::ids::{ClusterId, RaftIndex, Term};
@@ -265,7 +265,7 @@ impl Shipping {
                 match work {
                     Work::Read { from, to, bytes_max } => {
                         let result = self.log.read(from, to, bytes_max);
-                        events.push_back(Event::Done { number, answer: result });
+                        events.push_back(Event::Done { number, response: result });
                     }
                     work => self.begin(number, deadline_ms, work),
                 }
@@ -299,24 +299,29 @@ impl Shipping {
                 let _ended = messages.send(Message::Event(Event::Location(risk)));
             }
             let result = match work {
-                Work::List { after } => objects.list(&after).map(Answer::Listing),
-                Work::Put { name, bytes } => objects.put(&name, bytes).map(Answer::Stored),
-                Work::Store { name, bytes } => objects.store(&name, bytes).map(|()| Answer::Done),
-                Work::Copy { history, chain, into } => objects.copy(history, &chain, into),
-                Work::Delete { names } => objects.delete(&names),
-                Work::Base { history, clock_ahead_ms } => {
-                    base::make(&handle, &objects, history, clock_ahead_ms, base_info)
-                        .map(Answer::Base)
+                Work::List { after } => objects.list(&after).map(Response::Listing),
+                Work::Put { name, bytes } => objects.put(&name, bytes).map(Response::Stored),
+                Work::Store { name, bytes } => objects.store(&name, bytes).map(|()| Response::Done),
+                Work::Copy { timeline: history, chain, into } => {
+                    objects.copy(history, &chain, into)
                 }
-                Work::Verify(plan) => verifier.run(&handle, &objects, &plan).map(|()| Answer::Done),
+                Work::Delete { names } => objects.delete(&names),
+                Work::FullBackup { timeline: history, clock_ahead_ms } => {
+                    base::make(&handle, &objects, history, clock_ahead_ms, base_info)
+                        .map(Response::FullBackup)
+                }
+                Work::Verify(plan) => {
+                    verifier.run(&handle, &objects, &plan).map(|()| Response::Done)
+                }
                 Work::Read { .. } => unreachable!("the thread of the backup reads the log itself"),
             };
-            let result = result.unwrap_or_else(|error| Answer::Failed(format!("{error:#}")));
-            Some(Event::Done { number, answer: result })
+            let result = result.unwrap_or_else(|error| Response::Failed(format!("{error:#}")));
+            Some(Event::Done { number, response: result })
         });
         if let Err(error) = begun {
-            let result = Answer::Failed(format!("failed to start a thread: {error}"));
-            let _ended = self.messages.send(Message::Event(Event::Done { number, answer: result }));
+            let result = Response::Failed(format!("failed to start a thread: {error}"));
+            let _ended =
+                self.messages.send(Message::Event(Event::Done { number, response: result }));
         }
     }
 

@@ -10,9 +10,9 @@ use std::{
 };
 
 use ::backup::{
-    names::{self, History, Object, Segment},
+    names::{self, Object, Segment, Timeline},
     pack,
-    shipper::Answer,
+    shipper::Response,
 };
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -120,10 +120,10 @@ impl Objects {
     /// Verifies a chain of segments, and merges them into the segment `into` if that is given.
     pub(super) fn copy(
         &self,
-        history: History,
+        history: Timeline,
         chain: &[Segment],
         into: Option<Segment>,
-    ) -> Result<Answer> {
+    ) -> Result<Response> {
         let mut writer = into.map(|into| self.write(Object::Segment(history, into)));
         let mut nowhere = io::sink();
         let target = writer.as_mut().map_or(&mut nowhere as &mut dyn Write, |writer| writer);
@@ -145,11 +145,11 @@ impl Objects {
         if let Some(writer) = writer {
             self.wait(writer.into_inner().finish())?;
         }
-        Ok(Answer::Done)
+        Ok(Response::Done)
     }
 
-    pub(super) fn delete(&self, names: &[String]) -> Result<Answer> {
-        Ok(Answer::Deleted { refused: self.wait(self.bucket.delete(names))?.locked.len() })
+    pub(super) fn delete(&self, names: &[String]) -> Result<Response> {
+        Ok(Response::Deleted { refused: self.wait(self.bucket.delete(names))?.locked.len() })
     }
 
     /// Lists the names that sort after `after`.

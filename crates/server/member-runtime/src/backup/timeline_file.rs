@@ -9,7 +9,7 @@
 
 use std::{fs, path::PathBuf};
 
-use ::backup::{names::History, shipper::Status};
+use ::backup::{names::Timeline, shipper::Status};
 
 use crate::handle::Handle;
 
@@ -22,25 +22,25 @@ pub(super) struct TimelineFile {
     directory: PathBuf,
     /// The backup URL without its parameters.
     place: String,
-    pub(super) timeline: Option<History>,
+    pub(super) timeline: Option<Timeline>,
     /// The last timeline in which this member has seen a full backup at `place`.
-    pub(super) backed_up: Option<History>,
+    pub(super) backed_up: Option<Timeline>,
     /// See [`Status::encrypted`].
-    pub(super) encrypted: Option<History>,
+    pub(super) encrypted: Option<Timeline>,
 }
 
 impl TimelineFile {
     pub(super) fn open(handle: &Handle, place: &str) -> TimelineFile {
         let directory = handle.snap_dir().with_file_name("");
         let read = |name| fs::read_to_string(directory.join(name)).unwrap_or_default();
-        let timeline = History::parse(read(TIMELINE).trim());
-        let backed_up = read(SEEN).strip_suffix(&format!(" {place}\n")).and_then(History::parse);
-        let encrypted = History::parse(read(ENCRYPTED).trim());
+        let timeline = Timeline::parse(read(TIMELINE).trim());
+        let backed_up = read(SEEN).strip_suffix(&format!(" {place}\n")).and_then(Timeline::parse);
+        let encrypted = Timeline::parse(read(ENCRYPTED).trim());
         TimelineFile { directory, place: place.to_owned(), timeline, backed_up, encrypted }
     }
 
     pub(super) fn record(&mut self, status: &Status) {
-        if let Some(timeline) = status.history.filter(|new| self.timeline != Some(*new)) {
+        if let Some(timeline) = status.timeline.filter(|new| self.timeline != Some(*new)) {
             self.timeline = Some(timeline);
             tracing::info!(%timeline, "using a backup timeline");
             self.write(TIMELINE, &format!("{timeline}\n"));

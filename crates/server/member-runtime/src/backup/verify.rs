@@ -20,9 +20,9 @@ use ::backup::{
     catalog::Catalog,
     info::Info,
     lineage::{Fact, Marker},
-    names::{History, Object, Proof},
+    names::{Object, Timeline, Verification},
     plan::{Plan, Selection, Target},
-    shipper::Answer,
+    shipper::Response,
 };
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
@@ -87,7 +87,7 @@ impl Verifier {
     /// Verifies the newest state as well as this member can, and logs the result.
     pub(super) fn run(&self, handle: &Handle, objects: &Objects, plan: &Plan) -> Result<()> {
         let mut turn = self.turn.lock();
-        let (how, verified) = match self.attempt(handle, objects, plan.history, &mut turn) {
+        let (how, verified) = match self.attempt(handle, objects, plan.timeline, &mut turn) {
             Ok(Attempt::Skipped(why)) => {
                 if let Some(why) = why {
                     tracing::warn!("{why}; verifying the backup by checksums only");
@@ -96,7 +96,7 @@ impl Verifier {
             }
             Ok(Attempt::Restored) => ("restore", Ok(())),
             Ok(Attempt::Failed(error)) if !handle.progress().stopping() => {
-                if let Err(error) = record_failure(objects, plan.history) {
+                if let Err(error) = record_failure(objects, plan.timeline) {
                     tracing::warn!(
                         error = format!("{error:#}"),
                         "could not record the failed test restore in the backup"
@@ -119,7 +119,7 @@ impl Verifier {
         &self,
         handle: &Handle,
         objects: &Objects,
-        timeline: History,
+        timeline: Timeline,
         last: &mut Weak<AtomicBool>,
     ) -> Result<Attempt> {
         // The memory and the panic hook of an embedded member belong to another program.
@@ -150,7 +150,7 @@ impl Verifier {
     }
 
     /// Restores the latest state of a timeline, and records the success in the backup.
-    fn restore(&self, timeline: History, cancel: Arc<AtomicBool>) -> Result<Attempt> {
+    fn restore(&self, timeline: Timeline, cancel: Arc<AtomicBool>) -> Result<Attempt> {
         let failed = |failure| anyhow!("{failure}");
         let fetch = Fetch::open(&self.url, self.key_file.as_deref(), Reporter::SILENT);
         let (fetch, began_ms) = (fetch.map_err(failed)?.in_background(cancel), unix_ms());
@@ -160,7 +160,9 @@ impl Verifier {
         let plan = fetch.plan(&catalog, &latest).map_err(failed)?;
         let backup_failed = |why| Ok(Attempt::Failed(anyhow!("the test restore failed: {why}")));
         let state = match State::restore(&fetch, &plan, &self.directory, &mut |_| {}) {
-            Err(failure) if fetch.has_found_damage() => return backup_failed(failure.to_string()),
+            Err(failure) if fetch.has_found_corruption() => {
+                return backup_failed(failure.to_string());
+            }
             state => state.map_err(failed)?,
         };
         if let Some(corrupt) = state.corrupt.first() {
@@ -176,7 +178,7 @@ impl Verifier {
 }
 
 /// Leaves a marker, which all members report until a test restore succeeds.
-fn record_failure(objects: &Objects, timeline: History) -> Result<()> {
+fn record_failure(objects: &Objects, timeline: Timeline) -> Result<()> {
     let time_ms = Catalog::read(objects.list("")?).date_test_restore(timeline, unix_ms(), false);
     let marker = Marker { timeline, fact: Fact::VerifyFailed(time_ms) };
     objects.wait(objects.bucket.put(&marker.to_string(), Bytes::new())).map(drop)
@@ -210,7 +212,7 @@ fn shortage(
     disk_bytes: u64,
     memory_bytes: fn(u64) -> u64,
 ) -> Result<Option<&'static str>> {
-    if handle.store().backend().size()?.room < disk_bytes {
+    if handle.store().backend().size()?.free < disk_bytes {
         return Ok(Some("not enough free disk space for a test restore"));
     }
     let read = |name: &str| fs::read_to_string(name).ok();
@@ -236,13 +238,17 @@ fn memory(limit: u64, read: impl Fn(&str) -> Option<String>) -> (u64, u64) {
 
 /// Reads every byte that a restore would read, checks the checksums, and records the verification.
 fn check(objects: &Objects, plan: &Plan) -> Result<()> {
-    let Plan { history, base, .. } = *plan;
-    let verification =
-        Object::Proof(history, Proof { time_ms: unix_ms(), base, is_restored: false });
+    let Plan { timeline: history, full_backup: base, .. } = *plan;
+    let verification = Object::Verification(
+        history,
+        Verification { time_ms: unix_ms(), full_backup: base, is_restored: false },
+    );
     let info = objects.wait(objects.bucket.get(&Object::Info(history, base).to_string()))?;
-    base::read_back(objects, Object::Image(history, base), &Info::read(&info)?)?;
+    base::read_back(objects, Object::Snapshot(history, base), &Info::read(&info)?)?;
     let chain: Vec<_> = plan.segments.iter().map(|(segment, _)| *segment).collect();
-    if let Answer::Damaged(_, why) | Answer::Failed(why) = objects.copy(history, &chain, None)? {
+    if let Response::Corrupt(_, why) | Response::Failed(why) =
+        objects.copy(history, &chain, None)?
+    {
         bail!(why);
     }
     objects.wait(objects.bucket.put(&verification.to_string(), Bytes::new())).map(drop)

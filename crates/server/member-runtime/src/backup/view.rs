@@ -43,7 +43,7 @@ impl Backup {
     /// Requests a full backup from the leader; with `accept`, in a timeline that supersedes all others.
     pub fn make_base(&self, accept: bool) {
         // The request is dropped if the member is stopping.
-        let _stopping = self.messages.send(Message::Event(Event::MakeBase { accept }));
+        let _stopping = self.messages.send(Message::Event(Event::TakeFullBackup { accept }));
     }
 
     /// Allows the leader to continue an encrypted backup without encryption.

@@ -71,7 +71,7 @@ impl From<ReadError> for Failure {
 impl From<backend::Error> for Failure {
     /// A corrupt row fails only the request that reads it. Any other backend error is fatal.
     fn from(error: backend::Error) -> Failure {
-        if error.is_damage() {
+        if error.is_corruption() {
             return Error::Corrupt.into();
         }
         fatal("failed to read from the backend", &error)

@@ -28,7 +28,7 @@ pub struct StoreParts {
     pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
     /// The progress of physical compaction.
     pub(crate) compactions: CompactionProgress,
-    pub(crate) damaged: CorruptRows,
+    pub(crate) corrupt_rows: CorruptRows,
     /// The state of the disks, including their free space.
     pub(crate) disks: Disks,
     pub(crate) reversible: Reversible,
@@ -71,8 +71,8 @@ impl StoreHandle {
         &self.inner.backend
     }
 
-    pub fn damaged(&self) -> &CorruptRows {
-        &self.inner.damaged
+    pub fn corrupt_rows(&self) -> &CorruptRows {
+        &self.inner.corrupt_rows
     }
 
     /// Returns the semaphore that limits concurrent snapshot downloads.

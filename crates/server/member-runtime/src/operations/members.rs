@@ -27,7 +27,7 @@ use crate::{
     common::Failure,
     handle::Handle,
     peers::client::{PeerClient, promote::Promotion},
-    status::{MemberStatus, Oversight, leadership::time_left},
+    status::{MemberStatus, Monitoring, leadership::time_left},
     telemetry::Observers,
 };
 
@@ -35,7 +35,7 @@ use crate::{
 pub struct Members {
     pub(crate) status: Arc<MemberStatus>,
     pub(crate) observers: Arc<Observers>,
-    pub(crate) oversight: Arc<Oversight>,
+    pub(crate) monitoring: Arc<Monitoring>,
     pub(crate) peers: Arc<PeerClient>,
     pub(crate) proposer: Arc<Proposer>,
 }
@@ -45,7 +45,7 @@ impl From<&Handle> for Members {
         Members {
             status: handle.status().clone(),
             observers: handle.observers().clone(),
-            oversight: handle.oversight().clone(),
+            monitoring: handle.monitoring().clone(),
             peers: handle.peers().clone(),
             proposer: handle.proposer().clone(),
         }
@@ -83,7 +83,7 @@ pub async fn add(ports: &Members, new: &Member) -> Result<Vec<Member>, Failure> 
             return Err(Error::TooManyLearners.into());
         }
         check_strictly(ports, "add", new.id, |members, links| {
-            match new.is_learner && ports.oversight.policy(members).enabled {
+            match new.is_learner && ports.monitoring.policy(members).enabled {
                 true => reconfig::may_add_successor(members, links),
                 false => reconfig::may_add(members, new, links),
             }

@@ -30,21 +30,21 @@ pub struct Findings {
 }
 
 /// The findings, the autopilot's flags and the setup of a member.
-pub struct Oversight {
+pub struct Monitoring {
     flags: Policy,
     setup: Setup,
     findings: Mutex<Findings>,
 }
 
-impl Oversight {
-    pub(crate) fn new(config: &Config) -> Oversight {
+impl Monitoring {
+    pub(crate) fn new(config: &Config) -> Monitoring {
         let flags = Policy {
             enabled: config.autopilot(),
             dead_after_ms: config.autopilot_dead_after().to_std().as_millis() as u64,
             start_within_ms: config.autopilot_start_within().to_std().as_millis() as u64,
             permanent_learners: config.autopilot_permanent_learners().join(","),
         };
-        Oversight { flags, setup: Setup::new(config), findings: Mutex::default() }
+        Monitoring { flags, setup: Setup::new(config), findings: Mutex::default() }
     }
 
     pub fn setup(&self) -> &Setup {

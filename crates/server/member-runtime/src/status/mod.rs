@@ -9,4 +9,4 @@ mod progress;
 mod setup;
 
 pub(crate) use self::{findings::Findings, progress::Progress};
-pub use self::{findings::Oversight, member::MemberStatus};
+pub use self::{findings::Monitoring, member::MemberStatus};

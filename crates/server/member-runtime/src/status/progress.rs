@@ -33,7 +33,7 @@ pub struct Progress {
     /// first unchanged unless they remove rows or write metadata, so the sum never counts a row twice.
     db_logical_base: AtomicI64,
     db_growth: AtomicU64,
-    db_room: AtomicU64,
+    db_free: AtomicU64,
     unsynced: AtomicUsize,
     peer_bytes: AtomicUsize,
     unapplied: AtomicUsize,
@@ -65,7 +65,7 @@ impl Progress {
             db_in_use: AtomicU64::new(0),
             db_logical_base: AtomicI64::new(0),
             db_growth: AtomicU64::new(0),
-            db_room: AtomicU64::new(u64::MAX),
+            db_free: AtomicU64::new(u64::MAX),
             unsynced: AtomicUsize::new(0),
             peer_bytes: AtomicUsize::new(0),
             unapplied: AtomicUsize::new(0),
@@ -231,15 +231,15 @@ impl Progress {
     }
 
     /// Returns the number of bytes by which the backend file can still grow.
-    pub fn db_room(&self) -> u64 {
-        self.db_room.load(Ordering::Acquire)
+    pub fn db_free(&self) -> u64 {
+        self.db_free.load(Ordering::Acquire)
     }
 
     /// Records the physical sizes of the backend.
     pub(crate) fn set_db_size(&self, size: backend::Size) {
         self.db_allocated.store(size.allocated, Ordering::Release);
         self.db_in_use.store(size.in_use, Ordering::Release);
-        self.db_room.store(size.room, Ordering::Release);
+        self.db_free.store(size.free, Ordering::Release);
     }
 
     /// Returns the size of the proposals and entries that wait for the node thread or for a WAL sync.

@@ -241,7 +241,7 @@ impl ApplyHooks for MemberHooks<'_> {
         self.handle
             .proposer()
             .waiters()
-            .answer(results.map(|(id, result)| (id, result.map_err(Into::into))));
+            .deliver(results.map(|(id, result)| (id, result.map_err(Into::into))));
     }
 
     fn create_snapshot(&mut self, at: At) {

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use backend::engine::{STORE_NAME, disk_room};
+use backend::engine::{STORE_NAME, free_disk_space};
 use mvcc::{CheckpointDir, CheckpointRules, CheckpointStep, Checkpointer, Origin, Threads};
 
 use crate::handle::Handle;
@@ -56,7 +56,7 @@ pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
     let mut pause = Duration::ZERO;
     while ended.recv_timeout(pause) == Err(mpsc::RecvTimeoutError::Timeout) {
         let began = Instant::now();
-        let free_bytes = disk_room(handle.snap_dir()).unwrap_or(u64::MAX);
+        let free_bytes = free_disk_space(handle.snap_dir()).unwrap_or(u64::MAX);
         let step = checkpointer.step(store, free_bytes).unwrap_or_else(|error| {
             tracing::warn!(%error, "disabled the index checkpoint; the next start will rebuild the index from all \
                  revisions");

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use api::{ids::RaftIndex, oxetcdpb::Reversibility};
 use backend::{
     ReadTx,
-    engine::{DB_NAME, DbFile, Share, disk_room},
+    engine::{DB_NAME, DbFile, Share, free_disk_space},
 };
 use config::GoDuration;
 use member_core::snapshots::Recording;
@@ -48,7 +48,7 @@ pub fn finalize(handle: &Handle) -> Result<bool> {
     dir.remove::<datadir::Reversible>()?;
     *state = None;
     reversible.is_finalized.store(true, Ordering::SeqCst);
-    handle.oversight().note(|findings| findings.reversibility = None);
+    handle.monitoring().note(|findings| findings.reversibility = None);
     tracing::info!("finalized the migration; returning to etcd now needs etcdutl export");
     Ok(true)
 }
@@ -104,9 +104,9 @@ fn facts(handle: &Handle) -> Facts {
     Facts {
         applied: handle.progress().applied(),
         release,
-        uses_v2: has_v2_keys || handle.oversight().setup().serves_v2,
+        uses_v2: has_v2_keys || handle.monitoring().setup().serves_v2,
         size: handle.progress().db_counted(),
-        free_bytes: disk_room(handle.snap_dir()).unwrap_or(u64::MAX),
+        free_bytes: free_disk_space(handle.snap_dir()).unwrap_or(u64::MAX),
         is_disk_low: handle.store().disks.is_wal_disk_low(),
         is_disk_full: keeper::trouble(handle.store()).is_some(),
         now_ms: handle.status().clock().now_ms(),
@@ -116,7 +116,7 @@ fn facts(handle: &Handle) -> Facts {
 /// Publishes the state for metrics and the doctor.
 fn report(handle: &Handle, mirror: &Mirror, facts: Facts, is_renewed: bool) {
     let database = mirror.database();
-    handle.oversight().note(|findings| {
+    handle.monitoring().note(|findings| {
         let renewals = findings.reversibility.as_ref().map_or(0, |last| last.renewals);
         findings.reversibility = Some(Reversibility {
             release: shown(database.map_or(facts.release, |it| it.release.max(facts.release))),

@@ -118,7 +118,8 @@ impl NodeLoop {
         self.warn_of_late_heartbeats(handle, now);
         let (status, store) = (handle.status(), handle.store());
         let is_serving = status.progress().is_ready() && !status.progress().stopping();
-        let works = is_serving && store.disks.is_usable() && store.damaged().reason().is_none();
+        let works =
+            is_serving && store.disks.is_usable() && store.corrupt_rows().reason().is_none();
         self.consensus.set_health(works, |member| status.active_since(member).is_some());
         match self.consensus.tick(now_ms) {
             Ticked::Passed => {}
@@ -168,7 +169,7 @@ impl NodeLoop {
                         if is_outdated(&data, self.consensus.node(), handle.shared(), now_ms) =>
                     {
                         let failure = api::error::Error::LeaseNotFound.into();
-                        return handle.proposer().waiters().answer([(id, Err(failure))]);
+                        return handle.proposer().waiters().deliver([(id, Err(failure))]);
                     }
                     Some(term) => Input::ProposeAsLeader { ticket: id, data, term },
                 }
@@ -266,10 +267,10 @@ impl JobRunner for Workers {
             Job::Term(term) => handle.progress().set_term(term),
             Job::Leader(leader, _) => leader_changed(handle, leader),
             Job::ServesReads(serves) => handle.progress().set_serves_reads(serves),
-            Job::ReadReady(id, index) => handle.reader().answer(id, index),
+            Job::ReadReady(id, index) => handle.reader().confirm(id, index),
             Job::Dropped(ticket) => {
                 let failure = api::error::Error::TooManyRequests.into();
-                handle.proposer().waiters().answer([(ticket, Err(failure))]);
+                handle.proposer().waiters().deliver([(ticket, Err(failure))]);
             }
             Job::Refused(_, Refusal::LogLost) => fatal(
                 "the data directory of this member was lost or replaced",

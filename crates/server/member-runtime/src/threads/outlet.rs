@@ -22,7 +22,7 @@ pub enum Item {
     /// The response to a request of the client.
     Reply(Box<WatchResponse>),
     /// The next events are corrupt, so the stream must fail.
-    Damaged,
+    Corrupt,
 }
 
 /// The queue of one stream. The hub and the stream's request reader fill it, and the response
@@ -82,7 +82,7 @@ impl Outlet {
                 self.refund(Outlet::charge_of(delivery, size));
                 size
             }
-            Item::Reply(_) | Item::Damaged => 0,
+            Item::Reply(_) | Item::Corrupt => 0,
         };
         let bytes = self.bytes.fetch_sub(size, Ordering::SeqCst) - size;
         let half = self.queue.max_capacity() / 2;
@@ -160,7 +160,7 @@ impl Outlet {
                 self.refund(charge);
                 match item {
                     Item::Delivery(delivery) => Err(delivery),
-                    Item::Reply(_) | Item::Damaged => unreachable!("a delivery was offered"),
+                    Item::Reply(_) | Item::Corrupt => unreachable!("a delivery was offered"),
                 }
             }
         }
@@ -169,7 +169,7 @@ impl Outlet {
     /// Queues etcd's "corrupt cluster" error, which closes the stream. Returns false if the queue
     /// is full.
     pub(super) fn fail(&self) -> bool {
-        !matches!(self.queue.try_send(Item::Damaged), Err(mpsc::error::TrySendError::Full(_)))
+        !matches!(self.queue.try_send(Item::Corrupt), Err(mpsc::error::TrySendError::Full(_)))
     }
 
     /// Offers a delivery. If it is refused, this sets `full` and tries once more, because the

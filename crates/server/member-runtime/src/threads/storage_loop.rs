@@ -195,7 +195,7 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     if !handle.store().reversible().is_holding() {
         snapshots::remove_covered(handle.snap_dir(), index);
     }
-    handle.store().damaged().forget();
+    handle.store().corrupt_rows().forget();
     measure(handle.store(), true);
     let event = NodeEvent::Flushed { index, term };
     handle.node_inbox.push_quietly(event);

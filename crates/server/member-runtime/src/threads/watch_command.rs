@@ -26,7 +26,7 @@ pub enum WatchCommand {
     /// A client requests a progress notification. The reply confirms that the request was processed.
     Progress(StreamId, oneshot::Sender<()>),
     /// A stream that was full has capacity again.
-    Room(StreamId),
+    HasCapacity(StreamId),
     /// Changes were delivered by another thread, and have left work for this one.
     Resume,
     /// A task asks for a list of all watchers.

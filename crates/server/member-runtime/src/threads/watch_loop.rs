@@ -30,9 +30,9 @@ fn history(handle: &Handle) -> StoreHistory<'_> {
 }
 
 /// Returns whether the history could not be read because rows are corrupt.
-fn is_damage(error: &(dyn std::error::Error + Send + Sync + 'static)) -> bool {
+fn is_corruption(error: &(dyn std::error::Error + Send + Sync + 'static)) -> bool {
     let error = error.downcast_ref::<ReadError>();
-    matches!(error, Some(ReadError::Storage(error)) if error.is_damage())
+    matches!(error, Some(ReadError::Storage(error)) if error.is_corruption())
 }
 
 /// The times at which the thread has work without a command.
@@ -94,7 +94,7 @@ impl WatchLoop<'_> {
     fn sync(&mut self, history: &StoreHistory<'_>) -> bool {
         match self.hub.sync(history, self.outlets) {
             Ok(state) => state.more,
-            Err(HistoryError::Failed(error)) if is_damage(&*error) => {
+            Err(HistoryError::Failed(error)) if is_corruption(&*error) => {
                 let Some(stream) = self.hub.unreadable() else {
                     fatal("failed to read history for watchers", &error)
                 };
@@ -126,7 +126,7 @@ impl WatchLoop<'_> {
             let Some(outlet) = open.get(stream) else { return false };
             let resumes = outlet.has_memory(&mut promised);
             if resumes {
-                self.hub.stream_has_room(*stream);
+                self.hub.resume_stream(*stream);
             }
             !resumes
         });
@@ -166,7 +166,7 @@ impl WatchLoop<'_> {
                 self.hub.progress(stream, &history, self.outlets);
                 let _gone = done.send(());
             }
-            WatchCommand::Room(stream) => self.hub.stream_has_room(stream),
+            WatchCommand::HasCapacity(stream) => self.hub.resume_stream(stream),
             WatchCommand::Resume => {}
             WatchCommand::Survey(reply) => drop(reply.send(self.survey())),
             WatchCommand::Stop => unreachable!("handled by the loop"),

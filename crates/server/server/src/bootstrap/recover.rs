@@ -48,7 +48,7 @@ pub(super) fn recover(
     if let Some(repaired) = &log.repaired {
         tracing::info!(?repaired, "repaired WAL");
     }
-    for (segment, position) in &log.turned {
+    for (segment, position) in &log.flipped {
         tracing::warn!(
             ?segment,
             position,

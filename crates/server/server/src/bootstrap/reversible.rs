@@ -63,7 +63,8 @@ pub(super) async fn mark_new_member(settings: &Settings, client: &PeerClient) ->
         urls.extend(members.into_iter().flat_map(|member| member.peer_urls));
     }
     urls.retain(|url| !settings.peer_urls.contains(url) && !dir.is_reversible());
-    let asked = urls.iter().map(|url| client.etcd_release(url, repair::standing::PATH, PEER_LIMIT));
+    let asked =
+        urls.iter().map(|url| client.etcd_release(url, repair::member_report::PATH, PEER_LIMIT));
     let release = join_all(asked).await.into_iter().flatten().max().or(requested(settings));
     release.map_or(Ok(()), |release| mark(settings, release))
 }

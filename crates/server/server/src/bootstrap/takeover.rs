@@ -114,7 +114,7 @@ pub(super) fn run(
     let backend: Arc<dyn Backend> = Arc::new(backend);
     let config = recover::apply_config(settings, plan.member, plan.cluster);
     let (mut machine, _) = StateMachine::open(backend.clone(), config)?;
-    let History { snapshot, log } = &plan.history;
+    let Timeline { snapshot, log } = &plan.history;
     recover::seed_v2(settings, &*backend, Some(snapshot), &mut machine, log)?;
     if let Some(at) = plan.unrecorded {
         record(settings, snap_dir, &member_core::snapshots::cut(&machine.shared(), at))
@@ -163,7 +163,7 @@ fn record(settings: &Settings, snap_dir: &Path, snapshot: &Snapshot) -> Result<(
     let old = log.hard_state;
     let vote = if at.term > old.term { 0 } else { old.vote };
     let state = HardState { term: old.term.max(at.term), vote, commit: at.index };
-    repair::refound::record(&mut wal, &**fs, snap_dir, snapshot, &state)?;
+    repair::recreate::record(&mut wal, &**fs, snap_dir, snapshot, &state)?;
     Ok(wal.close()?)
 }
 
@@ -172,7 +172,7 @@ fn import(
     snap_dir: &Path,
     options: LmdbOptions,
 ) -> Result<(LmdbBackend, Adopted), backend::Error> {
-    let check_space = || match engine::disk_room(snap_dir) {
+    let check_space = || match engine::free_disk_space(snap_dir) {
         Some(free) if free < FREE_BYTES_MIN => Err(backend::Error::Full(snap_dir.to_owned())),
         _ => Ok(()),
     };
@@ -230,12 +230,12 @@ impl Stored {
 
 /// A Raft snapshot and the WAL entries after it.
 #[derive(Default)]
-struct History {
+struct Timeline {
     snapshot: Snapshot,
     log: Outline,
 }
 
-impl History {
+impl Timeline {
     /// Starts at the newest snapshot that has a readable `.snap` file, as etcd does, or else at the
     /// beginning of the WAL. `log` follows the last of `records`.
     fn find(
@@ -243,22 +243,22 @@ impl History {
         snap_dir: &Path,
         records: &[walpb::Snapshot],
         log: Outline,
-    ) -> History {
-        let Some((newest, older)) = records.split_last() else { return History::default() };
+    ) -> Timeline {
+        let Some((newest, older)) = records.split_last() else { return Timeline::default() };
         if let Some(snapshot) = snapshot_of(settings, snap_dir, newest) {
-            return History { snapshot, log };
+            return Timeline { snapshot, log };
         }
         let earlier = older.iter().rev().find_map(|record| {
             let snapshot = snapshot_of(settings, snap_dir, record)?;
             let log = Wal::read_keeping(&*settings.fs, &settings.wal_dir, record, Keep::NONE);
             let log = log.ok()?.outline;
-            (log.last().0.0 >= newest.index).then_some(History { snapshot, log })
+            (log.last().0.0 >= newest.index).then_some(Timeline { snapshot, log })
         });
         earlier.unwrap_or_else(|| {
             // From 3.5 on, the WAL record has the conf state too.
             let walpb::Snapshot { index, term, conf_state } = newest.clone();
             let metadata = Some(SnapshotMetadata { conf_state, index, term });
-            History { snapshot: Snapshot { metadata, ..Snapshot::default() }, log }
+            Timeline { snapshot: Snapshot { metadata, ..Snapshot::default() }, log }
         })
     }
 }
@@ -298,7 +298,7 @@ fn members_at(
 struct Plan {
     member: MemberId,
     cluster: ClusterId,
-    history: History,
+    history: Timeline,
     /// The rows in which the backend must differ from etcd's file.
     corrections: Vec<Op>,
     /// The release of etcd, if the takeover is reversible.
@@ -371,7 +371,7 @@ impl Plan {
         if unrecorded.is_some() {
             reached = (applied, term);
         }
-        let history = History::find(settings, snap_dir, &records, log.outline);
+        let history = Timeline::find(settings, snap_dir, &records, log.outline);
         let entries = history.log.entries(fs, wal_dir, RaftIndex(0));
         // 3.6 can write a snapshot whose members are ahead of its index, so its buckets are preferred.
         // Not at the snapshot itself, though: an older etcdctl may have restored the file.

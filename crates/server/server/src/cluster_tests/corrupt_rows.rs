@@ -51,7 +51,8 @@ async fn a_corrupt_row_fails_its_readers_and_not_the_member() {
     let version = rig.ask(1, Method::GET, "/version", b"").await.text();
     assert!(version.contains(r#""storage":"unknown""#), "{version}");
     // The periodic tasks also read the row.
-    eventually("the corruption is reported", || handle.store().damaged().reason().is_some()).await;
+    eventually("the corruption is reported", || handle.store().corrupt_rows().reason().is_some())
+        .await;
     rig.put(1, "k", "2").await;
     assert_eq!(rig.value(1, "k").as_deref(), Some("2"));
     drop(handle);

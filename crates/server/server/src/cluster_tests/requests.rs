@@ -4,7 +4,7 @@ use api::etcdserverpb::RangeRequest;
 use bytes::Bytes;
 use client::{client::Client, config::Config as ClientConfig, endpoint::Endpoint};
 use http::Method;
-use member_runtime::peers::client::{Ask, PeerResponse};
+use member_runtime::peers::client::{PeerRequest, PeerResponse};
 use prost::Message;
 
 use super::{PATIENCE, Rig};
@@ -24,7 +24,7 @@ impl Rig {
         body: &[u8],
     ) -> PeerResponse {
         let (url, body) = (self.peer_url(number), Bytes::copy_from_slice(body));
-        let ask = Ask { body, ..Ask::new(method, &url, path, PATIENCE) };
+        let ask = PeerRequest { body, ..PeerRequest::new(method, &url, path, PATIENCE) };
         self.handle(number).peers().ask(ask).await.unwrap()
     }
 }

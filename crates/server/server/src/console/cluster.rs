@@ -17,7 +17,7 @@ use inspect::doctor::unix_ms;
 use inspect::top::Absence;
 use member_runtime::{
     handle::Handle,
-    peers::client::{Ask, PeerClient},
+    peers::client::{PeerClient, PeerRequest},
     status::MemberStatus,
 };
 use parking_lot::Mutex;
@@ -129,8 +129,9 @@ impl Peers {
             headers.insert("token", token);
         }
         let (method, body) = (Method::POST, wanted.encode_to_vec().into());
-        let (limit, answer_max) = (2 * ASK_TIMEOUT, REPORT_BYTES_MAX);
-        let ask = Ask { method, url, path: PEER_PATH, headers, body, limit, answer_max };
+        let (limit, response_bytes_max) = (2 * ASK_TIMEOUT, REPORT_BYTES_MAX);
+        let ask =
+            PeerRequest { method, url, path: PEER_PATH, headers, body, limit, response_bytes_max };
         let response =
             self.client.ask(ask).await.map_err(|error| Absence::Unreachable(error.to_string()))?;
         match response.status {

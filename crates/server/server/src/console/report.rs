@@ -196,7 +196,7 @@ impl Reporter {
                 && !self.handle.status().is_learner()
                 && timeout(QUORUM_TIMEOUT, self.handle.reader().linearizable()).await == Ok(Ok(()));
             report.inspected = Some(operations::describe(&self.handle, wanted.is_for_admin).await?);
-            report.sync_us = self.handle.oversight().findings().sync_us;
+            report.sync_us = self.handle.monitoring().findings().sync_us;
         }
         if !wanted.is_for_admin {
             return Ok(report);

@@ -52,7 +52,7 @@ impl Check {
                 if corrupt {
                     return Err("alarm activated: CORRUPT".to_owned());
                 }
-                member.store().damaged().reason().map_or(Ok(()), Err)
+                member.store().corrupt_rows().reason().map_or(Ok(()), Err)
             }
             Check::SerializableRead => probe(member, true).await,
             Check::LinearizableRead => probe(member, false).await,
@@ -164,7 +164,7 @@ async fn problem(member: &Handle, query: &Form) -> Option<String> {
             return Some(format!("ALARM {name}"));
         }
     }
-    if let Some(reason) = member.store().damaged().reason()
+    if let Some(reason) = member.store().corrupt_rows().reason()
         && !excluded("CORRUPT")
     {
         tracing::warn!(reason, "serving /health false; the backend is corrupt");

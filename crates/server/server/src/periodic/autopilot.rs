@@ -1,5 +1,5 @@
 //! The leader's task that samples the replication status of each member, logs changes, and executes
-//! the autopilot's steps. The rules are in `member_core::lookout` and `member_core::autopilot`.
+//! the autopilot's steps. The rules are in `member_core::replication` and `member_core::autopilot`.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,7 @@ use std::{
 
 use ::member_core::{
     autopilot::{Autopilot, Obstacle, Policy, STABLE_MS, Step, obstacle},
-    lookout::{LOOK_MS, Lookout, Standing},
+    replication::{ReplicationStatus, ReplicationTracker, SAMPLE_MS},
 };
 use api::{
     error::Error,
@@ -25,23 +25,23 @@ const LOG_INTERVAL: Duration = Duration::from_millis(STABLE_MS);
 
 pub(crate) async fn run(handle: Handle) {
     let began = Instant::now();
-    let mut lookout = Lookout::new(handle.limits().election_timeout.as_millis() as u64);
+    let mut tracker = ReplicationTracker::new(handle.limits().election_timeout.as_millis() as u64);
     let (mut pilot, mut logged, mut running_step) =
         (Autopilot::default(), Logged::default(), JoinSet::new());
     loop {
         if !handle.status().leads() {
-            handle.oversight().note(|findings| findings.replication.clear());
+            handle.monitoring().note(|findings| findings.replication.clear());
             logged = Logged::default();
             handle.progress().wait_leader(|leader| leader == handle.member()).await;
         }
         let Some(seen) = handle.inspect_raft().await else { return };
         let (view, policy) = {
             let (members, now_ms) = (handle.shared().membership(), began.elapsed().as_millis());
-            let view = lookout.look(&seen.status, &seen.peers, &members, now_ms as u64);
-            (view, handle.oversight().policy(&members))
+            let view = tracker.sample(&seen.status, &seen.peers, &members, now_ms as u64);
+            (view, handle.monitoring().policy(&members))
         };
         let replication = logged.report(&view, &policy);
-        handle.oversight().note(|findings| findings.replication = replication);
+        handle.monitoring().note(|findings| findings.replication = replication);
         running_step.try_join_next();
         if running_step.is_empty()
             && let Some(step) = pilot.step(&view, &policy)
@@ -50,13 +50,17 @@ pub(crate) async fn run(handle: Handle) {
             running_step.spawn(take(handle.clone(), step, status, seen.status));
         }
         let is_alone = handle.shared().membership().members().nth(1).is_none();
-        executor::next_tick(Duration::from_millis(if is_alone { 2 * LOOK_MS } else { LOOK_MS }))
-            .await;
+        executor::next_tick(Duration::from_millis(if is_alone {
+            2 * SAMPLE_MS
+        } else {
+            SAMPLE_MS
+        }))
+        .await;
     }
 }
 
 /// Executes a step. `seen` is the Raft state on which the decision was based.
-async fn take(handle: Handle, step: Step, status: Standing, seen: raft_node::Status) {
+async fn take(handle: Handle, step: Step, status: ReplicationStatus, seen: raft_node::Status) {
     let (action, done) = match step {
         Step::Promote(_) => ("promote", "promoted a learner"),
         Step::RemoveDead(_) => {
@@ -100,15 +104,15 @@ struct Logged(BTreeMap<MemberId, (Summary, Instant)>);
 
 impl Logged {
     /// Logs the changes, and returns the replication status in its API form.
-    fn report(&mut self, view: &[Standing], policy: &Policy) -> Vec<Replication> {
+    fn report(&mut self, view: &[ReplicationStatus], policy: &Policy) -> Vec<Replication> {
         self.0.retain(|id, _| view.iter().any(|status| status.member.id == *id));
-        let report = |status: &Standing| {
+        let report = |status: &ReplicationStatus| {
             let member = &status.member;
             let obstacle = obstacle(view, status, policy).filter(|_| member.is_learner);
             let summary = (status.state, obstacle.as_ref().map(discriminant));
             // A voter that is in sync soon after the election is not logged.
             let expected =
-                (State::InSync, member.is_learner.then(|| discriminant(&Obstacle::Unproven)));
+                (State::InSync, member.is_learner.then(|| discriminant(&Obstacle::NotStableYet)));
             let last = self.0.entry(member.id).or_insert((expected, Instant::now()));
             if last.0 != summary
                 && last.1.elapsed() >= LOG_INTERVAL
@@ -131,7 +135,7 @@ impl Logged {
     }
 }
 
-fn log(status: &Standing, obstacle: Option<Obstacle>) {
+fn log(status: &ReplicationStatus, obstacle: Option<Obstacle>) {
     let promotable = obstacle.map_or("yes".to_owned(), |why| format!("no, because {why}"));
     macro_rules! line {
         ($level:ident, $message:literal) => {

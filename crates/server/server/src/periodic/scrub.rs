@@ -13,7 +13,7 @@ use std::{
 };
 
 use backend::{
-    Bucket, Damage,
+    Bucket, CorruptRow,
     schema::{key::RevisionKey, revision},
     scrub::{self, Position},
 };
@@ -36,12 +36,12 @@ pub(crate) async fn watch(handle: Handle, remedy: String) {
     let mut known = BTreeSet::new();
     while handle.progress().runs_after(executor::next_tick(INTERVAL)).await {
         forget_compacted(&handle, &mut known).await;
-        let mut found = handle.store().backend().take_damage();
+        let mut found = handle.store().backend().take_corrupt_rows();
         found.retain(|row| known.insert(row.clone()));
         if found.is_empty() {
             continue;
         }
-        let first = handle.store().damaged().add(found.len());
+        let first = handle.store().corrupt_rows().add(found.len());
         for row in &found {
             log_row(&handle, row, &remedy);
         }
@@ -53,13 +53,13 @@ pub(crate) async fn watch(handle: Handle, remedy: String) {
 }
 
 /// Stops counting the corrupt rows that a compaction or a snapshot from the leader has removed.
-async fn forget_compacted(handle: &Handle, known: &mut BTreeSet<Damage>) {
-    if handle.store().damaged().reason().is_none() {
+async fn forget_compacted(handle: &Handle, known: &mut BTreeSet<CorruptRow>) {
+    if handle.store().corrupt_rows().reason().is_none() {
         return known.clear();
     }
     let compacted = handle.shared().store().compact_revision();
-    let is_old = |row: &&Damage| row.revision().is_some_and(|it| it.main <= compacted);
-    let mut rows: Vec<Damage> = known.iter().filter(is_old).cloned().collect();
+    let is_old = |row: &&CorruptRow| row.revision().is_some_and(|it| it.main <= compacted);
+    let mut rows: Vec<CorruptRow> = known.iter().filter(is_old).cloned().collect();
     let backend = handle.store().backend().clone();
     let gone = executor::blocking(move || {
         let view = backend.read().ok()?;
@@ -69,11 +69,11 @@ async fn forget_compacted(handle: &Handle, known: &mut BTreeSet<Damage>) {
     for row in gone.await.ok().flatten().unwrap_or_default() {
         tracing::info!(%row, "a compaction has removed a corrupt row");
         known.remove(&row);
-        handle.store().damaged().remove(1);
+        handle.store().corrupt_rows().remove(1);
     }
 }
 
-fn log_row(handle: &Handle, row: &Damage, remedy: &str) {
+fn log_row(handle: &Handle, row: &CorruptRow, remedy: &str) {
     let key = user_key(handle, row);
     tracing::error!(
         "local-member-id" = %handle.member(),
@@ -84,7 +84,7 @@ fn log_row(handle: &Handle, row: &Damage, remedy: &str) {
 }
 
 /// Returns the user key of a row in the `key` bucket, which the `revision` bucket also records.
-fn user_key(handle: &Handle, row: &Damage) -> Option<String> {
+fn user_key(handle: &Handle, row: &CorruptRow) -> Option<String> {
     if row.bucket != Bucket::Key {
         return None;
     }
@@ -114,19 +114,19 @@ pub(crate) async fn scrub(handle: Handle, period: Duration) {
 /// Runs one scrub. Returns false if the member stops.
 async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
     let (mut at, mut steps) = (from, 0_u64);
-    let (mut rows, mut bytes, mut damaged) = (0, 0, 0);
+    let (mut rows, mut bytes, mut corrupt) = (0, 0, 0);
     loop {
         let backend = handle.store().backend().clone();
         let step = executor::blocking(move || scrub::step(&*backend, &at, STEP_BYTES));
         let step = match step.await.expect("a step does not panic") {
             Ok(step) => step,
-            Err(error) if error.is_damage() => {
+            Err(error) if error.is_corruption() => {
                 tracing::error!(%error, "aborted the scrub because the backend is corrupt");
                 return true;
             }
             Err(error) => fatal("failed to read the backend", &error),
         };
-        (rows, bytes, damaged) = (rows + step.rows, bytes + step.bytes, damaged + step.damaged);
+        (rows, bytes, corrupt) = (rows + step.rows, bytes + step.bytes, corrupt + step.corrupt);
         steps += 1;
         let Some(next) = step.next else { break };
         if steps.is_multiple_of(STEPS_PER_SAVE) {
@@ -142,7 +142,7 @@ async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
         }
     }
     save(path, None);
-    tracing::info!(rows, bytes, damaged, "finished the scrub of the backend");
+    tracing::info!(rows, bytes, damaged = corrupt, "finished the scrub of the backend");
     true
 }
 

@@ -6,7 +6,7 @@ use member_runtime::peers::client::PeerClient;
 use repair::{
     fence::{are_twins, yields_to},
     loss::Loss,
-    standing::Standing,
+    member_report::MemberReport,
 };
 
 use super::peers::{self, Reply};
@@ -14,7 +14,7 @@ use super::peers::{self, Reply};
 /// Returns the cluster that `own` must yield to, if one of the members that replied from `urls` belongs to it.
 pub(super) async fn find(
     client: &PeerClient,
-    own: &Standing,
+    own: &MemberReport,
     urls: &[String],
     replies: &[Reply],
 ) -> Option<Superseded> {
@@ -44,13 +44,13 @@ pub(super) fn twins(loser: u64, winner: u64) -> String {
 }
 
 /// Describes what has happened to a fenced member's cluster.
-pub(super) fn cause(own: &Standing, mark: &Superseded) -> String {
+pub(super) fn cause(own: &MemberReport, mark: &Superseded) -> String {
     let removed = mark.recoveries.iter().map(|recovery| recovery.from).collect();
-    let winner = Standing {
+    let winner = MemberReport {
         cluster: mark.by,
         recoveries: mark.recoveries.clone(),
         removed,
-        ..Standing::default()
+        ..MemberReport::default()
     };
     match are_twins(own, &winner) {
         true => twins(own.cluster, mark.by),
@@ -62,7 +62,7 @@ pub(super) fn cause(own: &Standing, mark: &Superseded) -> String {
 }
 
 /// Explains why a fenced member does not start, and gives the commands that resolve it.
-pub(super) fn refusal(dir: &DataDir, own: &Standing, mark: &Superseded, loss: Loss) -> String {
+pub(super) fn refusal(dir: &DataDir, own: &MemberReport, mark: &Superseded, loss: Loss) -> String {
     let endpoints = match &mark.client_urls[..] {
         [] => String::new(),
         urls => format!(" --endpoints {}", shell_word(&urls.join(","))),

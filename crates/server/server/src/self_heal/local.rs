@@ -2,7 +2,7 @@
 
 use datadir::{DataDir, Note};
 use membership::InitialCluster;
-use repair::{fence::former_urls, record::Recovery, standing::Standing};
+use repair::{fence::former_urls, member_report::MemberReport, record::Recovery};
 use serde::{Deserialize, Serialize};
 
 use crate::{peer_trust::Trust, settings::Settings};
@@ -44,7 +44,7 @@ impl Local {
     }
 
     /// Adds the recoveries to the report of a member that has not received its first snapshot.
-    pub(super) fn add_origin(&self, own: &mut Standing) {
+    pub(super) fn add_origin(&self, own: &mut MemberReport) {
         if own.members.is_empty()
             && let Ok(Some(Origin(recoveries))) = self.dir.read()
             && recoveries.last().is_some_and(|last| last.to == own.cluster)
@@ -54,7 +54,11 @@ impl Local {
     }
 
     /// Returns the peer URLs of this member and those of all others, from every source that is still readable.
-    pub(super) fn addresses(&self, own: &Standing, more: &[String]) -> (Vec<String>, Vec<String>) {
+    pub(super) fn addresses(
+        &self,
+        own: &MemberReport,
+        more: &[String],
+    ) -> (Vec<String>, Vec<String>) {
         let known = [self.dir.roster(), own.members.clone()].concat();
         let listed = known.iter().find(|peer| peer.id == own.member);
         let urls = listed.map_or(&self.urls, |peer| &peer.urls).clone();

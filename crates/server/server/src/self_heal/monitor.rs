@@ -9,15 +9,15 @@ use datadir::{Repair, Roster, Superseded};
 use member_runtime::{common::fatal, handle::Handle};
 use repair::{
     fence::{absent, are_twins, yields_to},
-    healing::{self, Answer, Request},
-    standing::{Activity, Peer, State},
+    healing::{self, Decision, Request},
+    member_report::{Activity, Peer, State},
 };
 use tokio::time::{Instant, sleep};
 
 use super::{
     fenced,
     local::Local,
-    peers::{self, Decision, HEAL_PATH, NO_LEADER, Reply},
+    peers::{self, HEAL_PATH, LeaderResponse, NO_LEADER, Reply},
     replace::PAUSE,
     restart::restart,
     routes::report,
@@ -70,7 +70,7 @@ impl Monitor {
     /// Continues healing if the member's removal took effect after it had stopped waiting for it.
     pub(crate) fn removed(&self) {
         let handle = &self.handle;
-        if self.local.heals && handle.store().damaged().reason().is_some() {
+        if self.local.heals && handle.store().corrupt_rows().reason().is_some() {
             let what = "the corrupt member was removed from the cluster";
             if let Err(error) = rehearse(&self.local) {
                 fatal(what, &format!("it cannot heal: {error:#}"));
@@ -130,7 +130,7 @@ impl Monitor {
             }
         }
         let expected = own.expected.iter().map(Peer::label).collect();
-        handle.oversight().note(|findings| {
+        handle.monitoring().note(|findings| {
             findings.expected = expected;
             for twin in twins {
                 if !findings.twins.contains(&twin) {
@@ -180,7 +180,7 @@ impl Monitor {
                 (healing::awaited_vote(&members, handle.member()), is_voter)
             };
             let state = match replaces {
-                _ if handle.store().damaged().reason().is_some() => {
+                _ if handle.store().corrupt_rows().reason().is_some() => {
                     Some(self.try_to_heal(&mut transferred).await)
                 }
                 Some(old) => {
@@ -196,7 +196,7 @@ impl Monitor {
                 _ if is_voter => INTERVAL,
                 _ => PAUSE,
             };
-            handle.oversight().note(|findings| {
+            handle.monitoring().note(|findings| {
                 if let Some(state) = state.as_ref().filter(|_| findings.repair != state) {
                     tracing::warn!("{state}");
                 }
@@ -215,10 +215,12 @@ impl Monitor {
             *transferred = Some(Instant::now());
         }
         let why = match self.request(handle.member(), true).await {
-            Decision::Leader(Answer::Wait(why)) => why,
-            Decision::Leader(Answer::Gone) => "it has been removed from the cluster".to_owned(),
-            Decision::NoLeader { is_removed: false } => NO_LEADER.to_owned(),
-            Decision::Leader(_) | Decision::NoLeader { .. } => {
+            LeaderResponse::Leader(Decision::Wait(why)) => why,
+            LeaderResponse::Leader(Decision::Gone) => {
+                "it has been removed from the cluster".to_owned()
+            }
+            LeaderResponse::NoLeader { is_removed: false } => NO_LEADER.to_owned(),
+            LeaderResponse::Leader(_) | LeaderResponse::NoLeader { .. } => {
                 let local = self.local.clone();
                 let rehearsed = executor::blocking(move || rehearse(&local)).await;
                 let Err(error) = rehearsed.unwrap_or_else(|error| Err(error.into())) else {
@@ -230,7 +232,7 @@ impl Monitor {
         format!("self-healing cannot replace the corrupt member yet: {why}")
     }
 
-    async fn request(&self, member: MemberId, dry_run: bool) -> Decision {
+    async fn request(&self, member: MemberId, dry_run: bool) -> LeaderResponse {
         let (mut urls, mut others) = (Vec::new(), Vec::new());
         for peer in self.members() {
             if peer.id == self.handle.member().0 { &mut urls } else { &mut others }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use api::ids::ClusterId;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
-use member_runtime::peers::client::{Ask, PeerClient, PeerResponse};
+use member_runtime::peers::client::{PeerClient, PeerRequest, PeerResponse};
 use rafthttp::headers;
 use repair::{
-    healing::{Answer, Request},
-    standing::{self, Standing},
+    healing::{Decision, Request},
+    member_report::{self, MemberReport},
 };
 use serde::Serialize;
 
@@ -17,7 +17,7 @@ use serde::Serialize;
 pub(super) const HEAL_PATH: &str = "/oxetcd/heal";
 /// The path on the peer port that takes a fenced or empty member's [`Request`].
 pub(super) const REJOIN_PATH: &str = "/oxetcd/rejoin";
-/// The path on the peer port that takes the [`Standing`] of a member whose cluster has replaced the receiver's.
+/// The path on the peer port that takes the [`MemberReport`] of a member whose cluster has replaced the receiver's.
 pub(super) const FENCE_PATH: &str = "/oxetcd/fence";
 /// The time for a member to send its report. A start waits this long for a peer that drops packets.
 pub(super) const REPORT_LIMIT: Duration = Duration::from_secs(1);
@@ -26,19 +26,27 @@ const STEP_LIMIT: Duration = Duration::from_secs(10);
 
 /// The result of asking a member for its report.
 pub(super) enum Reply {
-    Report(Box<Standing>),
+    Report(Box<MemberReport>),
     /// It runs etcd, or an earlier release.
     Unsupported,
     Silent,
 }
 
-async fn send(client: &PeerClient, ask: Ask<'_>) -> Option<PeerResponse> {
-    client.ask(Ask { answer_max: standing::ANSWER_BYTES_MAX, ..ask }).await.ok()
+async fn send(client: &PeerClient, ask: PeerRequest<'_>) -> Option<PeerResponse> {
+    client
+        .ask(PeerRequest { response_bytes_max: member_report::RESPONSE_BYTES_MAX, ..ask })
+        .await
+        .ok()
 }
 
-fn post<'a>(url: &'a str, path: &'a str, value: &impl Serialize, limit: Duration) -> Ask<'a> {
+fn post<'a>(
+    url: &'a str,
+    path: &'a str,
+    value: &impl Serialize,
+    limit: Duration,
+) -> PeerRequest<'a> {
     let body = serde_json::to_vec(value).expect("numbers and strings are valid JSON").into();
-    Ask { body, ..Ask::new(Method::POST, url, path, limit) }
+    PeerRequest { body, ..PeerRequest::new(Method::POST, url, path, limit) }
 }
 
 /// Asks all of these URLs at once. With `quorum`, each member has that long to find out whether it has quorum.
@@ -48,12 +56,14 @@ pub(super) async fn ask(
     quorum: Option<Duration>,
 ) -> Vec<Reply> {
     let path = match quorum {
-        Some(_) => format!("{}?{}", standing::PATH, standing::QUORUM_QUERY),
-        None => standing::PATH.to_owned(),
+        Some(_) => format!("{}?{}", member_report::PATH, member_report::QUORUM_QUERY),
+        None => member_report::PATH.to_owned(),
     };
     let limit = REPORT_LIMIT + quorum.unwrap_or_default();
-    let asked: Vec<_> =
-        urls.iter().map(|url| send(client, Ask::new(Method::GET, url, &path, limit))).collect();
+    let asked: Vec<_> = urls
+        .iter()
+        .map(|url| send(client, PeerRequest::new(Method::GET, url, &path, limit)))
+        .collect();
     let read = |response: Option<PeerResponse>| match response {
         Some(response) if response.status == StatusCode::NOT_FOUND => Reply::Unsupported,
         Some(response) => {
@@ -69,7 +79,7 @@ pub(super) async fn reports(
     client: &PeerClient,
     urls: &[String],
     quorum: Option<Duration>,
-) -> Vec<Standing> {
+) -> Vec<MemberReport> {
     let report = |reply| match reply {
         Reply::Report(report) => Some(*report),
         Reply::Unsupported | Reply::Silent => None,
@@ -96,19 +106,22 @@ pub(super) async fn etcd_successor(
         (headers::MIN_CLUSTER_VERSION, HeaderValue::from_static(api::version::MIN_CLUSTER)),
     ]);
     let path = format!("/raft/stream/message/{own}");
-    let response =
-        send(client, Ask { headers, ..Ask::new(Method::GET, url, &path, REPORT_LIMIT) }).await?;
+    let response = send(
+        client,
+        PeerRequest { headers, ..PeerRequest::new(Method::GET, url, &path, REPORT_LIMIT) },
+    )
+    .await?;
     (response.status == StatusCode::GONE).then_some(other)
 }
 
 /// Sends this member's report to one whose cluster must stop, and which may not know this member's address.
-pub(super) async fn fence(client: &PeerClient, url: &str, own: &Standing) {
+pub(super) async fn fence(client: &PeerClient, url: &str, own: &MemberReport) {
     send(client, post(url, FENCE_PATH, own, REPORT_LIMIT)).await;
 }
 
 /// The result of a request that only a leader can decide.
-pub(super) enum Decision {
-    Leader(Answer),
+pub(super) enum LeaderResponse {
+    Leader(Decision),
     /// No leader has responded. `is_removed` is set if another member knows that this one was
     /// removed.
     NoLeader {
@@ -116,7 +129,7 @@ pub(super) enum Decision {
     },
 }
 
-/// The reason that is reported for [`Decision::NoLeader`].
+/// The reason that is reported for [`LeaderResponse::NoLeader`].
 pub(super) const NO_LEADER: &str = "no leader that runs with --self-heal has responded";
 
 /// Sends a request to all of these URLs, and returns the leader's decision.
@@ -125,7 +138,7 @@ pub(super) async fn request(
     urls: &[String],
     path: &str,
     request: &Request,
-) -> Decision {
+) -> LeaderResponse {
     let mut asked = FuturesUnordered::new();
     for url in urls {
         asked.push(send(client, post(url, path, request, STEP_LIMIT)));
@@ -134,9 +147,9 @@ pub(super) async fn request(
     while let Some(response) = asked.next().await {
         let Some(response) = response else { continue };
         match (response.status, serde_json::from_slice(&response.body)) {
-            (StatusCode::OK, Ok(decision)) => return Decision::Leader(decision),
+            (StatusCode::OK, Ok(decision)) => return LeaderResponse::Leader(decision),
             (status, _) => is_removed |= status == StatusCode::ACCEPTED,
         }
     }
-    Decision::NoLeader { is_removed }
+    LeaderResponse::NoLeader { is_removed }
 }

@@ -13,13 +13,13 @@ use api::{ids::MemberId, walpb::Metadata};
 use datadir::{DataDir, Repair, Roster};
 use member_runtime::peers::client::PeerClient;
 use repair::{
-    healing::{Answer, Request},
+    healing::{Decision, Request},
     record::Recovery,
 };
 
 use super::{
     local::Origin,
-    peers::{self, Decision},
+    peers::{self, LeaderResponse},
 };
 
 /// The number of requests in one attempt. Healing takes three changes and a final response.
@@ -91,7 +91,7 @@ impl Applicant<'_> {
         tracing::info!("staged a new data dir; asking the leader to change the membership");
         for _ in 0..STEPS_MAX {
             let (id, members) = match self.ask(false).await {
-                Ok(Answer::Join { heir, members }) => (heir, members),
+                Ok(Decision::Join { new_id, members }) => (new_id, members),
                 Ok(_) => continue,
                 Err(outcome) => return Ok(outcome),
             };
@@ -101,7 +101,7 @@ impl Applicant<'_> {
             let swap = move || {
                 let (staged, _held) = prepared;
                 staged.write(&origin)?;
-                staged.begin_anew(&ids, &Roster(members), label)
+                staged.replace_with_empty(&ids, &Roster(members), label)
             };
             let aside = executor::blocking(swap).await??;
             tracing::warn!(
@@ -115,14 +115,14 @@ impl Applicant<'_> {
     }
 
     /// Returns the leader's response if it lets the member continue.
-    async fn ask(&self, dry_run: bool) -> Result<Answer, Outcome> {
+    async fn ask(&self, dry_run: bool) -> Result<Decision, Outcome> {
         let request = Request { dry_run, ..self.request.clone() };
         match peers::request(self.client, &self.others, self.path, &request).await {
-            Decision::Leader(Answer::Wait(why)) => Err(Outcome::Wait(why)),
-            Decision::Leader(Answer::Gone) => Err(Outcome::Gone),
-            Decision::Leader(decision) => Ok(decision),
-            Decision::NoLeader { is_removed: true } => Err(Outcome::Interrupted),
-            Decision::NoLeader { .. } => Err(Outcome::Wait(peers::NO_LEADER.to_owned())),
+            LeaderResponse::Leader(Decision::Wait(why)) => Err(Outcome::Wait(why)),
+            LeaderResponse::Leader(Decision::Gone) => Err(Outcome::Gone),
+            LeaderResponse::Leader(decision) => Ok(decision),
+            LeaderResponse::NoLeader { is_removed: true } => Err(Outcome::Interrupted),
+            LeaderResponse::NoLeader { .. } => Err(Outcome::Wait(peers::NO_LEADER.to_owned())),
         }
     }
 }

@@ -10,9 +10,9 @@ use hyper::body::Incoming;
 use member_runtime::{common::Failure, handle::Handle};
 use repair::{
     fence,
-    healing::{self, Answer, Request, Step, View},
+    healing::{self, Decision, Request, Step, View},
+    member_report::{self, Fault, MemberReport, Position, State},
     rejoin,
-    standing::{self, Fault, Position, Standing, State},
 };
 use tokio::time::timeout;
 use tonic::body::Body;
@@ -40,15 +40,15 @@ pub(crate) async fn route(
     request: http::Request<Incoming>,
 ) -> Response<Body> {
     let response = match (request.uri().path(), request.method()) {
-        (standing::PATH, &Method::GET) => {
+        (member_report::PATH, &Method::GET) => {
             respond_with_report(
                 handle,
                 local,
-                request.uri().query() == Some(standing::QUORUM_QUERY),
+                request.uri().query() == Some(member_report::QUORUM_QUERY),
             )
             .await
         }
-        (standing::PATH, _) => return method_not_allowed("GET"),
+        (member_report::PATH, _) => return method_not_allowed("GET"),
         (FENCE_PATH, &Method::POST) => accept_fence(handle, local, sender, request).await,
         (HEAL_PATH | REJOIN_PATH, &Method::POST) if local.heals => {
             replace(handle, local, sender, request).await
@@ -64,17 +64,17 @@ fn json(status: StatusCode, value: &impl serde::Serialize) -> Response<Body> {
 }
 
 /// Returns this member's report.
-pub(super) async fn report(handle: &Handle, local: &Local) -> Result<Standing, Failure> {
+pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberReport, Failure> {
     let status = handle.proposer().inspect().await.ok_or(Error::Stopped)?.status;
-    let mut own = Standing {
+    let mut own = MemberReport {
         cluster: handle.cluster().0,
         member: handle.member().0,
         state: State::Running,
         last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
         commit: status.positions.committed.0,
-        fault: handle.store().damaged().reason().map(Fault::Rows),
+        fault: handle.store().corrupt_rows().reason().map(Fault::Rows),
         self_heal: local.heals,
-        ..Standing::default()
+        ..MemberReport::default()
     };
     let (backend, shared, local) =
         (handle.store().backend().clone(), handle.shared().clone(), local.clone());
@@ -98,7 +98,7 @@ async fn respond_with_report(
     let serves =
         checks_quorum && timeout(patience, handle.reader().linearizable()).await == Ok(Ok(()));
     let state = if serves { State::Serving } else { State::Running };
-    Ok(json(StatusCode::OK, &Standing { state, ..report(handle, local).await? }))
+    Ok(json(StatusCode::OK, &MemberReport { state, ..report(handle, local).await? }))
 }
 
 /// Marks the data directory if the sender's cluster has replaced this member's. The monitor then
@@ -113,9 +113,9 @@ async fn accept_fence(
     sender: &Sender,
     request: http::Request<Incoming>,
 ) -> Result<Response<Body>, Failure> {
-    let body = Limited::new(request.into_body(), standing::ANSWER_BYTES_MAX).collect().await;
+    let body = Limited::new(request.into_body(), member_report::RESPONSE_BYTES_MAX).collect().await;
     let Some(other) =
-        body.ok().and_then(|body| serde_json::from_slice::<Standing>(&body.to_bytes()).ok())
+        body.ok().and_then(|body| serde_json::from_slice::<MemberReport>(&body.to_bytes()).ok())
     else {
         return Ok(go_error(StatusCode::BAD_REQUEST, "error unmarshalling request"));
     };
@@ -162,7 +162,7 @@ async fn replace(
         Ok(decision) => Ok(json(StatusCode::OK, &decision)),
         // Any member can tell a removed one that it cannot return to its old ID.
         Err(_) if !rejoins && handle.shared().membership().is_removed(MemberId(request.member)) => {
-            Ok(json(StatusCode::ACCEPTED, &Answer::GoOn))
+            Ok(json(StatusCode::ACCEPTED, &Decision::Proceed))
         }
         Err(failure) => Err(failure),
     }
@@ -174,7 +174,7 @@ async fn lead(
     local: &Local,
     request: &Request,
     rejoins: bool,
-) -> Result<Answer, Failure> {
+) -> Result<Decision, Failure> {
     if !handle.status().leads() {
         return Err(Error::NotLeader.into());
     }
@@ -190,16 +190,16 @@ async fn lead(
     let seen = handle.proposer().inspect().await.filter(|seen| !seen.peers.is_empty());
     let seen = seen.ok_or(Error::NotLeader)?;
     let members = handle.shared().membership().clone();
-    let sound = seen.peers.iter().filter(|peer| intact.contains(&peer.id));
-    let sound = sound.map(|peer| (peer.id, peer.matched.0)).collect();
+    let intact = seen.peers.iter().filter(|peer| intact.contains(&peer.id));
+    let intact = intact.map(|peer| (peer.id, peer.matched.0)).collect();
     let commit = seen.status.positions.committed.0;
-    let view = View { leader: handle.member(), members: &members, commit, sound, is_running };
+    let view = View { leader: handle.member(), members: &members, commit, intact, is_running };
     let step = match rejoins {
         true => rejoin::next_step(&recoveries, &members, &request.urls),
         false => healing::next_step(&view, request),
     };
     match step {
-        Step::Answer(decision) => return Ok(decision),
+        Step::Respond(decision) => return Ok(decision),
         Step::Propose(_) if request.dry_run => {}
         Step::Propose(change) => {
             tracing::info!(
@@ -212,7 +212,7 @@ async fn lead(
             handle.proposer().change_as_leader(change, &seen.status).await?;
         }
     }
-    Ok(Answer::GoOn)
+    Ok(Decision::Proceed)
 }
 
 /// Returns the reply of a member that is connected and takes part in Raft.
@@ -242,6 +242,6 @@ async fn intact_members(handle: &Handle, request: &Request) -> Vec<MemberId> {
         Some(Reply::Report(report)) => report.fault.is_none(),
         reply => reply.is_some(),
     });
-    let own = handle.store().damaged().reason().is_none().then(|| handle.member());
+    let own = handle.store().corrupt_rows().reason().is_none().then(|| handle.member());
     intact.map(|(id, _)| *id).chain(own).collect()
 }

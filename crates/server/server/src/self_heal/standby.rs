@@ -9,7 +9,7 @@ use futures_util::future::select_all;
 use http::{Response, StatusCode};
 use http_stack::reply::{go_error, reply};
 use parking_lot::Mutex;
-use repair::standing::{self, Activity, Standing};
+use repair::member_report::{self, Activity, MemberReport};
 use tls::Acceptor;
 use tokio::{task::JoinSet, time::timeout};
 use tonic::body::Body;
@@ -27,19 +27,19 @@ const IDLE_LIMIT: Duration = Duration::from_secs(10);
 /// The report of a member that has not started Raft yet.
 #[derive(Clone)]
 pub(super) struct Standby {
-    report: Arc<Mutex<Standing>>,
+    report: Arc<Mutex<MemberReport>>,
     trust: Trust,
 }
 
 impl Standby {
-    pub(super) fn new(report: Standing, trust: Trust) -> Standby {
+    pub(super) fn new(report: MemberReport, trust: Trust) -> Standby {
         Standby { report: Arc::new(Mutex::new(report)), trust }
     }
 
     /// Replaces the report.
-    pub(super) fn report(&self, report: &Standing, activity: Activity) {
+    pub(super) fn report(&self, report: &MemberReport, activity: Activity) {
         let mut current = self.report.lock();
-        *current = Standing { activity, self_heal: current.self_heal, ..report.clone() };
+        *current = MemberReport { activity, self_heal: current.self_heal, ..report.clone() };
     }
 
     /// Reports why the member waits, and logs it if the reason has changed.
@@ -94,7 +94,7 @@ impl Standby {
             return peer_trust::refusal();
         }
         let report = self.report.lock();
-        if path != standing::PATH {
+        if path != member_report::PATH {
             return go_error(
                 StatusCode::SERVICE_UNAVAILABLE,
                 &format!("the member is {}", report.activity),

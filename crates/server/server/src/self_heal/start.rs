@@ -11,7 +11,7 @@ use repair::{
     fence,
     healing::Request,
     loss::{self, Summary},
-    standing::{Activity, Fault, Standing},
+    member_report::{Activity, Fault, MemberReport},
 };
 use tls::Acceptor;
 use tokio::time::sleep;
@@ -56,7 +56,7 @@ pub(crate) async fn prepare(
         return Ok(false);
     }
     let standby = Standby::new(
-        Standing { self_heal: local.heals, ..outline(settings, &local.dir) },
+        MemberReport { self_heal: local.heals, ..outline(settings, &local.dir) },
         local.trust.clone(),
     );
     let starter = Starter { settings, client, local, standby };
@@ -74,13 +74,13 @@ pub(crate) async fn prepare(
 }
 
 /// Returns what is known about a member without reading its backend.
-fn outline(settings: &Settings, dir: &DataDir) -> Standing {
+fn outline(settings: &Settings, dir: &DataDir) -> MemberReport {
     let ids = Wal::owner(&*settings.fs, dir.wal()).unwrap_or_default();
-    Standing {
+    MemberReport {
         cluster: ids.cluster_id,
         member: ids.node_id,
         members: dir.roster(),
-        ..Standing::default()
+        ..MemberReport::default()
     }
 }
 
@@ -130,7 +130,7 @@ impl Starter<'_> {
 
     /// Asks the leader to replace a corrupt member. If that is not possible now, a member that can
     /// still serve starts anyway.
-    async fn heal(&self, own: &Standing, version: Version) -> Result<Next> {
+    async fn heal(&self, own: &MemberReport, version: Version) -> Result<Next> {
         let Some(fault @ (Fault::Rows(_) | Fault::Files(_))) = &own.fault else { return Ok(START) };
         tracing::warn!(damage = %fault, "the member's data is corrupt; asking the leader to replace the member");
         self.standby.report(own, Activity::Healing);
@@ -183,7 +183,7 @@ impl Starter<'_> {
     /// start.
     async fn rejoin(
         &self,
-        own: &Standing,
+        own: &MemberReport,
         log: Option<Summary>,
         mut mark: Superseded,
         version: Version,
@@ -225,7 +225,7 @@ impl Starter<'_> {
     /// Prepares the requests to the cluster that `target` describes.
     fn applicant(
         &self,
-        own: &Standing,
+        own: &MemberReport,
         path: &'static str,
         target: &Superseded,
         version: Version,

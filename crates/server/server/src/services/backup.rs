@@ -8,7 +8,7 @@ use api::{
         MakeBaseResponse, backup_status_response::Doing,
     },
 };
-use backup::{names::History, shipper};
+use backup::{names::Timeline, shipper};
 use member_runtime::{auth::Caller, backup::view, common::clock::unix_ms, handle::Handle};
 
 use super::{Result, failure};
@@ -78,7 +78,7 @@ fn to_proto(place: &str, status: shipper::Status) -> BackupStatusResponse {
         shipper::Doing::Shipping => Doing::Shipping,
         shipper::Doing::Overflowing => Doing::Overflowing,
     };
-    let timeline = |(name, revision): &(History, i64)| BackupTimeline {
+    let timeline = |(name, revision): &(Timeline, i64)| BackupTimeline {
         name: name.to_string(),
         revision: *revision,
     };
@@ -90,21 +90,21 @@ fn to_proto(place: &str, status: shipper::Status) -> BackupStatusResponse {
         healthy: Some(status.problems.is_empty()),
         doing: doing.into(),
         url: place.to_owned(),
-        history: status.history.map(|history| history.to_string()).unwrap_or_default(),
+        history: status.timeline.map(|history| history.to_string()).unwrap_or_default(),
         index: status.index.0,
         revision: status.revision,
         time_ms: status.time_ms,
         entries_behind: status.entries_behind,
         behind_ms: status.behind_ms,
-        base_time_ms: status.base_time_ms,
+        base_time_ms: status.full_backup_time_ms,
         segments: status.segments,
         bytes: status.bytes,
-        bases: status.bases,
+        bases: status.full_backups,
         merged: status.merged,
         deleted: status.deleted,
         refused: status.refused,
         lost: status.lost,
-        histories: status.histories,
+        histories: status.timelines,
         failures: status.failures,
         failures_in_a_row: status.failures_in_a_row,
         last_error: status.last_error,

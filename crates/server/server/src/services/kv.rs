@@ -24,7 +24,7 @@ use bytes::Bytes;
 use member_runtime::{
     admission::{
         Lists, Proposal, Read,
-        calls::{self, Answered, Asked},
+        calls::{self, CallRequest, ResponseSummary},
         slow,
     },
     auth::Caller,
@@ -55,7 +55,7 @@ pub(crate) async fn range(
     validate::check_range(&request)?;
     calls::note(|call| {
         call.touches(&request.key);
-        call.asks(Asked::Range(request.clone()));
+        call.set_request(CallRequest::Range(request.clone()));
     });
     let span = trace::child("range", || trace::range(&request));
     let result = trace::within(span, read(member, caller, &request, began)).await;
@@ -133,7 +133,7 @@ pub(crate) async fn txn(
     let span = trace::child("txn", || trace::transaction(&request, read_only));
     let (mut response, lists) = if read_only {
         let began = Instant::now();
-        calls::note(|call| call.asks(Asked::Reads(request.clone())));
+        calls::note(|call| call.set_request(CallRequest::Reads(request.clone())));
         let read = trace::within(span, Box::pin(read_only_txn(member, caller, &request))).await;
         member.observers().metrics().observe_request("ReadonlyTxn", read.is_ok(), began.elapsed());
         let error = read.as_ref().err().map(|failure| failure.message());
@@ -208,7 +208,7 @@ pub(crate) async fn compact(
 /// Adds a response to the record of its call.
 fn note_response(count: i64, succeeded: bool, header: Option<ResponseHeader>) {
     let revision = header.map_or(0, |header| header.revision);
-    calls::note(|call| call.answers(Answered { count, succeeded, revision }));
+    calls::note(|call| call.set_response(ResponseSummary { count, succeeded, revision }));
 }
 
 /// Returns the first key that a transaction's operations name, or otherwise the first that it compares.

@@ -113,7 +113,7 @@ impl Stream for KeepAlives {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
         loop {
-            if let Some(response) = this.queue.answer() {
+            if let Some(response) = this.queue.next_response() {
                 return Poll::Ready(Some(Ok(response)));
             }
             if this.ended {

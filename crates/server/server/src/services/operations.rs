@@ -28,7 +28,7 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
     let measure = move || Ok((maintenance::status_in_memory(&store), defrag::gain(&store)));
     let (status, defrag_frees_bytes) = maintenance::blocking(measure).await?;
     let is_ready = member.status().progress().is_ready();
-    let findings = member.oversight().findings();
+    let findings = member.monitoring().findings();
     let members = member.status().shared().membership().clone();
     let learners = members.learners().map(|learner| learner.id);
     let replacements = learners.filter(|id| repair::healing::awaited_vote(&members, *id).is_some());
@@ -37,13 +37,13 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
         status: Some(status),
         members: members.members().map(membership::Member::to_proto).collect(),
         replication: if member.status().leads() { findings.replication } else { Vec::new() },
-        autopilot: Some(member.oversight().policy(&members).to_proto()),
+        autopilot: Some(member.monitoring().policy(&members).to_proto()),
         certificates: if is_admin { findings.certificates } else { Vec::new() },
-        damage: member.store().damaged().reason().unwrap_or_default(),
-        room_bytes: Some(member.status().progress().db_room()),
+        damage: member.store().corrupt_rows().reason().unwrap_or_default(),
+        room_bytes: Some(member.status().progress().db_free()),
         sync_ms: findings.sync_ms,
         unix_ms: unix_ms(),
-        setup: Some(member.oversight().setup().to_proto(is_ready.then_some(&members), is_admin)),
+        setup: Some(member.monitoring().setup().to_proto(is_ready.then_some(&members), is_admin)),
         stalled_ms: stalls::longest(member.store()).as_millis() as u64,
         compact_revision: member.status().shared().store().compact_revision(),
         defrag_frees_bytes,
@@ -59,7 +59,7 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
         ..InspectResponse::default()
     };
     if is_admin {
-        let setup = member.oversight().setup();
+        let setup = member.monitoring().setup();
         response.shared_settings = setup.shared_settings(backup.key);
         response.audit_log_risk = setup.audit_log_risk().unwrap_or_default().to_owned();
         Reports::from(member).inspect(&mut response).await;
@@ -115,7 +115,7 @@ pub(crate) async fn set_autopilot(
     let (alarm, set_autopilot) = (Some(AlarmRequest::default()), Some(request));
     let request = InternalRaftRequest { alarm, set_autopilot, ..Default::default() };
     member.admission().propose(caller, request).await?;
-    let policy = member.oversight().policy(&member.status().shared().membership());
+    let policy = member.monitoring().policy(&member.status().shared().membership());
     tracing::info!(
         enabled = policy.enabled,
         "dead-after-ms" = policy.dead_after_ms,

@@ -286,7 +286,7 @@ impl Events {
                 Item::Delivery(Delivery::Compacted { .. }) => {
                     return Err(as_unknown(Error::Compacted.into()));
                 }
-                Item::Damaged => return Err(Error::Corrupt.into()),
+                Item::Corrupt => return Err(Error::Corrupt.into()),
                 Item::Delivery(Delivery::Progress { .. }) | Item::Reply(_) => {}
             }
         }

@@ -19,7 +19,7 @@ use aws_lc_rs::digest;
 use backend::{image::Image, schema};
 use bytes::Bytes;
 use config::GoDuration;
-use executor::{LongAnswer, priority};
+use executor::{LargeResponse, priority};
 use go_text::size;
 use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio_stream::{Stream, wrappers::ReceiverStream};
@@ -50,7 +50,7 @@ type Message = Result<SnapshotResponse>;
 /// while too many snapshots are in progress.
 pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
     // This moves the connection to a background thread before the first message is ready.
-    let long = LongAnswer::begin();
+    let long = LargeResponse::begin();
     let permit = handle.snapshots().clone().acquire_owned().await;
     let permit = permit.expect("the semaphore is never closed");
     let (sender, receiver) = mpsc::channel(QUEUED_MAX);
@@ -76,7 +76,7 @@ pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
 pub(crate) struct Messages {
     received: ReceiverStream<Message>,
     abort_reason: AbortReason,
-    _long: Option<LongAnswer>,
+    _long: Option<LargeResponse>,
 }
 
 impl Stream for Messages {

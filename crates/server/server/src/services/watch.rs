@@ -286,7 +286,7 @@ impl Stream for Responses {
             };
             let metrics = this.member.observers().metrics();
             match item {
-                Item::Damaged => {
+                Item::Corrupt => {
                     return Poll::Ready(Some(Err(Error::Corrupt.into())));
                 }
                 Item::Delivery(delivery) if this.dropped.contains(&delivery.watch_id()) => {

@@ -144,8 +144,8 @@ fn keys_need_permissions() {
     guarded.check("root", del("w", "x"), "del");
     guarded.check("ghost", get("r1", ""), DENIED);
     guarded.check("", get("r1", ""), DENIED);
-    let nobody = guarded.at("", 0, raft_request(get("r1", "")));
-    assert_eq!(nobody, "etcdserver: user name is empty");
+    let anonymous = guarded.at("", 0, raft_request(get("r1", "")));
+    assert_eq!(anonymous, "etcdserver: user name is empty");
 }
 
 /// CVE-2026-44283: `prev_kv` needs read permission, also within a transaction.

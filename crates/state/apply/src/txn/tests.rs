@@ -386,7 +386,7 @@ fn a_write_takes_effect_even_if_its_response_needs_a_corrupt_row() {
     for write in writes {
         let (mut intact, mut corrupt) = (before.crash(), before.crash());
         let row = RevisionKey::new(Revision { main: 2, sub: 0 }, false);
-        assert!(corrupt.backend.damage_row(Bucket::Key, &row));
+        assert!(corrupt.backend.corrupt_row(Bucket::Key, &row));
         intact.result(write.clone()).unwrap();
         assert_eq!(corrupt.run(write), api::error::Error::Corrupt.message());
         assert_eq!(corrupt.shared.store().revision(), 7);

@@ -316,10 +316,10 @@ fn permissions_of_several_roles_are_combined() {
 #[test]
 fn errors_come_in_etcds_order() {
     let mut stored = Stored::enabled();
-    let nobody = Identity::nobody();
+    let anonymous = Identity::anonymous();
     let store = &stored.store;
-    assert_eq!(refused(store.check_read_key(&nobody, b"k")), ApiError::UserEmpty);
-    assert_eq!(refused(store.check_admin(&nobody)), ApiError::UserEmpty);
+    assert_eq!(refused(store.check_read_key(&anonymous, b"k")), ApiError::UserEmpty);
+    assert_eq!(refused(store.check_admin(&anonymous)), ApiError::UserEmpty);
     let ghost = stored.who("ghost");
     assert_eq!(refused(store.check_read_key(&ghost, b"k")), ApiError::PermissionDenied);
     assert_eq!(refused(store.check_admin(&ghost)), ApiError::UserNotFound);
@@ -329,7 +329,7 @@ fn errors_come_in_etcds_order() {
     assert_eq!(refused(store.check_read_key(&root, b"k")), ApiError::AuthOldRevision);
     store.check_admin(&root).unwrap();
     assert_eq!(refused(store.check_current(&root)), ApiError::AuthOldRevision);
-    store.check_current(&nobody).unwrap();
+    store.check_current(&anonymous).unwrap();
     let alice = stored.who("alice");
     assert_eq!(refused(store.check_admin(&alice)), ApiError::PermissionDenied);
     store.check_see_user(&alice, "alice").unwrap();
@@ -337,6 +337,6 @@ fn errors_come_in_etcds_order() {
     assert_eq!(refused(store.check_see_role(&alice, "root")), ApiError::PermissionDenied);
     store.check_see_role(&stored.who("root"), "anything").unwrap();
     stored.store.disable(&mut stored.ops);
-    stored.store.check_admin(&nobody).unwrap();
-    stored.store.check_write_key(&nobody, b"k").unwrap();
+    stored.store.check_admin(&anonymous).unwrap();
+    stored.store.check_write_key(&anonymous, b"k").unwrap();
 }

@@ -78,5 +78,5 @@ pub enum CheckpointError {
     Outdated { versions: u64, rows: u64 },
     /// The remaining disk space is needed for the backend.
     #[error("not enough free disk space for an index checkpoint")]
-    NoRoom,
+    NoSpace,
 }

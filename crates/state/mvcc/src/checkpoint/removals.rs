@@ -46,9 +46,9 @@ pub(crate) fn forget(tx: &dyn ReadTx, up_to: i64) -> Result<Vec<Op>, Error> {
             ControlFlow::Continue(())
         });
         match scanned {
-            Err(Error::Damaged(damage)) if damage.key > from => {
-                ops.push(delete(&damage.key));
-                from = [&damage.key[..], &[0]].concat();
+            Err(Error::CorruptRow(corruption)) if corruption.key > from => {
+                ops.push(delete(&corruption.key));
+                from = [&corruption.key[..], &[0]].concat();
             }
             scanned => return scanned.map(|()| ops),
         }

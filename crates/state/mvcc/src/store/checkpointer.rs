@@ -132,7 +132,7 @@ impl Checkpointer {
         drop(index);
         let is_short = free_bytes < rules::FREE_BYTES_MIN;
         if is_short && store.records_removals.load(Ordering::Acquire) {
-            return Err(CheckpointError::NoRoom);
+            return Err(CheckpointError::NoSpace);
         }
         if is_short || versions < self.rules.versions_min / 2 {
             self.discard(store)?;

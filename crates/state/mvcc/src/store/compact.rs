@@ -255,7 +255,7 @@ impl Store {
                     Progress::Next(Phase::of_index())
                 }
                 // The compaction continues without a hash, because it may remove the corrupt row.
-                Err(error) if error.is_damage() => {
+                Err(error) if error.is_corruption() => {
                     self.end_hash(None);
                     Progress::Next(Phase::of_index())
                 }
@@ -313,7 +313,7 @@ impl Store {
         };
         let marked = match meta::read_scheduled_compact(&*self.backend.read()?) {
             // The next compaction will overwrite the corrupt row, so this one waits for that.
-            Err(error) if error.is_damage() => None,
+            Err(error) if error.is_corruption() => None,
             marked => marked?,
         };
         if marked.is_none_or(|marked| marked < request.revision) {

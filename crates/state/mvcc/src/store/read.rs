@@ -12,7 +12,7 @@ use backend::{Bucket, schema::key::RevisionKey};
 pub use self::cursor::{Cursor, ListSize, Value};
 use super::{PIECE_KEYS, Store};
 use crate::{
-    Meter, RangeAnswer, RangeQuery, ReadError, SELECTED_KEY_BYTES, SortOrder, SortTarget,
+    Meter, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, SortOrder, SortTarget,
     index::{Bounds, Entry, Version},
     meter::Stop,
     raw::Parts,
@@ -23,7 +23,7 @@ const START_KEYS: usize = 4;
 
 impl Store {
     /// Reads a range. It can run on any thread, concurrently with writes and compactions.
-    pub fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, ReadError> {
+    pub fn range(&self, query: &RangeQuery) -> Result<RangeResult, ReadError> {
         let result = self.range_within(query, &mut Meter::up_to(usize::MAX))?;
         Ok(result.expect("the meter has no limit"))
     }
@@ -33,7 +33,7 @@ impl Store {
         &self,
         query: &RangeQuery,
         meter: &mut Meter,
-    ) -> Result<Option<RangeAnswer>, ReadError> {
+    ) -> Result<Option<RangeResult>, ReadError> {
         self.read_within(query, meter, |view, at, meter| view.read(query, at, meter))
     }
 
@@ -111,7 +111,7 @@ impl View<'_> {
         &self,
         query: &RangeQuery,
         meter: &mut Meter,
-    ) -> Result<Option<RangeAnswer>, ReadError> {
+    ) -> Result<Option<RangeResult>, ReadError> {
         self.checked(query, |at| self.read(query, at, meter))
     }
 
@@ -141,9 +141,9 @@ impl View<'_> {
         self.store.check_readable(at - i64::from(query.changes_visible.is_some()))
     }
 
-    fn read(&self, query: &RangeQuery, at: i64, meter: &mut Meter) -> Result<RangeAnswer, Stop> {
+    fn read(&self, query: &RangeQuery, at: i64, meter: &mut Meter) -> Result<RangeResult, Stop> {
         meter.add(START_KEYS, 0)?;
-        let mut result = RangeAnswer { revision: self.current, ..RangeAnswer::default() };
+        let mut result = RangeResult { revision: self.current, ..RangeResult::default() };
         if query.count_only {
             result.count = self.count(query, at, meter)?;
             return Ok(result);

@@ -41,7 +41,7 @@ impl Stored {
         let stored = RevisionKey::new(self.revision, self.deleted);
         match tx.get(Bucket::Key, &stored) {
             Ok(value) => Ok(value.map(|value| (ELEMENT_BYTES + stored.len() + value.len()) as u64)),
-            Err(error) if error.is_damage() => Ok(None),
+            Err(error) if error.is_corruption() => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -20,7 +20,7 @@ use parking_lot::MutexGuard;
 
 use super::{PIECE_KEYS, Store, read::View};
 use crate::{
-    KeyMeta, Meter, RangeAnswer, RangeQuery, ReadError,
+    KeyMeta, Meter, RangeQuery, RangeResult, ReadError,
     index::Bounds,
     raw::{self, Parts},
 };
@@ -56,7 +56,7 @@ pub struct Deleted {
 
 impl WriteTxn<'_> {
     /// Reads a range, including this transaction's changes so far.
-    pub fn range(&self, query: &RangeQuery) -> Result<RangeAnswer, ReadError> {
+    pub fn range(&self, query: &RangeQuery) -> Result<RangeResult, ReadError> {
         let result = self.range_within(query, &mut Meter::up_to(usize::MAX))?;
         Ok(result.expect("the meter has no limit"))
     }
@@ -67,7 +67,7 @@ impl WriteTxn<'_> {
         &self,
         query: &RangeQuery,
         meter: &mut Meter,
-    ) -> Result<Option<RangeAnswer>, ReadError> {
+    ) -> Result<Option<RangeResult>, ReadError> {
         self.view().range(query, meter)
     }
 

@@ -271,7 +271,7 @@ fn a_corrupt_seal_or_removal_record_is_rejected_and_replaced() {
         let backend = MemBackend::new();
         let mut node = Node::sealed(backend.clone(), "a");
         delete_and_compact(&mut node.member);
-        backend.damage_row(Bucket::Checkpoint, node.rows(Bucket::Checkpoint)[row].key());
+        backend.corrupt_row(Bucket::Checkpoint, node.rows(Bucket::Checkpoint)[row].key());
         node = node.restarted();
         assert!(matches!(node.origin(), Origin::Refused(CheckpointError::Storage(_))));
         node.seal();

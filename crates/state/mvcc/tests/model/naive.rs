@@ -11,7 +11,7 @@ use api::{
     range::KeyRange,
 };
 use bytes::Bytes;
-use mvcc::{RangeAnswer, RangeQuery, ReadError, SortOrder, SortTarget};
+use mvcc::{RangeQuery, RangeResult, ReadError, SortOrder, SortTarget};
 
 /// A put or a delete. The key-value of a delete has only the key.
 #[derive(Clone, Debug)]
@@ -128,7 +128,7 @@ impl Model {
         Ok(())
     }
 
-    pub fn range(&self, q: &RangeQuery) -> Result<RangeAnswer, Outcome> {
+    pub fn range(&self, q: &RangeQuery) -> Result<RangeResult, Outcome> {
         if q.revision > self.revision {
             return Err(Outcome::Future);
         }
@@ -138,7 +138,7 @@ impl Model {
         }
         let mut kvs = self.state(&q.range, at);
         let mut result =
-            RangeAnswer { count: kvs.len() as i64, revision: self.revision, ..Default::default() };
+            RangeResult { count: kvs.len() as i64, revision: self.revision, ..Default::default() };
         if q.count_only {
             return Ok(result);
         }
@@ -214,10 +214,10 @@ pub fn outcome<T>(result: Result<T, ReadError>) -> Result<T, Outcome> {
 /// Adjusts the expected count of an `uncounted` query. It must be 0 if the limit cuts the keys in
 /// key order, and is otherwise either 0 or exact.
 pub fn counted_as(
-    got: &Result<RangeAnswer, Outcome>,
+    got: &Result<RangeResult, Outcome>,
     query: &RangeQuery,
-    mut wanted: Result<RangeAnswer, Outcome>,
-) -> Result<RangeAnswer, Outcome> {
+    mut wanted: Result<RangeResult, Outcome>,
+) -> Result<RangeResult, Outcome> {
     if let (true, Ok(got), Ok(wanted)) = (query.uncounted, got, &mut wanted) {
         let is_cut = wanted.more && query.target == SortTarget::Key;
         if !query.count_only && (is_cut || got.count == 0) {

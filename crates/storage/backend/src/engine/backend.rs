@@ -15,7 +15,7 @@ use super::{
     limits::MAP_BYTES,
     store::{DataFile, file::LmdbOptions},
 };
-use crate::{Backend, Damage, Defragmented, Error, Op, ReadTx, Size};
+use crate::{Backend, CorruptRow, Defragmented, Error, Op, ReadTx, Size};
 
 /// A directory with an LMDB file, locked by this process.
 pub struct LmdbBackend {
@@ -73,8 +73,8 @@ impl Backend for LmdbBackend {
         self.current.replace(ops)
     }
 
-    fn take_damage(&self) -> Vec<Damage> {
-        self.file().take_damage()
+    fn take_corrupt_rows(&self) -> Vec<CorruptRow> {
+        self.file().take_corrupt_rows()
     }
 
     fn size(&self) -> Result<Size, Error> {

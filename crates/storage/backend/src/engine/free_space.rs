@@ -1,4 +1,4 @@
-//! Measures the free space of a file system. Every check of disk space uses [`disk_room`].
+//! Measures the free space of a file system. Every check of disk space uses [`free_disk_space`].
 
 use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path};
 
@@ -10,7 +10,7 @@ const EXT4_OWN_BLOCKS_MAX: u64 = 4096;
 
 /// Returns the bytes that the calling thread can still write to the file system of `path`. Returns `None`
 /// if that is unknown, which must never be treated as a full disk.
-pub fn disk_room(path: &Path) -> Option<u64> {
+pub fn free_disk_space(path: &Path) -> Option<u64> {
     let stat = rustix::fs::statvfs(path).ok()?;
     // ramfs, a tmpfs without a limit, and some FUSE file systems report no blocks at all.
     if stat.f_blocks == 0 {
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn a_file_system_without_block_counts_has_unknown_free_space() {
-        assert_eq!(disk_room(Path::new("/proc")), None);
+        assert_eq!(free_disk_space(Path::new("/proc")), None);
     }
 
     #[test]

@@ -31,7 +31,7 @@ use super::{
     lz4::Compressor,
     seal::{Seals, UnsealedUpTo},
 };
-use crate::{Bucket, Error, damage::CorruptionLog};
+use crate::{Bucket, Error, corruption::CorruptionLog};
 
 /// The key of the engine's record that holds the number of the active generation.
 pub(super) const ACTIVE: &[u8] = b"active";
@@ -67,7 +67,7 @@ pub(super) struct DataFile {
     seals: Seals,
     /// `None` if compression is off.
     compressor: Option<Box<Mutex<Compressor>>>,
-    damage: Arc<CorruptionLog>,
+    corruption: Arc<CorruptionLog>,
     /// The path of the current file. A copy has this path only after the swap.
     data_file: PathBuf,
     /// A handle to the file, which stays valid across renames.
@@ -125,7 +125,7 @@ impl DataFile {
     pub(super) fn read_error(&self, bucket: Bucket, key: &[u8], error: heed::Error) -> Error {
         match error {
             heed::Error::Mdb(MdbError::Corrupted | MdbError::PageNotFound) => {
-                self.damage.add(bucket, key)
+                self.corruption.add(bucket, key)
             }
             error => engine(error),
         }

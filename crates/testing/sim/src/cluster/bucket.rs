@@ -8,9 +8,9 @@ use std::{
 
 use backup::{
     lineage::{Fact, Marker},
-    names::{self, History, Proof, Segment},
+    names::{self, Segment, Timeline, Verification},
     pack::{self, PackError},
-    shipper::{Answer, Work},
+    shipper::{Response, Work},
 };
 use bytes::Bytes;
 use rand::{Rng, rngs::StdRng};
@@ -87,7 +87,7 @@ pub(super) struct Bucket {
     /// Whether any stored object has been lost.
     pub(super) has_lost: bool,
     /// The timelines whose key marker it has lost.
-    lost_keys: BTreeSet<History>,
+    lost_keys: BTreeSet<Timeline>,
     /// Whether any segment has been corrupted. `corrupt` has those that still exist.
     pub(super) has_corrupted: bool,
     corrupt: BTreeSet<String>,
@@ -140,7 +140,7 @@ impl Bucket {
     }
 
     /// Merges the segments of a chain into one.
-    fn merged(&self, history: History, chain: &[Segment]) -> Result<Bytes, PackError> {
+    fn merged(&self, history: Timeline, chain: &[Segment]) -> Result<Bytes, PackError> {
         let open = |segment| {
             let found = self.get(&names::Object::Segment(history, segment).to_string());
             found.map(io::Cursor::new).ok_or(io::ErrorKind::NotFound.into())
@@ -157,18 +157,18 @@ impl Bucket {
         now_us: u64,
         faulty: bool,
         rng: &mut StdRng,
-    ) -> Option<Answer> {
+    ) -> Option<Response> {
         let is_denied = self.denied.filter(|_| faulty).is_some_and(|denied| match work {
             Work::Copy { .. } | Work::Verify(_) => denied != Denied::Deletes,
             Work::Delete { .. } => denied != Denied::Reads,
             _ => denied == Denied::Everything,
         });
         if is_denied {
-            return Some(Answer::Failed("access denied".to_owned()));
+            return Some(Response::Failed("access denied".to_owned()));
         }
         let fails = FaultRates::occurs(rng, fault_rates.fails, faulty);
         let hangs = FaultRates::occurs(rng, fault_rates.hangs, faulty);
-        let failed = || Answer::Failed("internal server error".to_owned());
+        let failed = || Response::Failed("internal server error".to_owned());
         // The other half of these requests take effect anyway.
         if (fails || hangs) && rng.random_bool(0.5) {
             return fails.then(failed);
@@ -178,7 +178,7 @@ impl Bucket {
             names.retain(|_| !FaultRates::occurs(rng, fault_rates.locked, faulty));
             let refused = count - names.len();
             self.perform(Work::Delete { names }, now_us, &mut |_, _, _| {});
-            Answer::Deleted { refused }
+            Response::Deleted { refused }
         } else {
             self.perform(work, now_us, &mut |bucket, name, mut bytes| {
                 let late = FaultRates::occurs(rng, fault_rates.late, faulty);
@@ -209,47 +209,53 @@ impl Bucket {
         work: Work,
         now_us: u64,
         store: &mut dyn FnMut(&mut Bucket, String, Bytes),
-    ) -> Answer {
+    ) -> Response {
         let (name, bytes) = match work {
             Work::List { after } => {
                 let listed = |(_, object): &(&String, &Object)| object.listed_us <= now_us;
                 let found = self.objects.range(after..).filter(listed);
                 let found = found.map(|(name, object)| (name.clone(), object.bytes.len() as u64));
-                return Answer::Listing(found.collect());
+                return Response::Listing(found.collect());
             }
-            Work::Copy { history, chain, into } => match (self.merged(history, &chain), into) {
-                (Err(error), _) => return error.into(),
-                (Ok(_), None) => return Answer::Done,
-                (Ok(bytes), Some(into)) => {
-                    (names::Object::Segment(history, into).to_string(), bytes)
+            Work::Copy { timeline: history, chain, into } => {
+                match (self.merged(history, &chain), into) {
+                    (Err(error), _) => return error.into(),
+                    (Ok(_), None) => return Response::Done,
+                    (Ok(bytes), Some(into)) => {
+                        (names::Object::Segment(history, into).to_string(), bytes)
+                    }
                 }
-            },
+            }
             Work::Verify(plan) => {
                 let chain: Vec<_> = plan.segments.iter().map(|(segment, _)| *segment).collect();
-                if let Err(error) = self.merged(plan.history, &chain) {
-                    return Answer::Failed(error.to_string());
+                if let Err(error) = self.merged(plan.timeline, &chain) {
+                    return Response::Failed(error.to_string());
                 }
-                let proof = Proof { time_ms: plan.end_ms(), base: plan.base, is_restored: false };
-                (names::Object::Proof(plan.history, proof).to_string(), Bytes::new())
+                let verification = Verification {
+                    time_ms: plan.end_ms(),
+                    full_backup: plan.full_backup,
+                    is_restored: false,
+                };
+                (names::Object::Verification(plan.timeline, verification).to_string(), Bytes::new())
             }
             Work::Store { name, bytes } => (name, bytes),
             Work::Put { name, bytes } => {
                 let pack = pack::stored(&name, bytes);
                 store(self, name, pack.clone());
-                return Answer::Stored(pack);
+                return Response::Stored(pack);
             }
             Work::Delete { names } => {
                 for name in names {
                     self.objects.remove(&name);
                     self.corrupt.remove(&name);
                 }
-                return Answer::Deleted { refused: 0 };
+                return Response::Deleted { refused: 0 };
             }
-            Work::Read { .. } | Work::Base { .. } => {
+            Work::Read { .. } | Work::FullBackup { .. } => {
                 unreachable!("sim: the member handles this work itself")
             }
         };
         store(self, name, bytes);
-        Answer::Done
+        Response::Done
     }
 }

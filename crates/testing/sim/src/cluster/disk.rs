@@ -15,7 +15,7 @@ use std::{
 
 use api::ids::RaftIndex;
 use backend::{
-    Backend, Bucket, Damage, Defragmented, Error, Op, ReadTx, Size,
+    Backend, Bucket, CorruptRow, Defragmented, Error, Op, ReadTx, Size,
     engine::{LmdbBackend, LmdbOptions},
     image::Image,
     mem::MemBackend,
@@ -243,8 +243,8 @@ impl Backend for Failing {
         self.inner.replace(ops)
     }
 
-    fn take_damage(&self) -> Vec<Damage> {
-        self.inner.take_damage()
+    fn take_corrupt_rows(&self) -> Vec<CorruptRow> {
+        self.inner.take_corrupt_rows()
     }
 
     fn size(&self) -> Result<Size, Error> {

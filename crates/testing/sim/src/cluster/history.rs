@@ -11,7 +11,7 @@ use api::{
 };
 use apply::Response;
 use backend::{Bucket, Op};
-use mvcc::RangeAnswer;
+use mvcc::RangeResult;
 
 use super::{client::Claim, swarm::Swarm};
 
@@ -53,7 +53,7 @@ pub(super) enum Reply {
     /// The result of a read at a member that had applied the Raft log up to `position`.
     Read {
         position: u64,
-        response: Result<RangeAnswer, String>,
+        response: Result<RangeResult, String>,
     },
     Renewed(Renewal),
     /// The lease does not exist at a member that had applied the Raft log up to `position`.

@@ -83,7 +83,7 @@ impl Watching {
     pub(super) fn take(&mut self, stream: StreamId, at_most: usize) -> Vec<Delivery> {
         let Some(queue) = self.queues.0.get_mut(&stream) else { return Vec::new() };
         let taken = queue.drain(..at_most.min(queue.len())).collect();
-        self.hub.stream_has_room(stream);
+        self.hub.resume_stream(stream);
         taken
     }
 }

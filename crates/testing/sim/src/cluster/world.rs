@@ -29,7 +29,7 @@ use self::{
     reads::Readers,
     watchers::Watcher,
 };
-use ::backup::shipper::Answer;
+use ::backup::shipper::Response;
 use api::{
     etcdserverpb::InternalRaftRequest,
     ids::{MemberId, RaftIndex, Term},
@@ -138,7 +138,7 @@ pub(super) enum Task {
     Reads,
     Revoke { leases: Vec<i64>, term: Term, decided: (u64, u64) },
     Ship,
-    Shipped { number: u64, response: Box<Answer> },
+    Shipped { number: u64, response: Box<Response> },
 }
 
 /// One member across all its lives.

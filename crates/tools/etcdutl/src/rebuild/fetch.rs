@@ -14,7 +14,7 @@ use client::{
 };
 use datadir::{DataDir, Superseded, TlsFiles};
 use go_flags::progress::{Progress, Step};
-use repair::standing::State;
+use repair::member_report::State;
 use tokio::io::AsyncReadExt;
 
 use super::{

@@ -93,6 +93,6 @@ impl Received {
             Some(v2) => v2.save(&self.members.to_v2_node()).into(),
             None => self.members.to_v2_store().into(),
         };
-        Ok(repair::refound::record(wal, &OsFs, snap_dir, &Snapshot { data, metadata }, state)?)
+        Ok(repair::recreate::record(wal, &OsFs, snap_dir, &Snapshot { data, metadata }, state)?)
     }
 }

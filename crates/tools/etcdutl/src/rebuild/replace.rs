@@ -23,7 +23,7 @@ use datadir::{DataDir, Repair, Roster, Superseded};
 use go_flags::progress::Step;
 use repair::{
     log::Log,
-    standing::{Peer, Standing, State},
+    member_report::{MemberReport, Peer, State},
 };
 use vfs::os::OsFs;
 
@@ -192,7 +192,7 @@ impl Replacement<'_> {
     }
 
     /// Returns the IDs of the members that are running, and the reports of those that gave one.
-    fn survey(&self, members: &[Peer]) -> (Vec<u64>, Vec<Standing>) {
+    fn survey(&self, members: &[Peer]) -> (Vec<u64>, Vec<MemberReport>) {
         let urls =
             members.iter().flat_map(|peer| peer.urls.iter().map(|url| (peer.id, url.clone())));
         let (ids, urls): (Vec<u64>, Vec<String>) = urls.unzip();
@@ -216,7 +216,7 @@ impl Replacement<'_> {
     fn check_cluster(
         &self,
         cluster: ClusterId,
-        reports: &[Standing],
+        reports: &[MemberReport],
     ) -> Result<Option<repair::loss::Loss>> {
         let dir = self.member.dir;
         let mark = dir.read::<Superseded>()?;

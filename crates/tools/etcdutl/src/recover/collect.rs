@@ -8,7 +8,7 @@ use backend::engine::STORE_NAME;
 use datadir::{DataDir, Superseded};
 use repair::{
     fence::yields_to,
-    standing::{Fault, Peer, Standing, State},
+    member_report::{Fault, MemberReport, Peer, State},
 };
 
 use super::Recover;
@@ -37,15 +37,15 @@ pub(crate) struct Sources {
 #[derive(Default)]
 pub(super) struct Found {
     /// One for each member. Never empty.
-    pub(super) states: Vec<Standing>,
+    pub(super) states: Vec<MemberReport>,
     /// The data dirs by member.
     pub(super) dirs: BTreeMap<u64, DataDir>,
     /// Data dirs of a cluster that this one has replaced.
-    pub(super) superseded: Vec<(DataDir, Standing)>,
+    pub(super) superseded: Vec<(DataDir, MemberReport)>,
     /// The markers of those of `dirs` that are superseded.
     pub(super) marks: Vec<Superseded>,
     /// The members that were left out because their cluster is to be overruled.
-    pub(super) overruled: Vec<Standing>,
+    pub(super) overruled: Vec<MemberReport>,
     /// The corrupt rows of stopped members, with what a recovery would do about each.
     pub(super) corrupt_rows: BTreeMap<u64, Vec<String>>,
     /// URLs at which something listens that has not reported its Raft state, each with the reason.
@@ -59,7 +59,7 @@ impl Found {
         self.states[0].cluster
     }
 
-    pub(super) fn state_of(&self, id: u64) -> Option<&Standing> {
+    pub(super) fn state_of(&self, id: u64) -> Option<&MemberReport> {
         self.states.iter().find(|one| one.member == id)
     }
 
@@ -103,9 +103,9 @@ impl Found {
     }
 
     /// Adds a report. That of a running member replaces what was read from a copy of its data dir.
-    fn add(&mut self, new: Standing) {
+    fn add(&mut self, new: MemberReport) {
         self.known.extend_from_slice(&new.members);
-        let is_same = |old: &Standing| (old.cluster, old.member) == (new.cluster, new.member);
+        let is_same = |old: &MemberReport| (old.cluster, old.member) == (new.cluster, new.member);
         // A member that is waiting for a repair reports only the state of its files, which have
         // just been verified here.
         if let Some(old) = self.states.iter_mut().find(|old| is_same(old))
@@ -119,7 +119,7 @@ impl Found {
     }
 
     /// Reads a stopped member. Returns `None` if it is running.
-    fn examine(&mut self, member: &MemberDir) -> Result<Option<Standing>> {
+    fn examine(&mut self, member: &MemberDir) -> Result<Option<MemberReport>> {
         let Some(mut own) = member.examine()? else { return Ok(None) };
         if own.last.is_none() || !matches!(own.fault, Some(Fault::Rows(_) | Fault::Files(_))) {
             return Ok(Some(own));
@@ -182,7 +182,7 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
     let report = |ids: &api::walpb::Metadata| {
         let (cluster, member) = (ids.cluster_id, ids.node_id);
         let own = all.iter().find(|one| (one.cluster, one.member) == (cluster, member));
-        own.cloned().unwrap_or(Standing { cluster, member, ..Standing::default() })
+        own.cloned().unwrap_or(MemberReport { cluster, member, ..MemberReport::default() })
     };
     let first = local.first().map(|(_, ids, ..)| report(ids)).or(all.first().cloned());
     let first = first.with_context(|| {

@@ -9,7 +9,7 @@ use api::ids::{ClusterId, RaftIndex, Term};
 use backup::{
     catalog::Catalog,
     lineage::RecoveryPoint,
-    names::History,
+    names::Timeline,
     plan::Target,
     revisions::{self, Earlier},
 };
@@ -33,7 +33,7 @@ pub(super) struct Comparison {
     /// The newest restore that the backup has a record of.
     pub(super) restore: Option<Earlier>,
     /// The newest timeline, if another cluster has started it since.
-    later: Option<History>,
+    later: Option<Timeline>,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -70,8 +70,8 @@ impl Comparison {
             Err(why) => return unknown(why),
         };
         let (highest, cluster) = (revisions::highest(&catalog), ClusterId(plan.order.cluster));
-        let restorable = catalog.histories.iter().filter(|(_, it)| !it.bases.is_empty());
-        let timelines: Vec<History> = restorable.map(|(timeline, _)| *timeline).collect();
+        let restorable = catalog.timelines.iter().filter(|(_, it)| !it.full_backups.is_empty());
+        let timelines: Vec<Timeline> = restorable.map(|(timeline, _)| *timeline).collect();
         let own = Vec::from_iter(timelines.iter().copied().filter(|it| it.cluster == cluster));
         let heads = heads_among(&catalog, &own);
         let Some((revision, timeline)) =
@@ -152,7 +152,7 @@ impl Comparison {
 
 /// Returns those of the sorted timelines that none of the others supersedes. There are several if members have
 /// started without their data, and formed another cluster under the same ID.
-fn heads_among(catalog: &Catalog, timelines: &[History]) -> Vec<History> {
+fn heads_among(catalog: &Catalog, timelines: &[Timeline]) -> Vec<Timeline> {
     let (mut heads, mut superseded) = (Vec::new(), BTreeSet::new());
     for timeline in timelines.iter().rev() {
         if !superseded.contains(timeline) {
@@ -176,7 +176,12 @@ fn list(dir: &DataDir, url: &str) -> Result<(Catalog, Option<Earlier>), String> 
 }
 
 /// Returns the command that restores a member alongside its data dir, followed by what remains to be done.
-fn restore_advice(dir: &DataDir, name: &str, backup: &BackupLocation, timeline: History) -> String {
+fn restore_advice(
+    dir: &DataDir,
+    name: &str,
+    backup: &BackupLocation,
+    timeline: Timeline,
+) -> String {
     let quoted = |path: &Path| shell_word(&path.to_string_lossy());
     let restored = |path: &Path| PathBuf::from(format!("{}.restored", path.display()));
     let root = restored(dir.root());

@@ -2,8 +2,8 @@
 
 use anyhow::{Result, anyhow, ensure};
 use repair::{
-    plan::{self, Order, Plan, Refusal, Wishes},
-    standing::Fault,
+    member_report::Fault,
+    plan::{self, Order, Plan, PlanOptions, Refusal},
 };
 
 use super::{
@@ -25,12 +25,12 @@ pub(super) struct Proposal {
 impl Proposal {
     pub(super) fn new(found: &Found, config: &Recover, salt: u64) -> Result<Proposal> {
         let sources = &config.members;
-        let wishes = Wishes {
+        let wishes = PlanOptions {
             from: found.named(&config.from)?,
             force: sources.force || sources.overrule.is_some(),
             salvage: config.drop_corrupt_rows,
             overrule: sources.overrule.or(found.marks.last().map(|mark| mark.by)),
-            ..Wishes::default()
+            ..PlanOptions::default()
         };
         let plan =
             plan::plan(&found.states, wishes, salt).map_err(|why| explain(found, config, why))?;

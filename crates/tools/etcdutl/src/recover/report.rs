@@ -3,8 +3,8 @@
 use api::ids::{ClusterId, MemberId};
 use datadir::{DataDir, Superseded};
 use repair::{
+    member_report::{Activity, Fault, MemberReport, State},
     plan,
-    standing::{Activity, Fault, Standing, State},
 };
 
 use super::{
@@ -56,7 +56,7 @@ pub(super) fn table(found: &Found) -> String {
     text
 }
 
-fn cells(one: &Standing) -> [String; 6] {
+fn cells(one: &MemberReport) -> [String; 6] {
     let state = match one.state {
         State::Stopped => "stopped",
         State::Running => "no quorum",
@@ -187,7 +187,7 @@ fn revisions(start: &Start, loses_nothing: bool) -> String {
 pub(super) fn done(
     name: &str,
     dir: &DataDir,
-    new: &Standing,
+    new: &MemberReport,
     aside: &str,
     dropped: &[String],
 ) -> String {
@@ -224,7 +224,7 @@ pub(super) fn done(
 pub(super) fn rejoining(
     config: &Recover,
     dir: &DataDir,
-    own: &Standing,
+    own: &MemberReport,
     fence: &Superseded,
 ) -> String {
     let (loss, root) = (lost_writes::assess(dir, own, fence), dir.root().display());

@@ -2,14 +2,14 @@
 //! as that of a restore does.
 
 use backup::revisions::{self, Earlier};
-use repair::{record::Recovery, standing::Standing};
+use repair::{member_report::MemberReport, record::Recovery};
 
 /// The bump that earlier releases made by default, and that Kubernetes documents for restores.
 const USUAL_BUMP: u32 = 1_000_000_000;
 
 /// What is known about the revisions that clients have seen.
 pub(super) struct Seen<'a> {
-    pub(super) survivor: &'a Standing,
+    pub(super) survivor: &'a MemberReport,
     /// The highest revision among the writes that are known to be lost, or 0.
     pub(super) lost: i64,
     /// The highest revision of any other member, of an overruled cluster, or in the backup.

@@ -326,6 +326,6 @@ fn write_wal(
         ),
         metadata: Some(SnapshotMetadata { conf_state, index: commit, term: TERM }),
     };
-    repair::refound::record(&mut log, &OsFs, &places.snap_dir, &snapshot, &hard_state)?;
+    repair::recreate::record(&mut log, &OsFs, &places.snap_dir, &snapshot, &hard_state)?;
     log.close().map_err(Failure::error)
 }

@@ -16,8 +16,8 @@ fn healthy() -> Bench {
 #[test]
 fn without_a_full_backup_nothing_is_restorable() {
     let denied: [(Filter, _); 3] = [
-        (|work| matches!(work, Work::Base { .. }), "full-backup"),
-        (|work| matches!(work, Work::Copy { .. } | Work::Base { .. }), "read"),
+        (|work| matches!(work, Work::FullBackup { .. }), "full-backup"),
+        (|work| matches!(work, Work::Copy { .. } | Work::FullBackup { .. }), "read"),
         (|work| matches!(work, Work::List { .. }), "list"),
     ];
     for (refuses, problem) in denied {
@@ -68,15 +68,15 @@ fn a_corrupt_segment_is_reported_and_uploaded_again() {
     bench.run(1000);
     bench.commit(1);
     bench.run(1000);
-    let timeline = bench.shipper.status().history.unwrap();
-    let last = *bench.catalog().histories[&timeline].segments.keys().next_back().unwrap();
+    let timeline = bench.shipper.status().timeline.unwrap();
+    let last = *bench.catalog().timelines[&timeline].segments.keys().next_back().unwrap();
     bench.bucket.get_mut(&Object::Segment(timeline, last).to_string()).unwrap().clear();
     bench.refuses =
-        |work| matches!(work, Work::Put { .. } | Work::Base { .. } | Work::Delete { .. });
+        |work| matches!(work, Work::Put { .. } | Work::FullBackup { .. } | Work::Delete { .. });
     bench.run(10_000);
     assert_eq!((bench.problems()[0], bench.shipper.status().index.0), ("corrupt", 31));
     // No full backup helps here, and the new segment has the name of the corrupt one.
-    bench.refuses = |work| matches!(work, Work::Base { .. });
+    bench.refuses = |work| matches!(work, Work::FullBackup { .. });
     bench.run(2 * MINUTE_MS);
     assert_eq!((bench.end().0, bench.shipper.status().index.0), (32, 32));
     assert!(!bench.problems().contains(&"corrupt"));
@@ -115,23 +115,29 @@ fn a_wrong_clock_is_reported_and_deletes_nothing() {
         let mut bench = Bench { has_clock, ..Bench::new(settings) };
         for _ in 0..3 {
             bench.load(5000);
-            bench.send(Event::MakeBase { accept: false });
+            bench.send(Event::TakeFullBackup { accept: false });
         }
-        let before = bench.catalog().histories.pop_first().unwrap();
+        let before = bench.catalog().timelines.pop_first().unwrap();
         bench.ahead_ms = 365 * DAY_MS as i64;
         bench.load(3 * MINUTE_MS);
         assert_eq!(bench.problems().contains(&"clock"), has_clock);
         bench.ahead_ms = 0;
         bench.load(3 * MINUTE_MS);
-        let after = &bench.catalog().histories[&before.0];
-        assert!(before.1.bases.keys().all(|base| after.bases.contains_key(base)));
+        let after = &bench.catalog().timelines[&before.0];
+        assert!(
+            before
+                .1
+                .full_backups
+                .keys()
+                .all(|full_backup| after.full_backups.contains_key(full_backup))
+        );
         assert_eq!(after.ends().len(), 1);
         assert_eq!(bench.problems(), [""; 0]);
         // Daily full backups continue.
-        let bases = bench.shipper.status().bases;
+        let full_backups = bench.shipper.status().full_backups;
         bench.tick_ms = 10 * MINUTE_MS;
         bench.run(DAY_MS + 30 * MINUTE_MS);
-        assert_eq!(bench.shipper.status().bases, bases + 1);
+        assert_eq!(bench.shipper.status().full_backups, full_backups + 1);
     }
 }
 

@@ -23,8 +23,9 @@ fn a_vanished_backup_is_reported_by_all_members_until_it_is_acknowledged() {
         let mut bench = running(0);
         bench.bucket.clear();
         if restarts {
-            let Status { history, backed_up, .. } = bench.shipper.status();
-            let shipper = Shipper::new(Settings::default(), CLUSTER).with_past(history, Vec::new());
+            let Status { timeline, backed_up, .. } = bench.shipper.status();
+            let shipper =
+                Shipper::new(Settings::default(), CLUSTER).with_past(timeline, Vec::new());
             bench.shipper = shipper.with_backed_up(backed_up);
         }
         bench.load(2 * MINUTE_MS);
@@ -35,7 +36,7 @@ fn a_vanished_backup_is_reported_by_all_members_until_it_is_acknowledged() {
         let mut next = peer(&bench, true);
         next.run(MINUTE_MS);
         assert_eq!((next.problems(), next.shipper.status().is_settled), (vec!["vanished"], true));
-        next.send(Event::MakeBase { accept: false });
+        next.send(Event::TakeFullBackup { accept: false });
         next.run(2000);
         assert!(!next.shipper.status().is_settled);
         next.run(MINUTE_MS);
@@ -64,17 +65,17 @@ fn a_timeline_that_has_expired_has_not_vanished() {
 #[test]
 fn a_failed_test_restore_is_reported_until_another_succeeds() {
     let mut bench = running(0);
-    let Plan { history, base, .. } = bench.catalog().plan(Target::Latest, None).unwrap();
+    let Plan { timeline, full_backup, .. } = bench.catalog().plan(Target::Latest, None).unwrap();
     for time_ms in [bench.wall_ms() - 1, bench.wall_ms()] {
-        let marker = Marker { timeline: history, fact: Fact::VerifyFailed(time_ms) };
+        let marker = Marker { timeline, fact: Fact::VerifyFailed(time_ms) };
         bench.store(marker.to_string(), Bytes::new());
     }
     bench.load(MINUTE_MS);
     assert_eq!([bench.problems(), peer(&bench, false).problems()], [["verify"]; 2]);
-    assert_eq!(bench.shipper.status().bases, 2);
+    assert_eq!(bench.shipper.status().full_backups, 2);
     for (is_restored, problems) in [(false, vec!["verify"]), (true, vec![])] {
-        let proof = Proof { time_ms: bench.wall_ms(), base, is_restored };
-        bench.store(Object::Proof(history, proof).to_string(), Bytes::new());
+        let verification = Verification { time_ms: bench.wall_ms(), full_backup, is_restored };
+        bench.store(Object::Verification(timeline, verification).to_string(), Bytes::new());
         bench.load(15_000);
         assert_eq!(bench.problems(), problems);
     }
@@ -93,14 +94,14 @@ fn an_encrypted_backup_continues_unencrypted_only_with_consent() {
         let shipper = Shipper::new(Settings::default(), ClusterId(cluster));
         bench.shipper = shipper.with_past(None, ancestors);
         bench.load(MINUTE_MS);
-        bench.send(Event::MakeBase { accept: true });
+        bench.send(Event::TakeFullBackup { accept: true });
         bench.load(MINUTE_MS);
         assert_eq!((bench.problems()[0], &bench.bucket), ("unencrypted", &encrypted.bucket));
 
         bench.send(Event::AllowUnencrypted);
-        bench.send(Event::MakeBase { accept: false });
+        bench.send(Event::TakeFullBackup { accept: false });
         bench.load(15_000);
-        assert_eq!((bench.problems(), bench.catalog().histories.len()), (vec![], 2));
+        assert_eq!((bench.problems(), bench.catalog().timelines.len()), (vec![], 2));
     }
 
     // The encrypted timeline vanishes, alone or together with an unencrypted one before it.
@@ -115,7 +116,7 @@ fn an_encrypted_backup_continues_unencrypted_only_with_consent() {
         assert_eq!((bench.problems()[0], &bench.bucket), ("unencrypted", &older));
 
         bench.send(Event::AllowUnencrypted);
-        bench.send(Event::MakeBase { accept: false });
+        bench.send(Event::TakeFullBackup { accept: false });
         bench.load(15_000);
         assert_eq!((bench.problems(), bench.shipper.status().encrypted), (vec![], None));
     }

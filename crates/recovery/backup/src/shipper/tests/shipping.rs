@@ -83,7 +83,7 @@ fn the_next_leader_continues_the_timeline() {
     new.commit(1);
     new.run(2000);
     assert_eq!(new.end(), (16, 1100));
-    assert_eq!(new.shipper.status().histories, 0);
+    assert_eq!(new.shipper.status().timelines, 0);
 
     // A leader with a different Raft log starts a new timeline, and so does one whose WAL begins
     // too late.
@@ -93,17 +93,17 @@ fn the_next_leader_continues_the_timeline() {
     restored.log.iter_mut().for_each(|entry| entry.data = "other".into());
     // The backup has a later term, so at first this leader may just have been replaced.
     restored.run(9000);
-    assert_eq!(restored.shipper.status().histories, 0);
+    assert_eq!(restored.shipper.status().timelines, 0);
     restored.run(3000);
     assert_eq!((restored.end().0, restored.problems()), (12, vec!["conflict"]));
     let mut late = new.another(quick());
     late.shipper =
-        Shipper::new(quick(), CLUSTER).with_past(new.shipper.status().history, Vec::new());
+        Shipper::new(quick(), CLUSTER).with_past(new.shipper.status().timeline, Vec::new());
     late.commit(20);
     late.first = 20;
     late.run(5000);
     assert_eq!(late.end().0, 36);
-    assert_eq!(late.shipper.status().histories, 1);
+    assert_eq!(late.shipper.status().timelines, 1);
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn small_segments_are_merged() {
     }
     bench.run(5000);
     let segments =
-        |bench: &Bench| bench.catalog().histories.values().next().unwrap().segments.len();
+        |bench: &Bench| bench.catalog().timelines.values().next().unwrap().segments.len();
     assert!(segments(&bench) <= 5, "{:?}", bench.catalog());
     assert_eq!(bench.end().0, 201);
     assert_eq!(bench.shipper.status().failures, 0);
@@ -193,7 +193,7 @@ fn purged_entries_start_a_new_timeline() {
 
 #[test]
 fn late_responses_are_ignored() {
-    let settings = Settings { base_ms: 2000, ..quick() };
+    let settings = Settings { full_backup_limit_ms: 2000, ..quick() };
     let mut shipper = Shipper::new(settings, CLUSTER);
     let bench = Bench::new(quick());
     let mut requests = Vec::new();
@@ -205,16 +205,16 @@ fn late_responses_are_ignored() {
     shipper.handle(Event::Log(state), 3000, &mut Vec::new());
     assert_eq!(shipper.status().last_error, "the request timed out");
     let mut none = Vec::new();
-    let answer = Answer::Listing(Vec::new());
-    shipper.handle(Event::Done { number, answer }, 3100, &mut none);
+    let response = Response::Listing(Vec::new());
+    shipper.handle(Event::Done { number, response }, 3100, &mut none);
     assert!(none.is_empty(), "{none:?}");
 }
 
 #[test]
 fn a_large_backend_gets_more_time_for_its_full_backup() {
     let attempts = |backend_bytes| {
-        let settings = Settings { base_ms: 2000, ..quick() };
-        let stalls = |work: &Work| matches!(work, Work::Base { .. });
+        let settings = Settings { full_backup_limit_ms: 2000, ..quick() };
+        let stalls = |work: &Work| matches!(work, Work::FullBackup { .. });
         let mut bench = Bench { backend_bytes, stalls, ..Bench::new(settings) };
         bench.load(30_000);
         bench.asked.matches('b').count()
@@ -258,20 +258,21 @@ fn a_leader_that_hands_over_uploads_what_it_has_committed() {
 
 #[test]
 fn a_full_backup_is_taken_on_demand_and_when_the_log_has_grown() {
-    let settings = Settings { base_after_bytes: 10_000, base_every_ms: 600_000, ..quick() };
+    let settings =
+        Settings { full_backup_after_bytes: 10_000, full_backup_every_ms: 600_000, ..quick() };
     let mut bench = Bench::new(settings);
     bench.commit(1);
     bench.run(2000);
-    bench.send(Event::MakeBase { accept: false });
+    bench.send(Event::TakeFullBackup { accept: false });
     bench.run(1000);
-    assert_eq!(bench.shipper.status().bases, 2);
+    assert_eq!(bench.shipper.status().full_backups, 2);
     for _ in 0..10 {
         bench.commit(20);
         bench.run(2000);
     }
-    assert_eq!(bench.shipper.status().bases, 4);
+    assert_eq!(bench.shipper.status().full_backups, 4);
     bench.run(600_000);
-    assert_eq!(bench.shipper.status().bases, 5);
+    assert_eq!(bench.shipper.status().full_backups, 5);
 }
 
 #[test]
@@ -296,7 +297,7 @@ fn segments_after_a_filled_gap_are_not_uploaded_again() {
     bench.commit(1);
     bench.run(60_000);
     let status = bench.shipper.status();
-    assert_eq!((bench.end().0, status.histories, status.entries_behind), (72, 1, 0));
+    assert_eq!((bench.end().0, status.timelines, status.entries_behind), (72, 1, 0));
     assert!(!status.last_error.contains("no longer in the WAL"), "{status:?}");
 }
 
@@ -319,7 +320,7 @@ fn an_outage_of_an_hour_leaves_no_gap() {
     bench.refuses = |_| false;
     bench.run(60_000);
     let status = bench.shipper.status();
-    assert_eq!((bench.end(), status.bases, status.behind_ms), ((3605, 1100), 1, 0));
+    assert_eq!((bench.end(), status.full_backups, status.behind_ms), ((3605, 1100), 1, 0));
     // A time in the middle of the outage has its timestamp.
     let wanted_ms = gone_ms + 1_800_000;
     let plan = bench.catalog().plan(Target::Time(wanted_ms), None).unwrap();
@@ -349,9 +350,9 @@ fn the_loss_of_the_first_segments_is_repaired_while_the_wal_still_has_their_entr
     let mut bench = Bench::new(Settings::default());
     bench.load(30_000);
     let catalog = bench.catalog();
-    let (timeline, contents) = catalog.histories.first_key_value().unwrap();
-    let base = contents.bases.keys().next_back().unwrap();
-    for segment in contents.segments.keys().filter(|it| it.first <= base.index.next()) {
+    let (timeline, contents) = catalog.timelines.first_key_value().unwrap();
+    let full_backup = contents.full_backups.keys().next_back().unwrap();
+    for segment in contents.segments.keys().filter(|it| it.first <= full_backup.index.next()) {
         bench.bucket.remove(&Object::Segment(*timeline, *segment).to_string());
     }
     let mut next = bench.another(Settings::default());

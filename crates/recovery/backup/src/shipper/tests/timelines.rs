@@ -9,8 +9,8 @@ fn running() -> Bench {
     bench
 }
 
-fn timeline(bench: &Bench) -> History {
-    bench.shipper.status().history.unwrap()
+fn timeline(bench: &Bench) -> Timeline {
+    bench.shipper.status().timeline.unwrap()
 }
 
 /// A cluster with the same ID and the same storage, but its own Raft log.
@@ -44,7 +44,7 @@ fn age(bench: &mut Bench, days: u64) {
     bench.run(MINUTE_MS);
 }
 
-fn objects_of(bench: &Bench, timeline: History) -> usize {
+fn objects_of(bench: &Bench, timeline: Timeline) -> usize {
     bench.bucket.keys().filter(|name| name.starts_with(&timeline.prefix())).count()
 }
 
@@ -60,7 +60,7 @@ fn an_empty_restart_is_reported_and_keeps_the_old_data_until_it_is_accepted() {
     assert_eq!(objects_of(&empty, timeline(&old)), old.bucket.len());
     assert_eq!((empty.catalog().heads().len(), empty.problems()), (2, vec!["conflict"]));
 
-    empty.send(Event::MakeBase { accept: true });
+    empty.send(Event::TakeFullBackup { accept: true });
     empty.run(2000);
     assert_eq!((empty.catalog().heads(), empty.problems()), (vec![timeline(&empty)], vec![]));
     age(&mut empty, 40);
@@ -79,7 +79,7 @@ fn twins_report_each_other_and_keep_to_their_own_timelines() {
         // The next leader finds its cluster's timeline, although it is not the newest.
         let mut a = a.another(Settings::default());
         side_by_side(&mut a, &mut b, MINUTE_MS);
-        assert_eq!(a.catalog().histories.len(), 2);
+        assert_eq!(a.catalog().timelines.len(), 2);
         assert_eq!(a.catalog().heads(), [timeline(&a), timeline(&b)]);
         assert_eq!([a.end().0, b.end().0], [a.log.len() as u64, b.log.len() as u64]);
     }
@@ -111,7 +111,7 @@ fn a_twin_that_is_accepted_over_a_running_cluster_does_not_hide_it() {
     let mut a = running();
     let mut b = stranger(&a, 3);
     side_by_side(&mut a, &mut b, 5000);
-    b.send(Event::MakeBase { accept: true });
+    b.send(Event::TakeFullBackup { accept: true });
     a.bucket = b.bucket.clone();
     side_by_side(&mut a, &mut b, 55_000);
     assert_eq!(a.catalog().heads(), [timeline(&b), timeline(&a)]);

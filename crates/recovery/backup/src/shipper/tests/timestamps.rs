@@ -13,7 +13,7 @@ fn idle(bench: &mut Bench, seconds: u64) {
 }
 
 fn markers(bench: &Bench) -> Vec<Idle> {
-    bench.catalog().histories.into_values().flat_map(|contents| contents.idle).collect()
+    bench.catalog().timelines.into_values().flat_map(|contents| contents.idle).collect()
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_clock_that_goes_back_starts_a_timeline_that_continues_the_old_one() {
     bench.ahead_ms = 0;
     bench.load(20_000);
     let catalog = bench.catalog();
-    assert_eq!((catalog.histories.len(), catalog.heads().len()), (2, 1));
+    assert_eq!((catalog.timelines.len(), catalog.heads().len()), (2, 1));
     let plan = catalog.plan(Target::Time(bench.wall_ms() - 5000), None).unwrap();
-    assert!(plan.is_reached && plan.history == catalog.heads()[0], "{plan:?}");
+    assert!(plan.is_reached && plan.timeline == catalog.heads()[0], "{plan:?}");
 }

@@ -30,7 +30,7 @@ fn listings_stay_short_while_deletions_are_denied() {
     let mut bench = Bench::new(Settings { listed_max: 200, ..eager() });
     bench.refuses = |work| matches!(work, Work::Delete { .. });
     bench.load(5 * MINUTE_MS);
-    let timeline = bench.shipper.status().history.unwrap();
+    let timeline = bench.shipper.status().timeline.unwrap();
     let listed = bench.bucket.range(bench.shipper.list_from(timeline)..).count();
     assert!(bench.bucket.len() > 600 && listed < 170, "{listed} of {}", bench.bucket.len());
     assert_eq!(bench.problems(), ["delete"]);
@@ -50,7 +50,7 @@ fn parts_stay_while_their_merge_is_corrupt() {
     assert!(bench.traffic.puts < 500, "{:?}", bench.traffic);
     bench.lies = |_| false;
     bench.load(MINUTE_MS);
-    assert_eq!((bench.end().0, bench.shipper.status().bases), (480, 1));
+    assert_eq!((bench.end().0, bench.shipper.status().full_backups), (480, 1));
 }
 
 #[test]
@@ -76,7 +76,10 @@ fn a_failed_verification_is_reported_and_followed_by_a_full_backup() {
     bench.commit(5);
     bench.run(15 * MINUTE_MS);
     let status = bench.shipper.status();
-    assert_eq!((&status.verify_error[..], status.bases, status.restored_ms), ("not today", 2, 0));
+    assert_eq!(
+        (&status.verify_error[..], status.full_backups, status.restored_ms),
+        ("not today", 2, 0)
+    );
     bench.refuses = |_| false;
     bench.run(10 * MINUTE_MS);
     let status = bench.shipper.status();
@@ -87,7 +90,7 @@ fn a_failed_verification_is_reported_and_followed_by_a_full_backup() {
 fn retention_keeps_the_last_verified_state() {
     let mut bench = Bench::new(Settings {
         keep: crate::retention::Keep { moments_ms: MINUTE_MS, days: 1 },
-        base_every_ms: MINUTE_MS,
+        full_backup_every_ms: MINUTE_MS,
         audit_ms: MINUTE_MS,
         verify_first_ms: 90_000,
         ..eager()
@@ -95,7 +98,7 @@ fn retention_keeps_the_last_verified_state() {
     bench.load(10 * MINUTE_MS);
     let plan = |ms| bench.catalog().plan(Target::Time(CLOCK_MS + ms), None);
     let (verified, later) = (plan(90_000).unwrap(), plan(4 * MINUTE_MS).unwrap());
-    assert!(verified.is_reached && later.is_reached && later.base == verified.base);
+    assert!(verified.is_reached && later.is_reached && later.full_backup == verified.full_backup);
     assert!(plan(30_000).is_err());
     assert_eq!(bench.shipper.status().lost, 0);
 }
@@ -104,7 +107,7 @@ fn retention_keeps_the_last_verified_state() {
 fn a_segment_that_outlives_its_expired_neighbours_is_not_followed_by_a_loss() {
     let mut bench = Bench::new(Settings {
         keep: crate::retention::Keep { moments_ms: MINUTE_MS, days: 0 },
-        base_every_ms: MINUTE_MS,
+        full_backup_every_ms: MINUTE_MS,
         audit_ms: MINUTE_MS,
         verify_every_ms: 0,
         ..eager()
@@ -128,7 +131,7 @@ fn a_corrupt_merge_that_cannot_be_deleted_does_not_block_later_ones() {
     assert_eq!(bench.shipper.listing.corrupt.len(), 1);
     bench.lies = |_| false;
     bench.load(5 * MINUTE_MS);
-    let outer = bench.shipper.listing.layers(bench.shipper.status().history.unwrap()).outer;
+    let outer = bench.shipper.listing.layers(bench.shipper.status().timeline.unwrap()).outer;
     let merged = outer.iter().filter(|(it, _)| it.last.0 - it.first.0 >= 100);
     assert!(merged.count() >= 3, "{outer:?}");
 }
@@ -147,7 +150,7 @@ fn a_late_deletion_of_a_corrupt_merge_loses_nothing_after_the_merge_was_repeated
     bench.load(5 * MINUTE_MS);
     // One of the deletions that got no response takes effect now.
     assert_ne!(bench.bucket.remove(&name).expect("the merge was repeated"), corrupt_bytes);
-    assert_eq!(bench.catalog().histories[&timeline].ends().len(), 1, "the timeline has a gap");
+    assert_eq!(bench.catalog().timelines[&timeline].ends().len(), 1, "the timeline has a gap");
 }
 
 #[test]
@@ -155,9 +158,9 @@ fn a_corrupt_merge_of_an_earlier_leader_is_deleted() {
     let mut old = Bench::new(Settings::default());
     old.load(MINUTE_MS);
     // The next leader relies on this one for the segments before the last full backup.
-    old.send(Event::MakeBase { accept: false });
+    old.send(Event::TakeFullBackup { accept: false });
     old.load(15_000);
-    let timeline = old.shipper.status().history.unwrap();
+    let timeline = old.shipper.status().timeline.unwrap();
     let outer = old.shipper.listing.layers(timeline).outer;
     let merged = crate::merge::name(&[outer[1].0, outer[2].0]).unwrap();
     let name = Object::Segment(timeline, merged).to_string();
@@ -176,10 +179,11 @@ fn verifying_an_older_timeline_does_not_clear_a_failed_verification() {
     bench.send(Event::Key(Ok(5)));
     bench.load(15_000);
     bench.run(12 * MINUTE_MS);
-    let proof = Proof { time_ms: bench.wall_ms(), base: old.base, is_restored: true };
-    bench.store(Object::Proof(old.history, proof).to_string(), Bytes::new());
+    let verification =
+        Verification { time_ms: bench.wall_ms(), full_backup: old.full_backup, is_restored: true };
+    bench.store(Object::Verification(old.timeline, verification).to_string(), Bytes::new());
     bench.run(3 * MINUTE_MS);
     let status = bench.shipper.status();
-    assert_ne!(status.history, Some(old.history));
+    assert_ne!(status.timeline, Some(old.timeline));
     assert_eq!((&status.verify_error[..], status.restored_ms), ("not today", 0));
 }

@@ -38,7 +38,7 @@ pub struct Details {
     /// Whether the request was passed on to Raft.
     pub is_proposed: bool,
     /// The IDs of the proposed writes whose results the call has not received.
-    pub unanswered: Vec<u64>,
+    pub pending: Vec<u64>,
 }
 
 impl Details {

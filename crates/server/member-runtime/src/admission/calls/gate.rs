@@ -102,7 +102,7 @@ impl Gate {
     fn dispatch(&self) {
         let mut started = Vec::new();
         let mut waiting = self.waiting.lock();
-        while self.load().has_room()
+        while self.load().has_capacity()
             && let Some((sender, mut turn)) = waiting.pop()
         {
             if !sender.is_closed() {
@@ -180,7 +180,7 @@ impl Turn {
             waiting.push(from, self.cost, (sender, self));
             gate.has_waiting.store(true, SeqCst);
         }
-        if gate.load().has_room() {
+        if gate.load().has_capacity() {
             gate.dispatch();
         }
         let turn = receiver.await.expect("a waiting request is never discarded");
@@ -201,7 +201,7 @@ impl Turn {
         let Some((slot, lane)) = self.lane else { return };
         let gate = gate(&self.connection, self.queue);
         gate.running[slot][lane as usize].fetch_sub(cost, SeqCst);
-        if gate.has_waiting.load(SeqCst) && gate.load().has_room() {
+        if gate.has_waiting.load(SeqCst) && gate.load().has_capacity() {
             gate.dispatch();
         }
     }

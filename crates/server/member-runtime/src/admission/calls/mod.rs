@@ -56,7 +56,7 @@ pub trait Consumer: Send + Sync {
 }
 
 /// The request of a call.
-pub enum Asked {
+pub enum CallRequest {
     /// An encoded `InternalRaftRequest`. It contains values and password hashes.
     Proposal(Bytes),
     Range(RangeRequest),
@@ -66,7 +66,7 @@ pub enum Asked {
 
 /// A summary of a call's response.
 #[derive(Clone, Copy, Debug)]
-pub struct Answered {
+pub struct ResponseSummary {
     /// The number of keys that were counted or deleted.
     pub count: i64,
     /// Whether a transaction took its success branch. It is true for other calls.
@@ -106,8 +106,8 @@ pub struct Record {
     began: Instant,
     ended: Option<Instant>,
     key: Option<Bytes>,
-    asked: Option<Asked>,
-    answered: Option<Answered>,
+    request: Option<CallRequest>,
+    response: Option<ResponseSummary>,
     cost: Cost,
     code: Code,
     error: Option<Box<str>>,
@@ -127,8 +127,8 @@ impl Record {
             began: Instant::now(),
             ended: None,
             key: None,
-            asked: None,
-            answered: None,
+            request: None,
+            response: None,
             cost: Cost::default(),
             code: Code::Cancelled,
             error: None,
@@ -173,13 +173,13 @@ impl Record {
     }
 
     /// Returns the request, if it was read from the key space or proposed.
-    pub fn asked(&self) -> Option<&Asked> {
-        self.asked.as_ref()
+    pub fn request(&self) -> Option<&CallRequest> {
+        self.request.as_ref()
     }
 
     /// Returns the summary of a successful response of the KV service.
-    pub fn answered(&self) -> Option<Answered> {
-        self.answered
+    pub fn response(&self) -> Option<ResponseSummary> {
+        self.response
     }
 
     /// Returns the resources used so far.
@@ -233,12 +233,12 @@ impl Record {
         self.key.get_or_insert_with(|| key.clone());
     }
 
-    pub fn asks(&mut self, asked: Asked) {
-        self.asked = Some(asked);
+    pub fn set_request(&mut self, request: CallRequest) {
+        self.request = Some(request);
     }
 
-    pub fn answers(&mut self, answered: Answered) {
-        self.answered = Some(answered);
+    pub fn set_response(&mut self, response: ResponseSummary) {
+        self.response = Some(response);
     }
 
     /// Counts keys that the call has visited.

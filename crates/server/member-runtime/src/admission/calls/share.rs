@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use executor::LongAnswer;
+use executor::LargeResponse;
 
 use super::{gate::Turn, memory::Reservation};
 
@@ -16,11 +16,15 @@ pub struct Share {
     /// Further long reads wait for this, so that responses are not read faster than they are sent.
     turn: Option<Turn>,
     turn_until: Instant,
-    long: Option<LongAnswer>,
+    long: Option<LargeResponse>,
 }
 
 impl Share {
-    pub(crate) fn new(memory: Reservation, turn: Option<Turn>, long: Option<LongAnswer>) -> Share {
+    pub(crate) fn new(
+        memory: Reservation,
+        turn: Option<Turn>,
+        long: Option<LargeResponse>,
+    ) -> Share {
         let cost = Duration::from_micros(turn.as_ref().map_or(0, Turn::cost));
         Share { memory, turn, turn_until: Instant::now() + SENDING_MIN + 4 * cost, long }
     }

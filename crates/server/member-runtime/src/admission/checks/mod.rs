@@ -106,18 +106,20 @@ impl Admission {
         if who.is_none() && is_of_lease(write) && shared.auth().is_enabled() {
             return Err(Error::UserEmpty.into());
         }
-        let nobody = Identity::nobody();
+        let anonymous = Identity::anonymous();
         self.store.observers().note_subjects(write);
 
         // 5. Its work in log order is bounded.
-        let demand = Demand::of(write, &self.status, who.as_ref().unwrap_or(&nobody))?;
+        let demand = Demand::of(write, &self.status, who.as_ref().unwrap_or(&anonymous))?;
 
         // 6. The memory budget has capacity for its entry.
         demand.reserve_memory()?;
 
         // 7. It fits into the quotas of its prefixes. Boxing keeps the futures of other writes small.
         let reserved = match self.quotas.may_limit(write) {
-            true => Box::pin(self.quotas.reserve(write, who.as_ref().unwrap_or(&nobody))).await?,
+            true => {
+                Box::pin(self.quotas.reserve(write, who.as_ref().unwrap_or(&anonymous))).await?
+            }
             false => None,
         };
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use api::{error::Error, ids::RaftIndex};
-use member_core::fair::admission::{WRITE_WINDOW_MIN, rest_after_long_write};
+use member_core::fair::admission::{WRITE_WINDOW_MIN, pause_after_long_write};
 
 use super::demand::Demand;
 use crate::{
@@ -94,7 +94,7 @@ impl Proposer {
             let has_others = self.has_reads.load(Relaxed)
                 || self.status.progress().committed() > committed.next()
                 || self.pending() > 0;
-            keep_for(turn, rest_after_long_write(began.elapsed().as_micros() as u64, has_others));
+            keep_for(turn, pause_after_long_write(began.elapsed().as_micros() as u64, has_others));
         } else if succeeded && turn.cost() <= SMALL_COST {
             turn.observe_write(began.elapsed());
         }
@@ -107,7 +107,7 @@ impl Drop for WriteTurn {
         let is_worth_keeping = |turn: &Turn| self.proposed.is_some() && turn.cost() > SMALL_COST;
         let Some(turn) = self.turn.take().filter(is_worth_keeping) else { return };
         let cost = turn.cost().min(WRITE_WINDOW_MIN << 10);
-        keep_for(turn, cost + rest_after_long_write(cost, self.is_long));
+        keep_for(turn, cost + pause_after_long_write(cost, self.is_long));
     }
 }
 

@@ -6,10 +6,10 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use api::{error::Code, kv::RawKeyValue};
-use executor::{LongAnswer, priority};
+use executor::{LargeResponse, priority};
 use member_core::fair;
 use mvcc::{
-    Cursor, ListSize, Meter, Pin, RangeAnswer, RangeQuery, ReadError, SELECTED_KEY_BYTES,
+    Cursor, ListSize, Meter, Pin, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES,
     SortTarget, Store, Value,
 };
 
@@ -43,7 +43,7 @@ pub(super) async fn read(
     store: &Arc<Store>,
     queries: &[RangeQuery],
     pin: Option<Arc<Pin>>,
-) -> Result<Read<Vec<RangeAnswer>>, Failure> {
+) -> Result<Read<Vec<RangeResult>>, Failure> {
     let payer = Payer::current();
     let pin = pin.map_or_else(|| super::pin(store, queries).map(Arc::new), Ok)?;
     let bytes_max = payer.as_ref().map_or(usize::MAX, |payer| payer.connection.response_max());
@@ -75,7 +75,7 @@ pub(super) async fn read(
     calls::note(|call| call.visited(pass.meter.keys() as u64));
     drop(sorting);
     let Pass { sizes, kept, memory, rest, turn, meter, total, .. } = pass;
-    let long = payer.as_ref().filter(|_| total >= LONG_BYTES).and_then(|_| LongAnswer::begin());
+    let long = payer.as_ref().filter(|_| total >= LONG_BYTES).and_then(|_| LargeResponse::begin());
     let mut lists = Lists::new(sizes, kept, memory.map(|memory| Share::new(memory, turn, long)));
     if !rest.is_empty() {
         let sorted = payer.as_ref().map(|payer| payer.connection.hold(meter.bytes()));
@@ -165,7 +165,7 @@ impl Pass {
         mut self,
         readers: &RangeReaders,
         query: &RangeQuery,
-    ) -> Result<(Pass, Option<RangeAnswer>), Failure> {
+    ) -> Result<(Pass, Option<RangeResult>), Failure> {
         self.turn = None;
         self.turn = take_turn(self.payer.as_ref(), cost(&self.store, query, self.keep_left)).await;
         let query = query.clone();
@@ -185,7 +185,7 @@ impl Pass {
                 let kvs = vec![RawKeyValue::default(); usize::from(size.keys > 0)];
                 pass.sizes.extend((size.keys > 0).then_some(size));
                 pass.total += size.bytes;
-                return Ok((pass, Some(RangeAnswer { kvs, ..cursor.answer() })));
+                return Ok((pass, Some(RangeResult { kvs, ..cursor.result() })));
             }
             if !pass.rest.is_empty() {
                 pass.turn = take_turn(pass.payer.as_ref(), fair::cost(0, 0, STEP_KEYS)).await;

@@ -21,7 +21,7 @@ use apply::txn::ReadOnly;
 use bytes::BytesMut;
 use executor::{Workers, priority};
 use member_core::fair::{self, memory::SMALL_BYTES};
-use mvcc::{Meter, Pin, RangeAnswer, RangeQuery, ReadError, SELECTED_KEY_BYTES, Store, Value};
+use mvcc::{Meter, Pin, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, Store, Value};
 
 pub use self::{overdue::TimedPin, send::Lists};
 use super::calls::{self, Client, Connection, Need, Queue, Reservation, Turn};
@@ -126,19 +126,19 @@ impl RangeReaders {
         self: &Arc<Self>,
         store: &Arc<Store>,
         query: RangeQuery,
-    ) -> Result<Read<RangeAnswer>, Failure> {
+    ) -> Result<Read<RangeResult>, Failure> {
         let queries = std::slice::from_ref(&query);
         let mut meter = allowance(queries);
-        if let Some(mut answer) = store.range_within(&query, &mut meter)?
-            && let Some(lists) = keep_short(std::slice::from_mut(&mut answer), &meter)
+        if let Some(mut result) = store.range_within(&query, &mut meter)?
+            && let Some(lists) = keep_short(std::slice::from_mut(&mut result), &meter)
         {
-            return Ok((answer, lists));
+            return Ok((result, lists));
         }
         loop {
             match Box::pin(measure::read(self, store, queries, None)).await {
                 // To its client, the read happened after the snapshot that has removed its revision.
                 Err(failure) if failure.is(Error::Compacted) && query.revision <= 0 => {}
-                read => return read.map(|(mut answers, lists)| (answers.swap_remove(0), lists)),
+                read => return read.map(|(mut results, lists)| (results.swap_remove(0), lists)),
             }
         }
     }
@@ -149,13 +149,13 @@ impl RangeReaders {
         store: &Arc<Store>,
         queries: &[RangeQuery],
         pin: Option<Arc<Pin>>,
-    ) -> Result<Read<Vec<RangeAnswer>>, Failure> {
+    ) -> Result<Read<Vec<RangeResult>>, Failure> {
         let mut meter = allowance(queries);
         let short = queries.iter().map(|query| store.range_within(query, &mut meter).transpose());
-        if let Some(mut answers) = short.collect::<Option<Result<Vec<_>, _>>>().transpose()?
-            && let Some(lists) = keep_short(&mut answers, &meter)
+        if let Some(mut results) = short.collect::<Option<Result<Vec<_>, _>>>().transpose()?
+            && let Some(lists) = keep_short(&mut results, &meter)
         {
-            return Ok((answers, lists));
+            return Ok((results, lists));
         }
         Box::pin(measure::read(self, store, queries, pin)).await
     }
@@ -167,7 +167,7 @@ impl RangeReaders {
         payer: Option<&Payer>,
         store: &Arc<Store>,
         query: RangeQuery,
-    ) -> Result<RangeAnswer, Failure> {
+    ) -> Result<RangeResult, Failure> {
         let (readers, payer, store) = (self.clone(), payer.cloned(), store.clone());
         // Nothing polls a stream while its client does not read, so a task holds the turn.
         let read = executor::spawn(async move {
@@ -184,9 +184,9 @@ impl RangeReaders {
             });
             Ok::<_, Failure>(read.await??)
         });
-        let (answer, visited) = read.await.map_err(|_| api::error::Error::Stopped)??;
+        let (result, visited) = read.await.map_err(|_| api::error::Error::Stopped)??;
         calls::note(|call| call.visited(visited as u64));
-        Ok(answer)
+        Ok(result)
     }
 
     /// Evaluates the comparisons of the current call's read-only transaction at `revision`.
@@ -224,7 +224,7 @@ impl RangeReaders {
 }
 
 /// Returns a chunk and the number of keys that were visited for it.
-fn read_chunk(store: &Store, query: &RangeQuery) -> Result<(RangeAnswer, usize), ReadError> {
+fn read_chunk(store: &Store, query: &RangeQuery) -> Result<(RangeResult, usize), ReadError> {
     let mut meter = Meter::up_to(usize::MAX);
     let mut cursor = store.cursor(query, &mut meter)?.expect("the meter has no limit");
     let (mut kvs, mut bytes) = (Vec::new(), 0);
@@ -244,8 +244,8 @@ fn read_chunk(store: &Store, query: &RangeQuery) -> Result<(RangeAnswer, usize),
         }
         priority::yield_now();
     }
-    let answer = cursor.answer();
-    Ok((RangeAnswer { kvs, more: answer.more || !cursor.is_done(), ..answer }, meter.keys()))
+    let result = cursor.result();
+    Ok((RangeResult { kvs, more: result.more || !cursor.is_done(), ..result }, meter.keys()))
 }
 
 /// Returns what the connection's thread may read for these queries.
@@ -262,7 +262,7 @@ fn allowance(queries: &[RangeQuery]) -> Meter {
 
 /// Charges the current call for a read on the connection's thread, and moves the key-values of a
 /// long response to its lists. Returns `None` if the results must be discarded for lack of memory.
-fn keep_short(answers: &mut [RangeAnswer], meter: &Meter) -> Option<Option<Box<Lists>>> {
+fn keep_short(results: &mut [RangeResult], meter: &Meter) -> Option<Option<Box<Lists>>> {
     let memory = calls::note(|call| {
         call.visited(meter.keys() as u64);
         let is_small = meter.bytes() <= SMALL_BYTES;
@@ -273,7 +273,7 @@ fn keep_short(answers: &mut [RangeAnswer], meter: &Meter) -> Option<Option<Box<L
         None => None,
     };
     // A shorter response is encoded without waiting, and its memory is then counted again.
-    Some((meter.bytes() > WHOLE_BYTES_MAX).then(|| Box::new(Lists::take_from(answers, memory))))
+    Some((meter.bytes() > WHOLE_BYTES_MAX).then(|| Box::new(Lists::take_from(results, memory))))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use api::{error::Code, kv::RawKeyValue};
 use member_core::fair;
-use mvcc::{Cursor, ListSize, Meter, Pin, RangeAnswer, SELECTED_KEY_BYTES, Store, Value};
+use mvcc::{Cursor, ListSize, Meter, Pin, RangeResult, SELECTED_KEY_BYTES, Store, Value};
 use tokio::sync::mpsc;
 
 use super::{
@@ -46,7 +46,7 @@ impl Lists {
     }
 
     /// Takes the key-values out of complete results, and leaves an empty one in place of each list.
-    pub fn take_from(results: &mut [RangeAnswer], memory: Option<Reservation>) -> Lists {
+    pub fn take_from(results: &mut [RangeResult], memory: Option<Reservation>) -> Lists {
         let (mut sizes, mut kept) = (VecDeque::new(), VecDeque::new());
         for result in results.iter_mut().filter(|result| !result.kvs.is_empty()) {
             let kvs = std::mem::replace(&mut result.kvs, vec![RawKeyValue::default()]);

@@ -72,15 +72,15 @@ async fn begin(
     connection: &Arc<Connection>,
     store: &Arc<Store>,
     queries: &[RangeQuery],
-) -> Result<Read<Vec<RangeAnswer>>, Failure> {
+) -> Result<Read<Vec<RangeResult>>, Failure> {
     let record = Record::new(connection.clone(), "test".into(), false);
     calls::within(record, measure::read(&readers(), store, queries, None)).await.0
 }
 
 /// Puts the key-values of the lists into their results, and checks their measured sizes.
 async fn complete(
-    (mut results, lists): Read<Vec<RangeAnswer>>,
-) -> Result<Vec<RangeAnswer>, Failure> {
+    (mut results, lists): Read<Vec<RangeResult>>,
+) -> Result<Vec<RangeResult>, Failure> {
     let Some(mut lists) = lists else { return Ok(results) };
     let mut sizes = lists.sizes().clone().into_iter();
     for result in results.iter_mut().filter(|result| !result.kvs.is_empty()) {

@@ -28,7 +28,7 @@ use prometheus::IntGauge;
 use prost::{Message, encoding::message};
 
 use super::{
-    calls::{self, Asked, Clients},
+    calls::{self, CallRequest, Clients},
     waiters::{Ended, Wait, Waiters},
 };
 use crate::{
@@ -245,7 +245,7 @@ impl Proposer {
         async move {
             self.check_pressure()?;
             self.observers.note_subjects(&proposal);
-            self.propose_for(Identity::nobody(), proposal).await
+            self.propose_for(Identity::anonymous(), proposal).await
         }
     }
 
@@ -304,7 +304,7 @@ impl Proposer {
         // The request counts as pending from before the push until its future finishes or is cancelled.
         let pending =
             Pending::new(&self.pending, &self.observers.metrics().proposals_pending, kind);
-        calls::note(|call| call.asks(Asked::Proposal(data.clone())));
+        calls::note(|call| call.set_request(CallRequest::Proposal(data.clone())));
         crate::telemetry::trace::event("Send raft proposal");
         let sent = self.send_entry(id, data, as_leader_of)?;
         Ok(Sent { pending: Some(pending), rewrite, ..sent })
@@ -334,11 +334,11 @@ impl Proposer {
     pub(crate) async fn outcome(&self, mut sent: Sent<'_>) -> Outcome {
         let ended = sent.wait.result().await;
         if let Some(Pending { kind, began, .. }) = &sent.pending {
-            let has_result = matches!(ended, Ended::Answered(_));
+            let has_result = matches!(ended, Ended::Completed(_));
             self.observers.metrics().observe_request(kind.name(), has_result, began.elapsed());
         }
         match ended {
-            Ended::Answered(mut outcome) => {
+            Ended::Completed(mut outcome) => {
                 crate::telemetry::trace::event("Receive raft result");
                 if let (Some(rewrite), Ok(response)) = (&sent.rewrite, &mut outcome) {
                     rewrite.undo(response);

@@ -52,7 +52,7 @@ impl Reader {
 
     /// Delivers Raft's response to the request `id`: reads are linearizable once `index` is
     /// applied.
-    pub(crate) fn answer(&self, id: u64, index: RaftIndex) {
+    pub(crate) fn confirm(&self, id: u64, index: RaftIndex) {
         if let Some(confirmations) = &*self.confirmations.lock() {
             let _is_idle = confirmations.send((id, index));
         }

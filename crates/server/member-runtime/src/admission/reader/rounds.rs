@@ -68,7 +68,7 @@ async fn run_rounds(reader: Arc<Reader>) {
         let now_ms = reader.status.clock().now_ms();
         let step = reader.reads.lock().step(now_ms);
         match step {
-            Step::Ask { unanswered } => request_index(&reader, unanswered, now_ms),
+            Step::Ask { timed_out } => request_index(&reader, timed_out, now_ms),
             Step::Hurry => reader.node_inbox.handle_or_push(NodeEvent::HurryReads),
             Step::Wait { until_ms, index } => {
                 let at_most = Duration::from_millis(until_ms.saturating_sub(now_ms));
@@ -83,9 +83,9 @@ async fn run_rounds(reader: Arc<Reader>) {
     }
 }
 
-/// Sends a ReadIndex request, which is a retry if an earlier one is `unanswered`.
-fn request_index(reader: &Reader, unanswered: Option<u64>, now_ms: u64) {
-    if let Some(id) = unanswered {
+/// Sends a ReadIndex request, which is a retry if an earlier one is `timed_out`.
+fn request_index(reader: &Reader, timed_out: Option<u64>, now_ms: u64) {
+    if let Some(id) = timed_out {
         tracing::warn!(
             "sent-request-id" = id,
             "retry-timeout" = %GoDuration::from(RETRY),

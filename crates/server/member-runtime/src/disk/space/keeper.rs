@@ -35,7 +35,7 @@ fn space(handle: &StoreHandle) -> Space {
         allocated,
         in_use,
         counted: handle.status().progress().db_counted(),
-        backend_free: handle.status().progress().db_room(),
+        backend_free: handle.status().progress().db_free(),
         wal_free: handle.disks.wal_free(),
         wal_headroom: handle.disks.wal_headroom,
         waiting: (handle.window().pending_bytes() + handle.status().progress().unsynced()) as u64,
@@ -147,7 +147,7 @@ pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), ba
     handle
         .status()
         .progress()
-        .set_db_size(backend::Size { room: size.room.min(store.for_puts), ..size });
+        .set_db_size(backend::Size { free: size.free.min(store.for_puts), ..size });
     handle.disks.store_free.store(store.total, Ordering::Relaxed);
     handle.disks.wal_free.store(log.for_puts, Ordering::Relaxed);
     handle.disks.rejects_puts.store(space(handle).lacks_disk(0), Ordering::Relaxed);
@@ -170,7 +170,7 @@ fn warn(handle: &StoreHandle) {
         *warned = Some(Instant::now());
         let (allocated, in_use) = handle.status().progress().db_size();
         tracing::error!(
-            "left-bytes" = handle.status().progress().db_room(),
+            "left-bytes" = handle.status().progress().db_free(),
             "left-for-log-bytes" = handle.disks.wal_free(),
             "current-db-size-bytes" = allocated,
             "current-db-size-in-use-bytes" = in_use,

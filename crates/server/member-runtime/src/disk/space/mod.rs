@@ -174,7 +174,7 @@ struct Space {
 impl Space {
     /// Returns the resource that is too small for a write of this cost, if any.
     fn lacks(&self, cost: u64) -> Option<Shortage> {
-        if !self.quota.has_room(cost, self.counted) {
+        if !self.quota.fits(cost, self.counted) {
             return Some(Shortage::Quota);
         }
         self.lacks_disk(cost).then_some(Shortage::Disk)

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use member_core::stall::{Finding, HANGS_AFTER, Stall};
+use member_core::stall::{Finding, STALLED_AFTER, Stall};
 
 use crate::{common::fatal, disk::store_handle::StoreHandle, handle::Handle};
 
@@ -32,7 +32,7 @@ pub(crate) fn run(handle: &Handle, limit: Duration, ended: &Receiver<()>) {
     });
     while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
         for (of, pulse, stall, gauge) in &mut watches {
-            let finding = stall.look(pulse.waits_at(), handle.progress().stopping());
+            let finding = stall.sample(pulse.waits_at(), handle.progress().stopping());
             gauge.set(stall.seconds() as i64);
             if let Some(finding) = finding {
                 act(handle, of, stall.seconds(), finding);
@@ -45,7 +45,7 @@ pub(crate) fn run(handle: &Handle, limit: Duration, ended: &Receiver<()>) {
 
 fn act(handle: &Handle, of: &str, seconds: u64, finding: Finding) {
     match finding {
-        Finding::Hangs => tracing::error!(
+        Finding::Stalled => tracing::error!(
             of,
             seconds,
             "unsynced-bytes" = handle.progress().unsynced(),
@@ -54,7 +54,7 @@ fn act(handle: &Handle, of: &str, seconds: u64, finding: Finding) {
              (`dmesg`, `iostat -x`) or replace the member"
         ),
         Finding::Recovered(seconds) => tracing::warn!(of, seconds, "disk recovered from a stall"),
-        Finding::End => fatal("disk stall exceeded its timeout", &text(of, seconds)),
+        Finding::Exit => fatal("disk stall exceeded its timeout", &text(of, seconds)),
     }
 }
 
@@ -67,7 +67,7 @@ pub fn troubles(handle: &StoreHandle) -> impl Iterator<Item = String> {
     [LOG, STORE].into_iter().filter_map(|of| {
         let seconds =
             handle.observers().metrics().store.stalled.with_label_values(&[of]).get() as u64;
-        (seconds >= HANGS_AFTER).then(|| text(of, seconds))
+        (seconds >= STALLED_AFTER).then(|| text(of, seconds))
     })
 }
 

@@ -13,7 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use backend::engine::disk_room;
+use backend::engine::free_disk_space;
 use rustix::fs::FallocateFlags;
 use rustix::fs::fallocate;
 
@@ -80,7 +80,7 @@ enum Reserve {
 
 impl Volume {
     fn measure(&mut self, is_full: bool) -> Free {
-        let Some(free) = disk_room(&self.dir) else {
+        let Some(free) = free_disk_space(&self.dir) else {
             return Free { for_puts: u64::MAX, total: u64::MAX };
         };
         let is_held = matches!(self.reserve, Reserve::Held { .. });

@@ -74,8 +74,8 @@ impl Queue {
                     continue;
                 }
             };
-            let answer = LeaseKeepAliveResponse { header: Some(header), id: id.0, ttl };
-            self.responses.extend(std::iter::repeat_n(answer, count));
+            let next_response = LeaseKeepAliveResponse { header: Some(header), id: id.0, ttl };
+            self.responses.extend(std::iter::repeat_n(next_response, count));
         }
         for (id, count) in self.trying.drain(..).rev() {
             (0..count).for_each(|_| self.waiting.push_front(id));
@@ -83,7 +83,7 @@ impl Queue {
     }
 
     /// Takes the next response.
-    pub fn answer(&mut self) -> Option<LeaseKeepAliveResponse> {
+    pub fn next_response(&mut self) -> Option<LeaseKeepAliveResponse> {
         self.responses.pop_front()
     }
 }
@@ -101,7 +101,7 @@ mod tests {
         });
         let renewed: Vec<_> = renewed.collect();
         queue.settle(ResponseHeader::default(), &renewed);
-        std::iter::from_fn(|| queue.answer()).map(|answer| answer.id).collect()
+        std::iter::from_fn(|| queue.next_response()).map(|next_response| next_response.id).collect()
     }
 
     #[test]

@@ -6,7 +6,7 @@ use api::{
     etcdserverpb::{InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest},
     ids::LeaseId,
 };
-use member_core::renewals::Proof;
+use member_core::renewals::Confirmation;
 use tokio::time::{Instant, sleep};
 
 use super::{LeaseFailure, Leases, RETRY, Renewed, forward, not_primary};
@@ -71,8 +71,8 @@ pub fn renew_at_once(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     }
     let mut all = Vec::with_capacity(ids.len());
     let checkpointed = ports.renewals.renew(ports.status.shared(), ids, now_ms, &mut all).ok()?;
-    let proof = ports.renewals.proof(&all, now_ms);
-    (checkpointed.is_empty() && proof == Proof::Given).then(|| {
+    let confirmation = ports.renewals.confirmation(&all, now_ms);
+    (checkpointed.is_empty() && confirmation == Confirmation::NotNeeded).then(|| {
         count(ports, &all);
         all
     })
@@ -133,7 +133,7 @@ pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>,
         }
     }
     let asked_ms = clock.now_ms();
-    if renewals.proof(&all, asked_ms) == Proof::Quorum {
+    if renewals.confirmation(&all, asked_ms) == Confirmation::Quorum {
         if !ports.reader.is_confirmed_leader().await {
             return Err(LeaseFailure::NotPrimary);
         }

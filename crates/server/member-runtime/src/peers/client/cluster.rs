@@ -8,7 +8,7 @@ use http::Method;
 use membership::{Member, Version};
 use serde::Deserialize;
 
-use super::{Ask, CLUSTER_ID, PeerClient, PeerError, PeerResponse};
+use super::{CLUSTER_ID, PeerClient, PeerError, PeerRequest, PeerResponse};
 use crate::peers::versions;
 
 /// The response of `/version`.
@@ -27,7 +27,7 @@ pub struct Versions {
 
 impl PeerClient {
     async fn get(&self, url: &str, path: &str, limit: Duration) -> Result<PeerResponse, PeerError> {
-        self.ask(Ask::new(Method::GET, url, path, limit)).await
+        self.ask(PeerRequest::new(Method::GET, url, path, limit)).await
     }
 
     /// Returns the cluster ID and members from the first URL that gives a valid response. `limit`

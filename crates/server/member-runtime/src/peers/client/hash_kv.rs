@@ -9,7 +9,7 @@ use membership::Member;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{Ask, CLUSTER_ID, PeerClient};
+use super::{CLUSTER_ID, PeerClient, PeerRequest};
 
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
@@ -106,8 +106,13 @@ impl PeerClient {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let id = HeaderValue::from_str(&cluster.to_string()).expect("hex digits are a value");
         headers.insert(CLUSTER_ID, id);
-        let ask = Ask::new(Method::GET, url, "/members/hashkv", limit);
-        let ask = Ask { headers, body: Bytes::from(body), answer_max: RESPONSE_BYTES_MAX, ..ask };
+        let ask = PeerRequest::new(Method::GET, url, "/members/hashkv", limit);
+        let ask = PeerRequest {
+            headers,
+            body: Bytes::from(body),
+            response_bytes_max: RESPONSE_BYTES_MAX,
+            ..ask
+        };
         let response =
             self.ask(ask).await.map_err(|error| HashError::Unknown(error.to_string()))?;
         read(response.status, &response.text())

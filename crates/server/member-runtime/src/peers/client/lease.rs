@@ -15,7 +15,7 @@ use member_core::renewals::Renewed;
 use prost::Message;
 use thiserror::Error;
 
-use super::{Ask, PeerClient, PeerError, PeerResponse};
+use super::{PeerClient, PeerError, PeerRequest, PeerResponse};
 
 /// The response limit is high because a lease may have many keys.
 const RESPONSE_BYTES_MAX: usize = 100 << 20;
@@ -137,9 +137,10 @@ impl PeerClient {
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/protobuf"));
         let (method, body) = (Method::POST, request.encode_to_vec().into());
-        let answer_max = RESPONSE_BYTES_MAX;
-        let response =
-            self.ask(Ask { method, url, path, headers, body, limit, answer_max }).await?;
+        let response_bytes_max = RESPONSE_BYTES_MAX;
+        let response = self
+            .ask(PeerRequest { method, url, path, headers, body, limit, response_bytes_max })
+            .await?;
         match response.status {
             StatusCode::OK => Ok(response),
             StatusCode::NOT_FOUND => Err(LeaseError::NotFound),

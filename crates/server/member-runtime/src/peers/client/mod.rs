@@ -34,7 +34,7 @@ pub struct PeerClient {
 }
 
 /// A request to one URL of a member.
-pub struct Ask<'a> {
+pub struct PeerRequest<'a> {
     pub method: Method,
     /// The peer URL, such as `http://10.0.0.1:2380`.
     pub url: &'a str,
@@ -45,14 +45,14 @@ pub struct Ask<'a> {
     /// The timeout for the whole exchange.
     pub limit: Duration,
     /// The maximum length of the response body.
-    pub answer_max: usize,
+    pub response_bytes_max: usize,
 }
 
-impl<'a> Ask<'a> {
+impl<'a> PeerRequest<'a> {
     /// Creates a request without headers or a body, whose response may have up to 4 MiB.
-    pub fn new(method: Method, url: &'a str, path: &'a str, limit: Duration) -> Ask<'a> {
+    pub fn new(method: Method, url: &'a str, path: &'a str, limit: Duration) -> PeerRequest<'a> {
         let (headers, body) = Default::default();
-        Ask { method, url, path, headers, body, limit, answer_max: 4 << 20 }
+        PeerRequest { method, url, path, headers, body, limit, response_bytes_max: 4 << 20 }
     }
 }
 
@@ -90,21 +90,23 @@ impl PeerClient {
         PeerClient { dial, tasks, pool: Pool::default() }
     }
 
-    pub async fn ask(&self, ask: Ask<'_>) -> Result<PeerResponse, PeerError> {
+    pub async fn ask(&self, ask: PeerRequest<'_>) -> Result<PeerResponse, PeerError> {
         let limit = ask.limit;
         timeout(limit, self.exchange(ask)).await.unwrap_or(Err(PeerError::Deadline))
     }
 
-    async fn exchange(&self, ask: Ask<'_>) -> Result<PeerResponse, PeerError> {
+    async fn exchange(&self, ask: PeerRequest<'_>) -> Result<PeerResponse, PeerError> {
         let url: PeerUrl = ask.url.parse()?;
-        let answer_max = ask.answer_max;
+        let response_bytes_max = ask.response_bytes_max;
         let (response, busy) = self.pool.send(&url, request(&url, ask)?, self.open(&url)).await?;
         let (head, body) = response.into_parts();
         let body =
-            http_stack::base::collect(body, answer_max).await.map_err(|error| match error {
-                BodyError::Http(error) => PeerError::Http(error),
-                BodyError::TooLong(max) => PeerError::TooLong(max),
-            })?;
+            http_stack::base::collect(body, response_bytes_max).await.map_err(
+                |error| match error {
+                    BodyError::Http(error) => PeerError::Http(error),
+                    BodyError::TooLong(max) => PeerError::TooLong(max),
+                },
+            )?;
         busy.release();
         Ok(PeerResponse { status: head.status, headers: head.headers, body })
     }
@@ -124,7 +126,10 @@ impl PeerClient {
     }
 }
 
-fn request(url: &PeerUrl, ask: Ask<'_>) -> Result<Request<http_stack::base::Body>, PeerError> {
+fn request(
+    url: &PeerUrl,
+    ask: PeerRequest<'_>,
+) -> Result<Request<http_stack::base::Body>, PeerError> {
     // A Unix socket has no host.
     let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
     let host = HeaderValue::from_str(host).map_err(http::Error::from)?;

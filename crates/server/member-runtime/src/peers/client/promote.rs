@@ -6,7 +6,7 @@ use api::{error::Error, ids::MemberId};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use membership::Member;
 
-use super::{Ask, PeerClient, PeerResponse};
+use super::{PeerClient, PeerRequest, PeerResponse};
 use crate::common::Failure;
 
 /// The peer route at which an oxetcd leader reports whether the learner whose ID follows has caught up.
@@ -43,7 +43,10 @@ impl PeerClient {
             headers.insert(header::AUTHORIZATION, token.clone());
         }
         let path = format!("/members/promote/{}", id.0);
-        match self.ask(Ask { headers, ..Ask::new(Method::POST, url, &path, limit) }).await {
+        match self
+            .ask(PeerRequest { headers, ..PeerRequest::new(Method::POST, url, &path, limit) })
+            .await
+        {
             Ok(response) => read(&response),
             Err(error) => Promotion::Unreachable(error.to_string()),
         }
@@ -52,7 +55,7 @@ impl PeerClient {
     /// Asks the leader at `url` whether the learner `id` has caught up.
     pub async fn check_learner(&self, url: &str, id: MemberId, limit: Duration) -> Promotion {
         let path = format!("{IN_SYNC}{}", id.0);
-        match self.ask(Ask::new(Method::GET, url, &path, limit)).await {
+        match self.ask(PeerRequest::new(Method::GET, url, &path, limit)).await {
             Ok(response) if response.status == StatusCode::NO_CONTENT => Promotion::InSync,
             Ok(response) if response.text().starts_with("404 page not found") => {
                 Promotion::Unsupported

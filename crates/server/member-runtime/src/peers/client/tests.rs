@@ -53,8 +53,8 @@ fn ok(body: &str) -> Vec<u8> {
         .into_bytes()
 }
 
-fn ask<'a>(url: &'a str, limit: Duration) -> Ask<'a> {
-    Ask { answer_max: 10, ..Ask::new(Method::GET, url, "/x", limit) }
+fn ask<'a>(url: &'a str, limit: Duration) -> PeerRequest<'a> {
+    PeerRequest { response_bytes_max: 10, ..PeerRequest::new(Method::GET, url, "/x", limit) }
 }
 
 #[tokio::test]

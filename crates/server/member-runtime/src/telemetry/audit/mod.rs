@@ -35,7 +35,7 @@ use self::{
     writes::Writes,
 };
 use crate::{
-    admission::calls::{self, Asked, Connection, Details, Record, short_method},
+    admission::calls::{self, CallRequest, Connection, Details, Record, short_method},
     common::Failure,
     status::MemberStatus,
 };
@@ -216,15 +216,14 @@ impl Audit {
         let empty = Details::default();
         let details = call.details().unwrap_or(&empty);
         Self::record_call(log, call, details);
-        for (write, changes) in details.unanswered.iter().filter_map(|id| self.writes.release(*id))
-        {
+        for (write, changes) in details.pending.iter().filter_map(|id| self.writes.release(*id)) {
             self.record_changes(&write, &changes);
         }
     }
 
     fn record_call(log: &Log, call: &Record, details: &Details) {
         let is_read = details.is_read
-            || details.keys.is_empty() && matches!(call.asked(), Some(Asked::Reads(_)));
+            || details.keys.is_empty() && matches!(call.request(), Some(CallRequest::Reads(_)));
         // Calls that were rejected because the log is failing are only counted, so that they cannot
         // fill the queue.
         if call.method() == WATCH
@@ -240,7 +239,7 @@ impl Audit {
         }
         // A request of the v2 API, or one that was rejected before it was examined.
         let mut details = Cow::Borrowed(details);
-        let has_result = call.answered().is_some() || details.succeeded.is_some();
+        let has_result = call.response().is_some() || details.succeeded.is_some();
         if let Some(key) = call.key().filter(|_| keys.is_empty() && !has_result) {
             match call.method().starts_with("/v2/") {
                 true => keys = subjects::of_v2(key, details.to_mut()).into(),
@@ -254,7 +253,7 @@ impl Audit {
             return;
         }
         let known = |text| Error::ALL.iter().map(|it| it.message()).find(|known| *known == text);
-        let read_at = call.answered().map_or(0, |answered| answered.revision);
+        let read_at = call.response().map_or(0, |response| response.revision);
         log.push(&Line {
             client: call.client().name(),
             remote: call.connection().ends().remote,

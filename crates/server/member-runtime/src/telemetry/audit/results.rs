@@ -38,7 +38,7 @@ impl Audit {
         let is_awaited = self.log.get().is_some();
         let of_call = calls::note(|call| {
             if is_awaited {
-                call.details_mut().unanswered.push(id);
+                call.details_mut().pending.push(id);
             }
             let (client, connection) = (call.client().name().clone(), call.connection());
             let (origin, remote) =
@@ -81,7 +81,7 @@ impl Audit {
             };
             details.revision = revision(header);
             details.deleted += deleted;
-            let released = details.unanswered.pop().and_then(|id| self.writes.release(id));
+            let released = details.pending.pop().and_then(|id| self.writes.release(id));
             // The response to a revocation does not list its keys.
             if let Some((_, changes)) = released.filter(|(write, _)| write.lease.is_some()) {
                 subjects::of_changes(&changes, details);

@@ -10,7 +10,7 @@ use api::{
 use bytes::Bytes;
 use go_text::escape::{Part, unescape};
 
-use crate::admission::calls::{Answered, Asked, Details, KeyUse, Record};
+use crate::admission::calls::{CallRequest, Details, KeyUse, Record, ResponseSummary};
 
 /// Returns a use of keys outside of a transaction's branches.
 pub(crate) fn key_use(op: &'static str, key: &Bytes, range_end: &Bytes) -> KeyUse {
@@ -76,16 +76,16 @@ pub(crate) fn of_changes(changes: &Changes, details: &mut Details) {
 /// Returns the keys of a request that was served without a proposal.
 pub(super) fn of_read(call: &Record) -> Vec<KeyUse> {
     let mut keys = Vec::new();
-    match call.asked() {
-        Some(Asked::Range(range)) => keys.push(key_use("get", &range.key, &range.range_end)),
-        Some(Asked::Reads(txn)) => {
+    match call.request() {
+        Some(CallRequest::Range(range)) => keys.push(key_use("get", &range.key, &range.range_end)),
+        Some(CallRequest::Reads(txn)) => {
             of_txn(txn, &[], &mut keys);
             // A transaction with a nested one is never served as a read.
-            if let Some(Answered { succeeded, .. }) = call.answered() {
+            if let Some(ResponseSummary { succeeded, .. }) = call.response() {
                 keep_taken(&mut keys, &TxnResponse { succeeded, ..TxnResponse::default() });
             }
         }
-        Some(Asked::Proposal(_)) | None => {}
+        Some(CallRequest::Proposal(_)) | None => {}
     }
     keys
 }

@@ -84,9 +84,9 @@ fn refresh_state(handle: &Handle, metrics: &Metrics) {
 
 fn cluster_metrics(handle: &Handle) -> Vec<MetricFamily> {
     let members = handle.shared().membership();
-    let autopilot = handle.oversight().policy(&members).enabled;
+    let autopilot = handle.monitoring().policy(&members).enabled;
     let is_learner = |id| members.member(id).is_some_and(|member| member.is_learner);
-    scraped::cluster(&handle.oversight().findings(), autopilot, is_learner)
+    scraped::cluster(&handle.monitoring().findings(), autopilot, is_learner)
 }
 
 /// Returns the metrics of the peer transport, or nothing if it is not running.

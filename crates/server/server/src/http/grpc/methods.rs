@@ -158,7 +158,7 @@ methods! {
     HealthWatch "/grpc.health.v1.Health/Watch" ServerStream health::watch [Urgent];
 
     BackupStatus "/oxetcdpb.Backup/Status" Unary backup::status [Learner];
-    MakeBase "/oxetcdpb.Backup/MakeBase" Unary backup::make_base;
+    TakeFullBackup "/oxetcdpb.Backup/MakeBase" Unary backup::make_base;
 
     Inspect "/oxetcdpb.Operations/Inspect" Unary operations::inspect [Learner, Urgent, BeforeReady];
     SetAutopilot "/oxetcdpb.Operations/SetAutopilot" Unary operations::set_autopilot;

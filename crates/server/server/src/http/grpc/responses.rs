@@ -24,7 +24,7 @@ use hyper::body::{Body as HttpBody, Frame};
 use member_runtime::{
     admission::{
         WHOLE_BYTES_MAX,
-        calls::{Asked, Connection, Record},
+        calls::{CallRequest, Connection, Record},
     },
     common::Failure,
     handle::Handle,
@@ -307,7 +307,8 @@ impl Responses {
         if let Some(record) = &mut self.record {
             // A write has taken effect when its response begins. Its record must not depend on whether
             // the client reads the rest.
-            let is_write = !self.is_stream && matches!(record.asked(), Some(Asked::Proposal(_)));
+            let is_write =
+                !self.is_stream && matches!(record.request(), Some(CallRequest::Proposal(_)));
             let whole = framing::prefix(&data).filter(|_| is_write);
             let sent = whole.map_or(data.len(), |(_, length)| PREFIX_BYTES + length);
             record.transferred(self.received.lock().take_bytes(), sent as u64);

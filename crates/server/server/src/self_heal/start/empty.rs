@@ -9,8 +9,8 @@ use backend::{
 use datadir::{DataDir, Superseded};
 use membership::InitialCluster;
 use repair::{
+    member_report::{Activity, MemberReport},
     rejoin::{EmptyStart, empty_start},
-    standing::{Activity, Standing},
 };
 use tokio::time::sleep;
 
@@ -27,7 +27,7 @@ impl Starter<'_> {
     /// Starts a member without data normally, rejoins it to a recovered cluster that expects it, or
     /// waits for a recovery.
     pub(super) async fn start_empty(&self) -> Result<Next> {
-        let (own, version) = (Standing::default(), Version::of(&self.local.dir));
+        let (own, version) = (MemberReport::default(), Version::of(&self.local.dir));
         let (urls, others) = self.local.addresses(&own, &[]);
         // `None` until the member has waited. Only then is it worth the delay to ask about quorum.
         let (mut quorum_limit, mut has_waited) = (None, false);

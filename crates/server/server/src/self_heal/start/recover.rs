@@ -7,8 +7,8 @@ use api::ids::{ClusterId, MemberId};
 use datadir::Failure;
 use repair::{
     fence::{self, Claim},
+    member_report::{Activity, MemberReport},
     plan::{self, ORDER_VALID, Order},
-    standing::{Activity, Standing},
 };
 use tokio::time::{Instant, sleep};
 
@@ -64,7 +64,7 @@ impl Starter<'_> {
     }
 
     /// Makes sure that the cluster still needs the recovery.
-    async fn recheck(&self, own: &Standing, order: &Order) -> Result<()> {
+    async fn recheck(&self, own: &MemberReport, order: &Order) -> Result<()> {
         let (_, others) = self.local.addresses(own, &[]);
         let patience = 3 * self.settings.limits.election_timeout;
         let reports = peers::reports(self.client, &others, Some(patience)).await;
@@ -72,7 +72,7 @@ impl Starter<'_> {
     }
 
     /// Makes sure that no member within reach is recovering the same cluster.
-    async fn claim(&self, own: &Standing, order: &Order) -> Result<()> {
+    async fn claim(&self, own: &MemberReport, order: &Order) -> Result<()> {
         self.standby.report(own, Activity::Claiming);
         let (_, others) = self.local.addresses(own, &[]);
         let deadline = Instant::now() + CLAIM_LIMIT;

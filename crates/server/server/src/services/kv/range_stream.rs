@@ -11,7 +11,7 @@ use futures_util::{StreamExt as _, stream};
 use member_runtime::{
     admission::{
         Payer,
-        calls::{self, Asked},
+        calls::{self, CallRequest},
     },
     auth::Caller,
     handle::Handle,
@@ -31,7 +31,7 @@ pub(crate) async fn range_stream(
 ) -> Result<Messages<RangeStreamResponse>> {
     calls::note(|call| {
         call.touches(&request.key);
-        call.asks(Asked::Range(request.clone()));
+        call.set_request(CallRequest::Range(request.clone()));
     });
     member.observers().metrics().ranges.inc();
     member.admission().note_read();

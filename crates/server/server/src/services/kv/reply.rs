@@ -244,17 +244,17 @@ impl Outlined for TxnResponse {
 #[cfg(test)]
 mod tests {
     use api::etcdserverpb::{ResponseHeader, ResponseOp};
-    use mvcc::RangeAnswer;
+    use mvcc::RangeResult;
 
     use super::*;
 
-    fn list(keys: usize, bytes: usize) -> RangeAnswer {
+    fn list(keys: usize, bytes: usize) -> RangeResult {
         let kv = |at: usize| RawKeyValue(vec![at as u8; bytes + at % 7].into());
-        RangeAnswer { kvs: (0..keys).map(kv).collect(), ..RangeAnswer::default() }
+        RangeResult { kvs: (0..keys).map(kv).collect(), ..RangeResult::default() }
     }
 
     /// Returns a transaction with the first five lists in every possible place, and one that is complete.
-    fn txn(lists: &[RangeAnswer]) -> TxnResponse {
+    fn txn(lists: &[RangeResult]) -> TxnResponse {
         let header = Some(ResponseHeader { revision: 3, ..ResponseHeader::default() });
         let range =
             |kvs| Op::ResponseRange(RangeResponse { header, kvs, more: true, count: 1 << 40 });
@@ -275,11 +275,11 @@ mod tests {
     #[tokio::test]
     async fn the_pieces_are_the_message_and_each_is_short() {
         for (keys, bytes) in [(1, 1), (3, 200 << 10), (900, 509), (2000, 200), (100_000, 1)] {
-            let mut answers =
+            let mut results =
                 [list(keys, bytes), list(1, bytes), list(keys, 130), list(0, 0), list(2, bytes)];
-            let expected = txn(&answers).encode_to_vec();
-            let lists = Box::new(Lists::take_from(&mut answers, None));
-            let Reply::Large(mut pieces) = Reply::new(txn(&answers), Some(lists)) else { panic!() };
+            let expected = txn(&results).encode_to_vec();
+            let lists = Box::new(Lists::take_from(&mut results, None));
+            let Reply::Large(mut pieces) = Reply::new(txn(&results), Some(lists)) else { panic!() };
             assert_eq!(pieces.length, expected.len());
             let mut whole = Vec::new();
             while let Some(piece) = pieces.next().await.unwrap() {
@@ -294,9 +294,9 @@ mod tests {
     #[tokio::test]
     async fn lists_that_differ_from_their_measured_size_never_complete_the_message() {
         for (keys, bytes) in [(1, 0), (-1, 0), (0, 1), (0, -1), (1, 20)] {
-            let mut answers = [list(900, 600)];
-            let lists = Box::new(Lists::take_from(&mut answers, None));
-            let message = RangeResponse { kvs: answers[0].kvs.clone(), ..Default::default() };
+            let mut results = [list(900, 600)];
+            let lists = Box::new(Lists::take_from(&mut results, None));
+            let message = RangeResponse { kvs: results[0].kvs.clone(), ..Default::default() };
             let Reply::Large(mut pieces) = Reply::new(message, Some(lists)) else { panic!() };
             let Part::List(_, size) = &mut pieces.parts[2] else { panic!() };
             size.keys = size.keys.checked_add_signed(keys).unwrap();

@@ -51,7 +51,7 @@ impl Subscription {
     pub(in crate::services) fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Option<Item>> {
         let item = ready!(self.items.poll_recv(cx));
         if item.as_ref().is_some_and(|item| self.commands.outlet.taken(item, self.items.len())) {
-            self.commands.send(WatchCommand::Room(self.commands.stream));
+            self.commands.send(WatchCommand::HasCapacity(self.commands.stream));
         }
         Poll::Ready(item)
     }

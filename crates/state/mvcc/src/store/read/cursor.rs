@@ -16,7 +16,7 @@ use prost::encoding::encoded_len_varint;
 
 use super::{Chosen, Store, View, fetch::Values, key_only, limit_of, visible};
 use crate::{
-    Meter, RangeAnswer, RangeQuery, ReadError, SELECTED_KEY_BYTES, SortOrder, SortTarget,
+    Meter, RangeQuery, RangeResult, ReadError, SELECTED_KEY_BYTES, SortOrder, SortTarget,
     index::{Bounds, Entry},
     meter::Stop,
 };
@@ -120,8 +120,8 @@ impl Cursor {
     }
 
     /// Returns the result without its key-values. `more` is known only once the cursor is done.
-    pub fn answer(&self) -> RangeAnswer {
-        RangeAnswer { kvs: Vec::new(), count: self.count, more: self.more, revision: self.revision }
+    pub fn result(&self) -> RangeResult {
+        RangeResult { kvs: Vec::new(), count: self.count, more: self.more, revision: self.revision }
     }
 
     /// Reads the next key-values. Without the last one, they need less than `bytes` of memory. The page

@@ -286,7 +286,7 @@ impl Model {
             let Some(delivery) = queue.pop_front() else { break };
             self.receive(stream, delivery);
         }
-        self.world.hub.stream_has_room(StreamId(stream));
+        self.world.hub.resume_stream(StreamId(stream));
     }
 
     fn receive(&mut self, stream: u64, delivery: Delivery) {

@@ -251,7 +251,7 @@ impl World {
     /// Drains a stream's queue, and resumes the stream.
     pub(super) fn take(&mut self, stream: u64) -> Vec<Delivery> {
         let queue = self.sink.queues.remove(&StreamId(stream)).unwrap_or_default();
-        self.hub.stream_has_room(StreamId(stream));
+        self.hub.resume_stream(StreamId(stream));
         queue.into()
     }
 

@@ -93,8 +93,8 @@ fn a_corrupt_row_is_still_detected_afterwards() {
     file.write(|txn| bucket.put(txn, b"a", b"without its checksum")).unwrap();
     drop(file);
     run_until(&backend, Defragmented::Done);
-    assert!(backend.read().unwrap().get(Bucket::Lease, b"a").unwrap_err().is_damage());
-    assert_eq!(backend.take_damage().len(), 1);
+    assert!(backend.read().unwrap().get(Bucket::Lease, b"a").unwrap_err().is_corruption());
+    assert_eq!(backend.take_corrupt_rows().len(), 1);
 }
 
 #[test]

@@ -126,7 +126,7 @@ fn a_scrub_continues_after_an_unreadable_page() {
         let Ok(backend) = LmdbBackend::open(dir.path(), LmdbOptions::default()) else { continue };
         let mut from = Position::default();
         while let Ok(step) = scrub::step(&backend, &from, 10_000) {
-            corrupt += step.damaged;
+            corrupt += step.corrupt;
             let Some(next) = step.next else { break };
             from = next;
         }

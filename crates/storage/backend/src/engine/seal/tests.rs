@@ -74,21 +74,22 @@ fn a_flipped_bit_is_found_by_every_read() {
     for number in 1..30 {
         let got = tx.get(Bucket::Key, &revision(number));
         match number {
-            7 | 9 => assert!(matches!(got, Err(Error::Damaged(_))), "{number}: {got:?}"),
+            7 | 9 => assert!(matches!(got, Err(Error::CorruptRow(_))), "{number}: {got:?}"),
             _ => assert_eq!(got.unwrap().as_deref(), Some(&value(number)[..])),
         }
     }
-    assert!(tx.get(Bucket::Lease, b"lease").unwrap_err().is_damage());
+    assert!(tx.get(Bucket::Lease, b"lease").unwrap_err().is_corruption());
     let (rows, scanned) = scan(&*tx, Bucket::Key);
-    assert_eq!((rows, scanned.unwrap_err().is_damage()), (6, true));
-    assert!(hash_all(&*tx).unwrap_err().is_damage());
+    assert_eq!((rows, scanned.unwrap_err().is_corruption()), (6, true));
+    assert!(hash_all(&*tx).unwrap_err().is_corruption());
     drop(tx);
 
-    let reported: Vec<String> = backend.take_damage().iter().map(ToString::to_string).collect();
+    let reported: Vec<String> =
+        backend.take_corrupt_rows().iter().map(ToString::to_string).collect();
     let key = "bucket key, revision";
     let all = [format!("{key} 7.0"), format!("{key} 9.0"), r#"bucket lease, key "lease""#.into()];
     assert_eq!(reported, all);
-    assert!(backend.take_damage().is_empty());
+    assert!(backend.take_corrupt_rows().is_empty());
 }
 
 #[test]
@@ -106,11 +107,11 @@ fn an_incremental_scrub_finds_every_corrupt_row() {
         let from = scrub::Position::from_bytes(&from.to_bytes());
         let step = scrub::step(&backend, &from, 500).unwrap();
         (at, rows, corrupt, pieces) =
-            (step.next, rows + step.rows, corrupt + step.damaged, pieces + 1);
+            (step.next, rows + step.rows, corrupt + step.corrupt, pieces + 1);
     }
     assert_eq!((rows, corrupt), (2 * 99 - 4, 4));
     assert!(pieces > 5, "{pieces}");
-    assert_eq!(backend.take_damage().len(), 4);
+    assert_eq!(backend.take_corrupt_rows().len(), 4);
 }
 
 #[test]
@@ -184,19 +185,19 @@ fn old_rows_without_checksums_are_read_and_new_rows_get_them() {
     flip(dir.path(), b"lease a", 1);
     let backend = open(dir.path());
     let tx = backend.read().unwrap();
-    assert!(tx.get(Bucket::Key, &revision(21)).unwrap_err().is_damage());
-    assert!(tx.get(Bucket::Lease, b"a").unwrap_err().is_damage());
+    assert!(tx.get(Bucket::Key, &revision(21)).unwrap_err().is_corruption());
+    assert!(tx.get(Bucket::Lease, b"a").unwrap_err().is_corruption());
     drop(tx);
 
     // After a replacement, every row has a checksum.
     let rows = (1..6).map(|number| Ok(put(Bucket::Key, &revision(number), &value(number))));
     backend.replace(&mut rows.into_iter()).unwrap();
-    assert!(backend.take_damage().is_empty());
+    assert!(backend.take_corrupt_rows().is_empty());
     drop(backend);
     flip(dir.path(), &value(3), 3);
     let backend = open(dir.path());
     let tx = backend.read().unwrap();
-    assert!(tx.get(Bucket::Key, &revision(3)).unwrap_err().is_damage());
+    assert!(tx.get(Bucket::Key, &revision(3)).unwrap_err().is_corruption());
     assert_eq!(tx.get(Bucket::Key, &revision(4)).unwrap().as_deref(), Some(&value(4)[..]));
 }
 

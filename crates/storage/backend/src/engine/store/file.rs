@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::{DataFile, LmdbRead, format, long, pieces, replace, space};
 use crate::{
-    Backend, Bucket, Damage, Error, Op, ReadTx, Size,
+    Backend, Bucket, CorruptRow, Error, Op, ReadTx, Size,
     engine::{
         error::{engine, io},
         limits::{DATABASES_MAX, MAP_BYTES, MAP_STEP_BYTES, READERS_MAX},
@@ -85,7 +85,7 @@ impl DataFile {
             let _needs_root = lchown(made, Some(own.uid()), Some(own.gid()));
         }
         file.data_file.clone_from(&self.data_file);
-        file.damage = self.damage.clone();
+        file.corruption = self.corruption.clone();
         if self.locked_bytes.lock().is_some() {
             file.lock_memory()?;
         }
@@ -123,7 +123,7 @@ impl DataFile {
             locked_bytes: Mutex::new(None),
             seals: Seals::new(),
             compressor: options.compress.then(|| Box::new(Mutex::new(Compressor::new()))),
-            damage: Arc::default(),
+            corruption: Arc::default(),
             data_file: path.to_owned(),
             data,
             successor: OnceLock::new(),
@@ -178,8 +178,8 @@ impl Backend for Arc<DataFile> {
         replace::replace(self, ops)
     }
 
-    fn take_damage(&self) -> Vec<Damage> {
-        self.damage.take()
+    fn take_corrupt_rows(&self) -> Vec<CorruptRow> {
+        self.corruption.take()
     }
 
     fn size(&self) -> Result<Size, Error> {
@@ -207,7 +207,7 @@ impl Backend for Arc<DataFile> {
         let in_use = allocated.min((pages as u64).saturating_mul(page_bytes));
         // Without a valid logical size, the quota counts the pages in use.
         let logical = self.logical_size(&txn, active).ok().flatten().unwrap_or(in_use);
-        Ok(Size { allocated, in_use, logical, room: self.free_space(allocated) })
+        Ok(Size { allocated, in_use, logical, free: self.free_space(allocated) })
     }
 }
 

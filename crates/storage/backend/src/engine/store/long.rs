@@ -95,6 +95,6 @@ impl LmdbRead {
     fn open_long<'v>(&self, bucket: Bucket, shown: &[u8], row: &'v [u8]) -> Result<Row<'v>, Error> {
         let opened = split(row)
             .and_then(|(key, sealed)| Some((key, self.file.seals.open(bucket, key, sealed)?)));
-        opened.ok_or_else(|| self.file.damage.add(bucket, shown))
+        opened.ok_or_else(|| self.file.corruption.add(bucket, shown))
     }
 }

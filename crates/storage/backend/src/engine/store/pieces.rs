@@ -206,7 +206,7 @@ impl LmdbRead {
                 None => None,
             },
         };
-        value.map(Cow::Owned).ok_or_else(|| self.file.damage.add(bucket, key))
+        value.map(Cow::Owned).ok_or_else(|| self.file.corruption.add(bucket, key))
     }
 
     /// Reassembles a value. Returns `None` if its pieces are corrupt.

@@ -36,7 +36,7 @@ pub(in crate::engine) fn replace(
         backend.state.put(txn, ACTIVE, &[spare as u8])?;
         backend.empty(txn, 1 - spare)
     })?;
-    backend.damage.forget();
+    backend.corruption.forget();
     Ok(())
 }
 

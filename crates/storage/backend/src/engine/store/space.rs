@@ -6,8 +6,8 @@ use super::DataFile;
 use crate::{
     Error,
     engine::{
-        disk_room,
         error::engine,
+        free_disk_space,
         limits::{ADDRESSES_LEFT_BYTES, MAP_STEP_BYTES},
         raw,
     },
@@ -87,7 +87,7 @@ impl DataFile {
         if free < MAP_STEP_BYTES as u64 {
             free += step(map).unwrap_or(0) as u64;
         }
-        disk_room(&self.data_file).map_or(free, |disk| free.min(disk))
+        free_disk_space(&self.data_file).map_or(free, |disk| free.min(disk))
     }
 
     /// Converts the error of a write. LMDB reports a short write to a full disk as `EIO`.
@@ -96,7 +96,7 @@ impl DataFile {
         let is_full = match source.raw_os_error() {
             Some(libc::ENOSPC | libc::EDQUOT) => true,
             Some(libc::EIO) => {
-                disk_room(&self.data_file).is_some_and(|free| free < DISK_FULL_BYTES)
+                free_disk_space(&self.data_file).is_some_and(|free| free < DISK_FULL_BYTES)
             }
             _ => false,
         };

@@ -245,17 +245,17 @@ fn any_flipped_bit_of_a_length_word_is_corrected() {
             one_from_zero += u64::from(word.is_power_of_two());
             for bit in 0..64 {
                 let fs = fs.crash_clone(0);
-                let turned = (word ^ 1 << bit).to_le_bytes();
-                fs.open(&path, OpenMode::Write).unwrap().write_at(&turned, at as u64).unwrap();
+                let flipped = (word ^ 1 << bit).to_le_bytes();
+                fs.open(&path, OpenMode::Write).unwrap().write_at(&flipped, at as u64).unwrap();
                 let read = Wal::read_only(&fs, dir(), &snapshot(0, 0)).unwrap();
                 assert_eq!(read.entries, wanted.entries, "bit {bit} at {at} of {name}");
                 let (_, opened) = open(&fs, &snapshot(0, 0)).unwrap();
-                assert_eq!(opened.turned, [(PathBuf::from(name), at as u64)]);
+                assert_eq!(opened.flipped, [(PathBuf::from(name), at as u64)]);
                 assert_eq!(opened.repaired, None);
                 assert_eq!((opened.entries, opened.hard_state), (read.entries, wanted.hard_state));
                 let durable = fs.crash_clone(1).read(&path).unwrap();
                 assert!(durable == whole, "bit {bit} at {at} of {name} is as it was");
-                assert_eq!(open(&fs, &snapshot(0, 0)).unwrap().1.turned, []);
+                assert_eq!(open(&fs, &snapshot(0, 0)).unwrap().1.flipped, []);
             }
         }
     }

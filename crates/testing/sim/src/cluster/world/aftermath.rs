@@ -17,7 +17,7 @@ mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ::repair::{plan, standing::Standing};
+use ::repair::{member_report::MemberReport, plan};
 use api::{
     etcdserverpb::{InternalRaftRequest, PutRequest, RequestHeader},
     ids::MemberId,
@@ -71,13 +71,13 @@ impl World {
     /// Runs the aftermath on copies of the members' disks, without affecting the main run.
     pub(super) fn run_aftermath(
         &mut self,
-        mut left: Vec<(Standing, Disk)>,
+        mut left: Vec<(MemberReport, Disk)>,
         mut rng: StdRng,
     ) -> Result<(), String> {
-        let all: Vec<Standing> = left.iter().map(|(one, _)| one.clone()).collect();
+        let all: Vec<MemberReport> = left.iter().map(|(one, _)| one.clone()).collect();
         // Members that do not know each other's addresses cannot reach each other.
         let current = plan::members(&all);
-        let knows_all = |one: &Standing| {
+        let knows_all = |one: &MemberReport| {
             current.iter().all(|peer| one.members.iter().any(|known| known.urls == peer.urls))
         };
         left.retain(|(one, _)| {

@@ -12,7 +12,7 @@ use api::{
 };
 use member_core::{
     autopilot::{Autopilot, Policy, STABLE_MS, Step},
-    lookout::{LOOK_MS, Lookout, Standing},
+    replication::{ReplicationStatus, ReplicationTracker, SAMPLE_MS},
 };
 use membership::{Member, Membership};
 use raft_node::Input;
@@ -29,7 +29,7 @@ const TIMEOUT_MS: u64 = 7_000;
 #[derive(Default)]
 pub(super) struct Pilots {
     /// By member and life.
-    leaders: BTreeMap<(u64, u64), (Lookout, Autopilot)>,
+    leaders: BTreeMap<(u64, u64), (ReplicationTracker, Autopilot)>,
     /// When a heartbeat response last arrived, by sender and receiver.
     heard_us: BTreeMap<(u64, u64), u64>,
     /// The last entry that each member has acknowledged to any leader.
@@ -110,8 +110,8 @@ impl World {
     }
 
     /// Runs the autopilot of every leader, and lets the operator act.
-    pub(super) fn look(&mut self) -> Result<(), String> {
-        self.after(LOOK_MS * 1000, Event::Look);
+    pub(super) fn sample(&mut self) -> Result<(), String> {
+        self.after(SAMPLE_MS * 1000, Event::Look);
         for member in self.slots.keys().copied().collect::<Vec<_>>() {
             self.run_autopilot(member)?;
         }
@@ -128,7 +128,7 @@ impl World {
         let live =
             slot.live.as_ref().filter(|it| it.leads() && slot.paused_until_us <= self.now_us);
         let (Some(live), Some(pilots)) = (live, &mut self.pilots) else { return Ok(()) };
-        let new = || (Lookout::new(ELECTION_MS), Autopilot::default());
+        let new = || (ReplicationTracker::new(ELECTION_MS), Autopilot::default());
         let (monitor, pilot) = pilots.leaders.entry((member, slot.life)).or_insert_with(new);
         let (status, peers) = (live.consensus.node().status(), live.consensus.node().peers());
         // Simulated members do not publish names, so each counts as started from its first start.
@@ -140,7 +140,7 @@ impl World {
         let members =
             Membership::from_members(known.cluster_id(), 1, known.members().map(published));
         drop(known);
-        let view = monitor.look(&status, &peers, &members, now_ms);
+        let view = monitor.sample(&status, &peers, &members, now_ms);
         let policy = Policy {
             enabled: true,
             dead_after_ms: TIMEOUT_MS,
@@ -182,8 +182,8 @@ impl World {
 
     /// Pauses a follower shortly before a learner is ready, for more or less than the autopilot's
     /// timeout. Random faults almost never hit that moment.
-    fn pause_follower(&mut self, view: &[Standing]) {
-        let halfway = STABLE_MS / 2 - LOOK_MS..STABLE_MS / 2;
+    fn pause_follower(&mut self, view: &[ReplicationStatus]) {
+        let halfway = STABLE_MS / 2 - SAMPLE_MS..STABLE_MS / 2;
         let is_due = view.iter().any(|it| it.member.is_learner && halfway.contains(&it.stable_ms));
         let follower = view.iter().find(|it| !it.member.is_learner && it.state == State::InSync);
         if let Some(follower) =

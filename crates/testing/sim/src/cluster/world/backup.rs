@@ -11,8 +11,8 @@ mod twin;
 use std::collections::BTreeMap;
 
 use ::backup::{
-    names::{Base, History, Object},
-    shipper::{Answer, Event as ShipperEvent, LogState, Settings, Shipper, Status, Work},
+    names::{FullBackup, Object, Timeline},
+    shipper::{Event as ShipperEvent, LogState, Response, Settings, Shipper, Status, Work},
 };
 use api::ids::RaftIndex;
 use backend::schema;
@@ -53,7 +53,7 @@ pub(super) struct Backup {
     /// Whether the bucket reports its time, which a directory does not.
     has_clock: bool,
     /// The timeline that each member has recorded in its data directory.
-    recorded: BTreeMap<u64, History>,
+    recorded: BTreeMap<u64, Timeline>,
     twin: Option<Twin>,
     promises: Promises,
 }
@@ -62,7 +62,7 @@ pub(super) struct Backup {
 pub(in crate::cluster) enum BucketRequest {
     Plain(Work),
     /// The upload of both objects of a full backup.
-    Base(History, Base, Bytes),
+    FullBackup(Timeline, FullBackup, Bytes),
 }
 
 impl Backup {
@@ -83,10 +83,10 @@ impl Backup {
             listed_max: [3, 2_000][rng.random_range(0..2)],
             lag_max_ms: 3_000,
             request_ms: 4_000,
-            base_ms: 8_000,
+            full_backup_limit_ms: 8_000,
             pause_ms: (100, 2_000),
-            base_every_ms: [5_000, 3_600_000][rng.random_range(0..2)],
-            base_after_bytes: [5_000, 1 << 20][rng.random_range(0..2)],
+            full_backup_every_ms: [5_000, 3_600_000][rng.random_range(0..2)],
+            full_backup_after_bytes: [5_000, 1 << 20][rng.random_range(0..2)],
             log_bytes_max: if rng.random_bool(0.1) { 10 << 10 } else { u64::MAX },
             merge: ::backup::merge::Policy {
                 count: rng.random_range(1..8),
@@ -160,7 +160,7 @@ impl World {
         self.confirm_idle(member, &state)?;
         let Some(backup) = &mut self.backup else { return Ok(()) };
         let status = backup.shippers[&member].status();
-        backup.recorded.extend(status.history.map(|timeline| (member, timeline)));
+        backup.recorded.extend(status.timeline.map(|timeline| (member, timeline)));
         backup.check_status(member, &status, state.committed, now_ms)
     }
 
@@ -196,7 +196,7 @@ impl World {
                     let response = Box::new(response);
                     self.schedule(1_000, member, Task::Shipped { number, response });
                 }
-                Work::Base { history, clock_ahead_ms } => {
+                Work::FullBackup { timeline: history, clock_ahead_ms } => {
                     let time_ms = self.wall_ms(member).saturating_add_signed(-clock_ahead_ms);
                     let mut made = None;
                     let now_ms = self.clock(member);
@@ -212,7 +212,7 @@ impl World {
                         member,
                         life,
                         number,
-                        BucketRequest::Base(history, base, image),
+                        BucketRequest::FullBackup(history, base, image),
                     );
                 }
                 work => {
@@ -241,17 +241,17 @@ impl World {
         let mut ask = |work| bucket.respond(work, fault_rates, now_us, faulty, rng);
         let response = match request {
             BucketRequest::Plain(work) => ask(work),
-            BucketRequest::Base(history, base, bytes) => {
-                let name = Object::Image(history, base).to_string();
+            BucketRequest::FullBackup(history, base, bytes) => {
+                let name = Object::Snapshot(history, base).to_string();
                 match ask(Work::Store { name, bytes }) {
-                    Some(Answer::Done) if !may_read => {
-                        Some(Answer::Failed("access denied".to_owned()))
+                    Some(Response::Done) if !may_read => {
+                        Some(Response::Failed("access denied".to_owned()))
                     }
-                    Some(Answer::Done) => {
+                    Some(Response::Done) => {
                         let name = Object::Info(history, base).to_string();
                         let info = ask(Work::Store { name, bytes: Bytes::new() });
                         info.map(|info| match info {
-                            Answer::Done => Answer::Base(base),
+                            Response::Done => Response::FullBackup(base),
                             other => other,
                         })
                     }
@@ -273,16 +273,16 @@ impl World {
         member: u64,
         (from, to): (RaftIndex, RaftIndex),
         bytes_max: usize,
-    ) -> Result<Answer, String> {
-        let Some(live) = &self.slots[&member].live else { return Ok(Answer::Gone) };
+    ) -> Result<Response, String> {
+        let Some(live) = &self.slots[&member].live else { return Ok(Response::Gone) };
         let applied = live.workers.apply.at();
         let replaced = live.workers.env.disk.replaced;
         let fs = std::sync::Arc::new(live.workers.env.disk.fs.clone());
         let mut follower = Follower::new(fs, &wal_dir(), from);
         let is_corrupt = self.slots[&member].is_corrupt;
-        let Some(backup) = &mut self.backup else { return Ok(Answer::Gone) };
+        let Some(backup) = &mut self.backup else { return Ok(Response::Gone) };
         match follower.read(applied, to, bytes_max) {
-            Ok(Followed::Entries(entries)) => Ok(Answer::Entries(entries)),
+            Ok(Followed::Entries(entries)) => Ok(Response::Entries(entries)),
             Ok(Followed::Gone) => {
                 let never_had = from.0 <= replaced;
                 if never_had || is_corrupt {
@@ -297,13 +297,13 @@ impl World {
                     || backup.bucket.has_corrupted
                     || is_comparison
                 {
-                    return Ok(Answer::Gone);
+                    return Ok(Response::Gone);
                 }
                 Err(format!(
                     "the log of member {member} let go of entry {from}, which no backup has"
                 ))
             }
-            Err(error) if is_corrupt => Ok(Answer::Failed(error.to_string())),
+            Err(error) if is_corrupt => Ok(Response::Failed(error.to_string())),
             Err(error) => Err(format!("the log of member {member} cannot be followed: {error}")),
         }
     }
@@ -344,13 +344,13 @@ impl Live {
     }
 
     /// Takes a full backup of the backend.
-    fn make_base(&mut self, time_ms: u64, now_ms: u64) -> Result<(Base, Bytes), Fatal> {
+    fn make_base(&mut self, time_ms: u64, now_ms: u64) -> Result<(FullBackup, Bytes), Fatal> {
         self.flush_store(now_ms)?;
         let backend = self.workers.env.backend.clone();
         let view = view(&*backend);
         let at = schema::read_consistent(&*view).expect("written by this member");
         let (index, term) = at.unwrap_or_default();
         let revision = self.workers.env.shared.store().revision();
-        Ok((Base { index, term, revision, time_ms }, image_with_v2(&*view)?))
+        Ok((FullBackup { index, term, revision, time_ms }, image_with_v2(&*view)?))
     }
 }

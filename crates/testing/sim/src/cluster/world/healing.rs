@@ -1,6 +1,6 @@
 //! Self-healing: each corrupt member asks the current leader for the next step, while the faults continue.
 
-use ::repair::healing::{self, Answer, Request, Step, View};
+use ::repair::healing::{self, Decision, Request, Step, View};
 use api::ids::MemberId;
 use rand::Rng;
 
@@ -39,14 +39,14 @@ impl World {
                 }
                 self.propose_change(leader, change)?;
             }
-            Some((_, Step::Answer(Answer::Join { heir, .. }), _))
-                if !self.slots.contains_key(&heir) =>
+            Some((_, Step::Respond(Decision::Join { new_id, .. }), _))
+                if !self.slots.contains_key(&new_id) =>
             {
                 self.count("damaged members healed");
-                self.add_slot(heir, Vec::new());
+                self.add_slot(new_id, Vec::new());
             }
-            Some((_, Step::Answer(Answer::Gone), _)) => return Ok(false),
-            Some((_, Step::Answer(Answer::Wait(_)), _))
+            Some((_, Step::Respond(Decision::Gone), _)) => return Ok(false),
+            Some((_, Step::Respond(Decision::Wait(_)), _))
                 if !self.faulty && !self.has_replacement(member) =>
             {
                 return Ok(false);
@@ -70,12 +70,12 @@ impl World {
         let live = self.live(leader)?;
         let responds = |id| self.are_connected(leader, id);
         let (node, members) = (live.consensus.node(), live.shared().membership().clone());
-        let sound = node.peers().into_iter().filter(|peer| responds(peer.id.0));
+        let intact = node.peers().into_iter().filter(|peer| responds(peer.id.0));
         let view = View {
             leader: MemberId(leader),
             members: &members,
             commit: node.status().positions.committed.0,
-            sound: sound.map(|peer| (peer.id, peer.matched.0)).collect(),
+            intact: intact.map(|peer| (peer.id, peer.matched.0)).collect(),
             is_running: responds(member),
         };
         let urls = member_of(member, false).peer_urls;

@@ -69,7 +69,7 @@ impl Live {
     /// Returns the header of a request that the member makes on its own behalf.
     pub(super) fn root_header(&self, id: u64) -> RequestHeader {
         let auth = self.workers.env.shared.auth();
-        let root = if auth.is_enabled() { auth.root() } else { auth::Identity::nobody() };
+        let root = if auth.is_enabled() { auth.root() } else { auth::Identity::anonymous() };
         RequestHeader { id, username: root.user, auth_revision: root.revision }
     }
 }

@@ -6,7 +6,7 @@
 use api::ids::{LeaseId, Term};
 use member_core::{
     reads::{HURRY_MS, Limits, Reads, Step},
-    renewals::{Proof, Renewals, Renewed},
+    renewals::{Confirmation, Renewals, Renewed},
 };
 use mvcc::RangeQuery;
 use raft_node::Input;
@@ -140,9 +140,9 @@ impl World {
             return Ok(());
         };
         let renewed = all[0];
-        match slot.readers.renewals.proof(&all, now_ms) {
-            Proof::Given => self.renewed(operation, renewal, renewed),
-            Proof::Quorum => {
+        match slot.readers.renewals.confirmation(&all, now_ms) {
+            Confirmation::NotNeeded => self.renewed(operation, renewal, renewed),
+            Confirmation::Quorum => {
                 let asked_ms = now_ms;
                 let waiter = Waiter::Renewal { operation, term, asked_ms, renewal, renewed };
                 return self.await_round(member, waiter);

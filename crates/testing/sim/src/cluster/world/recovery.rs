@@ -9,9 +9,9 @@ use std::{collections::BTreeSet, path::Path, sync::Arc};
 use crate::model::Model;
 use ::repair::{
     log::Log,
-    plan::{self, Order, Plan, Wishes},
-    refound::{NewLog, refound},
-    standing::Standing,
+    member_report::MemberReport,
+    plan::{self, Order, Plan, PlanOptions},
+    recreate::{NewLog, recreate},
 };
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -55,10 +55,10 @@ impl World {
         let mut clusters = BTreeSet::from([CLUSTER.0]);
         for part in [0.4, 0.9] {
             let found = left.iter().filter(|_| rng.random_bool(part));
-            let found: Vec<Standing> = found.map(|(report, _)| report.clone()).collect();
+            let found: Vec<MemberReport> = found.map(|(report, _)| report.clone()).collect();
             let from =
                 found.choose(&mut rng).map(|one| one.member).filter(|_| rng.random_bool(0.3));
-            let wishes = Wishes { from, force: true, ..Wishes::default() };
+            let wishes = PlanOptions { from, force: true, ..PlanOptions::default() };
             let Ok(plan) = plan::plan(&found, wishes, rng.random()) else { continue };
             let survivor = left.iter().find(|(one, _)| one.member == plan.order.survivor.id);
             let (survivor, disk) = survivor.expect("the survivor was found");
@@ -83,7 +83,7 @@ impl World {
     }
 
     /// Executes a plan, and returns the report of the new member after it has led and lost power.
-    fn recover_from(&self, plan: &Plan, old: &Disk, seed: u64) -> Result<Standing, String> {
+    fn recover_from(&self, plan: &Plan, old: &Disk, seed: u64) -> Result<MemberReport, String> {
         let (log, disk) = refound_copy(&plan.order, old, &self.swarm.tuning)?;
         let Store::Memory(copy) = &disk.store else { unreachable!("the copy is in memory") };
         self.check_loss(plan, &log, copy.fork())
@@ -145,12 +145,12 @@ pub(super) fn refound_copy<'a>(
     let fs = Arc::new(disk.fs.clone());
     let new =
         NewLog { fs, wal_dir: &wal_dir(), snap_dir: &snap_dir(), options: tuning.wal.clone() };
-    refound(order, &log, Arc::new(copy), new).map_err(failed)?;
+    recreate(order, &log, Arc::new(copy), new).map_err(failed)?;
     Ok((log, disk))
 }
 
 /// Returns a member's report and disk after a power loss, if the disk has a valid data directory.
-fn remains(slot: &Slot, seed: u64) -> Result<Option<(Standing, Disk)>, String> {
+fn remains(slot: &Slot, seed: u64) -> Result<Option<(MemberReport, Disk)>, String> {
     let running = slot.live.as_ref().map(|live| &live.workers.env.disk);
     let Some(mut disk) = slot.disk.as_ref().or(running).map(|disk| disk.fork(seed)) else {
         return Ok(None);
@@ -160,7 +160,7 @@ fn remains(slot: &Slot, seed: u64) -> Result<Option<(Standing, Disk)>, String> {
         disk = Live::start(slot.identity.clone(), disk, seed).map_err(failed)?.crash(None);
     }
     match read_report(&disk) {
-        Ok(Standing { fault: Some(fault), member, .. }) if !slot.is_corrupt => {
+        Ok(MemberReport { fault: Some(fault), member, .. }) if !slot.is_corrupt => {
             Err(failed(format!("intact member {member} is reported as corrupt: {fault}")))
         }
         Err(_) if slot.is_corrupt || slot.life == 0 => Ok(None),
@@ -168,9 +168,9 @@ fn remains(slot: &Slot, seed: u64) -> Result<Option<(Standing, Disk)>, String> {
     }
 }
 
-pub(super) fn read_report(disk: &Disk) -> Result<Standing, String> {
-    let (mut report, log) = Standing::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
-    report.read_store(disk.store.open()?, log.as_ref()).map_err(failed)?;
+pub(super) fn read_report(disk: &Disk) -> Result<MemberReport, String> {
+    let (mut report, log) = MemberReport::of_log(&disk.fs, &wal_dir()).map_err(failed)?;
+    report.read_backend(disk.store.open()?, log.as_ref()).map_err(failed)?;
     Ok(report)
 }
 

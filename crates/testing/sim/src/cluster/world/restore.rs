@@ -11,7 +11,7 @@ use crate::model::Model;
 use ::backup::{
     appends::Appends,
     catalog::Catalog,
-    names::{Base, History, Idle, Object},
+    names::{FullBackup, Idle, Object, Timeline},
     pack::Parts,
     plan::{Nearest, Plan, PlanError, Reason, Selection, Target},
     replay::{self, Progress, Replay, ReplayError, Rules},
@@ -73,7 +73,7 @@ impl World {
         let deadline = self.now_us + CATCH_UP_US;
         while self.backup.is_some() {
             let status = self.backup_status();
-            let timeline = status.as_ref().and_then(|status| status.history);
+            let timeline = status.as_ref().and_then(|status| status.timeline);
             let end = self.backup.as_ref().and_then(|backup| backup.end(timeline?));
             let ships = status
                 .as_ref()
@@ -96,7 +96,7 @@ impl World {
         model: &Model,
         positions: &BTreeMap<usize, u64>,
     ) -> Result<(), String> {
-        let timeline = self.backup_status().and_then(|status| status.history);
+        let timeline = self.backup_status().and_then(|status| status.timeline);
         let Some(mut backup) = self.backup.take() else { return Ok(()) };
         let timeline = timeline.ok_or("the leader has no timeline")?;
         let now_ms = EPOCH_MS + self.now_us / 1000;
@@ -107,7 +107,7 @@ impl World {
         let mut own = all.clone();
         let lineage = all.lineage(timeline);
         // The objects of a twin are placeholders. `backup/promises.rs` checks that they are not superseded.
-        own.histories.retain(|it, _| lineage.contains(it) && !backup.is_rival(it));
+        own.timelines.retain(|it, _| lineage.contains(it) && !backup.is_rival(it));
         backup.check_listed(&own, now_ms)?;
         for _ in 0..TRIES {
             let at_ms = backup.rng.random_range(0..self.now_us) / 1000;
@@ -144,7 +144,7 @@ impl World {
         backup: &Backup,
         catalog: &Catalog,
         selection: Selection,
-        timeline: History,
+        timeline: Timeline,
     ) -> Result<(), String> {
         let restored = match backup.restore(catalog, &selection)? {
             Err(PlanError::Ambiguous { .. }) => {
@@ -208,7 +208,7 @@ impl World {
             _ => EPOCH_MS + keep_ms < selection.now_ms,
         };
         let has_loss = backup.may_have_gap || backup.bucket.has_lost;
-        let has_several = catalog.histories.len() > 1;
+        let has_several = catalog.timelines.len() > 1;
         let (reason, nearest) = match error {
             PlanError::Unreachable { reason, nearest, .. } => (*reason, **nearest),
             PlanError::Ambiguous { .. } if has_several => return Ok(()),
@@ -240,7 +240,7 @@ impl World {
 
 impl Backup {
     /// Returns the last entry that can be restored from a timeline without a gap.
-    fn end(&self, timeline: History) -> Option<RaftIndex> {
+    fn end(&self, timeline: Timeline) -> Option<RaftIndex> {
         let plan = Catalog::read(self.bucket.all()).plan(Target::Latest, Some(timeline)).ok()?;
         plan.is_reached.then(|| plan.end())
     }
@@ -289,9 +289,10 @@ impl Backup {
             source = original.clone();
             if self.rng.random_bool(0.5) {
                 let revision = self.rng.random_range(start..=served);
-                let base = Base { index: RaftIndex(1), term: Term(1), revision, time_ms: now_ms };
-                let timeline = History { start_ms: now_ms, cluster: CLUSTER };
-                source.histories.entry(timeline).or_default().bases.insert(base, 0);
+                let base =
+                    FullBackup { index: RaftIndex(1), term: Term(1), revision, time_ms: now_ms };
+                let timeline = Timeline { start_ms: now_ms, cluster: CLUSTER };
+                source.timelines.entry(timeline).or_default().full_backups.insert(base, 0);
             }
         }
         Ok(())
@@ -321,11 +322,11 @@ impl Backup {
             found.ok_or_else(|| format!("{object} does not exist"))
         };
         let backend = MemBackend::new();
-        let snapshot: Bytes = object(Object::Image(plan.history, plan.base))?;
+        let snapshot: Bytes = object(Object::Snapshot(plan.timeline, plan.full_backup))?;
         replay::fill(&backend, &backend::bbolt::Db::open(&snapshot[..])?)?;
         let mut replay = Replay::open(Arc::new(backend.clone()), Rules::default(), plan)?;
         for (segment, _) in &plan.segments {
-            let bytes = object(Object::Segment(plan.history, *segment))?;
+            let bytes = object(Object::Segment(plan.timeline, *segment))?;
             let mut parts = Parts::new(*segment, &bytes[..]);
             while let Some(part) = parts.read_after(replay.progress().index)? {
                 replay.apply(&Segment::read(Bytes::copy_from_slice(part))?, &mut |_| {})?;

@@ -57,7 +57,7 @@ impl World {
             Event::Client(client) => self.client_acts(client)?,
             Event::Operator => self.operator_acts()?,
             Event::Probe { member } => self.probe(member)?,
-            Event::Look => self.look()?,
+            Event::Look => self.sample()?,
             Event::GiveUp { client, operation } => self.client_gives_up(client, operation),
             Event::Fault(kind) => self.fault(kind)?,
             Event::Exit { member } => self.stop_removed(member),
@@ -105,7 +105,7 @@ impl World {
             Task::Revoke { leases, term, decided } => self.revoke(member, leases, term, decided),
             Task::Ship => self.ship(member),
             Task::Shipped { number, response } => {
-                self.notify_shipper(member, ShipperEvent::Done { number, answer: *response })
+                self.notify_shipper(member, ShipperEvent::Done { number, response: *response })
             }
         }
     }

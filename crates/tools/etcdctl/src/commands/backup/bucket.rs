@@ -49,7 +49,7 @@ pub(super) fn ls(invocation: &Invocation) -> Outcome {
 fn record(row: &Row) -> Record {
     let (first, last) = (row.span.first(), row.span.plan.end_point());
     let bases: Vec<String> =
-        row.span.bases.iter().map(|(base, _)| Moment(base.time_ms).to_string()).collect();
+        row.span.full_backups.iter().map(|(base, _)| Moment(base.time_ms).to_string()).collect();
     Record {
         columns: vec![
             ("from", Value::Moment(first.time_ms)),
@@ -81,7 +81,7 @@ fn describe(row: &Row) -> String {
         text += &format!("  gap of {gap} that cannot be restored\n");
     }
     let plural = |count: u64| if count == 1 { "" } else { "s" };
-    let bases = row.span.bases.len() as u64;
+    let bases = row.span.full_backups.len() as u64;
     text += &format!(
         "{} to {}, revisions {} to {}\n  {bases} full backup{}, {} segment{}, {}; timeline {}\n",
         Moment(first.time_ms),
@@ -116,11 +116,11 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
     let (began, began_ms) = (Instant::now(), restore::now_ms());
     let catalog = fetch.catalog()?;
     let plan = fetch.plan(&catalog, &restore::flags::selection(flags)?)?;
-    let dated = |time_ms, has_passed| catalog.date_test_restore(plan.history, time_ms, has_passed);
+    let dated = |time_ms, has_passed| catalog.date_test_restore(plan.timeline, time_ms, has_passed);
     let failed = |failure: Failure| {
-        if fetch.has_found_damage() {
+        if fetch.has_found_corruption() {
             let fact = Fact::VerifyFailed(dated(restore::now_ms(), false));
-            let name = Marker { timeline: plan.history, fact }.to_string();
+            let name = Marker { timeline: plan.timeline, fact }.to_string();
             warn_if_unrecorded(session.run(fetch.place().put(&name, Bytes::new())));
         }
         failure
@@ -143,9 +143,9 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
             ("fetched", Value::Bytes(plan.bytes())),
         ],
         details: vec![
-            ("history", Value::Text(plan.history.to_string())),
-            ("cluster_id", Value::Id(plan.history.cluster.0)),
-            ("base", Value::Moment(plan.base.time_ms)),
+            ("history", Value::Text(plan.timeline.to_string())),
+            ("cluster_id", Value::Id(plan.timeline.cluster.0)),
+            ("base", Value::Moment(plan.full_backup.time_ms)),
         ],
     };
     let time = |ms| duration::format(Duration::from_millis(ms));
@@ -160,7 +160,7 @@ pub(super) fn verify(invocation: &Invocation) -> Outcome {
         time(took_ms),
     );
     Records::One(&record, &text).print(session.format)?;
-    if catalog.key(plan.history) == Some(0) && !flags.text("encryption-key").is_empty() {
+    if catalog.key(plan.timeline) == Some(0) && !flags.text("encryption-key").is_empty() {
         eprintln!(
             "Warning: this state of the backup is not encrypted, so --encryption-key was not needed; \
              anybody who can read the storage can read the data. To encrypt the backup, start all \

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 use api::{event::EventKind, ids::RaftIndex, kv::KeyValue};
 use backup::{
     catalog::Catalog,
-    names::{Base, History},
+    names::{FullBackup, Timeline},
     plan::{Moment, Point, Selection, Target},
     replay::Change,
 };
@@ -69,7 +69,7 @@ pub(super) struct Search<'a> {
     fetch: &'a Fetch,
     pub(super) catalog: Catalog,
     /// The timeline, full backup and last entry of each period, newest first.
-    bounds: Vec<(History, Base, RaftIndex)>,
+    bounds: Vec<(Timeline, FullBackup, RaftIndex)>,
     periods: HashMap<usize, Period>,
     keys: Vec<Bytes>,
     selects: &'a dyn Fn(&[u8]) -> bool,
@@ -85,9 +85,9 @@ impl<'a> Search<'a> {
     ) -> Result<Search<'a>, Failure> {
         let (catalog, mut bounds) = (fetch.catalog()?, Vec::new());
         for span in catalog.spans_of(&catalog.timelines(selection).map_err(Failure::error)?) {
-            let ends = span.bases.iter().skip(1).map(|(base, _)| base.index);
-            let parts = span.bases.iter().zip(ends.chain([span.plan.end()]));
-            bounds.extend(parts.map(|((base, _), end)| (span.plan.history, *base, end)));
+            let ends = span.full_backups.iter().skip(1).map(|(base, _)| base.index);
+            let parts = span.full_backups.iter().zip(ends.chain([span.plan.end()]));
+            bounds.extend(parts.map(|((base, _), end)| (span.plan.timeline, *base, end)));
         }
         bounds.reverse();
         Ok(Search { fetch, catalog, bounds, periods: HashMap::new(), keys, selects })
@@ -175,7 +175,7 @@ impl<'a> Search<'a> {
     ) -> Result<State, Failure> {
         let (timeline, base, _) = self.bounds[number];
         let plan =
-            self.catalog.histories[&timeline].plan_from(timeline, base, Target::Index(index));
+            self.catalog.timelines[&timeline].plan_from(timeline, base, Target::Index(index));
         State::observed(self.fetch, &plan, observe)
     }
 

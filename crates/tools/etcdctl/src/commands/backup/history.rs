@@ -208,9 +208,9 @@ fn read(session: &Session, fetch: &Fetch, key: &[u8], since_ms: u64) -> Result<V
     let skipped = spans.iter().rposition(|span| span.first().time_ms <= since_ms).unwrap_or(0);
     let (mut versions, mut end) = (Versions::default(), None::<(i64, u64)>);
     for span in &spans[skipped..] {
-        let timeline = span.plan.history;
-        let base = span.bases.iter().rfind(|(base, _)| base.time_ms <= since_ms);
-        let base = base.map_or(span.plan.base, |(base, _)| *base);
+        let timeline = span.plan.timeline;
+        let base = span.full_backups.iter().rfind(|(base, _)| base.time_ms <= since_ms);
+        let base = base.map_or(span.plan.full_backup, |(base, _)| *base);
         if let Some((revision, time_ms)) = end.filter(|(revision, _)| *revision < base.revision) {
             eprintln!(
                 "Warning: the backup has no changes between revision {revision} ({}) and revision \
@@ -226,7 +226,7 @@ fn read(session: &Session, fetch: &Fetch, key: &[u8], since_ms: u64) -> Result<V
             versions.interrupt();
         }
         let plan =
-            |index| catalog.histories[&timeline].plan_from(timeline, base, Target::Index(index));
+            |index| catalog.timelines[&timeline].plan_from(timeline, base, Target::Index(index));
         let mut replay = || -> Result<(i64, u64), Failure> {
             let kv = Source::backup(&State::temporary(fetch, &plan(base.index))?)?.get(key)?;
             versions.add(Version {

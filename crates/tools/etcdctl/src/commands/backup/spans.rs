@@ -24,19 +24,19 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
     let spans = catalog.spans();
     let row = |(at, span): (usize, &Span)| {
         let (first, end) = (span.first(), span.plan.end());
-        let contents = &catalog.histories[&first.timeline];
-        let has = |base| span.bases.iter().any(|(own, _)| *own == base);
+        let contents = &catalog.timelines[&first.timeline];
+        let has = |base| span.full_backups.iter().any(|(own, _)| *own == base);
         let restores = contents
-            .proofs
+            .verifications
             .iter()
-            .filter(|verification| verification.is_restored && has(verification.base));
+            .filter(|verification| verification.is_restored && has(verification.full_backup));
         let within =
             contents.segments.iter().filter(|(of, _)| first.index < of.last && of.last <= end);
         let lineage = catalog.lineage(first.timeline);
-        let before = spans[..at].iter().rfind(|before| lineage.contains(&before.plan.history));
-        let is_first = before.is_none_or(|before| before.plan.history != first.timeline);
-        let is_last = spans.get(at + 1).is_none_or(|next| next.plan.history != first.timeline);
-        let base_bytes: u64 = span.bases.iter().map(|(_, bytes)| bytes).sum();
+        let before = spans[..at].iter().rfind(|before| lineage.contains(&before.plan.timeline));
+        let is_first = before.is_none_or(|before| before.plan.timeline != first.timeline);
+        let is_last = spans.get(at + 1).is_none_or(|next| next.plan.timeline != first.timeline);
+        let base_bytes: u64 = span.full_backups.iter().map(|(_, bytes)| bytes).sum();
         Row {
             span: span.clone(),
             origin: catalog.origins(first.timeline).pop().filter(|_| is_first).map(|of| of.kind),
@@ -53,24 +53,24 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
 #[cfg(test)]
 mod tests {
     use api::ids::{ClusterId, RaftIndex, Term};
-    use backup::names::{Base, History, Object, Segment};
+    use backup::names::{FullBackup, Object, Segment, Timeline};
 
     use super::*;
 
-    fn history(start_ms: u64) -> History {
-        History { start_ms, cluster: ClusterId(7) }
+    fn history(start_ms: u64) -> Timeline {
+        Timeline { start_ms, cluster: ClusterId(7) }
     }
 
     /// Returns a full backup whose revision and time derive from its index.
-    fn base(history: History, index: u64) -> [(String, u64); 2] {
+    fn base(history: Timeline, index: u64) -> [(String, u64); 2] {
         let time_ms = index * 1000;
         let revision = index as i64;
-        let base = Base { index: RaftIndex(index), term: Term(1), revision, time_ms };
-        let image = Object::Image(history, base).to_string();
+        let base = FullBackup { index: RaftIndex(index), term: Term(1), revision, time_ms };
+        let image = Object::Snapshot(history, base).to_string();
         [(image, 100), (Object::Info(history, base).to_string(), 1)]
     }
 
-    fn segment(history: History, first: u64, last: u64) -> (String, u64) {
+    fn segment(history: Timeline, first: u64, last: u64) -> (String, u64) {
         let segment = Segment {
             first: RaftIndex(first),
             last: RaftIndex(last),
@@ -99,7 +99,10 @@ mod tests {
             })
             .collect();
         assert_eq!(short, [(5, 10, 10_000, 0), (21, 22, 22_000, 11_000), (22, 22, 22_000, 0)]);
-        assert_eq!((found[0].span.bases.len(), found[0].segments, found[0].bytes), (2, 2, 220));
+        assert_eq!(
+            (found[0].span.full_backups.len(), found[0].segments, found[0].bytes),
+            (2, 2, 220)
+        );
         assert_eq!((found[0].span.plan.end_revision(), found[1].segments), (10, 1));
     }
 

@@ -4,7 +4,7 @@
 use api::ids::{ClusterId, RaftIndex, Term};
 use backup::{
     catalog::Catalog,
-    names::{Base, History},
+    names::{FullBackup, Timeline},
 };
 use proptest::{collection::vec, prelude::*, sample::Index};
 
@@ -41,11 +41,11 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn kubernetes_at(revision: i64) -> Standing {
-    Standing { revision, kubernetes: true, ..Standing::default() }
+fn kubernetes_at(revision: i64) -> MemberReport {
+    MemberReport { revision, kubernetes: true, ..MemberReport::default() }
 }
 
-fn seen(survivor: &Standing) -> Seen<'_> {
+fn seen(survivor: &MemberReport) -> Seen<'_> {
     Seen {
         survivor,
         lost: 0,
@@ -59,9 +59,9 @@ fn seen(survivor: &Standing) -> Seen<'_> {
 
 fn backup_at(revision: i64) -> Catalog {
     let mut catalog = Catalog::default();
-    let base = Base { index: RaftIndex(1), term: Term(1), revision, time_ms: 1 };
-    let timeline = History { start_ms: 1, cluster: ClusterId(1) };
-    catalog.histories.entry(timeline).or_default().bases.insert(base, 1);
+    let base = FullBackup { index: RaftIndex(1), term: Term(1), revision, time_ms: 1 };
+    let timeline = Timeline { start_ms: 1, cluster: ClusterId(1) };
+    catalog.timelines.entry(timeline).or_default().full_backups.insert(base, 1);
     catalog
 }
 
@@ -74,7 +74,7 @@ proptest! {
         steps in vec((step(), 2_000..4_000_000_u64, 0..100_i64, 0..3_u64), 1..12),
     ) {
         let (mut leader, mut now_ms) = (kubernetes_at(1), NOW_MS);
-        let (mut members, mut former) = (Vec::new(), Vec::<Standing>::new());
+        let (mut members, mut former) = (Vec::new(), Vec::<MemberReport>::new());
         for (step, elapsed_ms, writes_per_ms, days_behind) in steps {
             members.push(leader.clone());
             leader.revision += elapsed_ms as i64 * writes_per_ms;
@@ -117,7 +117,7 @@ proptest! {
 #[test]
 fn the_flag_adds_exactly_its_amount_unless_that_is_known_to_be_too_little() {
     let (survivor, clock) =
-        (Standing { revision: 7, ..Standing::default() }, revisions::of_clock(NOW_MS));
+        (MemberReport { revision: 7, ..MemberReport::default() }, revisions::of_clock(NOW_MS));
     let start = |lost, overrules, bump| {
         let start =
             decide(&Seen { lost, highest: lost, overrules, ..seen(&survivor) }, bump, NOW_MS);

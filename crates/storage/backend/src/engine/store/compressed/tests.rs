@@ -130,8 +130,10 @@ fn a_changed_byte_of_a_compressed_row_is_detected() {
             let mut changed = row.clone();
             changed[at] ^= 1;
             file.write(|txn| rows.put(txn, &key, &changed)).unwrap();
-            assert!(store.read().unwrap().get(Bucket::Key, &key).unwrap_err().is_damage());
-            assert!(store.read().unwrap().get_stored(Bucket::Key, &key).unwrap_err().is_damage());
+            assert!(store.read().unwrap().get(Bucket::Key, &key).unwrap_err().is_corruption());
+            assert!(
+                store.read().unwrap().get_stored(Bucket::Key, &key).unwrap_err().is_corruption()
+            );
         }
     }
 }

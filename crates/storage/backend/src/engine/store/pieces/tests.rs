@@ -118,7 +118,7 @@ fn corruption_in_a_piece_or_a_head_is_detected() {
         let mut scanned = view.scan(Bucket::Key, b"", &mut |_, _| ControlFlow::Continue(()));
         scanned = scanned.and(hash_all(&*view).map(drop));
         assert_eq!(got.is_err(), scanned.is_err());
-        got.is_err_and(|error| error.is_damage())
+        got.is_err_and(|error| error.is_corruption())
     };
     commit();
     assert!(!is_corrupt());

@@ -123,9 +123,9 @@ fn growing_the_map_asks_read_transactions_to_end() {
 fn growth_is_limited_by_free_disk_space() {
     let dir = tempfile::tempdir().unwrap();
     let backend = open(dir.path(), 16);
-    let (size, disk) = (backend.size().unwrap(), disk_room(dir.path()).unwrap());
-    assert!(size.room > 0 && size.room <= disk.max(size.room.min(128 << 20)), "{size:?}, {disk}");
-    assert_eq!(disk_room(Path::new("/nowhere/at/all")), None);
+    let (size, disk) = (backend.size().unwrap(), free_disk_space(dir.path()).unwrap());
+    assert!(size.free > 0 && size.free <= disk.max(size.free.min(128 << 20)), "{size:?}, {disk}");
+    assert_eq!(free_disk_space(Path::new("/nowhere/at/all")), None);
 }
 
 /// LMDB keeps 131,071 dirty pages in memory and spills the rest to the file. This test writes 700

@@ -2,9 +2,9 @@
 
 use ::repair::{
     fence::Fence,
+    member_report::{Activity, MemberReport, Position, State},
     plan::Order,
     record::Recovery,
-    standing::{Activity, Position, Standing, State},
 };
 use api::ids::{ClusterId, MemberId};
 
@@ -32,7 +32,7 @@ pub(super) struct Host {
     pub(super) identity: Identity,
     pub(super) process: Process,
     /// Its report while it does not run Raft.
-    pub(super) standby: Standing,
+    pub(super) standby: MemberReport,
     /// The recoveries of the cluster that it is joining.
     pub(super) origin: Vec<Recovery>,
     /// Hosts reach each other if they are on the same side.
@@ -43,7 +43,7 @@ pub(super) struct Host {
 }
 
 impl Host {
-    pub(super) fn new(identity: Identity, standby: Standing, disk: Disk) -> Host {
+    pub(super) fn new(identity: Identity, standby: MemberReport, disk: Disk) -> Host {
         let urls = standby.own().map(|own| own.urls.clone()).unwrap_or_default();
         let process = Process::Starting(disk);
         Host {
@@ -81,7 +81,7 @@ impl Host {
 
     pub(super) fn wipe(&mut self) {
         self.take();
-        self.standby = Standing::default();
+        self.standby = MemberReport::default();
     }
 
     /// Makes it another member, which starts on `disk`.
@@ -92,7 +92,7 @@ impl Host {
             founders: Vec::new(),
             ..self.identity.clone()
         };
-        self.standby = Standing { cluster, member, ..Standing::default() };
+        self.standby = MemberReport { cluster, member, ..MemberReport::default() };
         (self.process, self.has_refused) = (Process::Starting(disk), false);
     }
 
@@ -106,7 +106,7 @@ impl Host {
         };
         if !matches!(self.process, Process::Empty { .. }) {
             let (cluster, member) = self.ids();
-            self.standby = Standing { cluster, member, ..Standing::default() };
+            self.standby = MemberReport { cluster, member, ..MemberReport::default() };
         }
     }
 
@@ -125,16 +125,16 @@ impl Host {
     }
 
     /// Returns the report that the host serves on its peer port.
-    pub(super) fn report(&self) -> Standing {
+    pub(super) fn report(&self) -> MemberReport {
         let Some(live) = self.live() else { return self.standby.clone() };
         let (status, (cluster, member)) = (live.consensus.node().status(), self.ids());
-        let mut own = Standing {
+        let mut own = MemberReport {
             cluster,
             member,
             state: State::Running,
             last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
             commit: status.positions.committed.0,
-            ..Standing::default()
+            ..MemberReport::default()
         };
         own.read_state(&live.shared(), live.applied().0);
         own.read_recoveries(&*live.workers.env.backend, &live.shared())
@@ -142,9 +142,9 @@ impl Host {
         self.add_origin(own)
     }
 
-    pub(super) fn add_origin(&self, own: Standing) -> Standing {
+    pub(super) fn add_origin(&self, own: MemberReport) -> MemberReport {
         match own.members.is_empty() {
-            true => Standing { recoveries: self.origin.clone(), ..own },
+            true => MemberReport { recoveries: self.origin.clone(), ..own },
             false => own,
         }
     }

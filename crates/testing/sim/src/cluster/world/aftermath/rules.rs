@@ -3,12 +3,12 @@
 
 use ::repair::{
     fence::{self, Claim, Fence},
-    healing::{self, Answer, Request, Step, View},
+    healing::{self, Decision, Request, Step, View},
     log::Log,
     loss::{self, Summary},
-    plan::{self, Order, Wishes},
+    member_report::{Activity, MemberReport},
+    plan::{self, Order, PlanOptions},
     rejoin::{self, EmptyStart},
-    standing::{Activity, Standing},
 };
 use api::{
     etcdserverpb::InternalRaftRequest,
@@ -30,13 +30,13 @@ use crate::cluster::{
 
 impl Aftermath {
     /// Returns the other hosts that a host reaches, with their reports.
-    fn ask(&self, from: usize, is_asked: impl Fn(&[String]) -> bool) -> Vec<(usize, Standing)> {
+    fn ask(&self, from: usize, is_asked: impl Fn(&[String]) -> bool) -> Vec<(usize, MemberReport)> {
         let others = (0..self.hosts.len()).filter(|to| *to != from && self.reaches(from, *to));
         let asked = others.filter(|to| is_asked(&self.hosts[*to].urls));
         asked.map(|to| (to, self.hosts[to].report())).collect()
     }
 
-    fn reports(&self, from: usize) -> Vec<Standing> {
+    fn reports(&self, from: usize) -> Vec<MemberReport> {
         self.ask(from, |_| true).into_iter().map(|(_, report)| report).collect()
     }
 
@@ -51,7 +51,7 @@ impl Aftermath {
         found.push(own.clone());
         let from = self.rng.random_bool(0.3).then_some(own.member);
         let now_ms = self.round * 100 + self.rng.random_range(0..2_000);
-        let wishes = Wishes { from, now_ms, ..Wishes::default() };
+        let wishes = PlanOptions { from, now_ms, ..PlanOptions::default() };
         if let Ok(plan) = plan::plan(&found, wishes, self.rng.random())
             && plan.order.survivor.id == own.member
         {
@@ -68,7 +68,7 @@ impl Aftermath {
             unreachable!("only a running member stops")
         };
         let disk = live.crash(None);
-        host.standby = Standing { activity, ..host.add_origin(read_report(&disk)?) };
+        host.standby = MemberReport { activity, ..host.add_origin(read_report(&disk)?) };
         Ok(disk)
     }
 
@@ -154,7 +154,7 @@ impl Aftermath {
         Ok(())
     }
 
-    fn fence(&mut self, host: usize, winner: &Standing) -> Result<(), String> {
+    fn fence(&mut self, host: usize, winner: &MemberReport) -> Result<(), String> {
         let disk = self.stop(host, Activity::Fenced)?;
         self.hosts[host].process = Process::Fenced(disk, Fence::of(winner));
         Ok(())
@@ -238,7 +238,7 @@ impl Aftermath {
 
     fn join(&mut self, host: usize, target: &Fence) -> Result<(), String> {
         match self.request(host, target.by, None)? {
-            Some(Answer::Join { heir, members }) => {
+            Some(Decision::Join { new_id, members }) => {
                 let own = &mut self.hosts[host];
                 let was_empty = matches!(own.process, Process::Empty { .. });
                 self.counts.push(if was_empty {
@@ -246,10 +246,10 @@ impl Aftermath {
                 } else {
                     "fenced members rejoin"
                 });
-                own.become_member(target.by, heir, Disk::in_memory());
+                own.become_member(target.by, new_id, Disk::in_memory());
                 (own.origin, own.standby.members) = (target.recoveries.clone(), members);
             }
-            Some(response) => self.hosts[host].has_refused = response == Answer::Gone,
+            Some(response) => self.hosts[host].has_refused = response == Decision::Gone,
             None => {}
         }
         Ok(())
@@ -261,7 +261,7 @@ impl Aftermath {
         host: usize,
         cluster: u64,
         replaces: Option<MemberId>,
-    ) -> Result<Option<Answer>, String> {
+    ) -> Result<Option<Decision>, String> {
         let is_leader = |to: &usize| {
             self.hosts[*to].ids().0 == cluster && self.hosts[*to].live().is_some_and(Live::leads)
         };
@@ -276,15 +276,15 @@ impl Aftermath {
         let step = match replaces {
             None => rejoin::next_step(&self.hosts[leader].report().recoveries, &members, &urls),
             Some(old) => {
-                let sound = node.peers().iter().map(|peer| (peer.id, peer.matched.0)).collect();
+                let intact = node.peers().iter().map(|peer| (peer.id, peer.matched.0)).collect();
                 let (leader, commit) =
                     (self.hosts[leader].identity.member, status.positions.committed.0);
-                let view = View { leader, members: &members, commit, sound, is_running: false };
+                let view = View { leader, members: &members, commit, intact, is_running: false };
                 healing::next_step(&view, &Request { cluster, member: old.0, urls, dry_run: false })
             }
         };
         match step {
-            Step::Answer(response) => Ok(Some(response)),
+            Step::Respond(response) => Ok(Some(response)),
             Step::Propose(mut change) => {
                 self.requests += 1;
                 change.id = self.requests;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ::backup::{
     catalog::Catalog,
-    names::{Base, History, Object},
+    names::{FullBackup, Object, Timeline},
     retention,
     shipper::{Aspect, Doing, Status},
 };
@@ -25,9 +25,9 @@ const CLEAR_US: u64 = 60_000_000;
 #[derive(Default)]
 pub(in crate::cluster) struct Promises {
     /// The timelines of other clusters with the same ID.
-    pub(super) rivals: BTreeSet<History>,
+    pub(super) rivals: BTreeSet<Timeline>,
     /// When each full backup was really taken.
-    pub(super) taken_us: BTreeMap<(History, Base), u64>,
+    pub(super) taken_us: BTreeMap<(Timeline, FullBackup), u64>,
     pub(super) members: BTreeMap<u64, Claims>,
 }
 
@@ -74,11 +74,11 @@ impl Backup {
         let is_rereading =
             claim.1 && claims.joined_ms.is_some_and(|at_ms| now_ms <= at_ms + limit_ms);
         let is_restorable = |timeline| is_rereading && due <= self.reach(timeline, true);
-        if status.problems.is_empty() && is_overdue && !status.history.is_some_and(is_restorable) {
+        if status.problems.is_empty() && is_overdue && !status.timeline.is_some_and(is_restorable) {
             return Err(format!("member {member} reports health without entry {due}: {status:?}"));
         }
         let is_excused = self.bucket.has_lost || self.bucket.has_corrupted && !claim.1;
-        let Some(timeline) = status.history.filter(|_| is_new && !is_excused) else {
+        let Some(timeline) = status.timeline.filter(|_| is_new && !is_excused) else {
             return Ok(());
         };
         let reach = self.reach(timeline, claim.1);
@@ -92,32 +92,32 @@ impl Backup {
     }
 
     /// Whether another cluster has written a timeline.
-    pub(in crate::cluster) fn is_rival(&self, timeline: &History) -> bool {
+    pub(in crate::cluster) fn is_rival(&self, timeline: &Timeline) -> bool {
         self.promises.rivals.contains(timeline)
     }
 
     /// The last entry that a restore of a timeline reaches, optionally through intact segments only.
-    fn reach(&self, timeline: History, only_intact: bool) -> RaftIndex {
+    fn reach(&self, timeline: Timeline, only_intact: bool) -> RaftIndex {
         let usable =
             self.bucket.all().filter(|(name, _)| !only_intact || self.bucket.is_intact(name));
         let catalog = Catalog::read(usable);
-        let own = catalog.histories.iter().filter(|(it, _)| !self.promises.rivals.contains(it));
+        let own = catalog.timelines.iter().filter(|(it, _)| !self.promises.rivals.contains(it));
         let mut usable = catalog.lineage(timeline);
         // Until a new timeline has a full backup, a restore uses the previous one, even if the marker that links
         // them is still being uploaded.
-        if catalog.histories.get(&timeline).is_none_or(|it| it.bases.is_empty()) {
+        if catalog.timelines.get(&timeline).is_none_or(|it| it.full_backups.is_empty()) {
             usable.extend(catalog.heads());
         }
         let reaches = own.filter(|(it, _)| **it >= timeline || usable.contains(it));
         let reaches =
-            reaches.filter_map(|(_, it)| Some(it.reach(it.bases.keys().next_back()?.index)));
+            reaches.filter_map(|(_, it)| Some(it.reach(it.full_backups.keys().next_back()?.index)));
         reaches.max().unwrap_or_default()
     }
 
     /// Whether the segments of an own timeline have an entry and continue after it.
     pub(super) fn continues_after(&self, index: RaftIndex) -> bool {
         let before = RaftIndex(index.0.saturating_sub(1));
-        Catalog::read(self.bucket.all()).histories.iter().any(|(timeline, contents)| {
+        Catalog::read(self.bucket.all()).timelines.iter().any(|(timeline, contents)| {
             !self.promises.rivals.contains(timeline) && contents.reach(before) > index
         })
     }
@@ -125,12 +125,12 @@ impl Backup {
     /// Checks the objects that a member of the simulated cluster is about to delete.
     pub(super) fn check_deletion(&self, names: &[String], now_us: u64) -> Result<(), String> {
         for object in names.iter().filter_map(|name| Object::parse(name)) {
-            if self.promises.rivals.contains(&object.history())
+            if self.promises.rivals.contains(&object.timeline())
                 && !self.bucket.resembles_earlier_release()
             {
                 return Err(format!("{object} of another cluster is deleted"));
             }
-            let Object::Image(timeline, base) = object else { continue };
+            let Object::Snapshot(timeline, base) = object else { continue };
             let keep_us = self.settings.keep.moments_ms * 1000;
             let mut newer = self.promises.taken_us.range((timeline, base)..).skip(1);
             // Clocks are read in whole milliseconds.
@@ -145,7 +145,7 @@ impl Backup {
 
     /// Checks what retention would delete if the leader's clock jumped a year ahead now. Few of the jumps during
     /// a run meet both an audit and a full backup that could be deleted.
-    fn check_jump(&self, catalog: &Catalog, own: History, now_us: u64) -> Result<(), String> {
+    fn check_jump(&self, catalog: &Catalog, own: Timeline, now_us: u64) -> Result<(), String> {
         let time_ms = (EPOCH_MS + now_us / 1000).saturating_add_signed(YEAR_MS);
         let expired = retention::expired(catalog, own, time_ms, &self.settings.keep);
         let names: Vec<String> = expired.iter().map(Object::to_string).collect();
@@ -161,8 +161,9 @@ impl World {
             let status = self.backup_status().unwrap_or_default();
             let catalog = Catalog::read(backup.bucket.all());
             let heads = catalog.heads();
-            let has_base =
-                |it: &&History| catalog.histories.get(it).is_some_and(|it| !it.bases.is_empty());
+            let has_base = |it: &&Timeline| {
+                catalog.timelines.get(it).is_some_and(|it| !it.full_backups.is_empty())
+            };
             let mut rivals = backup.promises.rivals.iter().filter(has_base).peekable();
             if rivals.peek().is_some()
                 && !rivals.any(|it| heads.contains(it))
@@ -178,7 +179,7 @@ impl World {
             aspects.retain(|it| *it != Aspect::Vanished || !backup.bucket.has_lost);
             let expected = if heads.len() > 1 { &[Aspect::Conflict][..] } else { &[] };
             if aspects == expected && status.index.0 == self.history.committed() {
-                if let Some(own) = status.history {
+                if let Some(own) = status.timeline {
                     backup.check_jump(&catalog, own, self.now_us)?;
                 }
                 self.backup.iter_mut().for_each(|backup| backup.bucket.drop_corrupt());

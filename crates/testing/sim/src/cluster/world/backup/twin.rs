@@ -4,8 +4,8 @@
 //! twin that starts during the run.
 
 use ::backup::{
-    names::{Base, History, Object},
-    shipper::{Answer, Event as ShipperEvent, LogState, Settings, Shipper, Work},
+    names::{FullBackup, Object, Timeline},
+    shipper::{Event as ShipperEvent, LogState, Response, Settings, Shipper, Work},
 };
 use api::{
     ids::{RaftIndex, Term},
@@ -28,7 +28,7 @@ pub(in crate::cluster) struct Twin {
     term: Term,
     last: u64,
     /// The timelines that it has started.
-    pub(super) timelines: Vec<History>,
+    pub(super) timelines: Vec<Timeline>,
 }
 
 impl Twin {
@@ -78,22 +78,22 @@ impl Twin {
                     let data = Bytes::from(self.start_us.to_string());
                     let entry =
                         |index| Entry { index, term: term.0, r#type: 0, data: data.clone() };
-                    Answer::Entries((from.0..=to.0).map(entry).collect())
+                    Response::Entries((from.0..=to.0).map(entry).collect())
                 }
-                Work::Base { history, .. } => {
-                    let base = Base { index: last, term, revision, time_ms };
-                    bucket.put(Object::Image(history, base).to_string(), "twin".into());
+                Work::FullBackup { timeline: history, .. } => {
+                    let base = FullBackup { index: last, term, revision, time_ms };
+                    bucket.put(Object::Snapshot(history, base).to_string(), "twin".into());
                     bucket.put(Object::Info(history, base).to_string(), Bytes::new());
-                    Answer::Base(base)
+                    Response::FullBackup(base)
                 }
                 work => bucket.perform(work, now_ms * 1000, &mut |bucket, name, bytes| {
                     bucket.put(name, bytes);
                 }),
             };
-            let done = ShipperEvent::Done { number: request.number, answer: response };
+            let done = ShipperEvent::Done { number: request.number, response };
             self.shipper.handle(done, now_ms, &mut requests);
         }
-        let timeline = self.shipper.status().history;
+        let timeline = self.shipper.status().timeline;
         self.timelines.extend(timeline.filter(|it| self.timelines.last() != Some(it)));
         deleted
     }

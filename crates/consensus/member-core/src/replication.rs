@@ -15,7 +15,7 @@ use membership::{Member, Membership};
 use raft_node::{PeerProgress, ReplicationState, Status};
 
 /// The sampling interval, which is the resolution of all durations in the replication status.
-pub const LOOK_MS: u64 = 250;
+pub const SAMPLE_MS: u64 = 250;
 /// A member is in sync while it has every entry that was committed this long ago. Unlike a number
 /// of entries, a duration suits every write rate.
 const IN_SYNC_MS: u64 = 1_000;
@@ -25,7 +25,7 @@ const MARKS_MAX: usize = 512;
 
 /// The replication status of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct ReplicationStatus {
     pub member: Member,
     pub state: State,
     /// The last entry known to be on its disk.
@@ -49,7 +49,7 @@ struct Sample {
 }
 
 #[derive(Debug, Default)]
-pub struct Lookout {
+pub struct ReplicationTracker {
     /// A member that has not responded for this long counts as silent.
     silence_ms: u64,
     term: Term,
@@ -62,27 +62,35 @@ pub struct Lookout {
     samples: BTreeMap<MemberId, Sample>,
 }
 
-impl Lookout {
+impl ReplicationTracker {
     /// A member counts as silent after two election timeouts without a response. By then it would
     /// have noticed the loss of its leader.
-    pub fn new(election_ms: u64) -> Lookout {
-        Lookout { silence_ms: (2 * election_ms).max(IN_SYNC_MS), ..Lookout::default() }
+    pub fn new(election_ms: u64) -> ReplicationTracker {
+        ReplicationTracker {
+            silence_ms: (2 * election_ms).max(IN_SYNC_MS),
+            ..ReplicationTracker::default()
+        }
     }
 
     /// Takes a sample, and returns the members in ascending order of ID, or none if this member is
     /// not the leader. `members` must have been read after `status` and `peers`.
-    pub fn look(
+    pub fn sample(
         &mut self,
         status: &Status,
         peers: &[PeerProgress],
         members: &Membership,
         now_ms: u64,
-    ) -> Vec<Standing> {
+    ) -> Vec<ReplicationStatus> {
         if status.term != self.term || peers.is_empty() {
             let (silence_ms, term) = (self.silence_ms, status.term);
-            *self = Lookout { silence_ms, term, sampled_at_ms: now_ms, ..Lookout::default() };
+            *self = ReplicationTracker {
+                silence_ms,
+                term,
+                sampled_at_ms: now_ms,
+                ..ReplicationTracker::default()
+            };
         }
-        let passed_ms = now_ms.saturating_sub(self.sampled_at_ms).min(2 * LOOK_MS);
+        let passed_ms = now_ms.saturating_sub(self.sampled_at_ms).min(2 * SAMPLE_MS);
         self.sampled_at_ms = now_ms;
         self.watched_ms += passed_ms;
         self.mark(status.positions.committed, peers);
@@ -107,7 +115,7 @@ impl Lookout {
         peer: &PeerProgress,
         member: &Member,
         passed_ms: u64,
-    ) -> Standing {
+    ) -> ReplicationStatus {
         let (leads, progress) = (peer.id == status.id, (peer.heartbeats, peer.matched));
         let last = self.samples.get(&peer.id).copied();
         let unchanged = last.filter(|last| last.progress == progress && !leads);
@@ -130,7 +138,7 @@ impl Lookout {
         let unbroken = last.filter(|_| matches!(state, State::Leader | State::InSync));
         let stable_ms = unbroken.map_or(0, |last| last.stable_ms + passed_ms);
         self.samples.insert(peer.id, Sample { progress, silent_ms, stable_ms });
-        Standing {
+        ReplicationStatus {
             member: member.clone(),
             state,
             matched: peer.matched,

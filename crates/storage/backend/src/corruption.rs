@@ -14,13 +14,13 @@ const SHOWN_MAX: usize = 128;
 
 /// Identifies a corrupt row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Damage {
+pub struct CorruptRow {
     pub bucket: Bucket,
     /// The key as it was read, which may itself be corrupt.
     pub key: Vec<u8>,
 }
 
-impl Damage {
+impl CorruptRow {
     /// Returns the row's revision, if its bucket is keyed by revision.
     pub fn revision(&self) -> Option<Revision> {
         let by_revision = self.bucket.is_append_only();
@@ -28,7 +28,7 @@ impl Damage {
     }
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for CorruptRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bucket = self.bucket.name();
         match self.revision() {
@@ -48,22 +48,22 @@ pub(crate) struct CorruptionLog(Mutex<Found>);
 
 #[derive(Default)]
 struct Found {
-    known: BTreeSet<Damage>,
-    unreported: Vec<Damage>,
+    known: BTreeSet<CorruptRow>,
+    unreported: Vec<CorruptRow>,
 }
 
 impl CorruptionLog {
     /// Records a corrupt row, and returns the error for the read that found it.
     pub(crate) fn add(&self, bucket: Bucket, key: &[u8]) -> Error {
-        let damage = Damage { bucket, key: key.to_vec() };
+        let corruption = CorruptRow { bucket, key: key.to_vec() };
         let mut found = self.0.lock();
-        if found.known.len() < ROWS_MAX && found.known.insert(damage.clone()) {
-            found.unreported.push(damage.clone());
+        if found.known.len() < ROWS_MAX && found.known.insert(corruption.clone()) {
+            found.unreported.push(corruption.clone());
         }
-        Error::Damaged(damage)
+        Error::CorruptRow(corruption)
     }
 
-    pub(crate) fn take(&self) -> Vec<Damage> {
+    pub(crate) fn take(&self) -> Vec<CorruptRow> {
         std::mem::take(&mut self.0.lock().unreported)
     }
 

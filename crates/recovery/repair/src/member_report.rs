@@ -22,12 +22,12 @@ use crate::{
     tail::{self, Until},
 };
 
-/// The path on the peer port at which a member responds with its [`Standing`].
+/// The path on the peer port at which a member responds with its [`MemberReport`].
 pub const PATH: &str = "/oxetcd/standing";
 /// The query that makes the member check first whether it reaches a quorum.
 pub const QUORUM_QUERY: &str = "quorum";
 /// The size limit of a response, which is enough for 100,000 removed members.
-pub const ANSWER_BYTES_MAX: usize = 4 << 20;
+pub const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// The number of backend bytes that are verified before their memory is released.
 const SCRUB_BYTES: u64 = 16 << 20;
 
@@ -140,7 +140,7 @@ pub enum Fault {
 
 /// The report of one member. The cluster and member IDs of a member without data are 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct MemberReport {
     pub cluster: u64,
     pub member: u64,
     pub state: State,
@@ -188,31 +188,34 @@ fn is_earlier_release() -> bool {
     true
 }
 
-impl Standing {
+impl MemberReport {
     /// Reads a stopped member's WAL, and also returns its Raft log unless that is corrupt. Fails on
     /// an I/O error, or if no segment has the member's ID.
     pub fn of_log<'a>(
         fs: &'a dyn Fs,
         dir: &Path,
-    ) -> Result<(Standing, Option<Log<'a>>), wal::Error> {
+    ) -> Result<(MemberReport, Option<Log<'a>>), wal::Error> {
         let owner = Wal::owner(fs, dir)?;
-        let own =
-            Standing { cluster: owner.cluster_id, member: owner.node_id, ..Standing::default() };
+        let own = MemberReport {
+            cluster: owner.cluster_id,
+            member: owner.node_id,
+            ..MemberReport::default()
+        };
         match Log::read(fs, dir) {
             Ok(log) => {
-                Ok((Standing { last: Some(log.last), commit: log.commit, ..own }, Some(log)))
+                Ok((MemberReport { last: Some(log.last), commit: log.commit, ..own }, Some(log)))
             }
             Err(error @ wal::Error::Io { .. }) => Err(error),
             Err(error) => {
                 let fault = Some(Fault::Files(format!("its WAL is corrupt: {error}")));
-                Ok((Standing { fault, ..own }, None))
+                Ok((MemberReport { fault, ..own }, None))
             }
         }
     }
 
     /// Reads every row of a stopped member's backend. Fails for errors other than corruption, such as a
     /// backend of a later release.
-    pub fn read_store(
+    pub fn read_backend(
         &mut self,
         backend: Arc<dyn Backend>,
         log: Option<&Log>,
@@ -220,7 +223,7 @@ impl Standing {
         let config = apply::Config::new(MemberId(self.member), ClusterId(self.cluster));
         let mut machine = match StateMachine::open(backend.clone(), config) {
             Ok((machine, _)) => machine,
-            Err(OpenError::Storage(error)) if !error.is_damage() => return Err(error.into()),
+            Err(OpenError::Storage(error)) if !error.is_corruption() => return Err(error.into()),
             Err(error @ OpenError::OlderThanCluster(_)) => return Err(error),
             Err(error) => {
                 self.note(Fault::Files(error.to_string()));
@@ -241,8 +244,8 @@ impl Standing {
         let (mut next, mut rows) = (Some(scrub::Position::default()), 0);
         while let Some(at) = next {
             (next, rows) = match scrub::step(&*backend, &at, SCRUB_BYTES) {
-                Ok(step) => (step.next, rows + step.damaged),
-                Err(error) if error.is_damage() => (None, rows + 1),
+                Ok(step) => (step.next, rows + step.corrupt),
+                Err(error) if error.is_corruption() => (None, rows + 1),
                 Err(error) => return Err(error.into()),
             };
         }
@@ -251,7 +254,7 @@ impl Standing {
         }
         self.read_state(&machine.shared(), applied);
         match self.read_recoveries(&*backend, &machine.shared()) {
-            Err(error) if !error.is_damage() => return Err(error.into()),
+            Err(error) if !error.is_corruption() => return Err(error.into()),
             _ => {}
         }
         // An entry cannot be applied if its result depends on a corrupt row.

@@ -20,10 +20,10 @@ use wal::Wal;
 
 use crate::{
     log::Log,
+    member_report::Position,
     plan::Order,
     record::{self, Recovery},
     rejoin,
-    standing::Position,
     tail::{self, Until},
 };
 
@@ -54,7 +54,12 @@ pub struct NewLog<'a> {
 }
 
 /// Carries out an order on `copy`, a copy of the intact backend that belongs to `old`.
-pub fn refound(order: &Order, old: &Log, copy: Arc<dyn Backend>, new: NewLog) -> Result<(), Error> {
+pub fn recreate(
+    order: &Order,
+    old: &Log,
+    copy: Arc<dyn Backend>,
+    new: NewLog,
+) -> Result<(), Error> {
     if old.last != order.last {
         return Err(Error::Moved(old.last));
     }
