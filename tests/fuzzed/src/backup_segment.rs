@@ -229,6 +229,6 @@ fn replay(name: names::Segment, segments: &[Segment], target: Target) -> Result<
     let config = apply::Config::new(api::ids::MemberId(1), TIMELINE.cluster);
     let (machine, (index, _)) =
         apply::StateMachine::open(backend, config).expect("a restored backend opens");
-    assert_eq!((index, machine.shared().store().revision()), (progress.index, progress.revision));
+    assert_eq!((index, machine.shared().store.revision()), (progress.index, progress.revision));
     Ok(())
 }

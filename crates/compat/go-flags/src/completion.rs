@@ -36,15 +36,15 @@ fn to_clap<R>(command: &'static Command<R>) -> Clap {
 }
 
 fn argument(flag: &'static Flag, global: bool) -> Arg {
-    let mut argument = Arg::new(flag.name()).long(flag.name()).help(flag.help()).global(global);
+    let mut argument = Arg::new(flag.name).long(flag.name).help(flag.help).global(global);
     if let Some(short) = flag.short {
         argument = argument.short(short);
     }
-    argument = match flag.kind() {
+    argument = match flag.kind {
         Kind::Bool => argument.action(ArgAction::SetTrue),
         _ => argument.action(ArgAction::Set),
     };
-    match flag.offered() {
+    match flag.hints {
         [] => argument,
         hints => argument.value_parser(PossibleValuesParser::new(hints)),
     }

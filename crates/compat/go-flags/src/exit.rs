@@ -21,8 +21,9 @@ pub enum Code {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    code: u8,
-    message: String,
+    pub code: u8,
+    /// The text that follows `Error: `. It is empty for a silent failure.
+    pub message: String,
 }
 
 impl Failure {
@@ -57,15 +58,6 @@ impl Failure {
 
     pub fn with_code(self, code: u8) -> Failure {
         Failure { code, ..self }
-    }
-
-    pub fn code(&self) -> u8 {
-        self.code
-    }
-
-    /// Returns the text that follows `Error: `. It is empty for a silent failure.
-    pub fn message(&self) -> &str {
-        &self.message
     }
 }
 

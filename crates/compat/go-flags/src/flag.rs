@@ -22,15 +22,19 @@ pub enum Kind {
 
 #[derive(Debug)]
 pub struct Flag {
-    name: &'static str,
+    pub name: &'static str,
     pub(crate) short: Option<char>,
-    kind: Kind,
-    default: &'static str,
-    help: &'static str,
-    hints: &'static [&'static str],
+    pub kind: Kind,
+    /// The default as it would be typed. It is empty for the zero value.
+    pub default: &'static str,
+    pub help: &'static str,
+    /// The values that shell completion offers. Other values are valid too.
+    pub hints: &'static [&'static str],
     /// The value if the flag is given without one. If set, an explicit value must follow `=`.
     alone: Option<&'static str>,
-    others: &'static [&'static str],
+    /// The alternative names. Help shows them in the [`crate::go`] dialect. In the cobra
+    /// dialect, they are hidden aliases from other tools and releases.
+    pub others: &'static [&'static str],
 }
 
 impl Flag {
@@ -118,34 +122,6 @@ impl Flag {
             Some(short) => format!("-{short}, --{}", self.name),
             None => format!("--{}", self.name),
         }
-    }
-
-    pub fn name(&self) -> &'static str {
-        self.name
-    }
-
-    pub fn kind(&self) -> Kind {
-        self.kind
-    }
-
-    /// Returns the default as it would be typed. It is empty for the zero value.
-    pub fn default_text(&self) -> &'static str {
-        self.default
-    }
-
-    pub fn help(&self) -> &'static str {
-        self.help
-    }
-
-    /// Returns the values that shell completion offers. Other values are valid too.
-    pub fn offered(&self) -> &'static [&'static str] {
-        self.hints
-    }
-
-    /// Returns the alternative names. Help shows them in the [`crate::go`] dialect. In the cobra
-    /// dialect, they are hidden aliases from other tools and releases.
-    pub fn other_names(&self) -> &'static [&'static str] {
-        self.others
     }
 }
 

@@ -120,7 +120,7 @@ impl FlagSet for Given {
     }
 
     fn is_switch(flag: &Flag) -> bool {
-        matches!(flag.kind(), Kind::Bool)
+        matches!(flag.kind, Kind::Bool)
     }
 
     fn set(&mut self, flag: &'static Flag, name: &str, value: &str) -> Result<(), String> {

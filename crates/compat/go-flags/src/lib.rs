@@ -75,16 +75,19 @@ pub type Forward = fn(Vec<Vec<u8>>) -> ExitCode;
 
 /// A command, which is declared with the `const` constructors and builder methods below.
 pub struct Command<R: 'static = Outcome> {
-    usage: &'static str,
-    short: &'static str,
-    long: &'static str,
+    /// The name and arguments: `get [options] <key> [range_end]`.
+    pub usage: &'static str,
+    /// The one-line description for lists of commands.
+    pub short: &'static str,
+    /// The description for the command's own help. If it is empty, `short` is used.
+    pub long: &'static str,
     example: &'static str,
-    group: Option<Group>,
-    flags: &'static [Flag],
-    persistent: &'static [Flag],
-    children: &'static [&'static Command<R>],
-    run: Option<fn(&Invocation<R>) -> R>,
-    forward: Option<Forward>,
+    pub group: Option<Group>,
+    pub flags: &'static [Flag],
+    pub persistent: &'static [Flag],
+    pub children: &'static [&'static Command<R>],
+    pub run: Option<fn(&Invocation<R>) -> R>,
+    pub forward: Option<Forward>,
     /// The allowed values of its single argument. If empty, arguments are not restricted.
     choices: &'static [&'static str],
     /// Whether the help omits this command's flags, because the `options` command lists them.
@@ -174,53 +177,17 @@ impl<R> Command<R> {
     pub const fn flags_apart(self) -> Command<R> {
         Command { flags_apart: true, ..self }
     }
-
-    /// Returns the name and arguments: `get [options] <key> [range_end]`.
-    pub fn usage(&self) -> &'static str {
-        self.usage
-    }
-
-    /// Returns the one-line description for lists of commands.
-    pub fn short(&self) -> &'static str {
-        self.short
-    }
-
-    /// Returns the description for the command's own help. If it is empty, `short` is used.
-    pub fn long_text(&self) -> &'static str {
-        self.long
-    }
-
-    pub fn heading(&self) -> Option<Group> {
-        self.group
-    }
-
-    pub fn own_flags(&self) -> &'static [Flag] {
-        self.flags
-    }
-
-    pub fn persistent_flags(&self) -> &'static [Flag] {
-        self.persistent
-    }
-
-    pub fn children(&self) -> &'static [&'static Command<R>] {
-        self.children
-    }
-
-    pub fn run(&self) -> Option<fn(&Invocation<R>) -> R> {
-        self.run
-    }
-
-    pub fn forward(&self) -> Option<Forward> {
-        self.forward
-    }
 }
 
 /// A parsed command line.
 pub struct Invocation<R: 'static = Outcome> {
-    path: Vec<&'static Command<R>>,
-    flags: Flags,
-    args: Vec<Vec<u8>>,
-    before_dash: Option<usize>,
+    /// The commands from the root to the invoked one.
+    pub path: Vec<&'static Command<R>>,
+    /// The values of all flags, including inherited ones.
+    pub flags: Flags,
+    pub args: Vec<Vec<u8>>,
+    /// The number of arguments before `--`, if it was given.
+    pub before_dash: Option<usize>,
 }
 
 impl<R> Invocation<R> {
@@ -238,25 +205,6 @@ impl<R> Invocation<R> {
     pub fn of_go(path: Vec<&'static Command<R>>, mut flags: Flags, parsed: go::Parsed) -> Self {
         flags.join(parsed.flags);
         Invocation { path, flags, args: parsed.args, before_dash: parsed.before_dash }
-    }
-
-    /// Returns the commands from the root to the invoked one.
-    pub fn path(&self) -> &[&'static Command<R>] {
-        &self.path
-    }
-
-    /// Returns the values of all flags, including inherited ones.
-    pub fn flags(&self) -> &Flags {
-        &self.flags
-    }
-
-    pub fn args(&self) -> &[Vec<u8>] {
-        &self.args
-    }
-
-    /// Returns the number of arguments before `--`, if it was given.
-    pub fn before_dash(&self) -> Option<usize> {
-        self.before_dash
     }
 }
 
@@ -291,5 +239,5 @@ pub fn flag_without_dashes<R>(invocation: &Invocation<R>) -> Option<String> {
     let name = text.split('=').next().unwrap_or(&text);
     let flag = invocation.flags.find(name)?;
     Some(format!("{:?} is ignored: did you mean --{text}?", words.join(" ")))
-        .filter(|_| flag.name() != "help")
+        .filter(|_| flag.name != "help")
 }

@@ -88,13 +88,12 @@ fn set_long(
 }
 
 fn set(flags: &mut Flags, flag: &'static Flag, value: &str) -> Result<(), String> {
-    crate::secret::check(&format!("--{}", flag.name()), value)?;
+    crate::secret::check(&format!("--{}", flag.name), value)?;
     flags.set(flag, value)
 }
 
 fn unknown(name: &str, flags: &Flags) -> String {
-    let meant =
-        flags.similar(name).map(|flag: &Flag| format!(" (did you mean --{}?)", flag.name()));
+    let meant = flags.similar(name).map(|flag: &Flag| format!(" (did you mean --{}?)", flag.name));
     format!("unknown flag: --{name}{}", meant.unwrap_or_default())
 }
 /// Parses one or more short flags in one word. The last may be followed by its value.

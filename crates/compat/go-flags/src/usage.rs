@@ -94,13 +94,13 @@ fn children<R>(command: &'static Command<R>) -> String {
 /// Formats one line for each flag, sorted by name, with aligned descriptions.
 pub fn flag_usages(flags: &[&Flag], command: &str) -> String {
     let mut flags = flags.to_vec();
-    flags.sort_by_key(|flag| flag.name());
+    flags.sort_by_key(|flag| flag.name);
     let heads: Vec<_> = flags.iter().map(|flag| head(flag)).collect();
     let width = heads.iter().map(String::len).max().unwrap_or(0);
     let mut out = String::new();
     for (flag, head) in flags.iter().zip(heads) {
-        let about = match flag.help() {
-            help if help == HELP.help() => format!("help for {command}"),
+        let about = match flag.help {
+            help if help == HELP.help => format!("help for {command}"),
             help => help.to_owned(),
         };
         out.push_str(&format!("{head:width$}   {about}{}\n", default(flag)));
@@ -110,10 +110,10 @@ pub fn flag_usages(flags: &[&Flag], command: &str) -> String {
 
 fn head(flag: &Flag) -> String {
     let dashes = match flag.short {
-        Some(short) => format!("  -{short}, --{}", flag.name()),
-        None => format!("      --{}", flag.name()),
+        Some(short) => format!("  -{short}, --{}", flag.name),
+        None => format!("      --{}", flag.name),
     };
-    let kind = match flag.kind() {
+    let kind = match flag.kind {
         Kind::Bool => "",
         Kind::Text => " string",
         Kind::Int => " int",
@@ -127,11 +127,11 @@ fn head(flag: &Flag) -> String {
 }
 
 fn default(flag: &Flag) -> String {
-    match flag.kind() {
-        _ if flag.default_text().is_empty() => String::new(),
-        Kind::Text => format!(" (default \"{}\")", flag.default_text()),
-        Kind::List | Kind::Texts => format!(" (default [{}])", flag.default_text()),
-        _ => format!(" (default {})", flag.default_text()),
+    match flag.kind {
+        _ if flag.default.is_empty() => String::new(),
+        Kind::Text => format!(" (default \"{}\")", flag.default),
+        Kind::List | Kind::Texts => format!(" (default [{}])", flag.default),
+        _ => format!(" (default {})", flag.default),
     }
 }
 

@@ -96,7 +96,7 @@ impl Renewals {
         all: &mut Vec<Renewed>,
     ) -> Result<Vec<LeaseId>, NotPrimary> {
         let mut checkpointed = Vec::new();
-        let mut lessor = shared.lessor().lock();
+        let mut lessor = shared.lessor.lock();
         for (at, id) in ids.iter().enumerate() {
             yield_lock(&mut lessor, at);
             all.push(match lessor.renew(*id, now_ms) {
@@ -139,7 +139,7 @@ impl Renewals {
         all: &mut [Renewed],
     ) {
         self.trusted_until_ms.fetch_max(asked_ms + self.trust_ms, Ordering::AcqRel);
-        let mut lessor = shared.lessor().lock();
+        let mut lessor = shared.lessor.lock();
         for (at, (id, renewed)) in ids.iter().zip(all).enumerate() {
             yield_lock(&mut lessor, at);
             *renewed = match (&renewed, lessor.time_to_live(*id, now_ms)) {

@@ -177,12 +177,12 @@ impl Replay {
         }
         let shared = machine.shared();
         // Hashing a compaction reads every value, and nothing here uses the result.
-        shared.store().hash_compactions(false);
+        shared.store.hash_compactions(false);
         let (index, term) = (full_backup.index, full_backup.term);
         let progress = Progress {
             index,
             term,
-            revision: shared.store().revision(),
+            revision: shared.store.revision(),
             time_ms: full_backup.time_ms,
             entries: 0,
             hashes: 0,
@@ -223,14 +223,14 @@ impl Replay {
         segment: &Segment,
         observe: &mut dyn FnMut(&Change<'_>),
     ) -> Result<Progress, ReplayError> {
-        let (found, expected) = (segment.cluster(), self.timeline.cluster);
+        let (found, expected) = (segment.cluster, self.timeline.cluster);
         if found != expected {
             return Err(ReplayError::OtherCluster { found, expected });
         }
         if self.progress.is_reached {
             return Ok(self.progress);
         }
-        let mut before = segment.before();
+        let mut before = segment.before;
         if before.index > self.at.index {
             let (from, to) = (self.at.index.next(), before.index);
             return Err(ReplayError::Missing { from, to });
@@ -322,7 +322,7 @@ impl Replay {
 
     fn hash_at(&self, revision: i64) -> Result<HashKv, ReplayError> {
         let index = self.at.index;
-        self.shared.store().hash_kv(revision).map_err(|error| match error {
+        self.shared.store.hash_kv(revision).map_err(|error| match error {
             mvcc::ReadError::Storage(error) => ReplayError::Storage(error),
             other => ReplayError::Entry { index, what: other.to_string() },
         })
@@ -368,7 +368,7 @@ impl Replay {
         {
             seek.wrote();
         }
-        let revision = self.shared.store().revision();
+        let revision = self.shared.store.revision();
         self.window.append(applied.ops, (index, joint.term), revision);
         self.at = joint;
         let Progress { entries, .. } = self.progress;
@@ -386,7 +386,7 @@ impl Replay {
 
     /// Runs any scheduled compaction to its end.
     fn compact(&mut self) -> Result<(), ReplayError> {
-        while self.shared.store().compacting().is_some() {
+        while self.shared.store.compacting().is_some() {
             // The first step waits for the mark of the compaction to be committed.
             self.parts().flush()?;
             self.parts().compact(COMPACTION_BATCH, COMPACTION_BATCH)?;
@@ -399,7 +399,7 @@ impl Replay {
     fn compare(&mut self, expected: HashKv) -> Result<(), ReplayError> {
         let index = self.at.index;
         let kept =
-            self.shared.store().compact_revision().max(0).saturating_add(1)..self.progress.revision;
+            self.shared.store.compact_revision().max(0).saturating_add(1)..self.progress.revision;
         let found = match expected.revision {
             revision if revision == self.progress.revision => self.hash()?,
             revision if kept.contains(&revision) => self.hash_at(revision)?,
@@ -416,7 +416,7 @@ impl Replay {
     }
 
     fn parts(&self) -> Parts<'_> {
-        Parts { store: self.shared.store(), window: &self.window, backend: &*self.backend }
+        Parts { store: &self.shared.store, window: &self.window, backend: &*self.backend }
     }
 }
 

@@ -136,7 +136,7 @@ impl Bucket {
         let request = || self.request(&attempt, GetOptions::default());
         let result = match request().await {
             // Another connection may work.
-            Err(error) if error.kind() == Kind::Timeout && !self.is_directory() => request().await,
+            Err(error) if error.kind == Kind::Timeout && !self.is_directory() => request().await,
             result => result,
         };
         Ok(Reader::new(self.clone(), name.to_owned(), result?))
@@ -295,7 +295,7 @@ impl Bucket {
     /// Whether the object has these contents, or `None` if it does not exist.
     async fn is_same(&self, name: &str, body: &Bytes) -> Result<Option<bool>, Error> {
         let mut reader = match self.read(name).await {
-            Err(error) if error.kind() == Kind::NotFound => return Ok(None),
+            Err(error) if error.kind == Kind::NotFound => return Ok(None),
             reader => reader?,
         };
         if reader.bytes() != body.len() as u64 {
@@ -328,8 +328,8 @@ impl Bucket {
         while let Some((name, end)) = ends.next().await {
             match end {
                 Ok(()) => deleted.gone.push(name),
-                Err(error) if error.kind() == Kind::NotFound => deleted.gone.push(name),
-                Err(error) if error.kind() == Kind::Locked => deleted.locked.push(name),
+                Err(error) if error.kind == Kind::NotFound => deleted.gone.push(name),
+                Err(error) if error.kind == Kind::Locked => deleted.locked.push(name),
                 Err(error) => {
                     failed.get_or_insert(error);
                 }

@@ -40,15 +40,11 @@ pub enum Kind {
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
 pub struct Error {
-    kind: Kind,
+    pub kind: Kind,
     text: String,
 }
 
 impl Error {
-    pub fn kind(&self) -> Kind {
-        self.kind
-    }
-
     pub(crate) fn new(kind: Kind, text: String) -> Error {
         Error { kind, text }
     }

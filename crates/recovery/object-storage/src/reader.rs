@@ -67,8 +67,7 @@ impl Reader {
             };
             self.stream = None;
             let waited = first_failure.get_or_insert_with(Instant::now).elapsed();
-            let is_transient =
-                matches!(error.kind(), Kind::Unreachable | Kind::Timeout | Kind::Busy);
+            let is_transient = matches!(error.kind, Kind::Unreachable | Kind::Timeout | Kind::Busy);
             // Without an ETag, nothing shows that the rest belongs to the same version.
             let can_resume = self.meta.e_tag.is_some() && !self.bucket.is_directory();
             if !is_transient || !can_resume || waited >= self.bucket.limit(0) {

@@ -210,7 +210,7 @@ impl Bucket {
     async fn mark(&self, name: &str) -> Result<Option<String>, Error> {
         let attempt = self.attempt("look up", name);
         match self.request(&attempt, GetOptions { head: true, ..GetOptions::default() }).await {
-            Err(error) if error.kind() == Kind::NotFound => Ok(None),
+            Err(error) if error.kind == Kind::NotFound => Ok(None),
             Err(error) => Err(error),
             Ok(found) => {
                 let mark = found.attributes.get(&Attribute::Metadata(MARK.into()));

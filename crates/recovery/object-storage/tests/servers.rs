@@ -88,8 +88,8 @@ async fn objects_are_stored_on_a_real_server() {
     let names: Vec<String> = (0..14).map(|number| format!("v1/log/{number:04x}")).collect();
     assert_eq!(bucket.delete(&names).await.unwrap().gone, names);
     assert_eq!(bucket.list("").await.unwrap().len(), 1);
-    assert_eq!(bucket.get("v1/log/0001").await.unwrap_err().kind(), Kind::NotFound);
+    assert_eq!(bucket.get("v1/log/0001").await.unwrap_err().kind, Kind::NotFound);
     let elsewhere = url.replacen("s3://", "s3://no-", 1);
     let elsewhere = Bucket::open(&elsewhere, &options).expect("the URL is valid");
-    assert_eq!(elsewhere.list("").await.unwrap_err().kind(), Kind::NoBucket);
+    assert_eq!(elsewhere.list("").await.unwrap_err().kind, Kind::NoBucket);
 }

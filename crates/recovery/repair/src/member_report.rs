@@ -269,7 +269,7 @@ impl MemberReport {
     fn read_tail(&mut self, machine: &mut StateMachine, log: &Log) {
         let shared = machine.shared();
         let _ = tail::apply(machine, log, Until::Committed, None);
-        self.revision = shared.store().revision();
+        self.revision = shared.store.revision();
         let _ = tail::apply(machine, log, Until::Index(log.last.index), None);
         self.kubernetes |= has_kubernetes_keys(&shared);
     }
@@ -288,7 +288,7 @@ impl MemberReport {
     /// Adds the replicated state, which has the entries up to `applied`.
     pub fn read_state(&mut self, shared: &Shared, applied: u64) {
         (self.applied, self.commit) = (applied, self.commit.max(applied));
-        self.revision = shared.store().revision();
+        self.revision = shared.store.revision();
         let own = self.member;
         if shared.alarms().list(AlarmType::Corrupt as i32).any(|alarm| alarm.member_id == own) {
             self.note(Fault::Alarm);
@@ -320,5 +320,5 @@ impl MemberReport {
 fn has_kubernetes_keys(shared: &Shared) -> bool {
     let range = KeyRange::new("/registry/".into(), "/registry0".into());
     let query = RangeQuery { limit: 1, uncounted: true, keys_only: true, ..RangeQuery::new(range) };
-    shared.store().range(&query).is_ok_and(|found| !found.kvs.is_empty())
+    shared.store.range(&query).is_ok_and(|found| !found.kvs.is_empty())
 }

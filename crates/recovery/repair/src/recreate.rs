@@ -121,7 +121,7 @@ fn describe(
     let survivor = members.member(MemberId(order.survivor.id));
     let ends = (committed + 1..=old.last.index).filter_map(|index| old.position(index));
     let ends = ends.filter(|at| old.position(at.index + 1).is_none_or(|next| next.term != at.term));
-    let revision = shared.store().revision();
+    let revision = shared.store.revision();
     let bumped = revision.saturating_add(order.bump_revision.into());
     Recovery {
         from: order.cluster,

@@ -147,7 +147,7 @@ pub(crate) fn apply(
 ) -> Result<(), Error> {
     check_overlap(machine.applied().0, log)?;
     let (shared, window, own) = (machine.shared(), Window::new(), MemberId(log.owner.node_id));
-    let parts = backend.map(|backend| Parts { store: shared.store(), window: &window, backend });
+    let parts = backend.map(|backend| Parts { store: &shared.store, window: &window, backend });
     for entry in log.entries(machine.applied().0) {
         let entry = entry?;
         let is_included = match until {
@@ -167,7 +167,7 @@ pub(crate) fn apply(
         let context = Context { now_ms: 0, has_waiter: false, size_in_use: 0, unix_ns: 0 };
         let ops = machine.apply(&entry, context).ops;
         let Some(parts) = parts else { continue };
-        window.append(ops, (RaftIndex(entry.index), Term(entry.term)), shared.store().revision());
+        window.append(ops, (RaftIndex(entry.index), Term(entry.term)), shared.store.revision());
         if window.pending_bytes() >= BATCH_BYTES {
             parts.flush()?;
         }

@@ -48,7 +48,7 @@ pub(crate) enum Fault {
 
 impl Fault {
     fn of_bucket(object: Object, error: &object_storage::Error) -> Fault {
-        match error.kind() {
+        match error.kind {
             Kind::NotFound => Fault::Gone(error.to_string()),
             Kind::Corrupt => Fault::Corrupt(format!("{object}: {error}")),
             _ => Fault::Fatal(Failure::error(error)),

@@ -46,11 +46,11 @@ pub const INDEX: Flag = Flag::new(
 
 /// Returns the flags, if the command has this one and it was given.
 fn given<'a>(flags: &'a Flags, flag: &Flag) -> Option<&'a Flags> {
-    (flags.find(flag.name()).is_some() && flags.changed(flag.name())).then_some(flags)
+    (flags.find(flag.name).is_some() && flags.changed(flag.name)).then_some(flags)
 }
 
 fn text<'a>(flags: &'a Flags, flag: &Flag) -> Option<&'a str> {
-    given(flags, flag).map(|flags| flags.text(flag.name())).filter(|text| !text.is_empty())
+    given(flags, flag).map(|flags| flags.text(flag.name)).filter(|text| !text.is_empty())
 }
 
 /// Opens the backup that [`FROM`] names, with the keys in [`KEY_FILE`].
@@ -63,8 +63,8 @@ pub fn open(flags: &Flags) -> Result<Fetch, Failure> {
 /// Parses whichever of [`AT`], [`REVISION`], [`INDEX`] and [`TIMELINE`] the command has.
 pub fn selection(flags: &Flags) -> Result<Selection, Failure> {
     let now_ms = time::now_ms();
-    let revision = given(flags, &REVISION).map(|flags| flags.int(REVISION.name()));
-    let index = given(flags, &INDEX).map(|flags| flags.uint(INDEX.name()));
+    let revision = given(flags, &REVISION).map(|flags| flags.int(REVISION.name));
+    let index = given(flags, &INDEX).map(|flags| flags.uint(INDEX.name));
     let target = match (text(flags, &AT), revision, index) {
         (None, None, None) => Target::Latest,
         (Some(at), None, None) => Target::Time(time::parse(at, now_ms).ok_or_else(|| {

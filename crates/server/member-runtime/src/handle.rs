@@ -6,7 +6,7 @@
 
 use std::{
     ops::Deref,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Arc, OnceLock},
 };
 
@@ -37,35 +37,46 @@ use crate::{
 #[derive(Clone)]
 pub struct Handle {
     inner: Arc<HandleParts>,
-    admission: Arc<Admission>,
+    /// The port that admits and proposes the writes of clients.
+    pub admission: Arc<Admission>,
 }
 
 /// The parts that a handle shares.
 pub struct HandleParts {
-    pub(crate) status: Arc<MemberStatus>,
+    /// The port for the member's IDs, leader, indexes and replicated state.
+    pub status: Arc<MemberStatus>,
     /// The inbox of the node thread, which runs Raft.
     pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
-    pub(crate) proposer: Arc<Proposer>,
-    pub(crate) store: StoreHandle,
-    pub(crate) reader: Arc<Reader>,
+    /// The port that proposes requests to Raft.
+    pub proposer: Arc<Proposer>,
+    pub store: StoreHandle,
+    /// The port that makes reads linearizable.
+    pub reader: Arc<Reader>,
     /// Decides whether the leader may renew leases without asking a quorum.
     pub(crate) renewals: Arc<Renewals>,
     /// The lease renewals that wait to be forwarded to the leader.
     pub(crate) forwards: Arc<Waiting>,
-    pub(crate) watch: Arc<Inbox<WatchCommand>>,
-    pub(crate) monitoring: Arc<Monitoring>,
-    pub(crate) clients: Arc<Clients>,
-    pub(crate) lists: Arc<RangeReaders>,
-    pub(crate) auth: Arc<Authenticator>,
+    pub watch: Arc<Inbox<WatchCommand>>,
+    /// The findings about members, the disk and certificates.
+    pub monitoring: Arc<Monitoring>,
+    /// The connected clients, with their queues and their memory budget.
+    pub clients: Arc<Clients>,
+    /// The threads for long range reads.
+    pub lists: Arc<RangeReaders>,
+    /// The port that identifies callers and checks their permissions.
+    pub auth: Arc<Authenticator>,
     /// The changes that wait for the watch thread.
     pub(crate) watch_backlog: Backlog,
     /// The latest statistics of the watch hub.
     pub(crate) watch_stats: Arc<Mutex<Option<watch::hub::Stats>>>,
-    pub(crate) peers: Arc<PeerClient>,
-    pub(crate) snap_dir: PathBuf,
+    /// The HTTP client for requests to other members.
+    pub peers: Arc<PeerClient>,
+    /// The directory of the snapshot files.
+    pub snap_dir: PathBuf,
     /// The file system that holds the WAL and the snapshot files.
     pub(crate) fs: Arc<dyn vfs::Fs>,
-    pub(crate) backup: Arc<OnceLock<Backup>>,
+    /// The cell that holds the continuous backup once it has started.
+    pub backup: Arc<OnceLock<Backup>>,
 }
 
 impl Deref for Handle {
@@ -84,64 +95,34 @@ impl Handle {
         Handle { inner: Arc::new(inner), admission: Arc::new(admission) }
     }
 
-    /// Returns the port for the member's IDs, leader, indexes and replicated state.
-    pub fn status(&self) -> &Arc<MemberStatus> {
-        &self.inner.status
-    }
-
-    /// Returns the port that admits and proposes the writes of clients.
-    pub fn admission(&self) -> &Arc<Admission> {
-        &self.admission
-    }
-
-    /// Returns the port that proposes requests to Raft.
-    pub fn proposer(&self) -> &Arc<Proposer> {
-        &self.inner.proposer
-    }
-
-    /// Returns the port that makes reads linearizable.
-    pub fn reader(&self) -> &Arc<Reader> {
-        &self.inner.reader
-    }
-
-    /// Returns the port that identifies callers and checks their permissions.
-    pub fn auth(&self) -> &Arc<Authenticator> {
-        &self.inner.auth
-    }
-
-    /// Returns the port for the backend.
-    pub fn store(&self) -> &StoreHandle {
-        &self.inner.store
-    }
-
     /// Returns the port for metrics and trace spans.
     pub fn observers(&self) -> &Arc<Observers> {
-        self.inner.store.observers()
+        &self.inner.store.observers
     }
 
     /// Returns the runtime for tasks that outlive a connection.
     pub fn tasks(&self) -> &tokio::runtime::Handle {
-        self.inner.store.tasks()
+        &self.inner.store.tasks
     }
 
     pub fn member(&self) -> MemberId {
-        self.inner.status.member()
+        self.inner.status.member
     }
 
     pub fn cluster(&self) -> ClusterId {
-        self.inner.status.cluster()
+        self.inner.status.cluster
     }
 
     pub fn progress(&self) -> &Progress {
-        self.inner.status.progress()
+        &self.inner.status.progress
     }
 
     pub fn shared(&self) -> &Shared {
-        self.inner.status.shared()
+        &self.inner.status.shared
     }
 
     pub fn limits(&self) -> &Limits {
-        self.inner.status.limits()
+        &self.inner.status.limits
     }
 
     /// Asks the node thread for the current Raft state.
@@ -154,42 +135,8 @@ impl Handle {
         self.inner.node_inbox.push_always(NodeEvent::AdvanceTicks(ticks));
     }
 
-    pub fn watch(&self) -> &Arc<Inbox<WatchCommand>> {
-        &self.inner.watch
-    }
-
-    /// Returns the connected clients, with their queues and their memory budget.
-    pub fn clients(&self) -> &Arc<Clients> {
-        &self.inner.clients
-    }
-
-    /// Returns the threads for long range reads.
-    pub fn lists(&self) -> &Arc<RangeReaders> {
-        &self.inner.lists
-    }
-
-    /// Returns the HTTP client for requests to other members.
-    pub fn peers(&self) -> &Arc<PeerClient> {
-        &self.inner.peers
-    }
-
-    /// Returns the findings about members, the disk and certificates.
-    pub fn monitoring(&self) -> &Arc<Monitoring> {
-        &self.inner.monitoring
-    }
-
-    /// Returns the directory of the snapshot files.
-    pub fn snap_dir(&self) -> &Path {
-        &self.inner.snap_dir
-    }
-
     /// Returns the continuous backup, if this member runs one.
     pub fn backup(&self) -> Option<&Backup> {
         self.inner.backup.get()
-    }
-
-    /// Returns the cell that holds the continuous backup once it has started.
-    pub fn backup_slot(&self) -> &Arc<OnceLock<Backup>> {
-        &self.inner.backup
     }
 }

@@ -143,7 +143,7 @@ impl Threads {
             assert!(handle.backup.set(backup).is_ok(), "a member starts once");
         }
         start_network(handle, options, &parts.remotes, &parts.founders);
-        disk::measure(handle.store(), true);
+        disk::measure(&handle.store, true);
         let Parts { member, mut machine, wal, recovered, recorded, members, .. } = parts;
         machine.defer_reads_above(APPLY_READ_KEYS, APPLY_READ_BYTES);
         let at = (recovered.applied, Term(recovered.hard_state.term));
@@ -197,7 +197,7 @@ impl Threads {
         self.node.join().expect(joined);
         self.wal.join().expect(joined);
         self.apply.join().expect(joined);
-        self.handle.watch().push_always(WatchCommand::Stop);
+        self.handle.watch.push_always(WatchCommand::Stop);
         self.watch.join().expect(joined);
         drop(self.checkpointing);
         self.checkpoint.join().expect(joined);
@@ -205,7 +205,7 @@ impl Threads {
         self.store.join().expect(joined);
         drop(self.running);
         self.disks.join().expect(joined);
-        self.handle.proposer().waiters().forget();
+        self.handle.proposer.waiters.forget();
     }
 }
 
@@ -232,8 +232,8 @@ pub fn handle(options: &Options, parts: &mut Parts, peers: PeerClient) -> Result
     let reversible = Reversible::new(parts.reversible.take());
     let Parts { member, cluster, machine, recovered, .. } = &*parts;
     let shared = machine.shared().clone();
-    let unfinished = shared.store().compacting().is_some();
-    let compacted = shared.store().compact_revision();
+    let unfinished = shared.store.compacting().is_some();
+    let compacted = shared.store.compact_revision();
     let finished = if unfinished { compacted - 1 } else { compacted };
     let term = api::ids::Term(recovered.hard_state.term);
     let progress = Progress::new(recovered.applied, term);
@@ -242,8 +242,8 @@ pub fn handle(options: &Options, parts: &mut Parts, peers: PeerClient) -> Result
     let observers = Arc::new(Observers::start(config.name(), config, limits.slow_apply));
     // The first election takes a new cluster to term 2.
     let has_served = term.0 > 1;
-    observers.audit().open(config, &status, &options.snap_dir, has_served)?;
-    let metrics = observers.metrics().isolation.clone();
+    observers.audit.open(config, &status, &options.snap_dir, has_served)?;
+    let metrics = observers.metrics.isolation.clone();
     let clients = Arc::new(Clients::new(config, limits, limits.background_threads(), metrics));
     clients.set_consumer(observers.clone());
     let window = Arc::new(backend::Window::new());
@@ -309,14 +309,14 @@ fn start_network(
         timing: rafthttp::Timing { stalled: options.peer_stalled, ..rafthttp::Timing::default() },
     };
     let sink = Arc::new(peers::MemberSink(handle.clone()));
-    handle.status().network().start(rafthttp::Transport::new(config, sink));
+    handle.status.network.start(rafthttp::Transport::new(config, sink));
     for member in remotes.iter().filter(|member| member.id != handle.member()) {
-        handle.status().network().add_remote(member.id, &member.peer_urls);
+        handle.status.network.add_remote(member.id, &member.peer_urls);
     }
     let membership = handle.shared().membership().clone();
     let known = membership.members().chain(founders);
     for member in known.filter(|member| member.id != handle.member()) {
-        handle.status().network().add(member.id, &member.peer_urls);
+        handle.status.network.add(member.id, &member.peer_urls);
     }
 }
 
@@ -330,7 +330,7 @@ async fn advance_ticks(handle: Handle, election_ticks: usize) {
         if handle.progress().stopping() {
             return;
         }
-        let active = handle.status().network().active_count();
+        let active = handle.status.network.active_count();
         if active > 1 {
             let ticks = election_ticks.saturating_sub(2);
             tracing::info!(
@@ -375,7 +375,7 @@ fn node_loop(
     let many = options.limits.one_thread_entries_max;
     let mut consensus = Consensus::new(node, snapshots, patience_ms, many);
     consensus.set_priority(options.config.leader_priority().try_into()?);
-    if workers.handle.store().reversible().is_holding() {
+    if workers.handle.store.reversible.is_holding() {
         consensus.set_recording(Recording::None);
     }
     Ok(NodeLoop { consensus, workers, tick: options.limits.heartbeat, ticked_at: None })

@@ -97,7 +97,7 @@ async fn serve(
     let mut cause = Cause::Removed;
     let stopped = async {
         tokio::select! {
-            () = handle.progress().wait_ready() => on_ready(handle.status().member().0),
+            () = handle.progress().wait_ready() => on_ready(handle.status.member.0),
             _ = stop.wait_for(Option::is_some) => {}
         }
         let how = stop.wait_for(Option::is_some).await.ok().and_then(|how| *how);

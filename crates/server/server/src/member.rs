@@ -36,7 +36,7 @@ struct Release(Handle);
 impl Drop for Release {
     fn drop(&mut self) {
         self.0.progress().set_stopping();
-        self.0.status().network().stop();
+        self.0.status.network.stop();
     }
 }
 
@@ -81,7 +81,7 @@ impl Member {
         let options = options(settings, dial);
         let handle = running::handle(&options, &mut parts, client)?;
         let release = Release(handle.clone());
-        handle.store().corrupt_rows().add(is_corrupt.into());
+        handle.store.corrupt_rows.add(is_corrupt.into());
         if parts.had_data && settings.config.feature_gates().enabled("InitialCorruptCheck") {
             corruption::check_initially(&handle).await?;
         }
@@ -98,7 +98,7 @@ impl Member {
         stop: impl Future<Output = ()>,
     ) {
         let handle = self.handle.clone();
-        startup_log::serving(&settings.config, handle.status());
+        startup_log::serving(&settings.config, &handle.status);
         let local = self_heal::Local::new(settings);
         let reporter = crate::console::reporter(&handle, &settings.config);
         let mut peer_tasks = tokio::task::JoinSet::new();
@@ -115,8 +115,8 @@ impl Member {
         drop(server);
         // Requests still time out during shutdown, so this task outlives the others.
         let expiring = member_runtime::admission::expire_waits(
-            handle.proposer().clone(),
-            handle.clients().clone(),
+            handle.proposer.clone(),
+            handle.clients.clone(),
         );
         let expiring = handle.tasks().spawn(executor::guard_task(expiring));
         let mut tasks = tokio::task::JoinSet::new();
@@ -132,14 +132,14 @@ impl Member {
         crate::console::spawn(&handle, &settings.config, reporter, listeners.console, &mut tasks);
         tasks.spawn(lease_loop::run(handle.clone()));
         tasks.spawn(member_runtime::operations::v2::sync((&handle).into()));
-        tasks.spawn(auth::sweep(handle.status().clone()));
+        tasks.spawn(auth::sweep(handle.status.clone()));
         tasks.spawn(systemd::run(handle.clone()));
         let dir = datadir::DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
         periodic::spawn(&handle, &settings.monitors, &settings.security, &dir, &mut tasks);
         let repairs = self_heal::Monitor::new(&handle, &local);
         tasks.spawn(repairs.clone().run());
         let publish = publish::run(
-            handle.proposer().clone(),
+            handle.proposer.clone(),
             settings.config.name().clone(),
             settings.client_urls.clone(),
         );
@@ -148,7 +148,7 @@ impl Member {
         tokio::select! {
             () = stop => {
                 if !handle.progress().stopping() {
-                    handle.proposer().hand_over_leadership().await;
+                    handle.proposer.hand_over_leadership().await;
                 }
             }
             panic = first_panic(&mut tasks) => std::panic::resume_unwind(panic),
@@ -162,17 +162,17 @@ impl Member {
         handle.progress().set_stopping();
         while tasks.join_next().await.is_some() {}
         self.threads.stop();
-        handle.status().network().stop();
+        handle.status.network.stop();
         handle.progress().set_peers_stopping();
         while peer_tasks.join_next().await.is_some() {}
         expiring.abort();
-        let snap_dir = handle.snap_dir().to_owned();
+        let snap_dir = handle.snap_dir.to_owned();
         let files =
             repair::export::Files::new(settings.fs.clone(), snap_dir, settings.wal_dir.clone());
         export::export_if_due(&handle, &files, lowered.await.ok().flatten());
-        handle.observers().tracer().close().await;
+        handle.observers().tracer.close().await;
         let observers = handle.observers().clone();
-        let _cancelled = executor::blocking(move || observers.audit().close()).await;
+        let _cancelled = executor::blocking(move || observers.audit.close()).await;
     }
 }
 

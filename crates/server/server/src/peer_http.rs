@@ -60,7 +60,7 @@ pub(crate) async fn route(handle: &Handle, request: Request<Incoming>) -> Respon
             None => downgrade_enabled(handle).await,
         },
         "/version" => get(&request)
-            .unwrap_or_else(|| reply(StatusCode::OK, JSON, peer_version_json(handle.store()))),
+            .unwrap_or_else(|| reply(StatusCode::OK, JSON, peer_version_json(&handle.store))),
         _ if path.starts_with(IN_SYNC) => match get(&request) {
             Some(refusal) => refusal,
             None => in_sync(handle, &path[IN_SYNC.len()..]).await,
@@ -104,7 +104,7 @@ async fn promote(handle: &Handle, id: &str, headers: &HeaderMap) -> Response<Bod
     };
     let token = headers.get(header::AUTHORIZATION);
     let promoted = async {
-        handle.auth().require_admin(&caller(token)).await?;
+        handle.auth.require_admin(&caller(token)).await?;
         members::promote(&handle.into(), id, token).await
     };
     let response = match promoted.await {
@@ -159,10 +159,10 @@ async fn hash_kv(handle: &Handle, request: Request<Incoming>) -> Response<Body> 
     let Ok(request) = serde_json::from_slice::<HashRequest>(&body) else {
         return go_error(StatusCode::BAD_REQUEST, "error unmarshalling request");
     };
-    match corruption::hash(handle.status(), request.revision).await {
+    match corruption::hash(&handle.status, request.revision).await {
         Ok(hash) => {
             let response = HashResponse {
-                header: HashHeader { revision: handle.shared().store().revision() },
+                header: HashHeader { revision: handle.shared().store.revision() },
                 hash: hash.hash,
                 compact_revision: hash.compact_revision,
                 hash_revision: hash.revision,
@@ -222,7 +222,7 @@ async fn lease(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
 /// Waits until the committed entries are applied, or returns the response for a timeout.
 async fn caught_up(handle: &Handle) -> Result<(), Response<Body>> {
     let text = "waiting for node to catch up its applied index has timed out";
-    handle.status().catch_up().await.map_err(|_| go_error(StatusCode::REQUEST_TIMEOUT, text))
+    handle.status.catch_up().await.map_err(|_| go_error(StatusCode::REQUEST_TIMEOUT, text))
 }
 
 async fn renew(handle: &Handle, request: LeaseKeepAliveRequest) -> Response<Body> {
@@ -279,7 +279,7 @@ async fn time_to_live(handle: &Handle, request: LeaseInternalRequest) -> Respons
 }
 
 async fn downgrade_enabled(handle: &Handle) -> Response<Body> {
-    let response = match handle.reader().linearizable().await {
+    let response = match handle.reader.linearizable().await {
         Ok(()) => {
             let enabled = handle.shared().membership().downgrade().enabled;
             reply(StatusCode::OK, "text/plain", enabled.to_string())

@@ -104,7 +104,7 @@ async fn accept_within(
 /// Passes Raft requests to the transport, and all others to their handlers.
 async fn route(server: &PeerServer, sender: &Sender, request: Request<Incoming>) -> Response<Body> {
     let PeerServer { handle, local, reporter, .. } = server;
-    let Some(transport) = handle.status().network().transport() else {
+    let Some(transport) = handle.status.network.transport() else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "server stopped\n");
     };
     let request = match transport.serve(request).await {

@@ -23,17 +23,17 @@ const ATTRIBUTES_REQUEST: Version = Version { major: 3, minor: 5, patch: 0 };
 pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<String>) {
     // A joining member knows the cluster version once it has applied its own addition.
     let is_known = || {
-        let (members, own) = (proposer.status().shared().membership(), proposer.status().member());
+        let (members, own) = (proposer.status.shared.membership(), proposer.status.member);
         members.member(own).is_some() || members.is_removed(own)
     };
-    let progress = proposer.status().progress();
+    let progress = &proposer.status.progress;
     tokio::select! {
         () = progress.wait_for_state(is_known) => {}
         () = progress.wait_stopping() => return,
     }
     // The batch that added this member also replaces its provisional connection to the leader. A proposal
     // that is sent before the batch ends is lost with that connection, and has to time out.
-    let _late = proposer.status().catch_up().await;
+    let _late = proposer.status.catch_up().await;
     loop {
         match attempt(&proposer, send(&proposer, &name, &client_urls)).await {
             Some(Ok(_)) => break,
@@ -44,29 +44,29 @@ pub(crate) async fn run(proposer: Arc<Proposer>, name: String, client_urls: Vec<
             }
             None => {}
         }
-        if proposer.status().progress().stopping() {
+        if proposer.status.progress.stopping() {
             return;
         }
     }
     let urls = client_urls.join(" ");
     tracing::info!(
-        "local-member-id" = %proposer.status().member(),
+        "local-member-id" = %proposer.status.member,
         "local-member-attributes" = %format!("{{Name:{name} ClientURLs:[{urls}]}}"),
-        "cluster-id" = %proposer.status().cluster(),
-        "publish-timeout" = %config::GoDuration::from(proposer.status().limits().request_timeout),
+        "cluster-id" = %proposer.status.cluster,
+        "publish-timeout" = %config::GoDuration::from(proposer.status.limits.request_timeout),
         "published local member to cluster through raft"
     );
     // The storage version is written with the cluster version. A snapshot taken after the first
     // writes would otherwise have neither.
-    let is_decided = || proposer.status().shared().membership().cluster_version().is_some();
+    let is_decided = || proposer.status.shared.membership().cluster_version().is_some();
     let _undecided = timeout(VERSION_WAIT, progress.wait_for_state(is_decided)).await;
-    proposer.status().progress().set_ready();
+    proposer.status.progress.set_ready();
 }
 
 /// Proposes the attributes in a form that every member can apply.
 async fn send(proposer: &Proposer, name: &str, client_urls: &[String]) -> Outcome {
-    let member = proposer.status().member();
-    let version = proposer.status().shared().membership().cluster_version();
+    let member = proposer.status.member;
+    let version = proposer.status.shared.membership().cluster_version();
     if version.is_some_and(|version| versions::minimum() < version && version < ATTRIBUTES_REQUEST)
     {
         let value = serde_json::json!({ "name": name, "clientURLs": client_urls }).to_string();
@@ -85,7 +85,7 @@ async fn send(proposer: &Proposer, name: &str, client_urls: &[String]) -> Outcom
 /// Makes one attempt. Returns `None` if the leader changed meanwhile, because the old one may have
 /// lost the proposal. Publishing twice is harmless.
 async fn attempt(proposer: &Proposer, proposal: impl Future<Output = Outcome>) -> Option<Outcome> {
-    let mut leader = proposer.status().progress().watch_leader();
+    let mut leader = proposer.status.progress.watch_leader();
     let sent_to = *leader.borrow_and_update();
     let replaced = async {
         // This includes a re-election of the same member, which accepted no proposals in between.

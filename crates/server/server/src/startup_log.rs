@@ -97,7 +97,7 @@ fn retention(config: &Config) -> String {
 
 pub(crate) fn serving(config: &Config, status: &MemberStatus) {
     tracing::info!(
-        "local-member-id" = %status.member(),
+        "local-member-id" = %status.member,
         "initial-advertise-peer-urls" = %strings(&config.initial_advertise_peer_urls().texts()),
         "listen-peer-urls" = %strings(&config.listen_peer_urls().texts()),
         "advertise-client-urls" = %strings(&config.advertise_client_urls().texts()),

@@ -77,7 +77,7 @@ pub(crate) fn alarm(
         }
         Err(_) => return Err(unknown_action(request.action)),
     };
-    let header = header(shared.store().revision());
+    let header = header(shared.store.revision());
     Ok(Response::Alarm(AlarmResponse { header, alarms: affected }))
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn auth(
         return Some(authenticate(shared, login, at));
     }
     let changed = change(shared, request, at, out);
-    let header = header(shared.store().revision());
+    let header = header(shared.store.revision());
     if let Some(changed) = changed {
         return Some(changed.map(|()| Response::AuthChange(header)).map_err(Into::into));
     }
@@ -83,7 +83,7 @@ fn authenticate(
         token = format!("{}.{}", login.simple_token, at.index.0.saturating_sub(1));
         shared.tokens().assign(&login.name, token.clone(), at.now_ms);
     }
-    let header = header(shared.store().revision());
+    let header = header(shared.store.revision());
     let revision = auth.revision();
     Ok(Response::Authenticate { response: AuthenticateResponse { header, token }, revision })
 }

@@ -215,7 +215,7 @@ mod tests {
             let result = member.result(nest(rewritten)).map(|mut response| {
                 rewrite.undo(&mut response);
                 match response {
-                    Response::Unfinished(rest) => rest.read(member.shared.store()).unwrap(),
+                    Response::Unfinished(rest) => rest.read(&member.shared.store).unwrap(),
                     response => response,
                 }
             });

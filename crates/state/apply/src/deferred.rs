@@ -202,7 +202,7 @@ mod tests {
     }
 
     fn compact_fully(member: &Member) -> Compaction {
-        let store = member.shared.store();
+        let store = &member.shared.store;
         let step = |_, _| store.compaction_step(1000, &mut Vec::new()).unwrap();
         (0..10).fold(Compaction::More, step)
     }
@@ -217,10 +217,10 @@ mod tests {
             };
             member.result(put("a", "later")).unwrap();
             member.result(del("b", "z")).unwrap();
-            member.request(compaction(member.shared.store().revision())).result.unwrap();
+            member.request(compaction(member.shared.store.revision())).result.unwrap();
             member.flush();
             assert_eq!(compact_fully(&member), Compaction::More);
-            assert_eq!(unfinished.read(member.shared.store()).unwrap(), expected);
+            assert_eq!(unfinished.read(&member.shared.store).unwrap(), expected);
             assert_eq!(compact_fully(&member), Compaction::Done);
         }
     }

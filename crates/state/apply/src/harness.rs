@@ -66,7 +66,7 @@ impl Member {
         let applied = self.machine.apply(entry, self.context);
         if RaftIndex(entry.index) == self.machine.applied() {
             let at = (RaftIndex(entry.index), Term(entry.term));
-            self.window.append(applied.ops.clone(), at, self.shared.store().revision());
+            self.window.append(applied.ops.clone(), at, self.shared.store.revision());
         }
         applied
     }
@@ -100,7 +100,7 @@ impl Member {
 
     pub(crate) fn hash_kv(&self) -> u32 {
         self.flush();
-        self.shared.store().hash_kv(0).unwrap().hash
+        self.shared.store.hash_kv(0).unwrap().hash
     }
 
     /// Reopens the member as after a crash, without replaying any entry.

@@ -30,7 +30,7 @@ const NO_LEASE: LeaseId = LeaseId(0);
 
 /// Reads a range that was proposed through Raft.
 pub(crate) fn range(shared: &Shared, request: &RangeRequest) -> Result<Response, ApplyError> {
-    let result = shared.store().range(&RangeQuery::from(request))?;
+    let result = shared.store.range(&RangeQuery::from(request))?;
     Ok(Response::Range(range_response(result)))
 }
 
@@ -40,14 +40,14 @@ pub(crate) fn put(
     mut reads: Reads,
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    check_lease(shared.lessor(), request)?;
-    let mut txn = shared.store().write(&mut out.ops);
+    check_lease(&shared.lessor, request)?;
+    let mut txn = shared.store.write(&mut out.ops);
     if needs_previous(request) && txn.key_meta(&request.key).is_none() {
         return Err(Error::KeyNotFound.into());
     }
-    let response = put_in(&mut txn, shared.lessor(), request, &mut reads);
+    let response = put_in(&mut txn, &shared.lessor, request, &mut reads);
     out.changes = txn.end();
-    Ok(reads.respond(shared.store(), Response::Put(response?)))
+    Ok(reads.respond(&shared.store, Response::Put(response?)))
 }
 
 pub(crate) fn delete_range(
@@ -56,10 +56,10 @@ pub(crate) fn delete_range(
     mut reads: Reads,
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    let mut txn = shared.store().write(&mut out.ops);
-    let response = delete_in(&mut txn, shared.lessor(), request, &mut reads);
+    let mut txn = shared.store.write(&mut out.ops);
+    let response = delete_in(&mut txn, &shared.lessor, request, &mut reads);
     out.changes = txn.end();
-    Ok(reads.respond(shared.store(), Response::DeleteRange(response?)))
+    Ok(reads.respond(&shared.store, Response::DeleteRange(response?)))
 }
 
 /// Starts a compaction. Earlier revisions become unreadable at once, and their space is freed later.
@@ -68,10 +68,10 @@ pub(crate) fn compact(
     request: &CompactionRequest,
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    shared.store().compact(request.revision, &mut out.ops)?;
+    shared.store.compact(request.revision, &mut out.ops)?;
     let (revision, physical) = (request.revision, request.physical);
     out.effects.push(Effect::Compact { revision, physical });
-    let header = header(shared.store().revision());
+    let header = header(shared.store.revision());
     Ok(Response::Compaction(CompactionResponse { header }))
 }
 

@@ -25,8 +25,8 @@ pub(crate) fn grant(
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
     let id = LeaseId(request.id);
-    let ttl = shared.lessor().lock().grant(id, request.ttl, now_ms, &mut out.ops)?;
-    let header = header(shared.store().revision());
+    let ttl = shared.lessor.lock().grant(id, request.ttl, now_ms, &mut out.ops)?;
+    let header = header(shared.store.revision());
     let error = String::new();
     Ok(Response::LeaseGrant(LeaseGrantResponse { header, id: request.id, ttl, error }))
 }
@@ -38,15 +38,15 @@ pub(crate) fn revoke(
     request: &LeaseRevokeRequest,
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    let keys = shared.lessor().lock().revoke(LeaseId(request.id), &mut out.ops)?;
+    let keys = shared.lessor.lock().revoke(LeaseId(request.id), &mut out.ops)?;
     if !keys.is_empty() {
-        let mut txn = shared.store().write(&mut out.ops);
+        let mut txn = shared.store.write(&mut out.ops);
         for key in keys {
             txn.delete_range(&KeyRange::Single(key));
         }
         out.changes = txn.end();
     }
-    let header = header(shared.store().revision());
+    let header = header(shared.store.revision());
     Ok(Response::LeaseRevoke(LeaseRevokeResponse { header }))
 }
 
@@ -59,11 +59,11 @@ pub(crate) fn checkpoint(
 ) -> Result<Response, ApplyError> {
     let version = shared.membership().cluster_version();
     let persist = store_always || version >= Some(CHECKPOINTS_STORED_FROM);
-    let mut lessor = shared.lessor().lock();
+    let mut lessor = shared.lessor.lock();
     for checkpoint in &request.checkpoints {
         let (id, remaining) = (LeaseId(checkpoint.id), checkpoint.remaining_ttl);
         lessor.checkpoint(id, remaining, persist, &mut out.ops);
     }
-    let header = header(shared.store().revision());
+    let header = header(shared.store.revision());
     Ok(Response::LeaseCheckpoint(LeaseCheckpointResponse { header }))
 }

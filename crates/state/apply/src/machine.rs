@@ -298,7 +298,7 @@ pub(crate) fn admit(
     check_alarms(request, &shared.alarms())?;
     let auth = shared.auth();
     if auth.is_enabled() {
-        Permit { auth: &auth, lessor: shared.lessor(), who: &sender() }.check(request)?;
+        Permit { auth: &auth, lessor: &shared.lessor, who: &sender() }.check(request)?;
     }
     Ok(())
 }

@@ -15,8 +15,8 @@ use crate::Alarms;
 /// of tokens.
 #[derive(Clone)]
 pub struct Shared {
-    store: Arc<Store>,
-    lessor: Arc<Mutex<Lessor>>,
+    pub store: Arc<Store>,
+    pub lessor: Arc<Mutex<Lessor>>,
     alarms: Arc<RwLock<Alarms>>,
     membership: Arc<RwLock<Membership>>,
     auth: Arc<RwLock<AuthStore>>,
@@ -43,14 +43,6 @@ impl Shared {
             tokens: Arc::new(Mutex::new(tokens)),
             v2: Arc::new(RwLock::new(v2)),
         }
-    }
-
-    pub fn store(&self) -> &Arc<Store> {
-        &self.store
-    }
-
-    pub fn lessor(&self) -> &Mutex<Lessor> {
-        &self.lessor
     }
 
     pub fn tokens(&self) -> MutexGuard<'_, SimpleTokens> {

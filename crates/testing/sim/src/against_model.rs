@@ -117,7 +117,7 @@ fn compare_reads(
     member: &Member,
 ) -> Result<(), String> {
     let shared = member.shared();
-    let store = shared.store();
+    let store = &shared.store;
     if store.revision() != model.keys().revision()
         || store.compact_revision() != model.keys().compacted()
     {
@@ -140,7 +140,7 @@ fn compare_reads(
 
 fn compare_leases(model: &Model, member: &Member) -> Result<(), String> {
     let shared = member.shared();
-    let lessor = shared.lessor().lock();
+    let lessor = shared.lessor.lock();
     let mut ids: Vec<i64> = lessor.leases().iter().map(|id| id.0).collect();
     ids.sort_unstable();
     if ids != model.leases().ids() {
@@ -160,7 +160,7 @@ fn compare_leases(model: &Model, member: &Member) -> Result<(), String> {
 /// Compares the uncompacted history, as a watcher would replay it.
 fn compare_history(model: &Model, member: &Member) -> Result<(), String> {
     let shared = member.shared();
-    let store = shared.store();
+    let store = &shared.store;
     let mut next = model.keys().compacted().max(2);
     let walk = |next: &mut i64| -> Result<ControlFlow<()>, String> {
         let events = store.events(*next, 7, usize::MAX);

@@ -34,7 +34,7 @@ impl Member {
         let (machine, _) = StateMachine::open(shared, config).unwrap_or_else(|error| {
             panic!("sim: a store that was written cannot be read: {error}")
         });
-        let compacting = machine.shared().store().compacting().is_some();
+        let compacting = machine.shared().store.compacting().is_some();
         Member { machine, backend, window: Window::new(), log, compacting }
     }
 
@@ -51,7 +51,7 @@ impl Member {
         let context = Context { now_ms, has_waiter: true, size_in_use: 0, unix_ns: 0 };
         let applied = self.machine.apply(entry, context);
         let at = (RaftIndex(entry.index), Term(entry.term));
-        self.window.append(applied.ops.clone(), at, self.shared().store().revision());
+        self.window.append(applied.ops.clone(), at, self.shared().store.revision());
         self.compacting |=
             applied.effects.iter().any(|effect| matches!(effect, Effect::Compact { .. }));
         applied
@@ -61,7 +61,7 @@ impl Member {
     pub fn flush(&self) {
         let flushed = self.window.flush(&self.backend);
         if let Some(flushed) = flushed.expect("a store in memory does not fail") {
-            self.shared().store().committed(flushed.revision);
+            self.shared().store.committed(flushed.revision);
         }
     }
 
@@ -71,7 +71,7 @@ impl Member {
             return;
         }
         let mut ops = Vec::new();
-        let step = self.shared().store().compaction_step(batch.max(1), &mut ops);
+        let step = self.shared().store.compaction_step(batch.max(1), &mut ops);
         let step = step.expect("a store in memory does not fail");
         self.window.append_background(ops);
         self.compacting = matches!(step, Compaction::More);
@@ -95,7 +95,7 @@ impl Member {
     /// Reads a range, and returns an error if the result differs from the model's.
     pub fn compare_range(&self, model: &Model, request: &RangeRequest) -> Result<(), String> {
         let expected = model.range(request).map_err(|error| error.message());
-        let got = self.shared().store().range(&RangeQuery::from(request));
+        let got = self.shared().store.range(&RangeQuery::from(request));
         let got = got.map_err(|error| match error {
             ReadError::Compacted => Error::Compacted.message(),
             ReadError::Future => Error::FutureRev.message(),

@@ -283,7 +283,7 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
     let mut used = Vec::new();
     let mut shadowed = Vec::new();
     for (flag, set) in flags.inherited() {
-        let variable = variable(flag.name());
+        let variable = variable(flag.name);
         let value = std::env::var_os(&variable).unwrap_or_default();
         if set {
             shadowed.push(variable);
@@ -332,8 +332,8 @@ pub(crate) fn apply_environment(flags: &mut Flags, watch: bool) -> Result<(), Fa
 /// those of `ETCDCTL_API=2`. Their values are not used, because they may refer to another cluster.
 fn meant(name: &str) -> Option<&'static str> {
     let name = name.to_lowercase().replace('_', "-");
-    let other = FLAGS.iter().find(|flag| flag.other_names().contains(&name.as_str()));
-    other.map(|flag| flag.name())
+    let other = FLAGS.iter().find(|flag| flag.others.contains(&name.as_str()));
+    other.map(|flag| flag.name)
 }
 
 /// Returns the name of a flag's environment variable.

@@ -43,13 +43,13 @@ impl Session {
     }
 
     fn open_on(invocation: &Invocation, runtime: &mut Builder) -> Result<Session, Failure> {
-        let mut flags = invocation.flags().clone();
+        let mut flags = invocation.flags.clone();
         global::apply_environment(&mut flags, invocation.command().name() == "watch")?;
         kubeadm::use_certificates(&mut flags, |name| std::env::var(name).ok());
         let debug = flags.bool("debug");
         if debug {
             for (flag, _) in flags.inherited() {
-                eprintln!("{}={}", global::variable(flag.name()), flags.shown(flag.name()));
+                eprintln!("{}={}", global::variable(flag.name), flags.shown(flag.name));
             }
         }
         log::install(debug);

@@ -17,8 +17,8 @@ fn parse(line: &str) -> Result<Invocation, String> {
 #[track_caller]
 fn check(line: &str, path: &str, args: &[&str]) -> Invocation {
     let parsed = parse(line).unwrap();
-    assert_eq!(go_flags::path_text(parsed.path()), path, "{line}");
-    let found: Vec<_> = parsed.args().iter().map(|arg| String::from_utf8_lossy(arg)).collect();
+    assert_eq!(go_flags::path_text(&parsed.path), path, "{line}");
+    let found: Vec<_> = parsed.args.iter().map(|arg| String::from_utf8_lossy(arg)).collect();
     assert_eq!(found, args, "{line}");
     parsed
 }
@@ -27,18 +27,18 @@ fn check(line: &str, path: &str, args: &[&str]) -> Invocation {
 fn flags_are_accepted_in_any_position() {
     let parsed =
         check("--endpoints a:1,b:2 get k --prefix=true -wjson e", "etcdctl get", &["k", "e"]);
-    assert_eq!(parsed.flags().list("endpoints"), ["a:1", "b:2"]);
-    assert_eq!(parsed.flags().text("write-out"), "json");
-    assert!(parsed.flags().bool("prefix") && !parsed.flags().bool("keys-only"));
+    assert_eq!(parsed.flags.list("endpoints"), ["a:1", "b:2"]);
+    assert_eq!(parsed.flags.text("write-out"), "json");
+    assert!(parsed.flags.bool("prefix") && !parsed.flags.bool("keys-only"));
     let parsed = check("member list --hex -w=table", "etcdctl member list", &[]);
-    assert!(parsed.flags().bool("hex"));
+    assert!(parsed.flags.bool("hex"));
     let parsed = check("watch -i --rev 5", "etcdctl watch", &[]);
-    assert!(parsed.flags().bool("interactive"));
-    assert_eq!(parsed.flags().int("rev"), 5);
+    assert!(parsed.flags.bool("interactive"));
+    assert_eq!(parsed.flags.int("rev"), 5);
     let parsed = check("--endpoints a --endpoints b,c get k", "etcdctl get", &["k"]);
-    assert_eq!(parsed.flags().list("endpoints"), ["a", "b", "c"]);
+    assert_eq!(parsed.flags.list("endpoints"), ["a", "b", "c"]);
     let parsed = check("put k -- -v --x", "etcdctl put", &["k", "-v", "--x"]);
-    assert_eq!(parsed.before_dash(), Some(1));
+    assert_eq!(parsed.before_dash, Some(1));
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn parse_errors_match_cobra() {
 
 #[test]
 fn failures_have_etcdctls_codes() {
-    let code = |line: &str| run(&words(line)).err().map(|failure| failure.code());
+    let code = |line: &str| run(&words(line)).err().map(|failure| failure.code);
     for (line, expected) in [
         ("nope", 1),
         ("get --nope", 1),
@@ -120,7 +120,7 @@ fn failures_have_etcdctls_codes() {
 
 #[test]
 fn help_has_cobras_shape() {
-    let path = parse("endpoint hashkv").unwrap().path().to_vec();
+    let path = parse("endpoint hashkv").unwrap().path.to_vec();
     let expected = "Prints a hash of each endpoint's key-value history, for comparing members\n\n\
         Usage:\n  etcdctl endpoint hashkv [flags]\n\n\
         Flags:\n  -h, --help      help for hashkv\n      --rev int   \
@@ -137,15 +137,15 @@ fn every_command_has_a_description_and_a_handler_or_subcommands() {
     fn walk(command: &'static Command, above: &[&'static Command]) {
         let path = [above, &[command]].concat();
         let text = go_flags::path_text(&path);
-        assert!(!command.short().is_empty(), "{text} has no description");
-        let does_something = command.run().is_some() || command.forward().is_some();
-        assert_eq!(does_something, command.children().is_empty(), "{text}");
-        assert_eq!(command.heading().is_some(), path.len() == 2, "{text} and its heading");
+        assert!(!command.short.is_empty(), "{text} has no description");
+        let does_something = command.run.is_some() || command.forward.is_some();
+        assert_eq!(does_something, command.children.is_empty(), "{text}");
+        assert_eq!(command.group.is_some(), path.len() == 2, "{text} and its heading");
         // Parsing also validates the default values of the flags.
         let parsed = go_flags::parse(path.clone(), &[]).unwrap();
-        assert!(!parsed.flags().bool("help"));
+        assert!(!parsed.flags.bool("help"));
         usage::help(&path);
-        command.children().iter().for_each(|child| walk(child, &path));
+        command.children.iter().for_each(|child| walk(child, &path));
     }
     walk(&ROOT, &[]);
 }
@@ -169,11 +169,11 @@ fn completion_knows_commands_and_values() {
 fn every_command_and_flag_has_help() {
     let mut commands = vec![&ROOT];
     while let Some(command) = commands.pop() {
-        assert!(command.short().contains(' '), "{}", command.usage());
-        for flag in command.own_flags().iter().chain(command.persistent_flags()) {
-            assert!(flag.help().contains(' '), "{} --{}", command.name(), flag.name());
+        assert!(command.short.contains(' '), "{}", command.usage);
+        for flag in command.flags.iter().chain(command.persistent) {
+            assert!(flag.help.contains(' '), "{} --{}", command.name(), flag.name);
         }
-        commands.extend(command.children());
+        commands.extend(command.children);
     }
 }
 
@@ -182,8 +182,8 @@ fn earlier_names_of_backup_commands_and_flags_still_work() {
     for (command, flag) in [("restore-keys", "timeline"), ("get-back", "history")] {
         let line = format!("backup {command} a --at 1m --{flag} t");
         let parsed = check(&line, &format!("etcdctl backup {command}"), &["a"]);
-        assert_eq!(parsed.flags().text("timeline"), "t");
+        assert_eq!(parsed.flags.text("timeline"), "t");
     }
     let parsed = check("backup verify --history=t", "etcdctl backup verify", &[]);
-    assert_eq!(parsed.flags().text("timeline"), "t");
+    assert_eq!(parsed.flags.text("timeline"), "t");
 }

@@ -46,7 +46,7 @@ pub(crate) static COMMAND: Command = Command::parent(
             "prints basic information about the bbolt database.",
             |invocation| {
                 run(invocation, 1, |file, _, out| {
-                    line(out, &format!("Page Size: {}", file.meta().page_size))
+                    line(out, &format!("Page Size: {}", file.meta.page_size))
                 })
             },
         ),
@@ -108,16 +108,16 @@ type Work = fn(&File, &Invocation, &mut dyn Write) -> Result<(), Failure>;
 /// Opens the file in the first argument, and runs `work` on it. As in bbolt, every error is
 /// followed by the usage.
 fn run(invocation: &Invocation, least: usize, work: Work) -> Result<String, CommandError> {
-    let with_usage = |failure: Failure| usage_error(invocation.path(), failure.to_string());
-    let count = invocation.args().len();
+    let with_usage = |failure: Failure| usage_error(&invocation.path, failure.to_string());
+    let count = invocation.args.len();
     if least == 1 && count != 1 {
-        return Err(usage_error(invocation.path(), format!("accepts 1 arg(s), received {count}")));
+        return Err(usage_error(&invocation.path, format!("accepts 1 arg(s), received {count}")));
     }
     if count < least {
         let why = format!("requires at least {least} arg(s), only received {count}");
-        return Err(usage_error(invocation.path(), why));
+        return Err(usage_error(&invocation.path, why));
     }
-    let file = open_file(&path(&invocation.args()[0])).map_err(with_usage)?;
+    let file = open_file(&path(&invocation.args[0])).map_err(with_usage)?;
     let mut out = BufWriter::new(std::io::stdout().lock());
     work(&file, invocation, &mut out).map_err(with_usage)?;
     out.flush().map_err(printed).map_err(with_usage)?;
@@ -157,7 +157,7 @@ fn check(file: &File, _: &Invocation, out: &mut dyn Write) -> Result<(), Failure
 }
 
 fn compact(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<(), Failure> {
-    let target = invocation.flags().text("output");
+    let target = invocation.flags.text("output");
     if target.is_empty() {
         return Err(Failure::error("required flag(s) \"output\" not set"));
     }
@@ -169,10 +169,10 @@ fn compact(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<
 }
 
 fn get(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<(), Failure> {
-    let [_, buckets @ .., key] = invocation.args() else {
+    let [_, buckets @ .., key] = invocation.args.as_slice() else {
         return Err(Failure::error("key is required"));
     };
-    let key = match invocation.flags().text("parse-format") {
+    let key = match invocation.flags.text("parse-format") {
         "ascii-encoded" => key.clone(),
         "hex" => from_hex(key).ok_or_else(|| Failure::error("the key is not valid hexadecimal"))?,
         other => return Err(Failure::error(format!("parseBytes: unsupported format: {other}"))),
@@ -182,13 +182,13 @@ fn get(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<(), 
         let hex = hex::encode(&key);
         Failure::error(format!("Error key not found for key: {} hex: \"{hex}\"", quote(&key)))
     };
-    let text = shown(&value.ok_or_else(missing)?, invocation.flags().text("format"))?;
+    let text = shown(&value.ok_or_else(missing)?, invocation.flags.text("format"))?;
     out.write_all(&text).and_then(|()| out.write_all(b"\n")).map_err(printed)
 }
 
 fn keys(file: &File, invocation: &Invocation, out: &mut dyn Write) -> Result<(), Failure> {
-    let format = invocation.flags().text("format");
-    each(&bucket_at(file, &invocation.args()[1..])?, &mut |key, _| {
+    let format = invocation.flags.text("format");
+    each(&bucket_at(file, &invocation.args[1..])?, &mut |key, _| {
         let text = shown(key, format)?;
         out.write_all(&text).and_then(|()| out.write_all(b"\n")).map_err(printed)
     })
@@ -276,8 +276,7 @@ mod tests {
     fn output(work: Work, command: &'static Command, words: &[&str]) -> Result<String, String> {
         let words: Vec<_> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
         let invocation = ::go_flags::parse(vec![command], &words).unwrap();
-        let file =
-            open_file(&path(&invocation.args()[0])).map_err(|failure| failure.to_string())?;
+        let file = open_file(&path(&invocation.args[0])).map_err(|failure| failure.to_string())?;
         let mut out = Vec::new();
         work(&file, &invocation, &mut out).map_err(|failure| failure.to_string())?;
         Ok(String::from_utf8(out).unwrap())

@@ -62,9 +62,9 @@ fn output(words: &[Vec<u8>]) -> Result<String, CommandError> {
     match ::go_flags::read(&ROOT, words).map_err(CommandError::Usage)? {
         Asked::Run(run, invocation) => {
             // The arguments of most commands are paths.
-            for argument in invocation.args() {
+            for argument in &invocation.args {
                 let checked = go_flags::secret::check_word(&String::from_utf8_lossy(argument));
-                checked.map_err(|why| usage_error(invocation.path(), why))?;
+                checked.map_err(|why| usage_error(&invocation.path, why))?;
             }
             run(&invocation)
         }
@@ -153,7 +153,7 @@ static COMPLETION: Command = Command::new(
     "completion [bash|zsh|fish|powershell]",
     "Generate completion script",
     |invocation| {
-        let script = completion::script(&ROOT, &argument(&invocation.args()[0]));
+        let script = completion::script(&ROOT, &argument(&invocation.args[0]));
         Ok(String::from_utf8_lossy(&script).into_owned())
     },
 )
@@ -178,7 +178,7 @@ static EXPORT: Command = Command::new(
     "Converts a stopped member's data directory to etcd's format, for rolling back to etcd",
     |invocation| {
         require(invocation, &["data-dir"])?;
-        Ok(rollback::run(invocation.flags(), timeout(invocation))?)
+        Ok(rollback::run(&invocation.flags, timeout(invocation))?)
     },
 )
 .flags(&[rollback::ALL_STOPPED, MEMBER_DIR, rollback::TARGET, WAL_DIR]);
@@ -187,7 +187,7 @@ static HASHKV: Command =
     Command::new("hashkv <filename>", "Prints the KV history hash of a given file", |invocation| {
         let file = only_file(invocation)?;
         format(invocation)?;
-        let hash = hashkv::hash(&file, invocation.flags().int("rev"), timeout(invocation))?;
+        let hash = hashkv::hash(&file, invocation.flags.int("rev"), timeout(invocation))?;
         show(invocation, &hashkv::columns(&hash))
     })
     .flags(&[Flag::new(
@@ -197,10 +197,10 @@ static HASHKV: Command =
     )]);
 
 static HELP: Command = Command::new("help [command]", "Help about any command", |invocation| {
-    match usage::topic(&ROOT, invocation.args()) {
+    match usage::topic(&ROOT, &invocation.args) {
         Some(path) => Ok(usage::usage(&path)),
         None => {
-            let topic = argument(&invocation.args()[0]);
+            let topic = argument(&invocation.args[0]);
             eprint!("Unknown help topic [`{topic}`]\n{}", usage::usage(&[&ROOT]));
             Ok(String::new())
         }
@@ -212,8 +212,8 @@ static MIGRATE: Command = Command::new(
     "Migrates schema of etcd data dir files to make them compatible with different etcd version",
     |invocation| {
         require(invocation, &["data-dir", "target-version"])?;
-        let target = migrate::parse_target(invocation.flags().text("target-version"))?;
-        let force = invocation.flags().bool("force");
+        let target = migrate::parse_target(invocation.flags.text("target-version"))?;
+        let force = invocation.flags.bool("force");
         let _owner = as_member(invocation);
         migrate::migrate(&path_of(invocation, "data-dir"), target, force, timeout(invocation))?;
         Ok(String::new())
@@ -310,7 +310,7 @@ static STATUS: Command = Command::new(
     "status <filename>",
     "Gets backend snapshot status of a given file",
     |invocation| {
-        let [file] = invocation.args() else {
+        let [file] = invocation.args.as_slice() else {
             let message = "snapshot status requires exactly one argument";
             return Err(Failure::bad_args(message).into());
         };
@@ -328,11 +328,11 @@ static VERSION: Command = Command::new("version", "Prints the version of etcdutl
 });
 
 fn restore_snapshot(invocation: &Invocation) -> Result<String, CommandError> {
-    let [snapshot] = invocation.args() else {
+    let [snapshot] = invocation.args.as_slice() else {
         let message = "snapshot restore requires exactly one argument";
         return Err(Failure::bad_args(message).into());
     };
-    let flags = invocation.flags();
+    let flags = &invocation.flags;
     let _owner = snapshot::act_as_owner(&new_member(invocation));
     snapshot::restore(&snapshot::Restore {
         snapshot: path(snapshot),
@@ -347,7 +347,7 @@ fn restore_snapshot(invocation: &Invocation) -> Result<String, CommandError> {
 
 /// Returns the settings of the member that a restore creates.
 fn new_member(invocation: &Invocation) -> snapshot::Restore {
-    let flags = invocation.flags();
+    let flags = &invocation.flags;
     let name = flags.text("name").to_owned();
     snapshot::Restore {
         data_dir: some_path(invocation, "data-dir")
@@ -364,7 +364,7 @@ fn new_member(invocation: &Invocation) -> snapshot::Restore {
 fn from_backup(invocation: &Invocation) -> Result<String, CommandError> {
     require(invocation, &["from"])?;
     let _owner = snapshot::act_as_owner(&new_member(invocation));
-    let flags = invocation.flags();
+    let flags = &invocation.flags;
     if flags.changed("start-revision") && flags.changed("bump-revision") {
         let message = "--start-revision and --bump-revision cannot be used together";
         return Err(Failure::bad_args(message).into());
@@ -397,7 +397,7 @@ pub(crate) fn path(word: &[u8]) -> PathBuf {
 }
 
 fn path_of(invocation: &Invocation, flag: &str) -> PathBuf {
-    invocation.flags().text(flag).into()
+    invocation.flags.text(flag).into()
 }
 
 fn some_path(invocation: &Invocation, flag: &str) -> Option<PathBuf> {
@@ -406,11 +406,11 @@ fn some_path(invocation: &Invocation, flag: &str) -> Option<PathBuf> {
 
 /// Returns how long to wait for a file lock. `--timeout=0` waits indefinitely.
 fn timeout(invocation: &Invocation) -> Timeout {
-    Some(invocation.flags().duration("timeout")).filter(|timeout| !timeout.is_zero())
+    Some(invocation.flags.duration("timeout")).filter(|timeout| !timeout.is_zero())
 }
 
 fn format(invocation: &Invocation) -> Result<Format, Failure> {
-    Format::named(invocation.flags().text("write-out"))
+    Format::named(invocation.flags.text("write-out"))
 }
 
 fn show(invocation: &Invocation, columns: &[Column]) -> Result<String, CommandError> {
@@ -419,20 +419,20 @@ fn show(invocation: &Invocation, columns: &[Column]) -> Result<String, CommandEr
 
 /// Returns the only argument, or cobra's error for a wrong number of arguments.
 fn only_file(invocation: &Invocation) -> Result<PathBuf, CommandError> {
-    match invocation.args() {
+    match invocation.args.as_slice() {
         [file] => Ok(path(file)),
         args => {
             let why = format!("accepts 1 arg(s), received {}", args.len());
-            Err(usage_error(invocation.path(), why))
+            Err(usage_error(&invocation.path, why))
         }
     }
 }
 
 fn require(invocation: &Invocation, names: &[&str]) -> Result<(), CommandError> {
-    let missing = names.iter().filter(|name| !invocation.flags().changed(name));
+    let missing = names.iter().filter(|name| !invocation.flags.changed(name));
     let missing: Vec<String> = missing.map(|name| format!("{name:?}")).collect();
     if missing.is_empty() {
         return Ok(());
     }
-    Err(usage_error(invocation.path(), format!("required flag(s) {} not set", missing.join(", "))))
+    Err(usage_error(&invocation.path, format!("required flag(s) {} not set", missing.join(", "))))
 }

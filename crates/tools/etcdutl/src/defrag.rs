@@ -20,7 +20,7 @@ const PLACE: &str = "utl/defrag.rs";
 pub(crate) fn defrag(data_dir: &Path, timeout: Timeout) -> Result<(), Failure> {
     let in_dir = |failure: Failure| {
         let message = format!("Failed to defragment etcd data[{}] ({failure})", data_dir.display());
-        Failure::error(message).with_code(failure.code())
+        Failure::error(message).with_code(failure.code)
     };
     match open::find(data_dir).map_err(in_dir)? {
         Database::File(path) => {

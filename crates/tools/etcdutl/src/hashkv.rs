@@ -38,7 +38,7 @@ pub(crate) fn hash(path: &Path, revision: i64, timeout: Timeout) -> Result<HashK
             if let Some(warning) = tail.warning().filter(|_| revision == 0) {
                 eprintln!("Warning: {warning}");
             }
-            hash_of(state.store(), revision)
+            hash_of(&state.store, revision)
         }
         Err(error @ (tail::Error::Open(_) | tail::Error::Backend(_))) => Err(error.into()),
         Err(error) => {

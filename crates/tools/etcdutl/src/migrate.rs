@@ -282,7 +282,7 @@ mod tests {
         assert_eq!(parse_target("3.6").unwrap(), version(6));
         let text = |target: &str| {
             let failure = parse_target(target).unwrap_err();
-            assert_eq!(failure.code(), 128);
+            assert_eq!(failure.code, 128);
             failure.to_string()
         };
         assert_eq!(text("3"), "wrong target version format, expected \"X.Y\", got \"3\"");

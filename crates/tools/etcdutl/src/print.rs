@@ -79,7 +79,7 @@ mod tests {
 └───────────┴─────────┘
 ";
         assert_eq!(show("table"), table);
-        assert_eq!(render(Format::Protobuf, &columns).unwrap_err().code(), 4);
-        assert_eq!(Format::named("xml").unwrap_err().code(), 4);
+        assert_eq!(render(Format::Protobuf, &columns).unwrap_err().code, 4);
+        assert_eq!(Format::named("xml").unwrap_err().code, 4);
     }
 }

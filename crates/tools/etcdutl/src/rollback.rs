@@ -209,7 +209,7 @@ mod tests {
         fs::write(dir.path().join(Superseded::PATH), r#"{"by":1}"#).unwrap();
         let words = [format!("--data-dir={}", dir.path().display()).into_bytes()];
         let refused =
-            run(go_flags::parse(vec![&COMMAND], &words).unwrap().flags(), None).unwrap_err();
-        assert!(refused.message().contains("recovered without this member"), "{refused}");
+            run(&go_flags::parse(vec![&COMMAND], &words).unwrap().flags, None).unwrap_err();
+        assert!(refused.message.contains("recovered without this member"), "{refused}");
     }
 }

@@ -13,11 +13,11 @@ use crate::{
 type Condition = Box<dyn FnOnce() -> bool>;
 
 pub(crate) fn test(invocation: &Invocation<Parsed>) -> Parsed {
-    evaluate(invocation.args())
+    evaluate(&invocation.args)
 }
 
 pub(crate) fn bracket(invocation: &Invocation<Parsed>) -> Parsed {
-    match invocation.args() {
+    match invocation.args.as_slice() {
         [words @ .., last] if last == b"]" => evaluate(words),
         _ => Err("the closing ] is missing".into()),
     }

@@ -19,7 +19,7 @@ const SECONDS_MAX: u64 = 253_402_214_400;
 
 pub(crate) fn date(invocation: &Invocation<Parsed>) -> Parsed {
     let (mut utc, mut format, mut time) = (false, None, None);
-    let mut words = invocation.args().iter().map(Vec::as_slice);
+    let mut words = invocation.args.iter().map(Vec::as_slice);
     while let Some(word) = words.next() {
         let chosen: &[u8] = match word {
             b"-u" | b"--utc" => {

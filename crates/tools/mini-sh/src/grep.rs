@@ -28,7 +28,7 @@ pub(crate) const FLAGS: &[Flag] = &[
 ];
 
 pub(crate) fn grep(invocation: &Invocation<Parsed>) -> Parsed {
-    let flags = invocation.flags().clone();
+    let flags = invocation.flags.clone();
     let words = operands(invocation)?;
     let Some((pattern, file @ ([] | [_]))) = words.split_first() else {
         return Err("expected a pattern and at most one file".into());

@@ -83,7 +83,7 @@ pub(crate) fn run(name: &[u8], words: &[Vec<u8>]) -> ExitCode {
     };
     match job().and_then(|()| Ok(stdout().flush()?)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) if failure.message().is_empty() => failure.code().into(),
+        Err(failure) if failure.message.is_empty() => failure.code.into(),
         Err(failure) => {
             eprintln!("{}: {failure}", shown(name));
             FAILED.into()
@@ -92,7 +92,7 @@ pub(crate) fn run(name: &[u8], words: &[Vec<u8>]) -> ExitCode {
 }
 
 pub(crate) fn parse(tool: &'static Tool, words: &[Vec<u8>]) -> Parsed {
-    let (name, usage) = (tool.name(), tool.usage());
+    let (name, usage) = (tool.name(), tool.usage);
     if words == [b"--help"] && !["echo", "test"].contains(&name) {
         return job(move || Ok(writeln!(stdout(), "Usage: {usage}")?));
     }
@@ -101,7 +101,7 @@ pub(crate) fn parse(tool: &'static Tool, words: &[Vec<u8>]) -> Parsed {
         words.insert(0, b"--".to_vec());
     }
     go_flags::parse(vec![tool], &words)
-        .and_then(|invocation| tool.run().expect("every utility has a function")(&invocation))
+        .and_then(|invocation| tool.run.expect("every utility has a function")(&invocation))
         .map_err(|why| format!("{name}: {why} (the built-in version supports: {usage})"))
 }
 
@@ -111,8 +111,8 @@ pub(crate) fn job(work: impl FnOnce() -> Outcome + 'static) -> Parsed {
 
 /// Returns the arguments that are not flags. The flag parser lets words such as `-5` through.
 pub(crate) fn operands(invocation: &Invocation<Parsed>) -> Result<Vec<Vec<u8>>, String> {
-    let words = invocation.args();
-    let before_dash = &words[..invocation.before_dash().unwrap_or(words.len())];
+    let words = &invocation.args;
+    let before_dash = &words[..invocation.before_dash.unwrap_or(words.len())];
     match before_dash.iter().find(|word| matches!(word[..], [b'-', _, ..])) {
         Some(word) => Err(format!("unknown flag: {}", shown(word))),
         None => Ok(words.to_vec()),
@@ -121,7 +121,7 @@ pub(crate) fn operands(invocation: &Invocation<Parsed>) -> Result<Vec<Vec<u8>>, 
 
 fn no_operands(invocation: &Invocation<Parsed>) -> Result<(), String> {
     let unexpected = |word: &Vec<u8>| Err(format!("unexpected argument {:?}", shown(word)));
-    invocation.args().first().map_or(Ok(()), unexpected)
+    invocation.args.first().map_or(Ok(()), unexpected)
 }
 
 fn one_file(files: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, String> {
@@ -134,7 +134,7 @@ fn cat(invocation: &Invocation<Parsed>) -> Parsed {
 }
 
 fn echo(invocation: &Invocation<Parsed>) -> Parsed {
-    let (words, end) = match invocation.args() {
+    let (words, end) = match invocation.args.as_slice() {
         [first, rest @ ..] if first == b"-n" => (rest, ""),
         all => (all, "\n"),
     };
@@ -160,7 +160,7 @@ fn env(invocation: &Invocation<Parsed>) -> Parsed {
 
 fn hostname(invocation: &Invocation<Parsed>) -> Parsed {
     no_operands(invocation)?;
-    let short = invocation.flags().bool("short");
+    let short = invocation.flags.bool("short");
     job(move || {
         let system = rustix::system::uname();
         let name = system.nodename().to_bytes().split(|byte| short && *byte == b'.').next();
@@ -177,7 +177,7 @@ fn pwd(invocation: &Invocation<Parsed>) -> Parsed {
 }
 
 fn sleep(invocation: &Invocation<Parsed>) -> Parsed {
-    let text = shown(&invocation.args().join(&b' ')).into_owned();
+    let text = shown(&invocation.args.join(&b' ')).into_owned();
     match text.strip_suffix('s').unwrap_or(&text).parse::<f64>() {
         Ok(seconds @ 0.0..) => job(move || {
             std::thread::sleep(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX));
@@ -189,12 +189,12 @@ fn sleep(invocation: &Invocation<Parsed>) -> Parsed {
 
 /// Parses the number of `-n 5` or `-5`, and the file.
 fn line_count(invocation: &Invocation<Parsed>) -> Result<(usize, Vec<Vec<u8>>), String> {
-    let (count, files) = match invocation.args() {
+    let (count, files) = match invocation.args.as_slice() {
         [first, rest @ ..] if matches!(first[..], [b'-', _, ..]) => (shown(&first[1..]), rest),
         [first, ..] if first.starts_with(b"+") => {
             return Err(format!("unexpected argument {:?}", shown(first)));
         }
-        all => (invocation.flags().text("lines").into(), all),
+        all => (invocation.flags.text("lines").into(), all),
     };
     let invalid = |_| format!("invalid number of lines {count:?}");
     Ok((count.parse().map_err(invalid)?, one_file(files)?))
@@ -215,7 +215,7 @@ fn head(invocation: &Invocation<Parsed>) -> Parsed {
 
 fn tail(invocation: &Invocation<Parsed>) -> Parsed {
     let (count, file) = line_count(invocation)?;
-    let from_start = invocation.flags().text("lines").starts_with('+');
+    let from_start = invocation.flags.text("lines").starts_with('+');
     job(move || {
         let (mut last, mut number) = (VecDeque::new(), 0);
         each_line(&file, |line| {
@@ -234,7 +234,7 @@ fn tail(invocation: &Invocation<Parsed>) -> Parsed {
 
 fn wc(invocation: &Invocation<Parsed>) -> Parsed {
     let file = one_file(&operands(invocation)?)?;
-    let asked = ["lines", "words", "bytes"].map(|name| invocation.flags().bool(name));
+    let asked = ["lines", "words", "bytes"].map(|name| invocation.flags.bool(name));
     job(move || {
         let mut counts = [0; 3];
         each_line(&file, |line| {
@@ -253,7 +253,7 @@ fn wc(invocation: &Invocation<Parsed>) -> Parsed {
 
 fn ls(invocation: &Invocation<Parsed>) -> Parsed {
     let paths = operands(invocation)?;
-    let [all, long] = ["all", "long"].map(|name| invocation.flags().bool(name));
+    let [all, long] = ["all", "long"].map(|name| invocation.flags.bool(name));
     job(move || {
         let here = [b".".to_vec()];
         for word in if paths.is_empty() { &here } else { &paths[..] } {

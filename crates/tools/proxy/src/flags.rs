@@ -17,9 +17,9 @@ const HELP: Flag = Flag::new("help", Kind::Bool, "show this help").short('h');
 fn read(flag: &Flag, written: &str) -> Result<String, String> {
     let refused = flag.check(written);
     let text = meant::bare(written);
-    let meant = match flag.kind() {
+    let meant = match flag.kind {
         // Keys may begin or end with any character, so they are not trimmed.
-        Kind::Text if flag.name() == "namespace" || flag.name().ends_with("-prefix") => None,
+        Kind::Text if flag.name == "namespace" || flag.name.ends_with("-prefix") => None,
         Kind::Text => Some(meant::path(written).to_owned()),
         Kind::List | Kind::Texts => {
             let items = text.split(',').map(meant::bare).filter(|item| !item.is_empty());
@@ -81,7 +81,7 @@ pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Parsed, S
         };
         let value = match value {
             Some(value) => value,
-            None if flag.kind() == Kind::Bool => {
+            None if flag.kind == Kind::Bool => {
                 // etcd treats the next word as a positional argument, and enables the flag.
                 if args.clone().next().is_some_and(|word| word.eq_ignore_ascii_case("false")) {
                     let text = "the value after a boolean flag is ignored; use \
@@ -129,7 +129,7 @@ impl Values {
 
     /// Returns an integer flag, saturating at `i64::MAX`.
     pub(crate) fn number(&self, name: &str) -> i64 {
-        match self.flags.find(name).map(|flag| flag.kind()) {
+        match self.flags.find(name).map(|flag| flag.kind) {
             Some(Kind::Int) => self.flags.int(name),
             _ => i64::try_from(self.flags.uint(name)).unwrap_or(i64::MAX),
         }

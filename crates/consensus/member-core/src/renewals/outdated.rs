@@ -43,7 +43,7 @@ fn shortens(proposal: &Bytes, unapplied: Vec<Bytes>, shared: &Shared, now_ms: u6
 
     // For each lease: whether it may be gone, so that a grant of its ID can succeed.
     let mut may_be_gone = BTreeMap::new();
-    let lessor = shared.lessor().lock();
+    let lessor = shared.lessor.lock();
     for (id, seconds) in limits {
         if lessor.outlasts(LeaseId(id), seconds, now_ms) {
             return true;
@@ -90,7 +90,7 @@ mod tests {
             let shared =
                 StateMachine::open(Arc::new(MemBackend::new()), config).unwrap().0.shared();
             let after = |unapplied| shortens(&proposal, unapplied, &shared, now_ms);
-            let lessor = || shared.lessor().lock();
+            let lessor = || shared.lessor.lock();
             lessor().promote(Term(1), 0, 0);
             lessor().grant(LeaseId(1), 60, 0, &mut Vec::new()).unwrap();
             assert!(!after(vec![]));

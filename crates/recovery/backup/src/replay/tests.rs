@@ -46,7 +46,7 @@ impl Original {
         let context = Context { now_ms: 5, has_waiter: true, size_in_use: 0, unix_ns: 0 };
         let applied = self.machine.apply(&entry, context);
         let shared = self.machine.shared();
-        let store = shared.store();
+        let store = &shared.store;
         self.window.append(applied.ops, (RaftIndex(index), Term(entry.term)), store.revision());
         let parts = Parts { store, window: &self.window, backend: &self.backend };
         parts.flush().unwrap();
@@ -117,7 +117,7 @@ fn request() -> impl Strategy<Value = InternalRaftRequest> {
 
 fn plan(full_backup: FullBackup, target: Target, segments: &[Segment]) -> Plan {
     let name = |segment: &Segment| {
-        let (first, Joint { index: last, term, .. }) = (segment.first(), segment.last());
+        let (first, Joint { index: last, term, .. }) = (segment.first(), segment.last);
         (names::Segment { first, last, term, crc: 0, revision: 0, time_ms: 0 }, 0)
     };
     Plan {
@@ -318,7 +318,7 @@ proptest! {
 #[test]
 fn recorded_hashes_are_compared() {
     let original = ten_puts();
-    let noted = original.machine.shared().store().hash_kv(0).unwrap();
+    let noted = original.machine.shared().store.hash_kv(0).unwrap();
     let with = |hash: HashKv| {
         let mut writer = Writer::new(CLUSTER, Joint::default());
         original.entries.iter().for_each(|entry| writer.entry(entry));
@@ -327,7 +327,7 @@ fn recorded_hashes_are_compared() {
         restored(&original, 0, Target::Latest, &[segment]).map(|(_, progress)| progress.hashes)
     };
     assert_eq!(with(noted).unwrap(), 1);
-    assert_eq!(with(original.machine.shared().store().hash_kv(3).unwrap()).unwrap(), 1);
+    assert_eq!(with(original.machine.shared().store.hash_kv(3).unwrap()).unwrap(), 1);
     assert!(with(HashKv { revision: 3, ..noted }).is_err());
     // The hash of another state is not compared.
     assert_eq!(with(HashKv { revision: 99, ..noted }).unwrap(), 0);

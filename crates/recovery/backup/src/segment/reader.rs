@@ -31,13 +31,15 @@ pub enum SegmentError {
 /// A completely validated segment.
 #[derive(Clone, Debug)]
 pub struct Segment {
-    cluster: ClusterId,
-    before: Joint,
+    pub cluster: ClusterId,
+    pub before: Joint,
     /// The frames, without the end frame.
     frames: Bytes,
-    last: Joint,
-    entries: u64,
-    time_ms: Option<u64>,
+    pub last: Joint,
+    /// The number of entries, which is at least 1.
+    pub entries: u64,
+    /// The time of the last timestamp, in Unix milliseconds.
+    pub time_ms: Option<u64>,
 }
 
 impl Segment {
@@ -83,30 +85,8 @@ impl Segment {
         }
     }
 
-    pub fn cluster(&self) -> ClusterId {
-        self.cluster
-    }
-
-    pub fn before(&self) -> Joint {
-        self.before
-    }
-
     pub fn first(&self) -> RaftIndex {
         self.before.index.next()
-    }
-
-    pub fn last(&self) -> Joint {
-        self.last
-    }
-
-    /// Returns the number of entries, which is at least 1.
-    pub fn entries(&self) -> u64 {
-        self.entries
-    }
-
-    /// Returns the time of the last timestamp, in Unix milliseconds.
-    pub fn time_ms(&self) -> Option<u64> {
-        self.time_ms
     }
 
     pub fn frames(&self) -> impl Iterator<Item = Frame> + use<> {

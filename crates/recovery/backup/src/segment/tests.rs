@@ -62,11 +62,11 @@ fn sample() -> (Bytes, Vec<Frame>) {
 fn a_segment_survives_a_round_trip() {
     let (bytes, frames) = sample();
     let segment = Segment::read(bytes).unwrap();
-    assert_eq!(segment.cluster(), CLUSTER);
-    assert_eq!(segment.before().crc, Some(0x0102_0304));
-    assert_eq!((segment.first(), segment.entries()), (RaftIndex(5), 3));
-    assert_eq!(segment.last(), Joint::of(&entry(7, 3, put(2, "b"))));
-    assert_eq!(segment.time_ms(), Some(1_766_500_000_200));
+    assert_eq!(segment.cluster, CLUSTER);
+    assert_eq!(segment.before.crc, Some(0x0102_0304));
+    assert_eq!((segment.first(), segment.entries), (RaftIndex(5), 3));
+    assert_eq!(segment.last, Joint::of(&entry(7, 3, put(2, "b"))));
+    assert_eq!(segment.time_ms, Some(1_766_500_000_200));
     assert_eq!(segment.frames().collect::<Vec<_>>(), frames);
 }
 
@@ -207,8 +207,8 @@ proptest! {
         }
         let end = writer.last();
         let segment = Segment::read(writer.finish()).unwrap();
-        prop_assert_eq!(segment.before(), before);
-        prop_assert_eq!(segment.last(), end);
+        prop_assert_eq!(segment.before, before);
+        prop_assert_eq!(segment.last, end);
         prop_assert_eq!(segment.frames().collect::<Vec<_>>(), frames);
     }
 

@@ -321,7 +321,7 @@ impl Bench {
         let mut at = plan.full_backup.index;
         for segment in self.segments(&plan) {
             assert!(segment.first() <= at.next());
-            at = segment.last().index;
+            at = segment.last.index;
         }
         (at.0, plan.timeline.start_ms - CLOCK_MS)
     }

@@ -334,7 +334,7 @@ async fn every_source_retries_transient_failures_only() {
         server.fail(ROLES, Fault::Text("role"));
 
         server.fail(request, Fault::Error(403, "AccessDenied", "no"));
-        assert_eq!(bucket.list("").await.unwrap_err().kind(), crate::Kind::Keys, "{request}");
+        assert_eq!(bucket.list("").await.unwrap_err().kind, crate::Kind::Keys, "{request}");
         server.fail(request, Fault::Error(503, "Unavailable", "later"));
         server.fail(request, Fault::CutBefore);
         assert_eq!(bucket.list("").await.expect(request), []);

@@ -34,7 +34,7 @@ fn sealed_data_survives_a_round_trip() {
             assert!(open(&keys, &sealed, bytes as u64).unwrap() == data);
             if bytes > 0 {
                 let error = open(&keys, &sealed, bytes as u64 - 1).unwrap_err();
-                assert_eq!(error.kind(), Kind::TooLarge);
+                assert_eq!(error.kind, Kind::TooLarge);
             }
         }
     }
@@ -53,7 +53,7 @@ fn files_from_the_age_and_zstd_tools_open() {
 fn a_missing_or_wrong_key_is_reported() {
     let sealed = seal(&keys(), "secret");
     let error = open(&Keys::default(), &sealed, 100).unwrap_err();
-    assert_eq!(error.kind(), Kind::Keys);
+    assert_eq!(error.kind, Kind::Keys);
     assert!(error.to_string().contains("provide the file that contains its secret key"), "{error}");
     let error = open(&other_keys(), &sealed, 100).unwrap_err();
     assert!(error.to_string().contains("encrypted for 1 other public keys"), "{error}");
@@ -69,7 +69,7 @@ fn every_truncation_and_every_change_is_detected() {
         let cuts = (0..300).chain(whole_pieces).chain([sealed.len() / 2, sealed.len() - 1]);
         for end in cuts.filter(|end| *end < sealed.len()) {
             let error = open(&keys, &sealed[..end], u64::MAX).unwrap_err();
-            assert!([Kind::Corrupt, Kind::Keys].contains(&error.kind()), "{end}: {error}");
+            assert!([Kind::Corrupt, Kind::Keys].contains(&error.kind), "{end}: {error}");
         }
         for at in (0..400).chain([sealed.len() / 2, sealed.len() - 1]) {
             let mut changed = sealed.clone();
@@ -119,7 +119,7 @@ fn payloads_around_a_chunk_boundary_open_and_take_no_trailing_data() {
         let mut sealed = seal(&keys(), data(bytes));
         assert!(open(&keys(), &sealed, u64::MAX).unwrap() == data(bytes));
         sealed.push(0);
-        assert_eq!(open(&keys(), &sealed, u64::MAX).unwrap_err().kind(), Kind::Corrupt);
+        assert_eq!(open(&keys(), &sealed, u64::MAX).unwrap_err().kind, Kind::Corrupt);
     }
 }
 
@@ -144,7 +144,7 @@ fn an_error_of_the_source_is_not_taken_for_corruption() {
     for end in [30, 70_000] {
         let result = Opener::new(&keys, sealed[..end].chain(Failing), u64::MAX)
             .and_then(|mut opener| opener.read_to_end(&mut Vec::new()).map_err(stream::error));
-        assert_eq!(result.unwrap_err().kind(), Kind::Timeout);
+        assert_eq!(result.unwrap_err().kind, Kind::Timeout);
     }
 }
 

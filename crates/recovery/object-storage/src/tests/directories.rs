@@ -43,7 +43,7 @@ async fn objects_are_written_once_and_read_listed_deleted() {
     let deleted = bucket.delete(&gone).await.unwrap();
     assert_eq!(deleted, Deleted { gone: gone.to_vec(), locked: vec![] });
     let error = bucket.get("v1/a").await.unwrap_err();
-    assert_eq!(error.kind(), Kind::NotFound);
+    assert_eq!(error.kind, Kind::NotFound);
     assert!(error.to_string().ends_with("in/side/v1/a: the object does not exist"), "{error}");
 }
 
@@ -102,7 +102,7 @@ async fn invalid_names_and_unusable_directories_are_errors() {
     let (directory, bucket) = directory();
     for name in ["../x", "a//b", "a/./b"] {
         let error = bucket.put(name, Bytes::new()).await.unwrap_err();
-        assert_eq!(error.kind(), Kind::Settings, "{error}");
+        assert_eq!(error.kind, Kind::Settings, "{error}");
     }
     std::fs::write(directory.path().join("in"), "a file").unwrap();
     let error = bucket.put("x", Bytes::new()).await.unwrap_err();

@@ -51,7 +51,7 @@ async fn errors_name_the_operation_the_object_and_a_remedy() {
     for (fault, kind, text) in cases {
         server.fail("GET", fault);
         let error = bucket.get("v1/x").await.unwrap_err();
-        assert_eq!(error.kind(), kind, "{error}");
+        assert_eq!(error.kind, kind, "{error}");
         let error = error.to_string();
         assert!(error.starts_with("cannot read s3://b/etcd/v1/x: "), "{error}");
         assert!(error.contains(text), "{error}");
@@ -66,7 +66,7 @@ async fn a_busy_server_is_retried_and_then_reported() {
         server.fail("GET", Fault::Error(503, "SlowDown", "Please reduce your request rate."));
     }
     let error = bucket.list("").await.unwrap_err();
-    assert_eq!(error.kind(), Kind::Busy);
+    assert_eq!(error.kind, Kind::Busy);
     let text = "cannot list s3://b/etcd: the server is throttling requests or unavailable; try again later (503 Service Unavailable, \
                 SlowDown: Please reduce your request rate.)";
     assert_eq!(error.to_string(), text);
@@ -83,7 +83,7 @@ async fn a_stalled_request_times_out() {
     let written = bucket.put("a", Bytes::from("a")).await.unwrap_err();
     let deleted = bucket.delete(&["a".to_owned()]).await.unwrap_err();
     for error in [read, written, deleted] {
-        assert_eq!(error.kind(), Kind::Timeout);
+        assert_eq!(error.kind, Kind::Timeout);
         assert!(error.to_string().contains("no response within 300ms"), "{error}");
     }
 }
@@ -96,7 +96,7 @@ async fn a_refused_connection_is_reported() {
     let error = bucket.list("").await.unwrap_err();
     let text = format!("dial tcp {address}: connect: connection refused");
     assert!(error.to_string().contains(&text), "{error}");
-    assert_eq!(error.kind(), Kind::Unreachable);
+    assert_eq!(error.kind, Kind::Unreachable);
 }
 
 #[tokio::test]
@@ -116,7 +116,7 @@ async fn repeatedly_interrupted_connections_are_reported() {
         server.fail("GET", Fault::CutBefore);
     }
     let error = bucket.get("a").await.unwrap_err();
-    assert_eq!(error.kind(), Kind::Unreachable);
+    assert_eq!(error.kind, Kind::Unreachable);
     assert!(error.to_string().contains("the connection was interrupted"), "{error}");
     assert!(error.to_string().ends_with("set endpoint=https://"), "{error}");
 }
@@ -139,7 +139,7 @@ async fn a_listing_that_is_not_found_is_not_empty() {
         server.fail("GET", Fault::Error(404, "NoSuchKey", "none"));
     }
     for error in [bucket.directories("v1").await.unwrap_err(), bucket.list("").await.unwrap_err()] {
-        assert_eq!(error.kind(), Kind::NoBucket);
+        assert_eq!(error.kind, Kind::NoBucket);
         assert!(error.to_string().contains("endpoint= does not include it"), "{error}");
     }
 }
@@ -162,5 +162,5 @@ async fn errors_inside_an_azure_batch_are_recognized() {
     assert_eq!(delete("409 Conflict", "BlobImmutableDueToPolicy").await.unwrap().locked, ["x"]);
     assert_eq!(delete("404 Not Found", "BlobNotFound").await.unwrap().gone, ["x"]);
     let denied = delete("403 Forbidden", "AuthorizationPermissionMismatch").await;
-    assert_eq!(denied.unwrap_err().kind(), Kind::Denied);
+    assert_eq!(denied.unwrap_err().kind, Kind::Denied);
 }

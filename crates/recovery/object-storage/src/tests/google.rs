@@ -21,7 +21,7 @@ async fn all_operations_work_with_a_service_account() {
     }
     assert_eq!(names(&bucket.list("").await.unwrap()), ["a", "db"]);
     bucket.delete(&["a".to_owned()]).await.unwrap();
-    assert_eq!(bucket.get("a").await.unwrap_err().kind(), Kind::NotFound);
+    assert_eq!(bucket.get("a").await.unwrap_err().kind, Kind::NotFound);
 }
 
 #[tokio::test]
@@ -30,7 +30,7 @@ async fn an_invalid_key_file_is_reported() {
     let url = format!("gs://b?endpoint=http://127.0.0.1:1&credentials-file={file}");
     let bucket = Bucket::open(&url, &Options::default()).unwrap();
     let error = bucket.list("").await.unwrap_err();
-    assert_eq!(error.kind(), Kind::Keys);
+    assert_eq!(error.kind, Kind::Keys);
     assert!(
         error.to_string().ends_with("Cargo.toml is not a valid service account key file"),
         "{error}"

@@ -115,7 +115,7 @@ async fn locked_objects_are_reported_separately() {
     let deleted = bucket.delete(&names).await.unwrap();
     assert_eq!(deleted, Deleted { gone: vec!["b".to_owned()], locked: vec!["a".to_owned()] });
     server.fail("DELETE /b/etcd/a", Fault::Error(403, "AccessDenied", "Access Denied"));
-    assert_eq!(bucket.delete(&names).await.unwrap_err().kind(), Kind::Denied);
+    assert_eq!(bucket.delete(&names).await.unwrap_err().kind, Kind::Denied);
 }
 
 #[tokio::test]
@@ -164,7 +164,7 @@ async fn an_upload_with_a_failed_part_cannot_be_finished() {
     let bucket = bucket(&server, "");
     server.fail("PUT", Fault::Error(403, "AccessDenied", "no"));
     let mut writer = bucket.write("db").await;
-    assert_eq!(writer.write(&pattern(6 << 20)).await.unwrap_err().kind(), Kind::Denied);
+    assert_eq!(writer.write(&pattern(6 << 20)).await.unwrap_err().kind, Kind::Denied);
     assert!(writer.finish().await.is_err());
     assert_eq!(bucket.list("").await.unwrap(), []);
 }

@@ -75,7 +75,7 @@ async fn a_download_that_makes_no_more_progress_fails() {
     // From here on, the clock jumps whenever nothing else can happen.
     tokio::time::pause();
     let error = reader.chunk().await.unwrap_err();
-    assert!(matches!(error.kind(), Kind::Timeout | Kind::Unreachable), "{error}");
+    assert!(matches!(error.kind, Kind::Timeout | Kind::Unreachable), "{error}");
 }
 
 #[tokio::test]
@@ -100,7 +100,7 @@ async fn a_download_without_an_etag_is_not_resumed() {
     let server = Server::start().await;
     server.omit_etags();
     let (mut reader, _) = download(&server, Fault::CutBody(1000)).await;
-    assert_eq!(reader.chunk().await.unwrap_err().kind(), Kind::Unreachable);
+    assert_eq!(reader.chunk().await.unwrap_err().kind, Kind::Unreachable);
     assert_eq!(server.seen().0.len(), 1);
 }
 

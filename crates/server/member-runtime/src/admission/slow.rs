@@ -29,13 +29,13 @@ pub fn log_call(call: &Record, limit: Duration) {
     if took <= limit && !tracing::enabled!(tracing::Level::DEBUG) {
         return;
     }
-    let (path, ends, response) = (call.method(), call.connection().ends(), call.response());
+    let (path, ends, response) = (&*call.method, call.connection.ends, call.response);
     let figures = call.request().and_then(|request| figures(request, response.as_ref()));
     let counted = figures.is_some();
     let Figures { count, bytes, content } =
         figures.unwrap_or(Figures { count: -1, bytes: -1, content: String::new() });
     let (response_count, response_bytes) = match response.as_ref() {
-        Some(response) if counted => (response.count, call.cost().bytes_out as i64),
+        Some(response) if counted => (response.count, call.cost.bytes_out as i64),
         None if counted => (0, 0),
         _ => (-1, -1),
     };

@@ -17,13 +17,13 @@ impl Authenticator {
         let provider = Provider::new(config.auth_token()).inspect_err(|error| {
             tracing::warn!(%error, "failed to create token provider");
         })?;
-        let threads = proposer.status().limits().background_threads();
+        let threads = proposer.status.limits.background_threads();
         let passwords = Passwords::new(checked_cost(config.bcrypt_cost()), threads);
         let trusts_certificates = config.client_tls().client_cert_auth;
         let logins = Semaphore::new(LOGINS_AT_ONCE_MAX);
         let ends_watches = config.watch_requires_permission();
         Ok(Authenticator {
-            status: proposer.status().clone(),
+            status: proposer.status.clone(),
             proposer,
             reader,
             provider,

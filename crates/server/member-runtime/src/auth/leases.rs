@@ -13,12 +13,12 @@ use crate::common::Failure;
 impl Authenticator {
     /// Checks that the user may write all keys of the lease, as for a revocation.
     pub fn may_renew(&self, who: Option<&Identity>, id: LeaseId) -> Result<(), Failure> {
-        let auth = self.status.shared().auth();
+        let auth = self.status.shared.auth();
         if !auth.is_enabled() {
             return Ok(());
         }
         let who = who.ok_or(Error::UserEmpty)?;
-        Ok(Permit { auth: &auth, lessor: self.status.shared().lessor(), who }.write_lease(id)?)
+        Ok(Permit { auth: &auth, lessor: &self.status.shared.lessor, who }.write_lease(id)?)
     }
 
     /// Checks that the caller may see a lease's TTL and, if it asks for the keys, may read all of
@@ -33,18 +33,18 @@ impl Authenticator {
             return Ok(None);
         }
         let who = self.identify(caller).await?;
-        let auth = self.status.shared().auth();
+        let auth = self.status.shared.auth();
         if auth.is_enabled() {
             let who = &who.ok_or(Error::UserEmpty)?;
             let id = LeaseId(request.id);
-            Permit { auth: &auth, lessor: self.status.shared().lessor(), who }.read_lease(id)?;
+            Permit { auth: &auth, lessor: &self.status.shared.lessor, who }.read_lease(id)?;
         }
         Ok(Some(auth.revision()))
     }
 
     /// Fails if users or roles have changed since [`Self::may_see_lease`] returned `revision`.
     pub fn still_seen(&self, revision: Option<u64>) -> Result<(), Failure> {
-        let auth = self.status.shared().auth();
+        let auth = self.status.shared.auth();
         if auth.is_enabled() && revision.is_some_and(|revision| revision != auth.revision()) {
             return Err(Error::AuthOldRevision.into());
         }
@@ -54,12 +54,12 @@ impl Authenticator {
     /// Checks that the caller may read all keys of all these leases.
     pub async fn may_list_leases(&self, caller: &Caller, ids: &[LeaseId]) -> Result<(), Failure> {
         let who = self.identify(caller).await?;
-        let auth = self.status.shared().auth();
+        let auth = self.status.shared.auth();
         if !auth.is_enabled() {
             return Ok(());
         }
         let who = &who.ok_or(Error::UserEmpty)?;
-        let permit = Permit { auth: &auth, lessor: self.status.shared().lessor(), who };
+        let permit = Permit { auth: &auth, lessor: &self.status.shared.lessor, who };
         Ok(ids.iter().try_for_each(|id| permit.read_lease(*id))?)
     }
 }

@@ -52,28 +52,20 @@ pub struct Authenticator {
     reader: Arc<Reader>,
     provider: Provider,
     passwords: login::Passwords,
-    logins: Semaphore,
+    /// The semaphore that limits concurrent logins. Thousands at once would delay every write
+    /// behind them.
+    pub logins: Semaphore,
     /// `--client-cert-auth`: a certificate's common name identifies a user.
     trusts_certificates: bool,
-    ends_watches: bool,
+    /// Whether a watch is cancelled when its user loses the permission for it.
+    pub ends_watches: bool,
 }
 
 impl Authenticator {
-    /// Returns the semaphore that limits concurrent logins. Thousands at once would delay every write
-    /// behind them.
-    pub fn logins(&self) -> &Semaphore {
-        &self.logins
-    }
-
-    /// Returns whether a watch is cancelled when its user loses the permission for it.
-    pub fn ends_watches(&self) -> bool {
-        self.ends_watches
-    }
-
     /// Identifies the caller by its token, or otherwise by its certificate. Returns `None` if it has no
     /// credentials or authentication is disabled. An invalid token is an error.
     pub async fn identify(&self, caller: &Caller) -> Result<Option<Identity>, Failure> {
-        if !self.status.shared().auth().is_enabled() {
+        if !self.status.shared.auth().is_enabled() {
             return Ok(None);
         }
         if let Some(token) = &caller.token {
@@ -93,7 +85,7 @@ impl Authenticator {
         if !self.trusts_certificates {
             return Ok(None);
         }
-        let revision = self.status.shared().auth().revision();
+        let revision = self.status.shared.auth().revision();
         let named = caller.common_name.as_deref();
         calls::note(|call| call.identified(named.unwrap_or_default()));
         Ok(named.map(|name| Identity { user: name.to_string(), revision }))
@@ -104,19 +96,19 @@ impl Authenticator {
     async fn of_simple_token(&self, token: &str) -> Option<Identity> {
         let (_, index) = token.split_once('.')?;
         let made = index.parse::<u64>().ok()?.saturating_add(1);
-        let known = self.status.progress().wait_applied(RaftIndex(made));
-        timeout(self.status.limits().request_timeout, known).await.ok()?;
+        let known = self.status.progress.wait_applied(RaftIndex(made));
+        timeout(self.status.limits.request_timeout, known).await.ok()?;
         // The lock ensures that the returned revision is the one at which the token was valid.
-        let auth = self.status.shared().auth();
-        let mut tokens = self.status.shared().tokens();
-        let user = tokens.user_of(token, self.status.clock().now_ms())?.to_owned();
+        let auth = self.status.shared.auth();
+        let mut tokens = self.status.shared.tokens();
+        let user = tokens.user_of(token, self.status.clock.now_ms())?.to_owned();
         Some(Identity { user, revision: auth.revision() })
     }
 
     /// Rejects an anonymous call while authentication is enabled.
     pub async fn require_user(&self, caller: &Caller) -> Result<(), Failure> {
         let who = self.identify(caller).await?;
-        if who.is_none() && self.status.shared().auth().is_enabled() {
+        if who.is_none() && self.status.shared.auth().is_enabled() {
             return Err(Error::UserEmpty.into());
         }
         Ok(())
@@ -125,7 +117,7 @@ impl Authenticator {
     /// Rejects a call unless it comes from an administrator.
     pub async fn require_admin(&self, caller: &Caller) -> Result<(), Failure> {
         let who = self.identify(caller).await?.unwrap_or_default();
-        Ok(self.status.shared().auth().check_admin(&who)?)
+        Ok(self.status.shared.auth().check_admin(&who)?)
     }
 
     /// Checks the permissions of a call that is served from local state. Pass the result to
@@ -136,16 +128,16 @@ impl Authenticator {
         check: impl FnOnce(&Permit<'_>) -> Result<(), auth::Error>,
     ) -> Result<Identity, Failure> {
         let who = self.identify(caller).await?.unwrap_or_default();
-        let auth = self.status.shared().auth();
+        let auth = self.status.shared.auth();
         if auth.is_enabled() {
-            check(&Permit { auth: &auth, lessor: self.status.shared().lessor(), who: &who })?;
+            check(&Permit { auth: &auth, lessor: &self.status.shared.lessor, who: &who })?;
         }
         Ok(who)
     }
 
     /// Rejects a response if users or roles have changed since its caller was checked.
     pub fn still_permitted(&self, who: &Identity) -> Result<(), Failure> {
-        Ok(self.status.shared().auth().check_current(who)?)
+        Ok(self.status.shared.auth().check_current(who)?)
     }
 
     /// Proposes an internal request with root permissions, provided that this member still leads
@@ -156,7 +148,7 @@ impl Authenticator {
         term: Term,
     ) -> Outcome {
         let who = {
-            let auth = self.status.shared().auth();
+            let auth = self.status.shared.auth();
             if auth.is_enabled() { auth.root() } else { Identity::anonymous() }
         };
         let proposal = Proposal::from(request);
@@ -186,8 +178,8 @@ impl Authenticator {
         request: AuthenticateRequest,
     ) -> Result<AuthenticateResponse, Failure> {
         // A name that does not exist may be a password that was typed into the wrong field.
-        if self.status.shared().auth().user(&request.name).is_some() {
-            self.proposer.observers().audit().note(|details| details.name("user", &request.name));
+        if self.status.shared.auth().user(&request.name).is_some() {
+            self.proposer.observers.audit.note(|details| details.name("user", &request.name));
         }
         {
             let _turn = self.login_turn().await?;
@@ -200,7 +192,7 @@ impl Authenticator {
                 let _turn = self.login_turn().await?;
                 self.propose_login(&request.name).await?
             };
-            if revision != self.status.shared().auth().revision() {
+            if revision != self.status.shared.auth().revision() {
                 tracing::info!("revision when password checked became stale; retrying");
                 continue;
             }
@@ -214,14 +206,14 @@ impl Authenticator {
 
     /// Waits for a login permit, for at most the request timeout.
     async fn login_turn(&self) -> Result<SemaphorePermit<'_>, Failure> {
-        let turn = timeout(self.status.limits().request_timeout, self.logins.acquire()).await;
+        let turn = timeout(self.status.limits.request_timeout, self.logins.acquire()).await;
         turn.map_err(|_| Error::Timeout)?.map_err(|_| Error::Stopped.into())
     }
 
     /// Checks a password, and returns the auth revision at which it was valid.
     async fn compare_password(&self, request: &AuthenticateRequest) -> Result<u64, Failure> {
         let (hash, revision) = {
-            let auth = self.status.shared().auth();
+            let auth = self.status.shared.auth();
             if !auth.is_enabled() {
                 return Err(Error::AuthNotEnabled.into());
             }
@@ -287,7 +279,7 @@ fn since_epoch() -> Duration {
 
 /// Removes expired tokens until the member stops.
 pub async fn sweep(status: Arc<MemberStatus>) {
-    while status.progress().runs_after(executor::next_tick(SWEEP)).await {
-        status.shared().tokens().sweep(status.clock().now_ms());
+    while status.progress.runs_after(executor::next_tick(SWEEP)).await {
+        status.shared.tokens().sweep(status.clock.now_ms());
     }
 }

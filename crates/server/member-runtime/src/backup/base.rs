@@ -44,7 +44,7 @@ pub(super) fn make(
     let mut pacer = Pacer::over(image.bytes());
     image.write(&mut |chunk| {
         pacer.pass(handle.progress().stopping(), chunk.len());
-        if space::keeper::pins_too_much(handle.store(), &*view) {
+        if space::keeper::pins_too_much(&handle.store, &*view) {
             return Err(io::Error::other(
                 "the full backup was aborted because its read transaction kept too much free \
                  space in the backend from being reused",
@@ -102,17 +102,17 @@ pub(super) fn read_back(objects: &Objects, image: Object, info: &Info) -> Result
 /// Returns a read transaction that includes every applied entry, its position and its hash.
 fn view(handle: &Handle) -> Result<(Box<dyn ReadTx + '_>, FullBackup, HashKv)> {
     for _ in 0..ATTEMPTS {
-        let near = handle.shared().store().revision();
+        let near = handle.shared().store.revision();
         let began_ms = unix_ms();
-        disk::flush(handle.store());
-        let view = handle.store().backend().read()?;
+        disk::flush(&handle.store);
+        let view = handle.store.backend.read()?;
         let (index, term) = schema::read_consistent(&*view)?.context("the backend is empty")?;
         // At this time the state was exactly that of the snapshot, however long the flush took.
         let time_ms =
             handle.progress().appends().lock().time_of_state(index, term, began_ms, unix_ms());
         let revision = mvcc::revision_of(&*view, near)?;
         let compacted = schema::meta::read_scheduled_compact(&*view)?.unwrap_or(-1);
-        match handle.shared().store().hash_kv(revision) {
+        match handle.shared().store.hash_kv(revision) {
             Ok(hash) if hash.compact_revision == compacted => {
                 return Ok((view, FullBackup { index, term, revision, time_ms }, hash));
             }

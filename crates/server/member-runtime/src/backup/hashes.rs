@@ -38,6 +38,6 @@ impl Hashes {
 
 /// Hashes the key space. Errors are ignored here, because the backend reports corrupt rows itself.
 pub(super) fn compute(handle: &Handle) -> Option<Event> {
-    let hash = handle.shared().store().hash_kv(0).ok()?;
+    let hash = handle.shared().store.hash_kv(0).ok()?;
     Some(Event::Hash { index: handle.progress().last_committed().0, hash })
 }

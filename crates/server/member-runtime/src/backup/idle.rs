@@ -40,7 +40,7 @@ impl IdleProbe {
         let (member, to, state) = (handle.clone(), to.clone(), *state);
         handle.tasks().spawn(async move {
             let progress = member.progress();
-            if member.reader().is_confirmed_leader().await
+            if member.reader.is_confirmed_leader().await
                 && (progress.term(), progress.log_end()) == (state.term, state.last)
             {
                 let idle = Idle { index: state.last, time_ms: state.time_ms };

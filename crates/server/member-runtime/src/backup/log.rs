@@ -39,10 +39,10 @@ impl LogOnDisk {
         // Read the clock first: entries committed by this time are then covered by the reads below.
         let time_ms = unix_ms();
         let (term, leader) = (progress.term(), progress.leader());
-        let revision = self.handle.shared().store().revision();
+        let revision = self.handle.shared().store.revision();
         let applied = progress.applied();
         let (committed, _) = progress.last_committed();
-        let is_primary = self.handle.shared().lessor().lock().primary_term() == Some(term);
+        let is_primary = self.handle.shared().lessor.lock().primary_term() == Some(term);
         LogState {
             time_ms,
             term,

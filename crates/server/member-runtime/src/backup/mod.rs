@@ -142,7 +142,7 @@ pub(crate) fn start(handle: &Handle, options: Options) -> Result<Backup> {
 /// Returns the recovery points of the recoveries that led to this cluster. A corrupt record is
 /// ignored here, because the scrub reports it.
 fn recovery_points(handle: &Handle) -> BTreeMap<ClusterId, RecoveryPoint> {
-    let read = handle.store().backend().read();
+    let read = handle.store.backend.read();
     let recoveries = read.and_then(|read| datadir::load_recoveries(&*read, handle.cluster().0));
     let points = recoveries.unwrap_or_default().into_iter().map(|recovery| {
         let point = RecoveryPoint {
@@ -260,7 +260,7 @@ impl Shipping {
                 let appends = self.handle.progress().appends().lock().take();
                 self.shipper.handle(Event::Appended(appends), 0, &mut requests);
             }
-            self.shipper.handle(event, self.handle.status().clock().now_ms(), &mut requests);
+            self.shipper.handle(event, self.handle.status.clock.now_ms(), &mut requests);
             for Request { number, deadline_ms, work } in requests.drain(..) {
                 match work {
                     Work::Read { from, to, bytes_max } => {
@@ -273,7 +273,7 @@ impl Shipping {
         }
         self.handle.progress().hold_log(self.shipper.hold());
         let status = self.shipper.status();
-        if let Some(metrics) = &self.handle.observers().metrics().backup {
+        if let Some(metrics) = &self.handle.observers().metrics.backup {
             metrics.show(&status);
         }
         *self.status.lock() = status.clone();
@@ -282,9 +282,8 @@ impl Shipping {
 
     /// Starts a request to the storage; the response arrives as a message.
     fn begin(&self, number: u64, deadline_ms: u64, work: Work) {
-        let time = Duration::from_millis(
-            deadline_ms.saturating_sub(self.handle.status().clock().now_ms()),
-        );
+        let time =
+            Duration::from_millis(deadline_ms.saturating_sub(self.handle.status.clock.now_ms()));
         let (handle, base_info) = (self.handle.clone(), self.base_info.clone());
         let (objects, verifier) =
             (self.objects.until(Instant::now() + time), self.verifier.clone());
@@ -295,7 +294,7 @@ impl Shipping {
             if matches!(work, Work::List { .. })
                 && let Some(directory) = objects.place().strip_prefix("file://")
             {
-                let risk = mounts::risk(Path::new(directory), handle.snap_dir());
+                let risk = mounts::risk(Path::new(directory), &handle.snap_dir);
                 let _ended = messages.send(Message::Event(Event::Location(risk)));
             }
             let result = match work {

@@ -31,7 +31,7 @@ pub(super) struct TimelineFile {
 
 impl TimelineFile {
     pub(super) fn open(handle: &Handle, place: &str) -> TimelineFile {
-        let directory = handle.snap_dir().with_file_name("");
+        let directory = handle.snap_dir.with_file_name("");
         let read = |name| fs::read_to_string(directory.join(name)).unwrap_or_default();
         let timeline = Timeline::parse(read(TIMELINE).trim());
         let backed_up = read(SEEN).strip_suffix(&format!(" {place}\n")).and_then(Timeline::parse);

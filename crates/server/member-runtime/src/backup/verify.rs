@@ -73,7 +73,7 @@ pub(super) struct Verifier {
 impl Verifier {
     /// Removes the files of a test restore that was interrupted by a shutdown or crash.
     pub(super) fn new(handle: &Handle, url: String, key_file: Option<PathBuf>) -> Verifier {
-        let directory = handle.snap_dir().with_file_name(DIRECTORY);
+        let directory = handle.snap_dir.with_file_name(DIRECTORY);
         let verifier = Verifier { url, key_file, directory, turn: Arc::default() };
         verifier.remove_files();
         verifier
@@ -129,7 +129,7 @@ impl Verifier {
         if last.strong_count() > 0 {
             return Ok(Attempt::Skipped(Some("an earlier test restore has stalled or panicked")));
         }
-        let size = handle.store().backend().size()?;
+        let size = handle.store.backend.size()?;
         let disk_bytes = size.counted().max(size.in_use) * BACKENDS + DISK_BYTES_MIN;
         if let Some(why) = shortage(handle, disk_bytes, |used| used + MEMORY_BYTES)? {
             return Ok(Attempt::Skipped(Some(why)));
@@ -212,7 +212,7 @@ fn shortage(
     disk_bytes: u64,
     memory_bytes: fn(u64) -> u64,
 ) -> Result<Option<&'static str>> {
-    if handle.store().backend().size()?.free < disk_bytes {
+    if handle.store.backend.size()?.free < disk_bytes {
         return Ok(Some("not enough free disk space for a test restore"));
     }
     let read = |name: &str| fs::read_to_string(name).ok();

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 pub struct Backup {
     messages: mpsc::Sender<Message>,
     status: Arc<Mutex<Status>>,
-    place: String,
+    /// The backup URL without its parameters and credentials.
+    pub place: String,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -33,11 +34,6 @@ impl Backup {
 
     pub fn status(&self) -> Status {
         self.status.lock().clone()
-    }
-
-    /// Returns the backup URL without its parameters and credentials.
-    pub fn place(&self) -> &str {
-        &self.place
     }
 
     /// Requests a full backup from the leader; with `accept`, in a timeline that supersedes all others.

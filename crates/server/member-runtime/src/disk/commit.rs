@@ -11,18 +11,14 @@ use crate::common::{NodeEvent, fatal};
 const COMMIT_SLOW: Duration = Duration::from_secs(1);
 
 pub(crate) fn parts(handle: &StoreHandle) -> Parts<'_> {
-    Parts {
-        store: handle.status().shared().store(),
-        window: handle.window(),
-        backend: &**handle.backend(),
-    }
+    Parts { store: &handle.status.shared.store, window: &handle.window, backend: &*handle.backend }
 }
 
 /// Commits the window to the backend and notifies the node thread. The storage thread calls
 /// this, and so do other threads that need an up-to-date backend, for example to hash it.
 pub fn flush(handle: &StoreHandle) {
-    handle.status().progress().disarm_flush();
-    let (began, bytes) = (Instant::now(), handle.window().pending_bytes());
+    handle.status.progress.disarm_flush();
+    let (began, bytes) = (Instant::now(), handle.window.pending_bytes());
     match space::keeper::while_full(handle, || parts(handle).flush()) {
         Ok(None) => {}
         Ok(Some(flushed)) => {
@@ -35,8 +31,8 @@ pub fn flush(handle: &StoreHandle) {
                 );
             }
             let took = began.elapsed().as_secs_f64();
-            handle.observers().metrics().backend_commit.observe(took);
-            handle.observers().metrics().store.write.observe(took);
+            handle.observers.metrics.backend_commit.observe(took);
+            handle.observers.metrics.store.write.observe(took);
             let event = NodeEvent::Flushed { index: flushed.index, term: flushed.term };
             handle.node_inbox.push_quietly(event);
         }

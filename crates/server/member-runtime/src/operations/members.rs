@@ -43,11 +43,11 @@ pub struct Members {
 impl From<&Handle> for Members {
     fn from(handle: &Handle) -> Members {
         Members {
-            status: handle.status().clone(),
+            status: handle.status.clone(),
             observers: handle.observers().clone(),
-            monitoring: handle.monitoring().clone(),
-            peers: handle.peers().clone(),
-            proposer: handle.proposer().clone(),
+            monitoring: handle.monitoring.clone(),
+            peers: handle.peers.clone(),
+            proposer: handle.proposer.clone(),
         }
     }
 }
@@ -79,7 +79,7 @@ pub(crate) fn new_member_at(
 pub async fn add(ports: &Members, new: &Member) -> Result<Vec<Member>, Failure> {
     let check = || {
         // Members that ignore the limit in the entry would accept what their own flag permits.
-        if new.is_learner && ports.status.shared().membership().is_at_version_limit() {
+        if new.is_learner && ports.status.shared.membership().is_at_version_limit() {
             return Err(Error::TooManyLearners.into());
         }
         check_strictly(ports, "add", new.id, |members, links| {
@@ -89,7 +89,7 @@ pub async fn add(ports: &Members, new: &Member) -> Result<Vec<Member>, Failure> 
             }
         })
     };
-    let addition = ports.status.shared().membership().addition(new);
+    let addition = ports.status.shared.membership().addition(new);
     propose(ports, addition, check).await
 }
 
@@ -100,7 +100,7 @@ pub async fn remove(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failur
             reconfig::may_remove(members, id, links)
         })?;
         // Applying this entry would have no effect here, but etcd members would panic.
-        match ports.status.shared().membership().is_last_voter(id) {
+        match ports.status.shared.membership().is_last_voter(id) {
             true => Err(Error::NotEnoughStartedMembers.into()),
             false => Ok(()),
         }
@@ -138,7 +138,7 @@ pub async fn promote(
         }
         Err(failure) => Err(failure),
     };
-    ports.observers.metrics().promoted(promoted.as_ref().err().map(Failure::message));
+    ports.observers.metrics.promoted(promoted.as_ref().err().map(Failure::message));
     promoted
 }
 
@@ -146,7 +146,7 @@ pub async fn promote(
 pub async fn check_in_sync(ports: &Members, id: MemberId) -> Result<(), Failure> {
     ports.status.catch_up().await?;
     let inspection = ports.proposer.inspect().await.ok_or(Error::Stopped)?;
-    Ok(reconfig::learner_in_sync(&inspection.peers, ports.status.member(), id)?)
+    Ok(reconfig::learner_in_sync(&inspection.peers, ports.status.member, id)?)
 }
 
 async fn propose_promotion(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failure> {
@@ -160,13 +160,13 @@ async fn promote_with_leader(
     id: MemberId,
     token: Option<&HeaderValue>,
 ) -> Result<Vec<Member>, Failure> {
-    let deadline = Deadline::now() + ports.status.limits().request_timeout;
+    let deadline = Deadline::now() + ports.status.limits.request_timeout;
     // A client's certificate cannot be forwarded, so this member then proposes the promotion itself.
-    let has_certificate = token.is_none() && ports.status.shared().auth().is_enabled();
+    let has_certificate = token.is_none() && ports.status.shared.auth().is_enabled();
     while Deadline::now() < deadline {
         let leader = ports.status.wait_leader(deadline).await?;
         for url in &leader.peer_urls {
-            let promotion = if leader.id == ports.status.member() {
+            let promotion = if leader.id == ports.status.member {
                 match check_in_sync(ports, id).await {
                     Ok(()) => Promotion::InSync,
                     Err(failure) if failure.is(Error::NotLeader) => break,
@@ -177,9 +177,7 @@ async fn promote_with_leader(
                     // Older etcd releases do not authenticate a forwarded promotion.
                     Promotion::Unsupported => {
                         match ports.peers.promote(url, id, None, time_left(deadline)).await {
-                            Promotion::Retry(_)
-                                if ports.status.progress().leader() == leader.id =>
-                            {
+                            Promotion::Retry(_) if ports.status.progress.leader() == leader.id => {
                                 Promotion::Unsupported
                             }
                             promotion => promotion,
@@ -194,10 +192,7 @@ async fn promote_with_leader(
                 Promotion::Done(members) => return Ok(members),
                 Promotion::InSync => {
                     let promoted = propose_promotion(ports, id).await;
-                    ports
-                        .observers
-                        .metrics()
-                        .promoted(promoted.as_ref().err().map(Failure::message));
+                    ports.observers.metrics.promoted(promoted.as_ref().err().map(Failure::message));
                     return promoted;
                 }
                 Promotion::Refused(failure) => return Err(failure),
@@ -232,9 +227,9 @@ async fn propose(
 /// Returns whether the leader is known to discard a change that another has overtaken. The releases that do
 /// so are those that can report on a learner.
 async fn leader_discards(ports: &Members) -> bool {
-    let deadline = Deadline::now() + ports.status.limits().request_timeout;
+    let deadline = Deadline::now() + ports.status.limits.request_timeout;
     let Ok(leader) = ports.status.wait_leader(deadline).await else { return false };
-    if leader.id == ports.status.member() {
+    if leader.id == ports.status.member {
         return true;
     }
     for url in &leader.peer_urls {
@@ -258,16 +253,16 @@ fn check_strictly(
     id: MemberId,
     check: impl Fn(&Membership, &Links) -> Result<(), Error>,
 ) -> Result<(), Failure> {
-    if !ports.status.limits().strict_reconfig {
+    if !ports.status.limits.strict_reconfig {
         return Ok(());
     }
     let connected_for = |id| ports.status.connected_for(id);
-    let links = Links { own: ports.status.member(), connected_for: &connected_for };
-    let checked = check(&ports.status.shared().membership(), &links);
+    let links = Links { own: ports.status.member, connected_for: &connected_for };
+    let checked = check(&ports.status.shared.membership(), &links);
     checked.map_err(|error| {
         let reason = error.message();
         tracing::warn!(
-            "local-member-id" = %ports.status.member(),
+            "local-member-id" = %ports.status.member,
             "requested-member" = %id,
             error = reason,
             "rejecting member {what} request"

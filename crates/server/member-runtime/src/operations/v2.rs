@@ -29,10 +29,10 @@ pub struct V2Keys {
 impl From<&Handle> for V2Keys {
     fn from(handle: &Handle) -> V2Keys {
         V2Keys {
-            status: handle.status().clone(),
+            status: handle.status.clone(),
             observers: handle.observers().clone(),
-            proposer: handle.proposer().clone(),
-            store: handle.store().clone(),
+            proposer: handle.proposer.clone(),
+            store: handle.store.clone(),
         }
     }
 }
@@ -67,7 +67,7 @@ impl From<Failure> for V2Failure {
 impl V2Keys {
     /// Reads from this member's v2 store, without Raft.
     pub fn get(&self, path: &str, recursive: bool) -> Result<Arc<Event>, V2Failure> {
-        let found = self.status.shared().v2().get(path, recursive, clock::unix_ns());
+        let found = self.status.shared.v2().get(path, recursive, clock::unix_ns());
         found.map_err(V2Failure::Store)
     }
 
@@ -90,9 +90,9 @@ impl V2Keys {
         let sent = self.proposer.send_entry(id, data, None)?;
         // Until the store has responded, the audit log must assume that a write may take effect.
         let is_write = &request.method[..] != b"QGET";
-        self.observers.audit().note(|details| details.is_proposed = is_write);
+        self.observers.audit.note(|details| details.is_proposed = is_write);
         let response = self.proposer.outcome(sent).await?;
-        self.observers.audit().note(|details| details.is_proposed = false);
+        self.observers.audit.note(|details| details.is_proposed = false);
         Ok(response)
     }
 }
@@ -121,15 +121,14 @@ pub fn rows_of(data: &[u8]) -> Vec<Op> {
 /// expire those keys. Runs until the member stops.
 pub async fn sync(ports: V2Keys) {
     loop {
-        let is_used =
-            ports.observers.v2_stats().is_enabled() || ports.status.shared().v2().has_ttl();
+        let is_used = ports.observers.v2_stats.is_enabled() || ports.status.shared.v2().has_ttl();
         tokio::select! {
             () = executor::next_tick(if is_used { SYNC } else { 2 * SYNC }) => {}
-            () = ports.status.progress().wait_stopping() => return,
+            () = ports.status.progress.wait_stopping() => return,
         }
-        ports.observers.v2_stats().saw_leader(ports.status.progress().leader());
-        let leads = ports.status.progress().leader() == ports.status.member();
-        if leads && ports.status.shared().v2().has_ttl() {
+        ports.observers.v2_stats.saw_leader(ports.status.progress.leader());
+        let leads = ports.status.progress.leader() == ports.status.member;
+        if leads && ports.status.shared.v2().has_ttl() {
             let method = Bytes::from_static(b"SYNC");
             let request = V2Request { method, ..V2Request::default() };
             if let Err(failure) = ports.through_raft(request).await {

@@ -35,6 +35,6 @@ pub fn send(handle: &Handle, mut messages: Vec<Message>) {
             send::snapshot(handle, snapshot);
         }
     }
-    handle.observers().v2_stats().sent(&messages, sink::size_of_message);
-    handle.status().network().send(messages);
+    handle.observers().v2_stats.sent(&messages, sink::size_of_message);
+    handle.status.network.send(messages);
 }

@@ -38,12 +38,12 @@ pub(super) fn snapshot(handle: &Handle, message: Message) {
 /// Passes the transfer to the transport, and feeds it from this thread, which holds the read
 /// transaction.
 fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
-    let flush = || disk::flush(handle.store());
-    let outgoing = Outgoing::open(&**handle.store().backend(), handle.cluster(), flush)?;
+    let flush = || disk::flush(&handle.store);
+    let outgoing = Outgoing::open(&*handle.store.backend, handle.cluster(), flush)?;
     let mut pacer = Pacer::at_rate(PLAN_RATE);
     let image = outgoing.image(&mut |bytes| pacer.pass(handle.progress().stopping(), bytes))?;
     message.snapshot = Some(outgoing.snapshot().clone());
-    let Some(transport) = handle.status().network().transport() else {
+    let Some(transport) = handle.status.network.transport() else {
         return Err(io::ErrorKind::NotConnected.into());
     };
     let (body, feed) = body();
@@ -52,7 +52,7 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let mut pacer = Pacer::over(image.bytes());
     let mut send = |chunk: Bytes| {
         pacer.pass(handle.progress().stopping(), chunk.len());
-        if space::keeper::pins_too_much(handle.store(), outgoing.view()) {
+        if space::keeper::pins_too_much(&handle.store, outgoing.view()) {
             return Err(io::Error::other(TOO_SLOW));
         }
         feed.send(chunk)

@@ -24,7 +24,7 @@ pub(super) fn size_of_message(message: &Message) -> usize {
 impl MemberSink {
     /// Rejects a snapshot message whose database file has not been received.
     fn admit(&self, message: &Message) -> bool {
-        let missing = received::missing(&*self.0.fs, self.0.snap_dir(), message);
+        let missing = received::missing(&*self.0.fs, &self.0.snap_dir, message);
         if let Some(index) = missing {
             tracing::warn!(
                 "snapshot-index" = index.0,
@@ -50,7 +50,7 @@ impl MemberSink {
     fn is_backend_behind(&self) -> bool {
         let limits = self.0.limits();
         let bytes_max = (2 * limits.window_bytes_wait).min(limits.window_bytes_max);
-        self.0.store().window().pending_bytes() > bytes_max
+        self.0.store.window.pending_bytes() > bytes_max
     }
 }
 
@@ -62,7 +62,7 @@ impl Sink for MemberSink {
     fn messages(&self, mut messages: Vec<Message>) -> usize {
         messages.retain(|message| self.admit(message));
         let came = messages.len();
-        self.0.observers().v2_stats().received(&messages, size_of_message);
+        self.0.observers().v2_stats.received(&messages, size_of_message);
         if self.0.progress().peer_bytes() > self.0.limits().peer_bytes_max {
             return came;
         }
@@ -84,7 +84,7 @@ impl Sink for MemberSink {
     }
 
     fn unreachable(&self, id: MemberId) {
-        self.0.observers().v2_stats().failed(id);
+        self.0.observers().v2_stats.failed(id);
         self.0.node_inbox.push_always(NodeEvent::Unreachable(id));
     }
 
@@ -111,7 +111,7 @@ impl Sink for MemberSink {
         _from: MemberId,
         index: RaftIndex,
     ) -> io::Result<Box<dyn SnapshotReceiver>> {
-        let receiver = Receiver::create(&self.0.fs, self.0.snap_dir(), index)?;
+        let receiver = Receiver::create(&self.0.fs, &self.0.snap_dir, index)?;
         Ok(Box::new(Timed { receiver, began: Instant::now(), handle: self.0.clone() }))
     }
 }
@@ -132,7 +132,7 @@ impl SnapshotReceiver for Timed {
         let syncing = Instant::now();
         let _replacing = super::RECEIVED_FILES.lock();
         self.receiver.finish()?;
-        let snapshots = &self.handle.observers().metrics().snapshots;
+        let snapshots = &self.handle.observers().metrics.snapshots;
         snapshots.db_fsync.observe(syncing.elapsed().as_secs_f64());
         snapshots.db_save.observe(self.began.elapsed().as_secs_f64());
         Ok(())

@@ -32,7 +32,7 @@ pub struct Findings {
 /// The findings, the autopilot's flags and the setup of a member.
 pub struct Monitoring {
     flags: Policy,
-    setup: Setup,
+    pub setup: Setup,
     findings: Mutex<Findings>,
 }
 
@@ -45,10 +45,6 @@ impl Monitoring {
             permanent_learners: config.autopilot_permanent_learners().join(","),
         };
         Monitoring { flags, setup: Setup::new(config), findings: Mutex::default() }
-    }
-
-    pub fn setup(&self) -> &Setup {
-        &self.setup
     }
 
     /// Returns the effective autopilot settings: those of the cluster, with this member's flags as

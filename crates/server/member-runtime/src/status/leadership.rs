@@ -16,17 +16,17 @@ pub async fn watch_streams(status: Arc<MemberStatus>) {
     let mut without = 0;
     loop {
         let pause = async {
-            status.progress().wait_leader(|leader| leader == MemberId(0)).await;
-            sleep(status.limits().election_timeout).await;
+            status.progress.wait_leader(|leader| leader == MemberId(0)).await;
+            sleep(status.limits.election_timeout).await;
         };
         tokio::select! {
             () = pause => {}
-            () = status.progress().wait_stopping() => return,
+            () = status.progress.wait_stopping() => return,
         }
-        without = if status.progress().leader() == MemberId(0) { without + 1 } else { 0 };
+        without = if status.progress.leader() == MemberId(0) { without + 1 } else { 0 };
         // Reconnecting costs a client much more than a rejected request, so streams get more time.
         if without >= LEADERLESS_MAX {
-            status.events().leaderless();
+            status.events.leaderless();
         }
     }
 }

@@ -24,14 +24,17 @@ const TICKS_MISSED_MAX: u32 = 3;
 
 /// A member's own view of its state.
 pub struct MemberStatus {
-    member: MemberId,
-    cluster: ClusterId,
-    progress: Progress,
-    shared: Shared,
-    limits: Limits,
-    events: MemberEvents,
-    clock: Clock,
-    network: Connections,
+    pub member: MemberId,
+    pub cluster: ClusterId,
+    /// The leader, term, indexes and sizes.
+    pub progress: Progress,
+    pub shared: Shared,
+    pub limits: Limits,
+    /// The events that streams and monitors wait for.
+    pub events: MemberEvents,
+    /// The monotonic clock, which starts with this member.
+    pub(crate) clock: Clock,
+    pub network: Connections,
 }
 
 impl MemberStatus {
@@ -46,42 +49,6 @@ impl MemberStatus {
         let events = MemberEvents::new(TICKS_MISSED_MAX * limits.heartbeat);
         let (clock, network) = (Clock::start(), Connections::default());
         MemberStatus { member, cluster, progress, shared, limits, events, clock, network }
-    }
-
-    pub fn member(&self) -> MemberId {
-        self.member
-    }
-
-    pub fn cluster(&self) -> ClusterId {
-        self.cluster
-    }
-
-    /// Returns the leader, term, indexes and sizes.
-    pub fn progress(&self) -> &Progress {
-        &self.progress
-    }
-
-    /// Returns the replicated state, for reading.
-    pub fn shared(&self) -> &Shared {
-        &self.shared
-    }
-
-    pub fn limits(&self) -> &Limits {
-        &self.limits
-    }
-
-    /// Returns the events that streams and monitors wait for.
-    pub fn events(&self) -> &MemberEvents {
-        &self.events
-    }
-
-    /// Returns the monotonic clock, which starts with this member.
-    pub(crate) fn clock(&self) -> Clock {
-        self.clock
-    }
-
-    pub fn network(&self) -> &Connections {
-        &self.network
     }
 
     /// Returns since when the given member has been connected, or `None` if it is disconnected.
@@ -160,7 +127,7 @@ impl MemberStatus {
 
     /// Returns a response header with the given revision, or with the current revision if that is 0.
     pub fn header(&self, revision: i64) -> ResponseHeader {
-        let revision = if revision == 0 { self.shared.store().revision() } else { revision };
+        let revision = if revision == 0 { self.shared.store.revision() } else { revision };
         ResponseHeader { revision, ..self.header_without_revision() }
     }
 

@@ -8,11 +8,13 @@ use prometheus::IntCounter;
 
 /// The instrumentation of one member. It only observes: `admission` decides about requests.
 pub struct Observers {
-    metrics: Metrics,
-    tracer: Tracer,
-    v2_stats: V2Stats,
-    usage: Usage,
-    audit: Arc<Audit>,
+    pub metrics: Metrics,
+    /// The tracer, which creates the spans of calls.
+    pub tracer: Tracer,
+    pub v2_stats: V2Stats,
+    /// The accounting of clients and prefixes.
+    pub usage: Usage,
+    pub audit: Arc<Audit>,
     slow_apply: Duration,
 }
 
@@ -27,28 +29,6 @@ impl Observers {
             audit: Arc::new(Audit::new(name)),
             slow_apply,
         }
-    }
-
-    pub fn metrics(&self) -> &Metrics {
-        &self.metrics
-    }
-
-    /// Returns the tracer, which creates the spans of calls.
-    pub fn tracer(&self) -> &Tracer {
-        &self.tracer
-    }
-
-    /// Returns the accounting of clients and prefixes.
-    pub fn usage(&self) -> &Usage {
-        &self.usage
-    }
-
-    pub fn audit(&self) -> &Arc<Audit> {
-        &self.audit
-    }
-
-    pub fn v2_stats(&self) -> &V2Stats {
-        &self.v2_stats
     }
 
     /// Returns the duration above which an apply or a read is logged as slow, and the counter of such

@@ -92,7 +92,7 @@ impl ApplyLoop {
 
     /// Applies entries that were committed together.
     pub(crate) fn apply_batch(&mut self, handle: &Handle, entries: &[Entry]) {
-        if handle.store().disks.take_snapshot_request() {
+        if handle.store.disks.take_snapshot_request() {
             self.applier.request_snapshot();
         }
         self.applier.run(entries, &mut MemberHooks::new(handle, &self.outputs));
@@ -115,23 +115,21 @@ impl ApplyLoop {
             "incoming-leader-snapshot-term" = metadata.term,
             "applying snapshot"
         );
-        handle.observers().metrics().snapshots_applying.inc();
+        handle.observers().metrics.snapshots_applying.inc();
         let had_quotas = !handle.shared().membership().quotas().is_empty();
         let install = || {
             let (done, replaced) = mpsc::channel();
             let mut v2 = crate::operations::v2::rows_of(&snapshot.data);
-            let db = crate::peers::received_path(handle.snap_dir(), at.0);
+            let db = crate::peers::received_path(&handle.snap_dir, at.0);
             v2.extend(crate::peers::member_corrections(&db, snapshot));
             self.outputs.storage.push_always(StorageEvent::Restore { at, v2, done });
             replaced.recv().expect("the storage thread outlives this one")
         };
         let mut hooks = MemberHooks::new(handle, &self.outputs);
-        if let Err(error) =
-            self.applier.restore(at, &**handle.store().backend(), &mut hooks, install)
-        {
+        if let Err(error) = self.applier.restore(at, &*handle.store.backend, &mut hooks, install) {
             fatal("failed to restore the snapshot received from the leader", &error);
         }
-        handle.observers().metrics().snapshots_applying.dec();
+        handle.observers().metrics.snapshots_applying.dec();
         tracing::info!("applied-index" = at.0.0, "applied snapshot");
         if had_quotas && handle.shared().membership().quotas().is_empty() {
             tracing::warn!(
@@ -159,7 +157,7 @@ impl ApplyHooks for MemberHooks<'_> {
     fn context(&mut self, payload: &Payload) -> Context {
         // The lookup takes a lock, so it is skipped for entries whose result does not depend on it.
         let has_waiter = !payload.has_optional_reads()
-            || self.handle.proposer().waiters().waits(payload.request_id());
+            || self.handle.proposer.waiters.waits(payload.request_id());
         let size_in_use = self.handle.progress().db_counted();
         let BatchTime { now_ms, unix_ns, .. } = self.time;
         Context { now_ms, has_waiter, size_in_use, unix_ns }
@@ -167,17 +165,17 @@ impl ApplyHooks for MemberHooks<'_> {
 
     fn observe(&mut self, entry: &Entry, kind: Option<RequestKind>, applied: &Applied) {
         let took = self.time.lap();
-        self.handle.store().reversible().activity().inspect(|it| it.add_entry(entry.data.len()));
+        self.handle.store.reversible.activity().inspect(|it| it.add_entry(entry.data.len()));
         if let Some(kind) = kind {
             let observers = self.handle.observers();
-            observers.audit().applied(applied, observers.usage());
-            record_metrics(observers.metrics(), kind, applied, took);
+            observers.audit.applied(applied, &observers.usage);
+            record_metrics(&observers.metrics, kind, applied, took);
             warn_if_slow_or_failed(self.handle, entry, applied, took);
         }
     }
 
     fn buffer_ops(&mut self, ops: Vec<Op>, at: At) {
-        self.handle.store().window().append(ops, at, self.handle.shared().store().revision());
+        self.handle.store.window.append(ops, at, self.handle.shared().store.revision());
         storage_loop::appended(self.handle, &self.outputs.storage);
     }
 
@@ -190,33 +188,31 @@ impl ApplyHooks for MemberHooks<'_> {
             }
             Effect::LeaderElected { term } => {
                 promote_lessor(handle, term);
-                handle.status().events().first_commit();
+                handle.status.events.first_commit();
             }
             Effect::RaiseNoSpace => {
                 let handle = handle.clone();
                 self.outputs.tasks.spawn(async move {
-                    crate::disk::space::keeper::raise_no_space(handle.store()).await
+                    crate::disk::space::keeper::raise_no_space(&handle.store).await
                 });
             }
             Effect::ClusterVersion { version, last } => {
                 log_cluster_version(handle, version, last);
-                handle.store().reversible().activity().inspect(|it| it.add_change());
-                handle.status().events().cluster_version();
+                handle.store.reversible.activity().inspect(|it| it.add_change());
+                handle.status.events.cluster_version();
             }
             Effect::UnknownRequest => tracing::warn!("skipped a Raft entry of unknown type"),
-            Effect::AddPeer { id, peer_urls } => handle.status().network().add(id, &peer_urls),
-            Effect::UpdatePeer { id, peer_urls } => {
-                handle.status().network().update(id, &peer_urls)
-            }
-            Effect::RemovePeer(id) => handle.status().network().remove(id),
+            Effect::AddPeer { id, peer_urls } => handle.status.network.add(id, &peer_urls),
+            Effect::UpdatePeer { id, peer_urls } => handle.status.network.update(id, &peer_urls),
+            Effect::RemovePeer(id) => handle.status.network.remove(id),
             Effect::RemovedSelf => super::node_loop::announce_removal(handle),
         }
     }
 
     fn members_replaced(&mut self) {
-        self.handle.store().reversible().activity().inspect(|it| it.add_change());
+        self.handle.store.reversible.activity().inspect(|it| it.add_change());
         let membership = self.handle.shared().membership().clone();
-        self.handle.status().network().replace_all(self.handle.member(), membership.members());
+        self.handle.status.network.replace_all(self.handle.member(), membership.members());
     }
 
     fn set_applied(&mut self, index: RaftIndex) {
@@ -231,29 +227,29 @@ impl ApplyHooks for MemberHooks<'_> {
 
     fn notify_watchers(&mut self, changes: Vec<Changes>) {
         let handle = self.handle;
-        let (backlog, inbox) = (&handle.watch_backlog, handle.watch());
-        if !backlog.try_deliver(inbox, &changes, handle.shared().store(), &handle.watch_stats) {
+        let (backlog, inbox) = (&handle.watch_backlog, &handle.watch);
+        if !backlog.try_deliver(inbox, &changes, &handle.shared().store, &handle.watch_stats) {
             backlog.hand_over(inbox, changes, handle.limits().watch_backlog_bytes_max);
         }
     }
 
     fn respond(&mut self, results: impl ExactSizeIterator<Item = RequestResult>) {
         self.handle
-            .proposer()
-            .waiters()
+            .proposer
+            .waiters
             .deliver(results.map(|(id, result)| (id, result.map_err(Into::into))));
     }
 
     fn create_snapshot(&mut self, at: At) {
         let began = Instant::now();
         let snapshot = member_core::snapshots::cut(self.handle.shared(), at);
-        self.handle.observers().metrics().snapshots.marshal.observe(began.elapsed().as_secs_f64());
+        self.handle.observers().metrics.snapshots.marshal.observe(began.elapsed().as_secs_f64());
         self.handle.node_inbox.push_quietly(NodeEvent::SnapshotCreated(snapshot));
         storage_loop::request_commit(self.handle, &self.outputs.storage, Urgency::Prompt);
     }
 
     fn history_replaced(&mut self) {
-        self.handle.watch().push_always(WatchCommand::Lagged);
+        self.handle.watch.push_always(WatchCommand::Lagged);
     }
 }
 
@@ -267,7 +263,7 @@ struct BatchTime {
 
 impl BatchTime {
     fn now(handle: &Handle) -> BatchTime {
-        let (now_ms, unix_ns) = (handle.status().clock().now_ms(), clock::unix_ns());
+        let (now_ms, unix_ns) = (handle.status.clock.now_ms(), clock::unix_ns());
         BatchTime { now_ms, unix_ns, last: Instant::now() }
     }
 
@@ -372,10 +368,10 @@ fn size_text(result: &Result<Response, ApplyError>) -> String {
 fn promote_lessor(handle: &Handle, term: Term) {
     let extend =
         member_core::renewals::extension_ms(handle.limits().election_timeout.as_millis() as u64);
-    let now = handle.status().clock().now_ms();
+    let now = handle.status.clock.now_ms();
     // The check is made under the lock, because the node thread publishes a new leader before it takes
     // the lock to demote. The term is read last, because it is published before the leader.
-    let mut lessor = handle.shared().lessor().lock();
+    let mut lessor = handle.shared().lessor.lock();
     if handle.progress().leader() == handle.member() && handle.progress().term() == term {
         lessor.promote(term, extend, now);
     }

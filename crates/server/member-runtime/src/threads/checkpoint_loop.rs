@@ -41,7 +41,7 @@ fn on<const THREADS: usize>(work: &(dyn Fn() + Sync)) {
 
 /// Runs until the sender of `ended` is dropped.
 pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
-    let store = handle.shared().store();
+    let store = &handle.shared().store;
     match store.origin() {
         Origin::Rows => {}
         Origin::Refused(error) => {
@@ -51,12 +51,12 @@ pub(crate) fn run(handle: &Handle, ended: &mpsc::Receiver<()>) {
             tracing::info!(revision, added, removed, "restored the index from its checkpoint");
         }
     }
-    let dir = dir(&handle.fs, handle.snap_dir(), handle.limits().cpus);
+    let dir = dir(&handle.fs, &handle.snap_dir, handle.limits().cpus);
     let mut checkpointer = Checkpointer::new(store, dir, CheckpointRules::default());
     let mut pause = Duration::ZERO;
     while ended.recv_timeout(pause) == Err(mpsc::RecvTimeoutError::Timeout) {
         let began = Instant::now();
-        let free_bytes = free_disk_space(handle.snap_dir()).unwrap_or(u64::MAX);
+        let free_bytes = free_disk_space(&handle.snap_dir).unwrap_or(u64::MAX);
         let step = checkpointer.step(store, free_bytes).unwrap_or_else(|error| {
             tracing::warn!(%error, "disabled the index checkpoint; the next start will rebuild the index from all \
                  revisions");

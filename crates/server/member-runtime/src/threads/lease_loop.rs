@@ -23,13 +23,13 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 pub async fn run(handle: Handle) {
     let permits = Arc::new(Semaphore::new(handle.limits().lease_revokes_max));
     loop {
-        let has_leases = handle.shared().lessor().lock().count() > 0;
+        let has_leases = handle.shared().lessor.lock().count() > 0;
         tokio::select! {
             () = executor::next_tick(if has_leases { INTERVAL } else { IDLE_INTERVAL }) => {}
             () = handle.progress().wait_stopping() => return,
         }
         let mut actions = Vec::new();
-        let now = handle.status().clock().now_ms();
+        let now = handle.status.clock.now_ms();
         // The actions are valid only in the lessor's term, so they are dropped after a leader
         // change.
         let Some(term) = tick(&handle, now, &mut actions) else { continue };
@@ -50,7 +50,7 @@ pub async fn run(handle: Handle) {
 
 /// Collects the lessor's due actions, and returns the term in which it is the primary.
 fn tick(handle: &Handle, now: u64, actions: &mut Vec<LeaseAction>) -> Option<Term> {
-    let mut lessor = handle.shared().lessor().lock();
+    let mut lessor = handle.shared().lessor.lock();
     let term = lessor.primary_term()?;
     lessor.handle_tick(now, actions);
     Some(term)
@@ -59,11 +59,11 @@ fn tick(handle: &Handle, now: u64, actions: &mut Vec<LeaseAction>) -> Option<Ter
 /// Records remaining times, and lets the leases be renewed again once the outcome is known.
 async fn checkpoint(handle: Handle, checkpoints: Vec<LeaseCheckpoint>, term: Term) {
     let ids: Vec<LeaseId> = checkpoints.iter().map(|it| LeaseId(it.id)).collect();
-    let lessor = handle.shared().lessor();
+    let lessor = &handle.shared().lessor;
     let propose = |checkpoints| {
         let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints });
         let request = InternalRaftRequest { lease_checkpoint, ..Default::default() };
-        handle.auth().propose_as_leader(request, term)
+        handle.auth.propose_as_leader(request, term)
     };
     if let Err(failure) = propose(checkpoints).await {
         tracing::warn!(error = %failure.message(), "failed to checkpoint leases");
@@ -82,7 +82,7 @@ async fn checkpoint(handle: Handle, checkpoints: Vec<LeaseCheckpoint>, term: Ter
 /// Revokes expired leases with bounded concurrency. The lease task continues meanwhile, and the
 /// lessor does not report these leases again for a while.
 async fn revoke_all(handle: Handle, ids: Vec<LeaseId>, term: Term, permits: Arc<Semaphore>) {
-    if !handle.reader().ensure_leadership().await {
+    if !handle.reader.ensure_leadership().await {
         tracing::warn!(
             "skipped revoking expired leases because this member is no longer the leader"
         );
@@ -107,8 +107,8 @@ async fn revoke_all(handle: Handle, ids: Vec<LeaseId>, term: Term, permits: Arc<
 async fn revoke(handle: &Handle, id: LeaseId, term: Term) {
     let lease_revoke = Some(LeaseRevokeRequest { id: id.0 });
     let request = InternalRaftRequest { lease_revoke, ..Default::default() };
-    match handle.auth().propose_as_leader(request, term).await {
-        Ok(_) => handle.observers().metrics().lease_expired.inc(),
+    match handle.auth.propose_as_leader(request, term).await {
+        Ok(_) => handle.observers().metrics.lease_expired.inc(),
         Err(failure) if failure.is(Error::LeaseNotFound) => {}
         Err(failure) => {
             tracing::warn!(lease = %id, error = %failure.message(), "failed to revoke lease");

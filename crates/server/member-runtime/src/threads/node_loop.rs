@@ -51,7 +51,7 @@ impl NodeLoop {
     /// third of them. By Little's law, collecting it costs a third of the latency that clients see
     /// anyway, and it saves most syncs and wake-ups.
     fn gather(handle: &Handle) -> Gather {
-        let pending = handle.proposer().pending();
+        let pending = handle.proposer.pending();
         if pending >= handle.limits().batch_pending_min {
             return Gather::For(pending / 3, handle.limits().batch_linger);
         }
@@ -81,7 +81,7 @@ impl NodeLoop {
             let node = slot.as_mut().expect("only this thread takes the node");
             let now = Instant::now();
             if now >= next_tick {
-                executor::guard(|| node.tick(handle, now, handle.status().clock().now_ms()));
+                executor::guard(|| node.tick(handle, now, handle.status.clock.now_ms()));
                 // Missed ticks are not repeated, because that would shorten Raft's timeouts.
                 next_tick = now + node.tick;
             }
@@ -100,7 +100,7 @@ impl NodeLoop {
 
     /// Passes events to Raft, and executes the jobs that follow from them.
     pub(super) fn run_events(&mut self, handle: &Handle, events: impl Iterator<Item = NodeEvent>) {
-        let now_ms = handle.status().clock().now_ms();
+        let now_ms = handle.status.clock.now_ms();
         events.for_each(|event| self.on_event(handle, event, now_ms));
         let Ok(()) = self.consensus.settle(now_ms, &mut self.workers);
     }
@@ -108,7 +108,7 @@ impl NodeLoop {
     /// Returns when this thread must look for work that is due. It never sleeps longer than a commit index
     /// may stay buffered, because a stand-in can commit entries meanwhile.
     fn due_at(&self, handle: &Handle) -> Instant {
-        let due_in_ms = self.consensus.due_in_ms(handle.status().clock().now_ms());
+        let due_in_ms = self.consensus.due_in_ms(handle.status.clock.now_ms());
         let ms = due_in_ms.map_or(COMMIT_SYNC_MS, |ms| ms.min(COMMIT_SYNC_MS));
         Instant::now() + Duration::from_millis(ms)
     }
@@ -116,10 +116,9 @@ impl NodeLoop {
     fn tick(&mut self, handle: &Handle, now: Instant, now_ms: u64) {
         // This comes first, because the tick may make a late leader step down.
         self.warn_of_late_heartbeats(handle, now);
-        let (status, store) = (handle.status(), handle.store());
-        let is_serving = status.progress().is_ready() && !status.progress().stopping();
-        let works =
-            is_serving && store.disks.is_usable() && store.corrupt_rows().reason().is_none();
+        let (status, store) = (&handle.status, &handle.store);
+        let is_serving = status.progress.is_ready() && !status.progress.stopping();
+        let works = is_serving && store.disks.is_usable() && store.corrupt_rows.reason().is_none();
         self.consensus.set_health(works, |member| status.active_since(member).is_some());
         match self.consensus.tick(now_ms) {
             Ticked::Passed => {}
@@ -136,7 +135,7 @@ impl NodeLoop {
             }
             Ticked::Skipped => return,
         }
-        handle.status().events().ticked(now_ms);
+        handle.status.events.ticked(now_ms);
     }
 
     /// Warns if this leader's heartbeats are late, because the followers may start an election.
@@ -146,7 +145,7 @@ impl NodeLoop {
         if let Some(exceeded) = late {
             let peers = self.consensus.node().peers();
             for peer in peers.into_iter().filter(|peer| peer.id != handle.member()) {
-                handle.observers().metrics().heartbeats_late.inc();
+                handle.observers().metrics.heartbeats_late.inc();
                 tracing::warn!(
                     to = %peer.id,
                     "heartbeat-interval" = %GoDuration::from(self.tick),
@@ -169,7 +168,7 @@ impl NodeLoop {
                         if is_outdated(&data, self.consensus.node(), handle.shared(), now_ms) =>
                     {
                         let failure = api::error::Error::LeaseNotFound.into();
-                        return handle.proposer().waiters().deliver([(id, Err(failure))]);
+                        return handle.proposer.waiters.deliver([(id, Err(failure))]);
                     }
                     Some(term) => Input::ProposeAsLeader { ticket: id, data, term },
                 }
@@ -267,10 +266,10 @@ impl JobRunner for Workers {
             Job::Term(term) => handle.progress().set_term(term),
             Job::Leader(leader, _) => leader_changed(handle, leader),
             Job::ServesReads(serves) => handle.progress().set_serves_reads(serves),
-            Job::ReadReady(id, index) => handle.reader().confirm(id, index),
+            Job::ReadReady(id, index) => handle.reader.confirm(id, index),
             Job::Dropped(ticket) => {
                 let failure = api::error::Error::TooManyRequests.into();
-                handle.proposer().waiters().deliver([(ticket, Err(failure))]);
+                handle.proposer.waiters.deliver([(ticket, Err(failure))]);
             }
             Job::Refused(_, Refusal::LogLost) => fatal(
                 "the data directory of this member was lost or replaced",
@@ -346,18 +345,18 @@ pub(super) fn announce_removal(handle: &Handle) {
 fn leader_changed(handle: &Handle, leader: MemberId) {
     let before = handle.progress().leader();
     let leads = leader == handle.member();
-    handle.progress().set_leader(leader, leads.then(|| handle.status().clock().now_ms()));
+    handle.progress().set_leader(leader, leads.then(|| handle.status.clock.now_ms()));
     if leader == before {
         return;
     }
     if leader.0 != 0 {
-        handle.observers().metrics().leader_changes.inc();
+        handle.observers().metrics.leader_changes.inc();
     }
     log_leader_change(handle, before, leader);
     // The apply thread may hold this lock for long, so only a former leader takes it. A stand-in never
     // gets here with that role, because it declines the events that end a leadership.
     if before == handle.member() {
-        handle.shared().lessor().lock().demote();
+        handle.shared().lessor.lock().demote();
     }
 }
 

@@ -53,7 +53,7 @@ impl Outlet {
     pub fn new(limit: usize) -> (Arc<Outlet>, mpsc::Receiver<Item>) {
         let (queue, receiver) = mpsc::channel(limit);
         let (bytes, full) = (AtomicUsize::new(0), AtomicBool::new(false));
-        let connection = calls::note(|call| call.connection().clone());
+        let connection = calls::note(|call| call.connection.clone());
         let (charged, wanted) = (AtomicUsize::new(0), AtomicUsize::new(0));
         (Arc::new(Outlet { queue, bytes, full, connection, charged, wanted }), receiver)
     }

@@ -53,7 +53,7 @@ pub(crate) enum StorageEvent {
 
 /// Schedules the commit of entries that were just added to the window, and counts their size.
 pub(crate) fn appended(handle: &Handle, inbox: &Inbox<StorageEvent>) {
-    let (queued, growth) = handle.store().window().queued();
+    let (queued, growth) = handle.store.window.queued();
     handle.progress().set_db_growth(growth);
     request_commit(handle, inbox, handle.limits().commits.urgency(queued));
 }
@@ -67,7 +67,7 @@ pub(crate) fn request_commit(handle: &Handle, inbox: &Inbox<StorageEvent>, urgen
 
 /// Runs until [`StorageEvent::Stop`].
 pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
-    let (rule, now_ms) = (&handle.limits().commits, || handle.status().clock().now_ms());
+    let (rule, now_ms) = (&handle.limits().commits, || handle.status.clock.now_ms());
     let (mut batch, mut schedule) = (Vec::new(), Schedule::default());
     let mut step_at = first_step(handle);
     let mut pace = Pace::new(handle.limits().compaction_batch, handle.limits().compaction_pause);
@@ -77,7 +77,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
         let flush_at = wait_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms)));
         inbox.drain([Some(look_at), flush_at, step_at].into_iter().flatten().min(), &mut batch);
         if is_due(Some(look_at)) {
-            refresh_size(handle.store());
+            refresh_size(&handle.store);
             look_at = Instant::now() + IDLE_LOOK;
         }
         let mut stop = false;
@@ -99,7 +99,7 @@ pub(crate) fn run(handle: &Handle, inbox: &Arc<Inbox<StorageEvent>>) {
             }
         }
         if schedule.take_due(rule, now_ms()) || stop {
-            flush(handle.store());
+            flush(&handle.store);
             look_at = Instant::now() + IDLE_LOOK;
         }
         if stop {
@@ -118,34 +118,34 @@ fn is_due(at: Option<Instant>) -> bool {
 /// Returns when to take the first step of a compaction, if one is queued.
 fn first_step(handle: &Handle) -> Option<Instant> {
     let pause = handle.limits().compaction_pause.unwrap_or_default();
-    handle.shared().store().compacting().map(|_| Instant::now() + pause)
+    handle.shared().store.compacting().map(|_| Instant::now() + pause)
 }
 
 /// Takes one step of the oldest compaction and commits what it removes. Returns when to take the next
 /// step, if any compaction is left.
 fn compaction_step(handle: &Handle, pace: &mut Pace) -> Option<Instant> {
     // The commit includes what clients have written, which takes up to twice its size in pages.
-    let of_clients = 2 * handle.store().window().pending_bytes() as u64;
+    let of_clients = 2 * handle.store.window.pending_bytes() as u64;
     let began = Instant::now();
-    let step = parts(handle.store()).compact(handle.limits().compaction_batch, pace.deletions());
+    let step = parts(&handle.store).compact(handle.limits().compaction_batch, pace.deletions());
     let mut step = step.unwrap_or_else(|error| fatal("failed to compact the backend", &error))?;
-    let first = *handle.observers().metrics().compaction_began.lock().get_or_insert(began);
-    let written = if step.must_flush { bytes_written_by(|| flush(handle.store())) } else { 0 };
-    count_step(&handle.observers().metrics().compactions, began, step.removed);
+    let first = *handle.observers().metrics.compaction_began.lock().get_or_insert(began);
+    let written = if step.must_flush { bytes_written_by(|| flush(&handle.store)) } else { 0 };
+    count_step(&handle.observers().metrics.compactions, began, step.removed);
     if let Some(revision) = step.finished {
-        *handle.observers().metrics().compaction_began.lock() = None;
+        *handle.observers().metrics.compaction_began.lock() = None;
         let took = first.elapsed();
-        handle.observers().metrics().compactions.total.observe(took.as_secs_f64() * 1000.0);
-        handle.store().compactions.finish(revision);
+        handle.observers().metrics.compactions.total.observe(took.as_secs_f64() * 1000.0);
+        handle.store.compactions.finish(revision);
         tracing::info!(
             "compact-revision" = revision,
             took = %config::GoDuration::from(took),
             "finished scheduled compaction"
         );
     }
-    step.is_behind |= space::keeper::is_space_scarce(handle.store());
+    step.is_behind |= space::keeper::is_space_scarce(&handle.store);
     let pause = pace.after(&step, began.elapsed(), written.saturating_sub(of_clients));
-    handle.shared().store().compacting().map(|_| Instant::now() + pause)
+    handle.shared().store.compacting().map(|_| Instant::now() + pause)
 }
 
 /// Runs `work` and returns the bytes that it passed to write calls, which LMDB does not report. The result
@@ -170,7 +170,7 @@ fn count_step(compactions: &Compactions, began: Instant, removed: usize) {
 /// thread waits for this and the window is locked.
 fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId, Bytes)> {
     let (index, term) = at;
-    let path = received::received_path(handle.snap_dir(), index);
+    let path = received::received_path(&handle.snap_dir, index);
     tracing::info!(path = %path.display(), "snapshot-index" = index.0, "restoring the backend from a snapshot");
     let broken = |error: &dyn std::fmt::Display| -> ! {
         fatal(&format!("failed to read the snapshot {}", path.display()), error)
@@ -181,22 +181,22 @@ fn restore(handle: &Handle, at: (RaftIndex, Term), v2: Vec<Op>) -> Vec<(LeaseId,
     let bytes = std::fs::metadata(&path).map_or(0, |file| file.len());
     let mut pacer = Pacer::over(bytes);
     let imported = backend::image::import(&db).inspect(|op| {
-        handle.store().disks.store_pulse.beat();
+        handle.store.disks.store_pulse.beat();
         pacer.pass(handle.progress().stopping(), op.as_ref().map_or(0, Op::bytes));
     });
-    let store = handle.shared().store();
+    let store = &handle.shared().store;
     // The window is discarded along with its scheduled flush, so later writes must schedule a new one.
     handle.progress().disarm_flush();
-    let replaced = parts(handle.store()).install(at, imported, v2);
+    let replaced = parts(&handle.store).install(at, imported, v2);
     let replaced = replaced.unwrap_or_else(|error| broken(&error));
     if replaced.unfinished_compaction.is_none() {
-        handle.store().compactions.finish(store.compact_revision());
+        handle.store.compactions.finish(store.compact_revision());
     }
-    if !handle.store().reversible().is_holding() {
-        snapshots::remove_covered(handle.snap_dir(), index);
+    if !handle.store.reversible.is_holding() {
+        snapshots::remove_covered(&handle.snap_dir, index);
     }
-    handle.store().corrupt_rows().forget();
-    measure(handle.store(), true);
+    handle.store.corrupt_rows.forget();
+    measure(&handle.store, true);
     let event = NodeEvent::Flushed { index, term };
     handle.node_inbox.push_quietly(event);
     tracing::info!(

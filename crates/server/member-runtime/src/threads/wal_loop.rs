@@ -57,7 +57,7 @@ impl WalLoop {
     pub(crate) fn new(handle: &Handle, wal: Wal) -> WalLoop {
         let keep =
             Keep { segments: handle.limits().wals_max, snapshots: handle.limits().snapshots_max };
-        let writer = WalWriter::new(wal, handle.fs.clone(), handle.snap_dir().to_owned(), keep);
+        let writer = WalWriter::new(wal, handle.fs.clone(), handle.snap_dir.to_owned(), keep);
         WalLoop { writer, segment_began_at: 0, segments_cut: 0, awaits_snapshot: false }
     }
 
@@ -76,7 +76,7 @@ impl WalLoop {
                 WalStep::SnapshotFileWritten | WalStep::SnapshotRecorded => {}
                 WalStep::Released(index, purged) => {
                     // The backend has passed this index, so snapshots received earlier are obsolete.
-                    snapshots::remove_covered(handle.snap_dir(), index);
+                    snapshots::remove_covered(&handle.snap_dir, index);
                     finish_purge(purged);
                 }
                 WalStep::Restored(_, purged, signal) => {
@@ -99,25 +99,25 @@ impl WalLoop {
         let writer = &mut self.writer;
         let syncs = writer.stats().syncs;
         let began = Instant::now();
-        let done = handle.store().disks.log_pulse.during(|| writer.step(jobs));
+        let done = handle.store.disks.log_pulse.during(|| writer.step(jobs));
         let done = done.unwrap_or_else(|failed| fatal(failed.what, &failed.error));
         let elapsed = began.elapsed();
         let took = elapsed.as_secs_f64();
         // The sync of a commit index alone has no result.
         if matches!(done, None | Some(WalStep::Persisted { .. })) && writer.stats().syncs > syncs {
             warn_of_sync(elapsed);
-            handle.observers().metrics().wal_fsync.observe(took);
+            handle.observers().metrics.wal_fsync.observe(took);
         }
         let done = done?;
         match &done {
             WalStep::Persisted { bytes, .. } => {
                 handle.progress().remove_unsynced(*bytes);
-                handle.observers().metrics().store.wal_write.observe(took);
-                handle.observers().metrics().wal_bytes.set(writer.stats().bytes as i64);
+                handle.observers().metrics.store.wal_write.observe(took);
+                handle.observers().metrics.wal_bytes.set(writer.stats().bytes as i64);
             }
             WalStep::SnapshotFileWritten => {
-                handle.observers().metrics().snapshots.save.observe(took);
-                handle.observers().metrics().snapshots.fsync.observe(took);
+                handle.observers().metrics.snapshots.save.observe(took);
+                handle.observers().metrics.snapshots.fsync.observe(took);
             }
             WalStep::SnapshotRecorded | WalStep::Released(..) | WalStep::Restored(..) => {}
         }
@@ -126,7 +126,7 @@ impl WalLoop {
 
     /// Keeps the WAL small while its disk is low on space.
     fn follow_free_space(&mut self, handle: &Handle) {
-        let disks = &handle.store().disks;
+        let disks = &handle.store.disks;
         let is_low = disks.is_wal_disk_low();
         if is_low != self.writer.is_shrunk() {
             let size =

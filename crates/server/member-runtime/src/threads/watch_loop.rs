@@ -26,7 +26,7 @@ use crate::{common::fatal, handle::Handle};
 const MEMORY_RETRY: Duration = Duration::from_millis(20);
 
 fn history(handle: &Handle) -> StoreHistory<'_> {
-    super::backlog::history(handle.shared().store())
+    super::backlog::history(&handle.shared().store)
 }
 
 /// Returns whether the history could not be read because rows are corrupt.
@@ -64,13 +64,13 @@ pub(crate) fn run(handle: &Handle) {
 
     handle
         .watch_backlog
-        .open(handle.shared().store().revision(), handle.limits().client_memory_bytes);
+        .open(handle.shared().store.revision(), handle.limits().client_memory_bytes);
     let _close = Close(handle);
     let mut timers =
         Timers { ticks: BTreeSet::new(), tick_of: BTreeMap::new(), retry_at: Instant::now() };
     let (mut batch, mut deadline) = (Vec::new(), None);
     loop {
-        handle.watch().drain(deadline, &mut batch);
+        handle.watch.drain(deadline, &mut batch);
         let mut watchers = handle.watch_backlog.lock();
         let Watchers { hub, outlets } = watchers.as_mut().expect("the hub was created above");
         let mut watch = WatchLoop { handle, hub, outlets, timers: &mut timers };

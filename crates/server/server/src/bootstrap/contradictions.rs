@@ -9,7 +9,7 @@ const CATCH_UP: Duration = Duration::from_secs(10);
 
 /// Logs each contradiction once.
 pub(crate) async fn warn(handle: Handle) {
-    let setup = handle.monitoring().setup();
+    let setup = &handle.monitoring.setup;
     let _late = tokio::time::timeout(CATCH_UP, handle.progress().wait_ready()).await;
     let conflict = setup.peer_url_conflict(&handle.shared().membership(), handle.member());
     if let Some([advertised, stored]) = conflict {

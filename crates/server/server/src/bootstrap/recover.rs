@@ -74,7 +74,7 @@ pub(super) fn recover(
             .context("failed to load the backend")?;
     let pair = pairing::Pair {
         applied: (applied, applied_term),
-        has_revisions: machine.shared().store().revision() > 1,
+        has_revisions: machine.shared().store.revision() > 1,
         snapshot: at.index,
         start: log.start,
         entries: &entries,

@@ -89,7 +89,7 @@ async fn changes_of_members_are_refused_for_etcds_reasons() {
     let leader = rig.leader().await;
     let follower = rig.follower().await;
     for number in [leader, follower] {
-        let is_missed = || rig.handle(number).status().active_since(stopped_id).is_none();
+        let is_missed = || rig.handle(number).status.active_since(stopped_id).is_none();
         eventually("the stopped member is missed", is_missed).await;
         let client = rig.client(number).await;
         let add = |url: &str, is_learner| {
@@ -162,7 +162,7 @@ async fn a_learner_serves_few_requests_until_it_is_promoted() {
     .await;
     assert!(promoted.members.iter().all(|member| !member.is_learner));
     refused(rig.client(follower).await.member_promote(promote).await, Error::MemberNotLearner);
-    eventually("the new voter reads", || !rig.handle(3).status().is_learner()).await;
+    eventually("the new voter reads", || !rig.handle(3).status.is_learner()).await;
     assert!(read(false).await.is_ok());
     rig.end().await;
 }
@@ -223,7 +223,7 @@ async fn a_downgrade_lowers_the_version_until_it_is_cancelled() {
         let text = |version: Option<::membership::Version>| version.map(|v| v.to_string());
         (
             text(cluster).unwrap_or_default(),
-            text(storage::version(handle.store()).unwrap()).unwrap_or_default(),
+            text(storage::version(&handle.store).unwrap()).unwrap_or_default(),
         )
     };
     let all_at = |version: &str| {
@@ -263,7 +263,7 @@ async fn auto_compaction_removes_old_revisions() {
     for value in ["1", "2", "3"] {
         rig.put(1, "a", value).await;
     }
-    let compacted = |number: usize| rig.handle(number).shared().store().compact_revision();
+    let compacted = |number: usize| rig.handle(number).shared().store.compact_revision();
     eventually("both members have compacted", || compacted(1) == 4 && compacted(2) == 4).await;
     rig.end().await;
 }

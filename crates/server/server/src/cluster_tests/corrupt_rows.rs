@@ -35,10 +35,10 @@ async fn a_corrupt_row_fails_its_readers_and_not_the_member() {
     rig.wait_ready().await;
     let handle = rig.handle(1).clone();
     let recorded =
-        || storage::version(handle.store()).unwrap().is_some_and(|version| version.minor == 7);
+        || storage::version(&handle.store).unwrap().is_some_and(|version| version.minor == 7);
     eventually("the store has its version", recorded).await;
     rig.put(1, "k", "1").await;
-    disk::flush(handle.store());
+    disk::flush(&handle.store);
     rig.corrupt_after(1, b"storageVersion");
 
     let caller = member_runtime::auth::Caller::default();
@@ -51,8 +51,7 @@ async fn a_corrupt_row_fails_its_readers_and_not_the_member() {
     let version = rig.ask(1, Method::GET, "/version", b"").await.text();
     assert!(version.contains(r#""storage":"unknown""#), "{version}");
     // The periodic tasks also read the row.
-    eventually("the corruption is reported", || handle.store().corrupt_rows().reason().is_some())
-        .await;
+    eventually("the corruption is reported", || handle.store.corrupt_rows.reason().is_some()).await;
     rig.put(1, "k", "2").await;
     assert_eq!(rig.value(1, "k").as_deref(), Some("2"));
     drop(handle);

@@ -66,7 +66,7 @@ async fn the_leader_finds_a_follower_that_differs() {
     })
     .await;
     let request = put_request("b", "");
-    let failure = rig.handle(others[0]).proposer().propose(request).await.unwrap_err();
+    let failure = rig.handle(others[0]).proposer.propose(request).await.unwrap_err();
     assert_eq!(failure, api::error::Error::Corrupt.into());
     rig.end().await;
 }
@@ -83,7 +83,7 @@ async fn hashes_of_compactions_show_the_minority() {
     let id = rig.handle(corrupt).member().0;
     let compaction = Some(CompactionRequest { revision: 3, physical: false });
     let request = InternalRaftRequest { compaction, ..InternalRaftRequest::default() };
-    rig.handle(corrupt).proposer().propose(request).await.unwrap();
+    rig.handle(corrupt).proposer.propose(request).await.unwrap();
     eventually("all members have the CORRUPT alarm", || {
         rig.numbers().iter().all(|number| rig.corrupt_members(*number) == [id])
     })

@@ -20,8 +20,7 @@ async fn the_majority_continues_without_its_leader() {
     // An isolated leader steps down, and serves no linearizable reads.
     eventually("the old leader gives up", || rig.handle(old).progress().leader() == MemberId(0))
         .await;
-    let read =
-        tokio::time::timeout(Duration::from_secs(1), rig.handle(old).reader().linearizable());
+    let read = tokio::time::timeout(Duration::from_secs(1), rig.handle(old).reader.linearizable());
     assert!(!matches!(read.await, Ok(Ok(()))));
     assert_eq!(rig.value(old, "b"), None);
     rig.rejoin(old);
@@ -52,7 +51,7 @@ async fn leadership_is_transferred_to_the_target() {
     let rig = Rig::started(3).await;
     let (leader, follower) = (rig.leader().await, rig.follower().await);
     let target = rig.handle(follower).member();
-    rig.handle(leader).proposer().transfer_leader(target, PATIENCE).await.unwrap();
+    rig.handle(leader).proposer.transfer_leader(target, PATIENCE).await.unwrap();
     assert_eq!(rig.leader().await, follower);
     rig.put(leader, "a", "1").await;
     rig.assert_equal().await;

@@ -101,7 +101,7 @@ async fn a_list_of_compressed_plain_and_recent_values_is_what_one_read_returns()
     for number in (0..KEYS).step_by(20) {
         rig.put(1, &format!("k{number}"), "recent").await;
     }
-    let store = rig.handle(1).shared().store().clone();
+    let store = rig.handle(1).shared().store.clone();
     let mut meter = mvcc::Meter::up_to(usize::MAX);
     let mut cursor = store.cursor(&(&all()).into(), &mut meter).unwrap().unwrap();
     let page = cursor.read(&store, usize::MAX, &mut meter).unwrap();

@@ -33,7 +33,7 @@ async fn with_root() -> Rig {
         InternalRaftRequest { auth_user_grant_role: Some(grant), ..none() },
         InternalRaftRequest { auth_enable: Some(AuthEnableRequest {}), ..none() },
     ] {
-        rig.handle(1).proposer().propose(request).await.unwrap();
+        rig.handle(1).proposer.propose(request).await.unwrap();
     }
     rig
 }
@@ -43,25 +43,25 @@ async fn concurrent_logins_are_limited_and_all_complete() {
     let rig = with_root().await;
     let logins = u32::try_from(LOGINS_AT_ONCE_MAX).unwrap();
     let handle = rig.handle(1).clone();
-    let turns = handle.auth().logins().acquire_many(logins).await.unwrap();
+    let turns = handle.auth.logins.acquire_many(logins).await.unwrap();
     let mut waiting = tokio::task::JoinSet::new();
     for _ in 0..4 * LOGINS_AT_ONCE_MAX {
         let handle = handle.clone();
         waiting.spawn(async move {
             let request = AuthenticateRequest { name: "root".into(), password: "r".into() };
-            handle.auth().authenticate(request).await
+            handle.auth.authenticate(request).await
         });
     }
     // While all permits are taken, no login completes, but other requests do.
     for _ in 0..10 {
-        handle.reader().linearizable().await.unwrap();
+        handle.reader.linearizable().await.unwrap();
     }
     assert!(waiting.try_join_next().is_none());
     drop(turns);
     while let Some(login) = waiting.join_next().await {
         assert!(!login.unwrap().unwrap().token.is_empty());
     }
-    assert_eq!(handle.auth().logins().available_permits(), LOGINS_AT_ONCE_MAX);
+    assert_eq!(handle.auth.logins.available_permits(), LOGINS_AT_ONCE_MAX);
     drop(handle);
     rig.end().await;
 }

@@ -349,7 +349,7 @@ impl Rig {
         let target = self.handle(number).member();
         retry("transfer the leadership", || async move {
             let leader = self.handle(self.leader().await);
-            leader.proposer().transfer_leader(target, 2 * SHORT_ELECTION).await
+            leader.proposer.transfer_leader(target, 2 * SHORT_ELECTION).await
         })
         .await;
         assert_eq!(self.leader().await, number);
@@ -364,14 +364,14 @@ impl Rig {
     /// Puts a key through a member, and retries until that succeeds.
     async fn put(&self, number: usize, key: &str, value: &str) {
         let request = put_request(key, value);
-        retry("put a key", || self.handle(number).proposer().propose(request.clone())).await;
+        retry("put a key", || self.handle(number).proposer.propose(request.clone())).await;
     }
 
     /// Reads a value from a member's local state.
     fn value(&self, number: usize, key: &str) -> Option<String> {
         let key = bytes::Bytes::copy_from_slice(key.as_bytes());
         let query = RangeQuery::new(KeyRange::Single(key));
-        let response = self.handle(number).shared().store().range(&query).unwrap();
+        let response = self.handle(number).shared().store.range(&query).unwrap();
         let kv = response.kvs.first()?.decode().unwrap();
         Some(String::from_utf8(kv.value.to_vec()).unwrap())
     }
@@ -386,7 +386,7 @@ impl Rig {
         })
         .await;
         // A put that timed out may still arrive between two hashes. A real difference stays.
-        let hash = |number: usize| self.handle(number).shared().store().hash_kv(0).unwrap();
+        let hash = |number: usize| self.handle(number).shared().store.hash_kv(0).unwrap();
         let agree = || numbers.windows(2).all(|pair| hash(pair[0]) == hash(pair[1]));
         eventually("all members have the same hash", agree).await;
         self.wait_for_same_membership().await;
@@ -406,9 +406,9 @@ impl Rig {
         let id = self.handle(number).member();
         for other in self.numbers().into_iter().filter(|other| *other != number) {
             let other = self.handle(other);
-            change(&other.status().network().transport().expect("the member is running"), id);
+            change(&other.status.network.transport().expect("the member is running"), id);
             change(
-                &self.handle(number).status().network().transport().expect("the member is running"),
+                &self.handle(number).status.network.transport().expect("the member is running"),
                 other.member(),
             );
         }

@@ -40,7 +40,7 @@ async fn with_quick_leases() -> (Rig, usize) {
     let options = lease::Options { checkpoint_interval_ms: Some(3000), ..lease::Options::new(1) };
     let mut lessor = Lessor::new(options);
     lessor.promote(handle.progress().term(), 0, 0);
-    *handle.shared().lessor().lock() = lessor;
+    *handle.shared().lessor.lock() = lessor;
     (rig, leader)
 }
 
@@ -52,7 +52,7 @@ async fn an_abandoned_lock_call_does_not_release_the_lock_that_its_retry_holds()
     let lock =
         |lease| Box::pin(lock::lock(handle, &caller, LockRequest { name: "door".into(), lease }));
     for lease in [1, 2] {
-        handle.proposer().propose(grant(lease, 600)).await.unwrap();
+        handle.proposer.propose(grant(lease, 600)).await.unwrap();
     }
     lock(1).await.unwrap();
     let mut abandoned = lock(2);
@@ -66,7 +66,7 @@ async fn an_abandoned_lock_call_does_not_release_the_lock_that_its_retry_holds()
     assert!(abandoned.as_mut().now_or_never().is_none());
     let delete_range = Some(DeleteRangeRequest { key: "door/1".into(), ..Default::default() });
     let unlock = InternalRaftRequest { delete_range, ..Default::default() };
-    handle.proposer().propose(unlock).await.unwrap();
+    handle.proposer.propose(unlock).await.unwrap();
     lock(2).await.unwrap();
 
     let applied = handle.progress().applied();
@@ -91,14 +91,14 @@ async fn the_event_that_hands_over_a_lock_does_not_stay_pending() {
     .await;
     lock::unlock(handle, &caller, api::v3lockpb::UnlockRequest { key }).await.unwrap();
     waiting.await.unwrap();
-    assert_eq!(handle.observers().metrics().events_taken.get(), 1);
+    assert_eq!(handle.observers().metrics.events_taken.get(), 1);
     rig.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expiry_does_not_revoke_a_later_lease_with_the_same_id() {
     let (rig, leader) = with_quick_leases().await;
-    let (handle, proposer) = (rig.handle(leader), rig.handle(leader).proposer());
+    let (handle, proposer) = (rig.handle(leader), &rig.handle(leader).proposer);
     proposer.propose(grant(7, 1)).await.unwrap();
     // The lease expires while the entries that replace it cannot be committed.
     rig.isolate(leader);
@@ -116,7 +116,7 @@ async fn an_expiry_does_not_revoke_a_later_lease_with_the_same_id() {
     );
     granted.and(written).unwrap();
     rig.put(leader, "other", "").await;
-    assert!(handle.shared().lessor().lock().contains(LeaseId(7)), "the new lease was revoked");
+    assert!(handle.shared().lessor.lock().contains(LeaseId(7)), "the new lease was revoked");
     assert!(rig.value(leader, "k").is_some());
     rig.end().await;
 }
@@ -125,7 +125,7 @@ async fn an_expiry_does_not_revoke_a_later_lease_with_the_same_id() {
 async fn a_renewal_waits_for_a_checkpoint_that_is_not_applied_yet() {
     let (rig, leader) = with_quick_leases().await;
     let handle = rig.handle(leader);
-    handle.proposer().propose(grant(7, 600)).await.unwrap();
+    handle.proposer.propose(grant(7, 600)).await.unwrap();
     rig.isolate(leader);
     let appended = async {
         while handle.inspect_raft().await.unwrap().status.positions.last
@@ -135,7 +135,7 @@ async fn a_renewal_waits_for_a_checkpoint_that_is_not_applied_yet() {
         }
     };
     tokio::time::timeout(PATIENCE, appended).await.expect("a checkpoint is appended");
-    let renewed = handle.shared().lessor().lock().renew(LeaseId(7), 0);
+    let renewed = handle.shared().lessor.lock().renew(LeaseId(7), 0);
     assert_eq!(renewed, Err(RenewError::Checkpointed));
     rig.rejoin(leader);
     let ports = handle.into();
@@ -159,7 +159,7 @@ async fn a_downgrade_reaches_its_target_although_the_version_rose_after_its_chec
         wait_for_version(handle, version).await;
     }
     // This is what a monitor proposes that last saw version 3.6 without a downgrade.
-    handle.proposer().propose(set_version("3.7.0")).await.unwrap();
+    handle.proposer.propose(set_version("3.7.0")).await.unwrap();
     wait_for_version(handle, "3.5").await;
     let cancel = DowngradeRequest { action: DowngradeAction::Cancel as i32, version: "".into() };
     downgrade(handle, cancel).await.unwrap();

@@ -25,7 +25,7 @@ impl Rig {
     ) -> PeerResponse {
         let (url, body) = (self.peer_url(number), Bytes::copy_from_slice(body));
         let ask = PeerRequest { body, ..PeerRequest::new(method, &url, path, PATIENCE) };
-        self.handle(number).peers().ask(ask).await.unwrap()
+        self.handle(number).peers.ask(ask).await.unwrap()
     }
 }
 

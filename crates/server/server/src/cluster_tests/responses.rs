@@ -140,7 +140,7 @@ fn txn(ops: Vec<Op>) -> TxnRequest {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_path_serves_a_response_that_exceeds_the_budget() {
     let (rig, client) = member().await;
-    let kvs = rig.handle(1).shared().store().range(&(&all()).into()).unwrap().kvs;
+    let kvs = rig.handle(1).shared().store.range(&(&all()).into()).unwrap().kvs;
     let response = client.range(all()).await.unwrap();
     assert!(response.kvs == kvs && response.count == KEYS as i64 && !response.more);
     assert!(client.range_collected(all()).await.unwrap().kvs == kvs);
@@ -187,18 +187,18 @@ async fn a_response_survives_a_deletion_a_compaction_and_a_defragmentation() {
     client.compact(CompactionRequest { revision, physical: false }).await.unwrap();
     let message = finish(response).await.expect("the response is complete");
     assert!(RangeResponse::decode(message.slice(5..)).unwrap() == expected);
-    rig.handle(1).store().wait_compacted(revision).await;
+    rig.handle(1).store.wait_compacted(revision).await;
     drop(client);
     rig.end().await;
 }
 
 /// Asserts that a write reports its effect, with a status that no client retries.
 async fn assert_applied(rig: &Rig, path: &str, json: &str) {
-    let revision = rig.handle(1).shared().store().revision();
+    let revision = rig.handle(1).shared().store.revision();
     let (status, socket) = post(rig, path, json).await;
     let body = body_of(socket).await;
     assert!(status == 400 && body.contains("has been applied"), "{status} {body}");
-    assert_eq!(rig.handle(1).shared().store().revision(), revision + 1);
+    assert_eq!(rig.handle(1).shared().store.revision(), revision + 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

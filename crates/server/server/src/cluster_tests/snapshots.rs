@@ -67,7 +67,7 @@ async fn a_member_that_is_far_behind_gets_a_snapshot() {
     rig.wait_ready().await;
     rig.assert_equal().await;
     let (leader, target) = (rig.leader().await, rig.handle(follower).member());
-    rig.handle(leader).proposer().transfer_leader(target, PATIENCE).await.unwrap();
+    rig.handle(leader).proposer.transfer_leader(target, PATIENCE).await.unwrap();
     rig.put(follower, "new", "2").await;
     rig.assert_equal().await;
     rig.end().await;
@@ -80,7 +80,7 @@ async fn a_running_member_installs_a_snapshot() {
     let follower = rig.follower().await;
     rig.put(follower, "old", "1").await;
     rig.assert_equal().await;
-    let revision = rig.handle(follower).shared().store().revision();
+    let revision = rig.handle(follower).shared().store.revision();
     rig.isolate(follower);
     let others: Vec<usize> = rig.numbers().into_iter().filter(|n| *n != follower).collect();
     rig.leader_among(&others).await;
@@ -94,13 +94,13 @@ async fn a_running_member_installs_a_snapshot() {
     rig.put(follower, "caught", "up").await;
     let applied = rig.handle(follower).progress().applied();
     eventually("changes after the replacement reach the backend", || {
-        let view = rig.handle(follower).store().backend().read().unwrap();
+        let view = rig.handle(follower).store.backend.read().unwrap();
         let stored = backend::schema::read_consistent(&*view).unwrap();
         stored.is_some_and(|(index, _)| index >= applied)
     })
     .await;
     rig.assert_equal().await;
-    let store = rig.handle(follower).shared().store();
+    let store = &rig.handle(follower).shared().store;
     assert!(store.revision() >= revision + 400);
     assert!(has_snapshot_file(&rig, follower), "it came as a snapshot");
     assert_eq!(rig.value(follower, "k49").as_deref(), Some("399"));
@@ -125,7 +125,7 @@ async fn a_start_installs_a_snapshot_that_a_crash_interrupted() {
     fill(&rig, rig.leader().await).await;
     let (leader, term) = (rig.leader().await, rig.handle(rig.leader().await).progress().term());
     let handle = rig.handle(leader).clone();
-    disk::flush(handle.store());
+    disk::flush(&handle.store);
     let (index, conf_state) = write_image(&handle, &rig.data_dir(follower).join("member/snap"));
     assert!(index > behind);
     drop(handle);
@@ -153,7 +153,7 @@ async fn a_start_installs_a_snapshot_that_a_crash_interrupted() {
     std::fs::write(&path, whole).unwrap();
     // The leader does not know of this snapshot, and would send another one.
     for number in rig.numbers() {
-        rig.handle(number).status().network().transport().unwrap().pause(follower_id);
+        rig.handle(number).status.network.transport().unwrap().pause(follower_id);
     }
     start_behind(&mut rig, follower).await;
     let left = std::fs::read_dir(path.parent().unwrap()).unwrap();
@@ -169,7 +169,7 @@ async fn a_start_installs_a_snapshot_that_a_crash_interrupted() {
 
 /// Writes a snapshot of a member's backend to the path at which a follower would receive it.
 fn write_image(handle: &Handle, snap_dir: &std::path::Path) -> (RaftIndex, api::raftpb::ConfState) {
-    let view = handle.store().backend().read().unwrap();
+    let view = handle.store.backend.read().unwrap();
     let (index, _) = backend::schema::read_consistent(&*view).unwrap().unwrap();
     let mut file = Vec::new();
     Image::plan(&*view)

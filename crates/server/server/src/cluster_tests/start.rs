@@ -20,8 +20,8 @@ async fn three_members_become_one_cluster() {
         assert_eq!(sorted, ["m1", "m2", "m3"]);
         assert!(membership.members().all(|member| !member.client_urls.is_empty()));
     }
-    retry("read on a follower", || rig.handle(follower).reader().linearizable()).await;
-    let transport = || rig.handle(follower).status().network().transport().unwrap();
+    retry("read on a follower", || rig.handle(follower).reader.linearizable()).await;
+    let transport = || rig.handle(follower).status.network.transport().unwrap();
     let connected = || transport().active_peers() == 2;
     eventually("the follower is connected to both other members", connected).await;
     let series = String::from_utf8(exposition::text(rig.handle(follower)));
@@ -189,9 +189,8 @@ async fn the_first_write_is_never_stored_without_the_storage_version() {
     rig.start_with(1, |it| it.monitors.version_check = Duration::from_secs(3600)).await;
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
-    disk::flush(rig.handle(1).store());
-    let version =
-        crate::periodic::cluster_version::storage::version(rig.handle(1).store()).unwrap();
+    disk::flush(&rig.handle(1).store);
+    let version = crate::periodic::cluster_version::storage::version(&rig.handle(1).store).unwrap();
     assert_eq!(version, Some(member_runtime::peers::versions::server().minor_only()));
     rig.end().await;
 }
@@ -202,18 +201,18 @@ async fn sizes_include_writes_that_wait_for_their_commit() {
     rig.start_with(1, |it| it.limits.commits.lazy_interval = Duration::from_secs(3600)).await;
     rig.wait_ready().await;
     let handle = rig.handle(1).clone();
-    let flush = || disk::flush(handle.store());
+    let flush = || disk::flush(&handle.store);
     // A prompt commit from the startup may still be scheduled, and takes some of these with it.
-    while handle.store().window().queued().0.ops < 20 {
+    while handle.store.window.queued().0.ops < 20 {
         rig.put(1, "a", &"x".repeat(1000)).await;
     }
     let counted = handle.progress().db_counted();
     flush();
-    assert_eq!(counted, handle.store().backend().size().unwrap().counted());
+    assert_eq!(counted, handle.store.backend.size().unwrap().counted());
     assert_eq!(counted, handle.progress().db_counted());
 
     rig.put(1, "b", "1").await;
-    let store = handle.shared().store();
+    let store = &handle.shared().store;
     member_runtime::telemetry::usage::Reports::from(&handle).top().await;
     eventually("the prefixes are counted", || store.sizes().is_complete(None)).await;
     drop(handle);

@@ -136,7 +136,7 @@ impl Case {
         });
         assert_eq!(lines.collect::<String>(), self.members, "{}", self.name);
         assert!(!members.is_removed(member), "{}", self.name);
-        let last = shared.store().range(&RangeQuery::new(KeyRange::Single("last".into())));
+        let last = shared.store.range(&RangeQuery::new(KeyRange::Single("last".into())));
         assert_eq!(last.unwrap().kvs[0].decode().unwrap().value, self.name);
     }
 
@@ -303,7 +303,7 @@ async fn in_a_cluster_of_version_3_4_a_member_publishes_itself_through_the_v2_st
     let member = Member::start(&settings, &[]).await.unwrap();
     let handle = member.handle.clone();
     // Without `serve`, nothing raises the cluster version.
-    crate::publish::run(handle.proposer().clone(), "renamed".into(), Vec::new()).await;
+    crate::publish::run(handle.proposer.clone(), "renamed".into(), Vec::new()).await;
     assert!(handle.shared().membership().member_by_name("renamed").is_some());
     let log = wal::Wal::read_only(&*settings.fs, &settings.wal_dir, &Default::default()).unwrap();
     let entry: apply::V2Request =

@@ -47,12 +47,12 @@ pub(crate) struct Peers {
 
 impl Peers {
     pub(crate) fn new(handle: &Handle, own: Reporter) -> Peers {
-        let (status, client) = (handle.status().clone(), handle.peers().clone());
+        let (status, client) = (handle.status.clone(), handle.peers.clone());
         Peers { status, client, own, withholding: Mutex::default() }
     }
 
     pub(crate) fn members(&self) -> Vec<Member> {
-        self.status.shared().membership().members().map(|member| member.to_proto()).collect()
+        self.status.shared.membership().members().map(|member| member.to_proto()).collect()
     }
 
     /// Asks all members at once, on behalf of an administrator.
@@ -100,10 +100,10 @@ impl Peers {
         wanted: ReportRequest,
         token: Option<&str>,
     ) -> Result<Report, Absence> {
-        let (cluster, auth_revision) = (self.status.cluster().0, self.own.auth_revision());
+        let (cluster, auth_revision) = (self.status.cluster.0, self.own.auth_revision());
         let wanted = ReportRequest { cluster, member: member.id, auth_revision, ..wanted };
         let asking = async {
-            if member.id == self.status.member().0 {
+            if member.id == self.status.member.0 {
                 let report = self.own.report(&wanted).await;
                 return report.map_err(|status| Absence::Unreachable(status.message().to_owned()));
             }

@@ -113,7 +113,7 @@ pub(crate) fn reporter(handle: &Handle, config: &config::Config) -> Reporter {
 impl Reporter {
     /// Returns the auth revision, or `None` if authentication is disabled.
     pub(crate) fn auth_revision(&self) -> Option<u64> {
-        let auth = self.handle.status().shared().auth();
+        let auth = self.handle.status.shared.auth();
         auth.is_enabled().then(|| auth.revision())
     }
 
@@ -125,7 +125,7 @@ impl Reporter {
         request: Request<Incoming>,
     ) -> Response<Body> {
         let (head, body) = request.into_parts();
-        let limit = self.handle.status().limits().request_timeout;
+        let limit = self.handle.status.limits.request_timeout;
         let body = timeout(limit, Limited::new(body, REQUEST_BYTES_MAX).collect())
             .await
             .ok()
@@ -134,7 +134,7 @@ impl Reporter {
             return go_error(StatusCode::BAD_REQUEST, "the request is malformed");
         };
         if (wanted.cluster, wanted.member)
-            != (self.handle.status().cluster().0, self.handle.status().member().0)
+            != (self.handle.status.cluster.0, self.handle.status.member.0)
         {
             return go_error(
                 StatusCode::PRECONDITION_FAILED,
@@ -175,7 +175,7 @@ impl Reporter {
             || match own {
                 None => !self.requires_certificates,
                 Some(_) => {
-                    timeout(QUORUM_TIMEOUT, self.handle.auth().require_admin(caller)).await
+                    timeout(QUORUM_TIMEOUT, self.handle.auth.require_admin(caller)).await
                         == Ok(Ok(()))
                 }
             };
@@ -187,16 +187,16 @@ impl Reporter {
 
     /// Builds a report without checking permissions.
     pub(crate) async fn report(&self, wanted: &ReportRequest) -> Result<Report, Status> {
-        if self.handle.status().progress().stopping() {
+        if self.handle.status.progress.stopping() {
             return Err(Failure::from(Error::Stopped).into());
         }
         let mut report = Report::default();
         if wanted.wants_state {
-            report.serves = self.handle.status().progress().is_ready()
-                && !self.handle.status().is_learner()
-                && timeout(QUORUM_TIMEOUT, self.handle.reader().linearizable()).await == Ok(Ok(()));
+            report.serves = self.handle.status.progress.is_ready()
+                && !self.handle.status.is_learner()
+                && timeout(QUORUM_TIMEOUT, self.handle.reader.linearizable()).await == Ok(Ok(()));
             report.inspected = Some(operations::describe(&self.handle, wanted.is_for_admin).await?);
-            report.sync_us = self.handle.monitoring().findings().sync_us;
+            report.sync_us = self.handle.monitoring.findings().sync_us;
         }
         if !wanted.is_for_admin {
             return Ok(report);
@@ -214,7 +214,7 @@ impl Reporter {
         }
         report.writers = self.usage.writers(&wanted.revisions).writers;
         for &lease in &wanted.leases {
-            let holder = self.handle.observers().usage().holder(LeaseId(lease.cast_signed()));
+            let holder = self.handle.observers().usage.holder(LeaseId(lease.cast_signed()));
             report.holders.extend(holder.map(|client| (lease, client.to_string())));
         }
         Ok(report)

@@ -83,7 +83,7 @@ impl Credentials {
             let (status, grpc, connection) = (status.clone(), grpc.clone(), connection.clone());
             Box::pin(async move {
                 // On a client listener, the call would wait instead.
-                if !status.progress().is_ready() {
+                if !status.progress.is_ready() {
                     return Status::failed_precondition(NOT_READY).into_http();
                 }
                 grpc.call(http::Request::from_parts(head, body), &connection).await
@@ -96,7 +96,7 @@ impl Credentials {
 /// Returns the name of the session cookie. Cookies ignore ports, and several members may share a host.
 pub(crate) fn cookie_name(state: &State, link: &Link) -> String {
     let prefix = if link.is_tls { "__Host-" } else { "" };
-    format!("{prefix}oxetcd-{}", state.status.member())
+    format!("{prefix}oxetcd-{}", state.status.member)
 }
 
 /// A user with valid credentials, or an anonymous one while authentication is disabled.
@@ -117,7 +117,7 @@ impl Viewer {
     ) -> Result<Viewer, ApiError> {
         let who = state.auth.identify(&credentials.caller()).await?;
         let is_admin = {
-            let auth = state.status.shared().auth();
+            let auth = state.status.shared.auth();
             if auth.is_enabled() && who.is_none() {
                 return Err(ApiError::signed_out());
             }

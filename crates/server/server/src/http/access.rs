@@ -70,7 +70,7 @@ impl Access {
         }
         let named = request.extensions().get::<CommonName>().is_some_and(|name| !name.0.is_empty());
         let through_gateway = self.gateway && request.uri().path().starts_with("/v3/");
-        if named && self.cert_auth && through_gateway && status.shared().auth().is_enabled() {
+        if named && self.cert_auth && through_gateway && status.shared.auth().is_enabled() {
             let text = "CommonName of client sending a request against gateway will be ignored and \
                         not used as expected";
             return Some(go_error(StatusCode::BAD_REQUEST, text));

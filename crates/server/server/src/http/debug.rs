@@ -60,13 +60,13 @@ async fn pprof_page(
     };
     let unflushed = HeapPart {
         name: "heap.unflushed_changes",
-        objects: handle.window().pending_ops(),
-        bytes: handle.window().pending_bytes(),
+        objects: handle.window.pending_ops(),
+        bytes: handle.window.pending_bytes(),
     };
     let page = tokio::select! {
         biased;
         page = member_runtime::telemetry::profile::page(name, &query, symbols, unflushed) => page,
-        () = handle.status().progress().wait_stopping(), if name == "profile" => {
+        () = handle.status.progress.wait_stopping(), if name == "profile" => {
             Page::Refused(StatusCode::SERVICE_UNAVAILABLE, "the profile was cancelled because the member is shutting down".to_owned())
         }
     };
@@ -118,16 +118,16 @@ fn memory() -> Value {
 }
 
 fn raft_status(handle: &StoreHandle) -> Value {
-    let progress = handle.status().progress();
+    let progress = &handle.status.progress;
     let leader = progress.leader();
     let state = match leader {
-        leader if leader == handle.status().member() => "StateLeader",
-        _ if handle.status().is_learner() => "StateFollower",
+        leader if leader == handle.status.member => "StateLeader",
+        _ if handle.status.is_learner() => "StateFollower",
         MemberId(0) => "StateCandidate",
         _ => "StateFollower",
     };
     json!({
-        "id": handle.status().member().to_string(),
+        "id": handle.status.member.to_string(),
         "term": progress.term().0,
         "commit": progress.committed().0,
         "lead": leader.to_string(),

@@ -48,15 +48,15 @@ impl Check {
     async fn run(self, member: &Handle) -> Result<(), String> {
         match self {
             Check::DataCorruption => {
-                let corrupt = member.status().shared().alarms().has(AlarmType::Corrupt);
+                let corrupt = member.status.shared.alarms().has(AlarmType::Corrupt);
                 if corrupt {
                     return Err("alarm activated: CORRUPT".to_owned());
                 }
-                member.store().corrupt_rows().reason().map_or(Ok(()), Err)
+                member.store.corrupt_rows.reason().map_or(Ok(()), Err)
             }
             Check::SerializableRead => probe(member, true).await,
             Check::LinearizableRead => probe(member, false).await,
-            Check::NonLearner if member.status().is_learner() => {
+            Check::NonLearner if member.status.is_learner() => {
                 Err("not supported for learner".to_owned())
             }
             Check::NonLearner => Ok(()),
@@ -130,7 +130,7 @@ async fn run_checks(member: &Handle, kind: &str, checks: &[Check]) -> (String, b
     for check in checks {
         let name = check.name();
         let result = check.run(member).await;
-        member.observers().metrics().checks.record(kind, name, result.is_ok());
+        member.observers().metrics.checks.record(kind, name, result.is_ok());
         match result {
             Ok(()) => lines.push_str(&format!("[+]{name} ok\n")),
             Err(reason) => {
@@ -145,10 +145,10 @@ async fn run_checks(member: &Handle, kind: &str, checks: &[Check]) -> (String, b
 /// Serves `/health`, which checks the alarms, then the leader, and then a read.
 async fn health(member: &Handle, query: &Form) -> Response<Body> {
     let Some(reason) = problem(member, query).await else {
-        member.observers().metrics().health_success.inc();
+        member.observers().metrics.health_success.inc();
         return reply(StatusCode::OK, TEXT, r#"{"health":"true","reason":""}"#);
     };
-    member.observers().metrics().health_failures.inc();
+    member.observers().metrics.health_failures.inc();
     let reason = reason.replace('\\', "\\\\").replace('"', "\\\"");
     let body = format!(r#"{{"health":"false","reason":"{reason}"}}"#);
     tracing::warn!(output = body, "status-code" = 503, "/health error");
@@ -159,18 +159,18 @@ async fn problem(member: &Handle, query: &Form) -> Option<String> {
     let serializable = query.get("serializable") == Some(b"true");
     let excluded = |name: &str| query.all("exclude").iter().any(|value| value == name.as_bytes());
     for (alarm, name) in [(AlarmType::Nospace, "NOSPACE"), (AlarmType::Corrupt, "CORRUPT")] {
-        if member.status().shared().alarms().has(alarm) && !excluded(name) {
+        if member.status.shared.alarms().has(alarm) && !excluded(name) {
             tracing::warn!(alarm = name, "serving /health false due to an alarm");
             return Some(format!("ALARM {name}"));
         }
     }
-    if let Some(reason) = member.store().corrupt_rows().reason()
+    if let Some(reason) = member.store.corrupt_rows.reason()
         && !excluded("CORRUPT")
     {
         tracing::warn!(reason, "serving /health false; the backend is corrupt");
         return Some(reason);
     }
-    if !serializable && member.status().progress().leader() == MemberId(0) {
+    if !serializable && member.status.progress.leader() == MemberId(0) {
         tracing::warn!("serving /health false; no leader");
         return Some("RAFT NO LEADER".to_owned());
     }
@@ -183,7 +183,7 @@ async fn problem(member: &Handle, query: &Form) -> Option<String> {
 async fn probe(member: &Handle, serializable: bool) -> Result<(), String> {
     let read = async {
         if !serializable {
-            member.reader().linearizable().await?;
+            member.reader.linearizable().await?;
         }
         let request = RangeRequest {
             key: Bytes::from_static(b"\0"),
@@ -191,11 +191,11 @@ async fn probe(member: &Handle, serializable: bool) -> Result<(), String> {
             keys_only: true,
             ..RangeRequest::default()
         };
-        member.status().shared().store().range(&RangeQuery::from(&request))?;
+        member.status.shared.store.range(&RangeQuery::from(&request))?;
         Ok::<(), Failure>(())
     };
     let traced = RangeRequest { limit: 1, keys_only: true, ..RangeRequest::default() };
-    let span = member.observers().tracer().own("range", trace::range(&traced));
+    let span = member.observers().tracer.own("range", trace::range(&traced));
     let read = trace::within(span, read).await;
     read.map_err(|failure: Failure| failure.message().to_owned())
 }

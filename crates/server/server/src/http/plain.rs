@@ -42,7 +42,7 @@ pub(crate) async fn route(
             if request.method() != Method::GET {
                 return method_not_allowed("GET");
             }
-            reply(StatusCode::OK, "application/json", version_json(member.store()))
+            reply(StatusCode::OK, "application/json", version_json(&member.store))
         }
         _ => go_error(StatusCode::NOT_FOUND, "404 page not found"),
     }
@@ -73,7 +73,7 @@ pub(crate) fn version_json(handle: &StoreHandle) -> String {
 /// Returns the versions for peers. A reversible member reports the etcd release that it can be
 /// rolled back to.
 pub(crate) fn peer_version_json(handle: &StoreHandle) -> String {
-    let release = handle.reversible().release(&handle.status().shared().membership());
+    let release = handle.reversible.release(&handle.status.shared.membership());
     match release {
         Some(release) => versions(handle, &release.to_string(), r#","oxetcdReversible":true"#),
         None => version_json(handle),
@@ -82,7 +82,7 @@ pub(crate) fn peer_version_json(handle: &StoreHandle) -> String {
 
 fn versions(handle: &StoreHandle, server: &str, more: &str) -> String {
     let cluster =
-        handle.status().shared().membership().cluster_version().map(|version| version.to_string());
+        handle.status.shared.membership().cluster_version().map(|version| version.to_string());
     let cluster = cluster.as_deref().unwrap_or("not_decided");
     // Peers rely on the server and cluster versions, so those are reported even if this row is
     // corrupt.

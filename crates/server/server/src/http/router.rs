@@ -50,8 +50,8 @@ impl Router {
     /// Creates the router of one listener.
     pub(super) fn new(surface: Surface, handle: &Handle, access: Access) -> Router {
         let grpc = Arc::new(Grpc::new(handle));
-        let connection = handle.clients().connect(Ends::default(), None);
-        let gateway = || Gateway::new(handle.status().clone(), grpc.clone(), connection.clone());
+        let connection = handle.clients.connect(Ends::default(), None);
+        let gateway = || Gateway::new(handle.status.clone(), grpc.clone(), connection.clone());
         let gateway = access.gateway.then(gateway);
         let v2 = access.v2.then(|| crate::v2http::V2::new(handle.into(), access.cert_auth));
         let access = Arc::new(access);
@@ -60,7 +60,7 @@ impl Router {
 
     /// Makes this copy of a listener's router serve one connection.
     pub(super) fn connect(&mut self, ends: Ends, certificate: Option<&str>) {
-        self.connection = self.member.clients().connect(ends, certificate);
+        self.connection = self.member.clients.connect(ends, certificate);
         if let Some(gateway) = &mut self.gateway {
             gateway.connection = self.connection.clone();
         }
@@ -75,7 +75,7 @@ impl Router {
             Method::DELETE => "/v2/DELETE",
             _ => "unknown",
         };
-        if let Err(refusal) = self.member.admission().admit_call(method) {
+        if let Err(refusal) = self.member.admission.admit_call(method) {
             let mut response = Response::new(Body::new(format!("{}\n", refusal.message())));
             *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
             return response;
@@ -87,7 +87,7 @@ impl Router {
         let (response, mut record) = calls::within(record, v2.route(request)).await;
         // The v2 API has no error for a body that the memory budget has refused.
         if let Some(refusal) = record.error() {
-            let is_final = record.code() == tonic::Code::ResourceExhausted;
+            let is_final = record.code == tonic::Code::ResourceExhausted;
             let status = if is_final {
                 StatusCode::PAYLOAD_TOO_LARGE
             } else {
@@ -107,7 +107,7 @@ impl Router {
             let path = format!("/v3/{below}");
             *request.uri_mut() = with_path(request.uri(), &path);
         }
-        if let Some(refusal) = self.access.refuse(self.member.status(), &request) {
+        if let Some(refusal) = self.access.refuse(&self.member.status, &request) {
             return refusal;
         }
         let cors = self.access.cors_headers(request.headers());
@@ -129,7 +129,7 @@ impl Router {
         if let Some(clean) = clean.filter(|_| request.method() != Method::CONNECT) {
             return redirect(&with_path(request.uri(), &clean));
         }
-        let request = match debug::route(self.member.store(), self.access.pprof, request).await {
+        let request = match debug::route(&self.member.store, self.access.pprof, request).await {
             Ok(response) => return response,
             Err(request) => request,
         };

@@ -29,8 +29,8 @@ pub(crate) async fn run(handle: Handle) {
     let (mut pilot, mut logged, mut running_step) =
         (Autopilot::default(), Logged::default(), JoinSet::new());
     loop {
-        if !handle.status().leads() {
-            handle.monitoring().note(|findings| findings.replication.clear());
+        if !handle.status.leads() {
+            handle.monitoring.note(|findings| findings.replication.clear());
             logged = Logged::default();
             handle.progress().wait_leader(|leader| leader == handle.member()).await;
         }
@@ -38,10 +38,10 @@ pub(crate) async fn run(handle: Handle) {
         let (view, policy) = {
             let (members, now_ms) = (handle.shared().membership(), began.elapsed().as_millis());
             let view = tracker.sample(&seen.status, &seen.peers, &members, now_ms as u64);
-            (view, handle.monitoring().policy(&members))
+            (view, handle.monitoring.policy(&members))
         };
         let replication = logged.report(&view, &policy);
-        handle.monitoring().note(|findings| findings.replication = replication);
+        handle.monitoring.note(|findings| findings.replication = replication);
         running_step.try_join_next();
         if running_step.is_empty()
             && let Some(step) = pilot.step(&view, &policy)
@@ -68,11 +68,11 @@ async fn take(handle: Handle, step: Step, status: ReplicationStatus, seen: raft_
         }
         Step::RemoveUnstarted(_) => ("remove_unstarted", "removed a member that never started"),
     };
-    match handle.proposer().change_as_leader(step.change(), &seen).await {
+    match handle.proposer.change_as_leader(step.change(), &seen).await {
         Ok(_) => {
-            handle.observers().metrics().autopilot.changes.with_label_values(&[action]).inc();
+            handle.observers().metrics.autopilot.changes.with_label_values(&[action]).inc();
             if matches!(step, Step::Promote(_)) {
-                handle.observers().metrics().promoted(None);
+                handle.observers().metrics.promoted(None);
             }
             tracing::info!(
                 "member-id" = %step.member(),

@@ -25,7 +25,7 @@ pub(crate) async fn watch(handle: Handle, security: Security) {
     loop {
         let (all, now) = (security.expiries().await, (unix_ms() / 1000).cast_signed());
         let certificates = all.iter().map(|expiry| to_proto(expiry, now)).collect();
-        handle.monitoring().note(|findings| findings.certificates = certificates);
+        handle.monitoring.note(|findings| findings.certificates = certificates);
         warned.retain(|_, at| at.elapsed() < REMIND);
         for expiry in all.into_iter().filter(|expiry| expiry.urgency(now) != Urgency::Fine) {
             let renewal = security.renewal(&expiry.file);

@@ -57,7 +57,7 @@ pub(crate) fn spawn(
     tasks.spawn(until_stop(handle.clone(), contradictions::warn(handle.clone())));
     tasks.spawn(monitor::watch_cluster(handle.clone(), settings.version_check));
     tasks.spawn(monitor::watch_storage(handle.clone(), settings.version_check));
-    tasks.spawn(leadership::watch_streams(handle.status().clone()));
+    tasks.spawn(leadership::watch_streams(handle.status.clone()));
     tasks.spawn(scrub::watch(handle.clone(), dir.rebuild_advice()));
     if !settings.scrub.is_zero() {
         tasks.spawn(scrub::scrub(handle.clone(), settings.scrub));
@@ -73,6 +73,6 @@ pub(crate) fn spawn(
         tasks.spawn(corruption::check_compactions(handle.clone(), period));
     }
     if let Some(compactor) = Compactor::new(settings.retention) {
-        tasks.spawn(compactor::run(handle.proposer().clone(), compactor));
+        tasks.spawn(compactor::run(handle.proposer.clone(), compactor));
     }
 }

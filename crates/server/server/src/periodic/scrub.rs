@@ -36,31 +36,31 @@ pub(crate) async fn watch(handle: Handle, remedy: String) {
     let mut known = BTreeSet::new();
     while handle.progress().runs_after(executor::next_tick(INTERVAL)).await {
         forget_compacted(&handle, &mut known).await;
-        let mut found = handle.store().backend().take_corrupt_rows();
+        let mut found = handle.store.backend.take_corrupt_rows();
         found.retain(|row| known.insert(row.clone()));
         if found.is_empty() {
             continue;
         }
-        let first = handle.store().corrupt_rows().add(found.len());
+        let first = handle.store.corrupt_rows.add(found.len());
         for row in &found {
             log_row(&handle, row, &remedy);
         }
-        if first && handle.status().leads() {
+        if first && handle.status.leads() {
             tracing::warn!("transferring leadership because the backend is corrupt");
-            handle.proposer().hand_over_leadership().await;
+            handle.proposer.hand_over_leadership().await;
         }
     }
 }
 
 /// Stops counting the corrupt rows that a compaction or a snapshot from the leader has removed.
 async fn forget_compacted(handle: &Handle, known: &mut BTreeSet<CorruptRow>) {
-    if handle.store().corrupt_rows().reason().is_none() {
+    if handle.store.corrupt_rows.reason().is_none() {
         return known.clear();
     }
-    let compacted = handle.shared().store().compact_revision();
+    let compacted = handle.shared().store.compact_revision();
     let is_old = |row: &&CorruptRow| row.revision().is_some_and(|it| it.main <= compacted);
     let mut rows: Vec<CorruptRow> = known.iter().filter(is_old).cloned().collect();
-    let backend = handle.store().backend().clone();
+    let backend = handle.store.backend.clone();
     let gone = executor::blocking(move || {
         let view = backend.read().ok()?;
         rows.retain(|row| matches!(view.get(row.bucket, &row.key), Ok(None)));
@@ -69,7 +69,7 @@ async fn forget_compacted(handle: &Handle, known: &mut BTreeSet<CorruptRow>) {
     for row in gone.await.ok().flatten().unwrap_or_default() {
         tracing::info!(%row, "a compaction has removed a corrupt row");
         known.remove(&row);
-        handle.store().corrupt_rows().remove(1);
+        handle.store.corrupt_rows.remove(1);
     }
 }
 
@@ -89,7 +89,7 @@ fn user_key(handle: &Handle, row: &CorruptRow) -> Option<String> {
         return None;
     }
     let of = row.revision()?;
-    let view = handle.store().backend().read().ok()?;
+    let view = handle.store.backend.read().ok()?;
     let put = RevisionKey::new(of, row.key.len() == backend::schema::key::TOMBSTONE_BYTES);
     let value = view.get(Bucket::Revision, &put).ok()??;
     Some(revision::decode(&value)?.key.escape_ascii().to_string())
@@ -97,7 +97,7 @@ fn user_key(handle: &Handle, row: &CorruptRow) -> Option<String> {
 
 /// Scrubs the backend once each `period`, continuing where an earlier process stopped.
 pub(crate) async fn scrub(handle: Handle, period: Duration) {
-    let path = handle.snap_dir().join(POSITION_NAME);
+    let path = handle.snap_dir.join(POSITION_NAME);
     let (mut at, ended) = read(&path);
     let mut wait = match at {
         Some(_) => INTERVAL,
@@ -116,7 +116,7 @@ async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
     let (mut at, mut steps) = (from, 0_u64);
     let (mut rows, mut bytes, mut corrupt) = (0, 0, 0);
     loop {
-        let backend = handle.store().backend().clone();
+        let backend = handle.store.backend.clone();
         let step = executor::blocking(move || scrub::step(&*backend, &at, STEP_BYTES));
         let step = match step.await.expect("a step does not panic") {
             Ok(step) => step,

@@ -70,7 +70,7 @@ impl Monitor {
     /// Continues healing if the member's removal took effect after it had stopped waiting for it.
     pub(crate) fn removed(&self) {
         let handle = &self.handle;
-        if self.local.heals && handle.store().corrupt_rows().reason().is_some() {
+        if self.local.heals && handle.store.corrupt_rows.reason().is_some() {
             let what = "the corrupt member was removed from the cluster";
             if let Err(error) = rehearse(&self.local) {
                 fatal(what, &format!("it cannot heal: {error:#}"));
@@ -90,7 +90,7 @@ impl Monitor {
     /// Returns whether the cluster was never recovered and all of its members are connected.
     fn is_complete(&self) -> bool {
         let (handle, members) = (&self.handle, self.handle.shared().membership().clone());
-        let is_present = |id| id == handle.member() || handle.status().active_since(id).is_some();
+        let is_present = |id| id == handle.member() || handle.status.active_since(id).is_some();
         members.member(handle.member()).is_some()
             && members.removed().next().is_none()
             && members.members().all(|member| is_present(member.id))
@@ -104,9 +104,9 @@ impl Monitor {
         }
         let Ok(own) = report(handle, &self.local).await else { return };
         let roster = if own.members.is_empty() { dir.roster() } else { Vec::new() };
-        let urls = absent(&own, &roster, |id| handle.status().active_since(MemberId(id)).is_some());
-        let replies = peers::ask(handle.peers(), &urls, None).await;
-        if let Some(mark) = fenced::find(handle.peers(), &own, &urls, &replies).await {
+        let urls = absent(&own, &roster, |id| handle.status.active_since(MemberId(id)).is_some());
+        let replies = peers::ask(&handle.peers, &urls, None).await;
+        if let Some(mark) = fenced::find(&handle.peers, &own, &urls, &replies).await {
             let cause = fenced::cause(&own, &mark);
             tracing::error!("{cause}");
             match dir.write(&mark) {
@@ -121,7 +121,7 @@ impl Monitor {
         for (url, reply) in urls.iter().zip(&replies) {
             let Reply::Report(other) = reply else { continue };
             if other.state != State::Stopped && yields_to(other, &own) {
-                peers::fence(handle.peers(), url, &own).await;
+                peers::fence(&handle.peers, url, &own).await;
             }
             if are_twins(&own, other)
                 && (other.activity == Activity::Fenced || yields_to(other, &own))
@@ -130,7 +130,7 @@ impl Monitor {
             }
         }
         let expected = own.expected.iter().map(Peer::label).collect();
-        handle.monitoring().note(|findings| {
+        handle.monitoring.note(|findings| {
             findings.expected = expected;
             for twin in twins {
                 if !findings.twins.contains(&twin) {
@@ -180,7 +180,7 @@ impl Monitor {
                 (healing::awaited_vote(&members, handle.member()), is_voter)
             };
             let state = match replaces {
-                _ if handle.store().corrupt_rows().reason().is_some() => {
+                _ if handle.store.corrupt_rows.reason().is_some() => {
                     Some(self.try_to_heal(&mut transferred).await)
                 }
                 Some(old) => {
@@ -196,7 +196,7 @@ impl Monitor {
                 _ if is_voter => INTERVAL,
                 _ => PAUSE,
             };
-            handle.monitoring().note(|findings| {
+            handle.monitoring.note(|findings| {
                 if let Some(state) = state.as_ref().filter(|_| findings.repair != state) {
                     tracing::warn!("{state}");
                 }
@@ -210,8 +210,8 @@ impl Monitor {
     async fn try_to_heal(&self, transferred: &mut Option<Instant>) -> String {
         let handle = &self.handle;
         let is_due = transferred.is_none_or(|at| at.elapsed() > TRANSFER_PAUSE);
-        if is_due && handle.status().leads() && self.members().len() > 1 {
-            handle.proposer().hand_over_leadership().await;
+        if is_due && handle.status.leads() && self.members().len() > 1 {
+            handle.proposer.hand_over_leadership().await;
             *transferred = Some(Instant::now());
         }
         let why = match self.request(handle.member(), true).await {
@@ -239,7 +239,7 @@ impl Monitor {
                 .extend(peer.urls);
         }
         let request = Request { cluster: self.handle.cluster().0, member: member.0, urls, dry_run };
-        peers::request(self.handle.peers(), &others, HEAL_PATH, &request).await
+        peers::request(&self.handle.peers, &others, HEAL_PATH, &request).await
     }
 }
 

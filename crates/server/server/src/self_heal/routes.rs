@@ -65,19 +65,19 @@ fn json(status: StatusCode, value: &impl serde::Serialize) -> Response<Body> {
 
 /// Returns this member's report.
 pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberReport, Failure> {
-    let status = handle.proposer().inspect().await.ok_or(Error::Stopped)?.status;
+    let status = handle.proposer.inspect().await.ok_or(Error::Stopped)?.status;
     let mut own = MemberReport {
         cluster: handle.cluster().0,
         member: handle.member().0,
         state: State::Running,
         last: Some(Position { term: status.last_term.0, index: status.positions.last.0 }),
         commit: status.positions.committed.0,
-        fault: handle.store().corrupt_rows().reason().map(Fault::Rows),
+        fault: handle.store.corrupt_rows.reason().map(Fault::Rows),
         self_heal: local.heals,
         ..MemberReport::default()
     };
     let (backend, shared, local) =
-        (handle.store().backend().clone(), handle.shared().clone(), local.clone());
+        (handle.store.backend.clone(), handle.shared().clone(), local.clone());
     let read = move || {
         own.read_state(&shared, status.positions.applied.0);
         // A corrupt row is reported by the scrub, and leaves the record empty.
@@ -96,7 +96,7 @@ async fn respond_with_report(
     // An election that is under way has ended by then.
     let patience = 3 * handle.limits().election_timeout;
     let serves =
-        checks_quorum && timeout(patience, handle.reader().linearizable()).await == Ok(Ok(()));
+        checks_quorum && timeout(patience, handle.reader.linearizable()).await == Ok(Ok(()));
     let state = if serves { State::Serving } else { State::Running };
     Ok(json(StatusCode::OK, &MemberReport { state, ..report(handle, local).await? }))
 }
@@ -127,8 +127,8 @@ async fn accept_fence(
     } else {
         let (_, mut urls) = local.addresses(&own, &[]);
         urls.retain(|url| claimed.peer_urls.contains(url));
-        let replies = peers::ask(handle.peers(), &urls, None).await;
-        fenced::find(handle.peers(), &own, &urls, &replies).await
+        let replies = peers::ask(&handle.peers, &urls, None).await;
+        fenced::find(&handle.peers, &own, &urls, &replies).await
     };
     let Some(mark) = mark else { return Ok(json(StatusCode::OK, &false)) };
     let dir = local.dir.clone();
@@ -175,7 +175,7 @@ async fn lead(
     request: &Request,
     rejoins: bool,
 ) -> Result<Decision, Failure> {
-    if !handle.status().leads() {
+    if !handle.status.leads() {
         return Err(Error::NotLeader.into());
     }
     let (is_running, intact, recoveries) = match rejoins {
@@ -186,8 +186,8 @@ async fn lead(
             Vec::new(),
         ),
     };
-    handle.reader().linearizable().await?;
-    let seen = handle.proposer().inspect().await.filter(|seen| !seen.peers.is_empty());
+    handle.reader.linearizable().await?;
+    let seen = handle.proposer.inspect().await.filter(|seen| !seen.peers.is_empty());
     let seen = seen.ok_or(Error::NotLeader)?;
     let members = handle.shared().membership().clone();
     let intact = seen.peers.iter().filter(|peer| intact.contains(&peer.id));
@@ -209,7 +209,7 @@ async fn lead(
                 change = change.r#type().as_str_name(),
                 "changing the membership for self-healing"
             );
-            handle.proposer().change_as_leader(change, &seen.status).await?;
+            handle.proposer.change_as_leader(change, &seen.status).await?;
         }
     }
     Ok(Decision::Proceed)
@@ -217,9 +217,9 @@ async fn lead(
 
 /// Returns the reply of a member that is connected and takes part in Raft.
 async fn ask_running(handle: &Handle, id: MemberId) -> Option<Reply> {
-    handle.status().active_since(id)?;
+    handle.status.active_since(id)?;
     let urls = handle.shared().membership().member(id)?.peer_urls.clone();
-    peers::ask(handle.peers(), &urls, None).await.into_iter().find(|reply| match reply {
+    peers::ask(&handle.peers, &urls, None).await.into_iter().find(|reply| match reply {
         Reply::Report(report) => report.member == id.0 && report.state != State::Stopped,
         Reply::Unsupported => true,
         Reply::Silent => false,
@@ -242,6 +242,6 @@ async fn intact_members(handle: &Handle, request: &Request) -> Vec<MemberId> {
         Some(Reply::Report(report)) => report.fault.is_none(),
         reply => reply.is_some(),
     });
-    let own = handle.store().corrupt_rows().reason().is_none().then(|| handle.member());
+    let own = handle.store.corrupt_rows.reason().is_none().then(|| handle.member());
     intact.map(|(id, _)| *id).chain(own).collect()
 }

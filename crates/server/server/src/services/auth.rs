@@ -22,9 +22,9 @@ async fn change(
     caller: &Caller,
     request: InternalRaftRequest,
 ) -> Result<Option<ResponseHeader>> {
-    match member.admission().propose(caller, request).await? {
+    match member.admission.propose(caller, request).await? {
         Applied::AuthChange(mut header) => {
-            member.status().complete_header(&mut header);
+            member.status.complete_header(&mut header);
             Ok(header)
         }
         other => unreachable!("a change of the auth store resulted in {other:?}"),
@@ -39,9 +39,9 @@ macro_rules! read {
             caller: &Caller,
             request: pb::$request,
         ) -> Result<pb::$response> {
-            match member.admission().propose(caller, raft!($field: request)).await? {
+            match member.admission.propose(caller, raft!($field: request)).await? {
                 Applied::$applied(mut response) => {
-                    member.status().complete_header(&mut response.header);
+                    member.status.complete_header(&mut response.header);
                     Ok(response)
                 }
                 other => unreachable!("{} resulted in {other:?}", stringify!($field)),
@@ -61,8 +61,8 @@ pub(crate) async fn authenticate(
     _: &Caller,
     request: pb::AuthenticateRequest,
 ) -> Result<pb::AuthenticateResponse> {
-    let mut response = member.auth().authenticate(request).await?;
-    member.status().complete_header(&mut response.header);
+    let mut response = member.auth.authenticate(request).await?;
+    member.status.complete_header(&mut response.header);
     Ok(response)
 }
 
@@ -94,7 +94,7 @@ pub(crate) async fn user_add(
     let password = std::mem::take(&mut request.password);
     request.hashed_password.clear();
     if request.options.is_none_or(|options| !options.no_password) {
-        request.hashed_password = member.auth().hash_password(caller, password).await?;
+        request.hashed_password = member.auth.hash_password(caller, password).await?;
     }
     let name = request.name.clone();
     let header = change(member, caller, raft!(auth_user_add: request)).await?;
@@ -120,7 +120,7 @@ pub(crate) async fn user_change_password(
 ) -> Result<pb::AuthUserChangePasswordResponse> {
     let password = std::mem::take(&mut request.password);
     if !password.is_empty() {
-        request.hashed_password = member.auth().hash_password(caller, password).await?;
+        request.hashed_password = member.auth.hash_password(caller, password).await?;
     }
     let name = request.name.clone();
     let header = change(member, caller, raft!(auth_user_change_password: request)).await?;

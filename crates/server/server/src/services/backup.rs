@@ -21,12 +21,12 @@ pub(crate) async fn status(
     caller: &Caller,
     _: BackupStatusRequest,
 ) -> Result<BackupStatusResponse> {
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     let backup = running(member)?;
     Ok(BackupStatusResponse {
-        header: Some(member.status().header(0)),
-        leader: member.status().progress().leader().0,
-        ..to_proto(backup.place(), backup.status())
+        header: Some(member.status.header(0)),
+        leader: member.status.progress.leader().0,
+        ..to_proto(&backup.place, backup.status())
     })
 }
 
@@ -35,9 +35,9 @@ pub(crate) async fn make_base(
     caller: &Caller,
     request: MakeBaseRequest,
 ) -> Result<MakeBaseResponse> {
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     let backup = running(member)?;
-    if member.status().progress().leader() != member.status().member() {
+    if member.status.progress.leader() != member.status.member {
         return Err(Error::NotLeader.into());
     }
     let asked_ms = unix_ms().saturating_add_signed(-backup.status().clock_ahead_ms);
@@ -45,19 +45,19 @@ pub(crate) async fn make_base(
         backup.allow_unencrypted();
     }
     backup.make_base(request.accept_timeline);
-    Ok(MakeBaseResponse { header: Some(member.status().header(0)), asked_ms })
+    Ok(MakeBaseResponse { header: Some(member.status.header(0)), asked_ms })
 }
 
 /// Returns the status of the backup and its restorable periods, without checking a permission.
 pub(crate) fn describe(member: &Handle) -> Option<(BackupStatusResponse, Vec<(u64, u64)>)> {
-    let backup = member.backup_slot().get()?;
+    let backup = member.backup.get()?;
     let mut current = backup.status();
     let periods = std::mem::take(&mut current.periods);
-    Some((to_proto(backup.place(), current), periods))
+    Some((to_proto(&backup.place, current), periods))
 }
 
 fn running(member: &Handle) -> Result<&view::Backup> {
-    member.backup_slot().get().ok_or_else(|| failure(Code::FailedPrecondition, NO_BACKUP))
+    member.backup.get().ok_or_else(|| failure(Code::FailedPrecondition, NO_BACKUP))
 }
 
 pub(super) fn problems(status: &shipper::Status) -> Vec<BackupProblem> {

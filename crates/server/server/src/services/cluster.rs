@@ -17,7 +17,7 @@ use super::Result;
 
 /// Notes the member that the current call changes, for the audit log.
 fn note_target(member: &Handle, id: MemberId) {
-    member.observers().audit().note(|details| details.name("target_member", id));
+    member.observers().audit.note(|details| details.name("target_member", id));
 }
 
 pub(crate) async fn add(
@@ -27,10 +27,10 @@ pub(crate) async fn add(
 ) -> Result<MemberAddResponse> {
     let new = members::new_member(&request.peer_urls, request.is_learner)?;
     note_target(member, new.id);
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     let members = members::add(&member.into(), &new).await?;
     Ok(MemberAddResponse {
-        header: Some(member.status().header_without_revision()),
+        header: Some(member.status.header_without_revision()),
         member: Some(new.to_proto()),
         members: to_proto(&members),
     })
@@ -42,10 +42,10 @@ pub(crate) async fn remove(
     request: MemberRemoveRequest,
 ) -> Result<MemberRemoveResponse> {
     note_target(member, MemberId(request.id));
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     let id = MemberId(request.id);
     let members = members::remove(&member.into(), id).await?;
-    let header = Some(member.status().header_without_revision());
+    let header = Some(member.status.header_without_revision());
     Ok(MemberRemoveResponse { header, members: to_proto(&members) })
 }
 
@@ -55,9 +55,9 @@ pub(crate) async fn update(
     request: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse> {
     note_target(member, MemberId(request.id));
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     let members = members::update(&member.into(), MemberId(request.id), request.peer_urls).await?;
-    let header = Some(member.status().header_without_revision());
+    let header = Some(member.status.header_without_revision());
     Ok(MemberUpdateResponse { header, members: to_proto(&members) })
 }
 
@@ -67,12 +67,12 @@ pub(crate) async fn list(
     request: MemberListRequest,
 ) -> Result<MemberListResponse> {
     if request.linearizable {
-        member.reader().linearizable().await?;
+        member.reader.linearizable().await?;
     }
-    member.auth().require_user(caller).await?;
-    let membership = member.status().shared().membership();
+    member.auth.require_user(caller).await?;
+    let membership = member.status.shared.membership();
     let members = membership.members().map(membership::Member::to_proto).collect();
-    Ok(MemberListResponse { header: Some(member.status().header_without_revision()), members })
+    Ok(MemberListResponse { header: Some(member.status.header_without_revision()), members })
 }
 
 pub(crate) async fn promote(
@@ -83,10 +83,10 @@ pub(crate) async fn promote(
 ) -> Result<MemberPromoteResponse> {
     let token = token(metadata);
     note_target(member, MemberId(request.id));
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     let id = MemberId(request.id);
     let members = members::promote(&member.into(), id, token.as_ref()).await?;
-    let header = Some(member.status().header_without_revision());
+    let header = Some(member.status.header_without_revision());
     Ok(MemberPromoteResponse { header, members: to_proto(&members) })
 }
 

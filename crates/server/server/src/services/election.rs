@@ -199,7 +199,7 @@ impl Observer {
     }
 
     async fn send(&self, revision: i64, kv: RawKeyValue) -> Result<()> {
-        let header = Some(self.session.member.status().header(revision));
+        let header = Some(self.session.member.status.header(revision));
         let leader = LeaderResponse { header, kv: Some(kv) };
         self.leaders
             .send(Ok(leader))

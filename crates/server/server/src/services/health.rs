@@ -32,9 +32,9 @@ pub(crate) async fn watch(
 ) -> Result<Messages<HealthCheckResponse>> {
     let is_known = request.service.is_empty();
     let first = if is_known { ServingStatus::Serving } else { ServingStatus::ServiceUnknown };
-    let status = member.status().clone();
+    let status = member.status.clone();
     let last = async move {
-        status.progress().wait_stopping().await;
+        status.progress.wait_stopping().await;
         response(ServingStatus::NotServing)
     };
     Ok(stream::iter([response(first)]).chain(stream::once(last)).boxed())

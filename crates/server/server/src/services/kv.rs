@@ -47,11 +47,11 @@ pub(crate) async fn range(
     request: RangeRequest,
 ) -> Result<Reply<RangeResponse>> {
     let began = Instant::now();
-    if !request.serializable && member.status().is_learner() {
+    if !request.serializable && member.status.is_learner() {
         return Err(Error::NotSupportedForLearner.into());
     }
-    member.observers().metrics().ranges.inc();
-    member.admission().note_read();
+    member.observers().metrics.ranges.inc();
+    member.admission.note_read();
     validate::check_range(&request)?;
     calls::note(|call| {
         call.touches(&request.key);
@@ -87,10 +87,10 @@ pub(crate) async fn put(
 ) -> Result<Reply<PutResponse>> {
     calls::note(|call| call.touches(&request.key));
     let span = trace::child("put", || trace::key_only(&request.key));
-    let proposal = member.admission().propose(caller, Proposal::Put(request));
+    let proposal = member.admission.propose(caller, Proposal::Put(request));
     match complete(member, trace::within(span, proposal).await?).await? {
         (Applied::Put(mut response), lists) => {
-            member.status().complete_header(&mut response.header);
+            member.status.complete_header(&mut response.header);
             note_response(0, true, response.header);
             Ok(Reply::new(response, lists))
         }
@@ -105,10 +105,10 @@ pub(crate) async fn delete_range(
 ) -> Result<Reply<DeleteRangeResponse>> {
     calls::note(|call| call.touches(&request.key));
     let span = trace::child("delete_range", || trace::deletion(&request));
-    let proposal = member.admission().propose(caller, Proposal::DeleteRange(request));
+    let proposal = member.admission.propose(caller, Proposal::DeleteRange(request));
     match complete(member, trace::within(span, proposal).await?).await? {
         (Applied::DeleteRange(mut response), lists) => {
-            member.status().complete_header(&mut response.header);
+            member.status.complete_header(&mut response.header);
             note_response(response.deleted, true, response.header);
             Ok(Reply::new(response, lists))
         }
@@ -127,15 +127,15 @@ pub(crate) async fn txn(
     }
     let read_only = txn::is_read_only(&request);
     if read_only {
-        validate::check_txn(&request, member.status().limits().txn_ops_max)?;
-        member.admission().note_read();
+        validate::check_txn(&request, member.status.limits.txn_ops_max)?;
+        member.admission.note_read();
     }
     let span = trace::child("txn", || trace::transaction(&request, read_only));
     let (mut response, lists) = if read_only {
         let began = Instant::now();
         calls::note(|call| call.set_request(CallRequest::Reads(request.clone())));
         let read = trace::within(span, Box::pin(read_only_txn(member, caller, &request))).await;
-        member.observers().metrics().observe_request("ReadonlyTxn", read.is_ok(), began.elapsed());
+        member.observers().metrics.observe_request("ReadonlyTxn", read.is_ok(), began.elapsed());
         let error = read.as_ref().err().map(|failure| failure.message());
         slow::warn_of_apply(
             member.observers().slow_apply(),
@@ -146,13 +146,13 @@ pub(crate) async fn txn(
         );
         read?
     } else {
-        let proposal = member.admission().propose(caller, Proposal::Txn(request));
+        let proposal = member.admission.propose(caller, Proposal::Txn(request));
         match complete(member, trace::within(span, proposal).await?).await? {
             (Applied::Txn(response), lists) => (response, lists),
             (other, _) => unreachable!("a transaction resulted in {other:?}"),
         }
     };
-    member.status().complete_header(&mut response.header);
+    member.status.complete_header(&mut response.header);
     note_response(0, response.succeeded, response.header);
     Ok(Reply::new(response, lists))
 }
@@ -164,9 +164,9 @@ async fn complete(member: &Handle, applied: Applied) -> Result<Read<Applied>> {
 }
 
 async fn finish(member: &Handle, unfinished: Box<Unfinished>) -> Result<Read<Applied>> {
-    let store = member.status().shared().store();
+    let store = &member.status.shared.store;
     let (ranges, lists) =
-        member.lists().ranges(store, unfinished.queries(), unfinished.pin()).await?;
+        member.lists.ranges(store, unfinished.queries(), unfinished.pin()).await?;
     Ok((unfinished.finish(ranges), lists))
 }
 
@@ -175,30 +175,30 @@ pub(crate) async fn compact(
     caller: &Caller,
     request: CompactionRequest,
 ) -> Result<CompactionResponse> {
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     let (physical, revision) = (request.physical, request.revision);
     let span = trace::child("compact", || trace::compaction(&request));
     let compaction = Some(request);
     let request = InternalRaftRequest { compaction, ..Default::default() };
     // For a physical compaction, the span continues until the history has been removed.
-    let proposal = member.admission().propose(caller, request);
+    let proposal = member.admission.propose(caller, request);
     let outcome = trace::within(span.clone(), proposal).await;
     // A request for an already compacted revision also waits, for the compaction that superseded
     // it.
     let compacted = |failure: &Failure| failure.is(Error::Compacted);
     if physical && outcome.as_ref().err().is_none_or(compacted) {
-        let newest = member.status().shared().store().compact_revision();
+        let newest = member.status.shared.store.compact_revision();
         let awaited = if outcome.is_ok() { revision } else { newest };
         tokio::select! {
-            () = member.store().wait_compacted(awaited) => {}
-            () = member.status().progress().wait_stopping() => {
+            () = member.store.wait_compacted(awaited) => {}
+            () = member.status.progress.wait_stopping() => {
                 return Err(Error::Stopped.into());
             }
         }
     }
     match outcome? {
         Applied::Compaction(mut response) => {
-            response.header = Some(member.status().header(0));
+            response.header = Some(member.status.header(0));
             Ok(response)
         }
         other => unreachable!("a compaction resulted in {other:?}"),
@@ -232,15 +232,15 @@ async fn read(
     began: Instant,
 ) -> Result<Read<RangeResponse>> {
     if !request.serializable {
-        member.reader().linearizable().await?;
+        member.reader.linearizable().await?;
     }
-    let who = member.auth().permitted(caller, |permit| permit.range(request)).await?;
+    let who = member.auth.permitted(caller, |permit| permit.range(request)).await?;
     let reading = Instant::now();
     let result = read_current(member, request).await;
-    let requests = &member.observers().metrics().requests;
+    let requests = &member.observers().metrics.requests;
     requests.observe_range(result.is_ok(), reading.elapsed());
-    member.observers().metrics().observe_request("Range", result.is_ok(), began.elapsed());
-    member.auth().still_permitted(&who)?;
+    member.observers().metrics.observe_request("Range", result.is_ok(), began.elapsed());
+    member.auth.still_permitted(&who)?;
     result
 }
 
@@ -275,10 +275,10 @@ fn sizes_of_reads((txn, lists): &Read<TxnResponse>) -> String {
 /// Reads a range from the current state. If a compaction overtakes a read of the current revision, the
 /// read is repeated, so that the client sees it as having happened after the compaction.
 async fn read_current(member: &Handle, request: &RangeRequest) -> Result<Read<RangeResponse>> {
-    let store = member.status().shared().store();
-    let (range, lists) = member.lists().range(store, RangeQuery::from(request)).await?;
+    let store = &member.status.shared.store;
+    let (range, lists) = member.lists.range(store, RangeQuery::from(request)).await?;
     let response = RangeResponse {
-        header: Some(member.status().header(range.revision)),
+        header: Some(member.status.header(range.revision)),
         kvs: range.kvs,
         more: range.more,
         count: range.count,
@@ -292,10 +292,10 @@ async fn read_only_txn(
     request: &TxnRequest,
 ) -> Result<Read<TxnResponse>> {
     if !txn::is_serializable(request) {
-        member.reader().linearizable().await?;
+        member.reader.linearizable().await?;
     }
-    let who = member.auth().permitted(caller, |permit| permit.txn(request)).await?;
-    let store = member.status().shared().store();
+    let who = member.auth.permitted(caller, |permit| permit.txn(request)).await?;
+    let store = &member.status.shared.store;
     let read = loop {
         let revision = store.revision();
         match read_only_at(member, request, revision).await {
@@ -305,10 +305,10 @@ async fn read_only_txn(
             read => break read,
         }
     };
-    member.auth().still_permitted(&who)?;
+    member.auth.still_permitted(&who)?;
     let read = read?;
-    member.observers().metrics().ranges.inc_by(read.0.responses.len() as u64);
-    member.observers().metrics().txns.inc_by(u64::from(read.0.responses.len() > 1));
+    member.observers().metrics.ranges.inc_by(read.0.responses.len() as u64);
+    member.observers().metrics.txns.inc_by(u64::from(read.0.responses.len() > 1));
     Ok(read)
 }
 
@@ -317,8 +317,8 @@ async fn read_only_at(
     request: &TxnRequest,
     revision: i64,
 ) -> Result<Read<TxnResponse>> {
-    let store = member.status().shared().store();
-    let succeeded = member.lists().all_hold(store, revision, request).await?;
+    let store = &member.status.shared.store;
+    let succeeded = member.lists.all_hold(store, revision, request).await?;
     let branch = ReadOnly::at(store, revision).branch(request, succeeded)?;
     match finish(member, Box::new(branch)).await? {
         (Applied::Txn(response), lists) => Ok((response, lists)),

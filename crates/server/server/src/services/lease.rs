@@ -72,7 +72,7 @@ impl KeepAlives {
             Poll::Ready(Some(Ok(request))) => self.queue.push(LeaseId(request.id)),
             Poll::Ready(None) => self.end = Some(Ok(())),
             Poll::Ready(Some(Err(failure))) => {
-                let failures = &self.client.member.observers().metrics().requests.stream_failures;
+                let failures = &self.client.member.observers().metrics.requests.stream_failures;
                 failures.with_label_values(&["receive", "lease-keepalive"]).inc();
                 self.end = Some(Err(failure));
             }
@@ -95,7 +95,7 @@ impl KeepAlives {
         }
         // A traced stream needs a span for each renewal, so it skips this shortcut.
         if self.span.is_none() {
-            let header = self.client.member.status().header(0);
+            let header = self.client.member.status.header(0);
             if let Some(renewed) = leases::renew_at_once(&self.client.leases, &ids) {
                 self.queue.settle(header, &renewed);
                 return true;
@@ -139,7 +139,7 @@ impl Stream for KeepAlives {
             if !this.queue.has_waiting() {
                 this.take_request(cx);
             }
-            if this.client.member.status().progress().stopping() {
+            if this.client.member.status.progress.stopping() {
                 this.ended = true;
             } else if !this.begin(cx) {
                 if this.queue.has_undecided() || this.end.is_none() {
@@ -161,14 +161,14 @@ pub(crate) async fn grant(
 ) -> Result<LeaseGrantResponse> {
     while request.id == 0 {
         // Clearing the sign bit keeps the ID positive.
-        request.id = (member.proposer().next_id() & (u64::MAX >> 1)) as i64;
+        request.id = (member.proposer.next_id() & (u64::MAX >> 1)) as i64;
     }
     let span = trace::child("lease_grant", || trace::grant(&request));
     let lease_grant = Some(request);
     let request = InternalRaftRequest { lease_grant, ..Default::default() };
-    match trace::within(span, member.admission().propose(caller, request)).await? {
+    match trace::within(span, member.admission.propose(caller, request)).await? {
         Applied::LeaseGrant(mut response) => {
-            member.status().complete_header(&mut response.header);
+            member.status.complete_header(&mut response.header);
             Ok(response)
         }
         other => unreachable!("a grant resulted in {other:?}"),
@@ -183,9 +183,9 @@ pub(crate) async fn revoke(
     let span = trace::child("lease_revoke", || trace::id_only(request.id));
     let lease_revoke = Some(request);
     let request = InternalRaftRequest { lease_revoke, ..Default::default() };
-    match trace::within(span, member.admission().propose(caller, request)).await? {
+    match trace::within(span, member.admission.propose(caller, request)).await? {
         Applied::LeaseRevoke(mut response) => {
-            member.status().complete_header(&mut response.header);
+            member.status.complete_header(&mut response.header);
             Ok(response)
         }
         other => unreachable!("a revoke resulted in {other:?}"),
@@ -197,8 +197,8 @@ pub(crate) async fn keep_alive(
     caller: &Caller,
     requests: Messages<LeaseKeepAliveRequest>,
 ) -> Result<KeepAlives> {
-    let status = member.status().clone();
-    let stopping = Box::pin(async move { status.progress().wait_stopping().await });
+    let status = member.status.clone();
+    let stopping = Box::pin(async move { status.progress.wait_stopping().await });
     Ok(KeepAlives {
         client: Arc::new(Client {
             member: member.clone(),
@@ -221,10 +221,10 @@ pub(crate) async fn time_to_live(
     caller: &Caller,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse> {
-    let seen = member.auth().may_see_lease(caller, &request).await?;
+    let seen = member.auth.may_see_lease(caller, &request).await?;
     let mut response = leases::time_to_live(&member.into(), request).await?;
-    member.auth().still_seen(seen)?;
-    response.header = Some(member.status().header(0));
+    member.auth.still_seen(seen)?;
+    response.header = Some(member.status.header(0));
     Ok(response)
 }
 
@@ -233,19 +233,19 @@ pub(crate) async fn list(
     caller: &Caller,
     _: LeaseLeasesRequest,
 ) -> Result<LeaseLeasesResponse> {
-    let ids = member.status().shared().lessor().lock().leases();
-    member.auth().may_list_leases(caller, &ids).await?;
+    let ids = member.status.shared.lessor.lock().leases();
+    member.auth.may_list_leases(caller, &ids).await?;
     let leases = ids.into_iter().map(|id| LeaseStatus { id: id.0 }).collect();
-    Ok(LeaseLeasesResponse { header: Some(member.status().header(0)), leases })
+    Ok(LeaseLeasesResponse { header: Some(member.status.header(0)), leases })
 }
 
 /// Renews at least the first of the leases. As in etcd, the header is read before the renewals.
 async fn renew(client: Arc<Client>, ids: Vec<LeaseId>) -> Renewal {
     let Client { member, leases, caller } = &*client;
-    let header = member.status().header(0);
+    let header = member.status.header(0);
     let begin = |id: &LeaseId| trace::child("lease_renew", || trace::id_only(id.0));
     let _spans: Vec<Span> = ids.iter().map_while(begin).collect();
-    let who = member.auth().identify(caller).await?;
-    let permit = |id| member.auth().may_renew(who.as_ref(), id);
+    let who = member.auth.identify(caller).await?;
+    let permit = |id| member.auth.may_renew(who.as_ref(), id);
     Ok((header, leases::renew(leases, &ids, permit).await?))
 }

@@ -35,8 +35,8 @@ pub(crate) async fn alarm(
     request: AlarmRequest,
 ) -> Result<AlarmResponse> {
     match AlarmAction::try_from(request.action) {
-        Ok(AlarmAction::Get) => member.auth().require_user(caller).await?,
-        _ => member.auth().require_admin(caller).await?,
+        Ok(AlarmAction::Get) => member.auth.require_user(caller).await?,
+        _ => member.auth.require_admin(caller).await?,
     }
     if AlarmAction::try_from(request.action).is_err() {
         // etcd crashes on such a request, so it must not reach Raft.
@@ -45,9 +45,9 @@ pub(crate) async fn alarm(
     }
     let alarm = Some(request);
     let request = InternalRaftRequest { alarm, ..Default::default() };
-    match member.admission().propose(caller, request).await? {
+    match member.admission.propose(caller, request).await? {
         Applied::Alarm(mut response) => {
-            member.status().complete_header(&mut response.header);
+            member.status.complete_header(&mut response.header);
             Ok(response)
         }
         other => unreachable!("an alarm request resulted in {other:?}"),
@@ -59,9 +59,9 @@ pub(crate) async fn status(
     caller: &Caller,
     _: StatusRequest,
 ) -> Result<StatusResponse> {
-    member.auth().require_user(caller).await?;
+    member.auth.require_user(caller).await?;
     // A read transaction can block on a stalled disk, which a connection's thread must not.
-    let handle = member.store().clone();
+    let handle = member.store.clone();
     blocking(move || Ok(full_status(&handle))).await
 }
 
@@ -75,23 +75,23 @@ pub(crate) async fn defragment(
     metadata: &MetadataMap,
 ) -> Result<DefragmentResponse> {
     let deadline = http_stack::grpc::deadline(metadata.as_ref());
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     let timeout = deadline.map_or(NO_TIMEOUT, |deadline| deadline / 5 * 4);
-    space::defrag::request(member.store(), timeout).await?;
-    Ok(DefragmentResponse { header: Some(member.status().header(0)) })
+    space::defrag::request(&member.store, timeout).await?;
+    Ok(DefragmentResponse { header: Some(member.status.header(0)) })
 }
 
 pub(crate) async fn hash(member: &Handle, caller: &Caller, _: HashRequest) -> Result<HashResponse> {
-    member.auth().require_admin(caller).await?;
-    let handle = member.store().clone();
+    member.auth.require_admin(caller).await?;
+    let handle = member.store.clone();
     let began = Instant::now();
     let hash = blocking(move || {
         disk::flush(&handle);
-        Ok(backend::hash_all(&*handle.backend().read()?)?)
+        Ok(backend::hash_all(&*handle.backend.read()?)?)
     })
     .await?;
-    member.observers().metrics().store.hash.observe(began.elapsed().as_secs_f64());
-    Ok(HashResponse { header: Some(member.status().header(0)), hash })
+    member.observers().metrics.store.hash.observe(began.elapsed().as_secs_f64());
+    Ok(HashResponse { header: Some(member.status.header(0)), hash })
 }
 
 pub(crate) async fn hash_kv(
@@ -99,8 +99,8 @@ pub(crate) async fn hash_kv(
     caller: &Caller,
     request: HashKvRequest,
 ) -> Result<HashKvResponse> {
-    member.auth().require_admin(caller).await?;
-    hash_history(member.store(), request.revision).await
+    member.auth.require_admin(caller).await?;
+    hash_history(&member.store, request.revision).await
 }
 
 pub(crate) async fn snapshot(
@@ -111,8 +111,8 @@ pub(crate) async fn snapshot(
 ) -> Result<Messages<SnapshotResponse>> {
     // `etcdutl rebuild` also requests the v2 keys, because a member needs them.
     let with_v2 = metadata.contains_key("oxetcd-v2-keys");
-    member.auth().require_admin(caller).await?;
-    Ok(Box::pin(super::snapshot::stream(member.store(), with_v2).await))
+    member.auth.require_admin(caller).await?;
+    Ok(Box::pin(super::snapshot::stream(&member.store, with_v2).await))
 }
 
 pub(crate) async fn move_leader(
@@ -120,19 +120,19 @@ pub(crate) async fn move_leader(
     caller: &Caller,
     request: MoveLeaderRequest,
 ) -> Result<MoveLeaderResponse> {
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     let target = MemberId(request.target_id);
-    member.observers().audit().note(|details| details.name("target_member", target));
-    if member.status().progress().leader() != member.status().member() {
+    member.observers().audit.note(|details| details.name("target_member", target));
+    if member.status.progress.leader() != member.status.member {
         return Err(Error::NotLeader.into());
     }
     let known =
-        member.status().shared().membership().members().any(|it| it.id == target && !it.is_learner);
+        member.status.shared.membership().members().any(|it| it.id == target && !it.is_learner);
     if !known {
         return Err(Error::BadLeaderTransferee.into());
     }
-    member.proposer().transfer_leader(target, NO_TIMEOUT).await?;
-    Ok(MoveLeaderResponse { header: Some(member.status().header(0)) })
+    member.proposer.transfer_leader(target, NO_TIMEOUT).await?;
+    Ok(MoveLeaderResponse { header: Some(member.status.header(0)) })
 }
 
 pub(crate) async fn downgrade(
@@ -140,17 +140,17 @@ pub(crate) async fn downgrade(
     caller: &Caller,
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse> {
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     downgrade::downgrade(member, request).await
 }
 
 /// Hashes the history up to `revision`.
 pub(super) async fn hash_history(store: &StoreHandle, revision: i64) -> Result<HashKvResponse> {
     let (handle, began) = (store.clone(), Instant::now());
-    let hash = blocking(move || Ok(handle.status().shared().store().hash_kv(revision)?)).await?;
-    store.observers().metrics().store.hash_rev.observe(began.elapsed().as_secs_f64());
+    let hash = blocking(move || Ok(handle.status.shared.store.hash_kv(revision)?)).await?;
+    store.observers.metrics.store.hash_rev.observe(began.elapsed().as_secs_f64());
     Ok(HashKvResponse {
-        header: Some(store.status().header(0)),
+        header: Some(store.status.header(0)),
         hash: hash.hash,
         compact_revision: hash.compact_revision,
         hash_revision: hash.revision,
@@ -181,35 +181,35 @@ fn full_status(handle: &StoreHandle) -> StatusResponse {
 /// Returns the status without the storage version. Even opening a read transaction can block on a
 /// stalled disk, so this does not touch the backend.
 pub(super) fn status_in_memory(handle: &StoreHandle) -> StatusResponse {
-    let in_use = handle.status().progress().db_counted();
-    let leader = handle.status().progress().leader();
+    let in_use = handle.status.progress.db_counted();
+    let leader = handle.status.progress.leader();
     let mut errors = Vec::new();
     if leader == MemberId(0) {
         errors.push(Error::NoLeader.message().to_owned());
     }
-    errors.extend(handle.status().shared().alarms().texts());
+    errors.extend(handle.status.shared.alarms().texts());
     errors.extend(space::keeper::trouble(handle));
     errors.extend(space::stalls::troubles(handle));
     let downgrade_info = {
-        let membership = handle.status().shared().membership();
+        let membership = handle.status.shared.membership();
         let Downgrade { enabled, target_version } = membership.downgrade().clone();
         DowngradeInfo { enabled, target_version }
     };
     StatusResponse {
         // The doctor relies on the revision being read before the commit index.
-        header: Some(handle.status().header(0)),
+        header: Some(handle.status.header(0)),
         version: version::SERVER.to_owned(),
         // This is the size that the quota counts. It excludes free pages, because they are reused.
         db_size: in_use as i64,
         leader: leader.0,
-        raft_index: handle.status().progress().committed().0,
-        raft_term: handle.status().progress().term().0,
-        raft_applied_index: handle.status().progress().applied().0,
+        raft_index: handle.status.progress.committed().0,
+        raft_term: handle.status.progress.term().0,
+        raft_applied_index: handle.status.progress.applied().0,
         errors,
         db_size_in_use: in_use as i64,
-        is_learner: handle.status().is_learner(),
+        is_learner: handle.status.is_learner(),
         storage_version: String::new(),
-        db_size_quota: handle.status().limits().quota_bytes,
+        db_size_quota: handle.status.limits.quota_bytes,
         downgrade_info: Some(downgrade_info),
     }
 }

@@ -24,28 +24,28 @@ use super::{Result, failure, maintenance};
 
 /// Describes the member, without a hash. Only an administrator receives everything.
 pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectResponse> {
-    let store = member.store().clone();
+    let store = member.store.clone();
     let measure = move || Ok((maintenance::status_in_memory(&store), defrag::gain(&store)));
     let (status, defrag_frees_bytes) = maintenance::blocking(measure).await?;
-    let is_ready = member.status().progress().is_ready();
-    let findings = member.monitoring().findings();
-    let members = member.status().shared().membership().clone();
+    let is_ready = member.status.progress.is_ready();
+    let findings = member.monitoring.findings();
+    let members = member.status.shared.membership().clone();
     let learners = members.learners().map(|learner| learner.id);
     let replacements = learners.filter(|id| repair::healing::awaited_vote(&members, *id).is_some());
-    let backup = member.backup_slot().get().map(|backup| backup.status()).unwrap_or_default();
+    let backup = member.backup.get().map(|backup| backup.status()).unwrap_or_default();
     let mut response = InspectResponse {
         status: Some(status),
         members: members.members().map(membership::Member::to_proto).collect(),
-        replication: if member.status().leads() { findings.replication } else { Vec::new() },
-        autopilot: Some(member.monitoring().policy(&members).to_proto()),
+        replication: if member.status.leads() { findings.replication } else { Vec::new() },
+        autopilot: Some(member.monitoring.policy(&members).to_proto()),
         certificates: if is_admin { findings.certificates } else { Vec::new() },
-        damage: member.store().corrupt_rows().reason().unwrap_or_default(),
-        room_bytes: Some(member.status().progress().db_free()),
+        damage: member.store.corrupt_rows.reason().unwrap_or_default(),
+        room_bytes: Some(member.status.progress.db_free()),
         sync_ms: findings.sync_ms,
         unix_ms: unix_ms(),
-        setup: Some(member.monitoring().setup().to_proto(is_ready.then_some(&members), is_admin)),
-        stalled_ms: stalls::longest(member.store()).as_millis() as u64,
-        compact_revision: member.status().shared().store().compact_revision(),
+        setup: Some(member.monitoring.setup.to_proto(is_ready.then_some(&members), is_admin)),
+        stalled_ms: stalls::longest(&member.store).as_millis() as u64,
+        compact_revision: member.status.shared.store.compact_revision(),
         defrag_frees_bytes,
         expected: findings.expected,
         repair: findings.repair.into_iter().collect(),
@@ -59,7 +59,7 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
         ..InspectResponse::default()
     };
     if is_admin {
-        let setup = member.monitoring().setup();
+        let setup = &member.monitoring.setup;
         response.shared_settings = setup.shared_settings(backup.key);
         response.audit_log_risk = setup.audit_log_risk().unwrap_or_default().to_owned();
         Reports::from(member).inspect(&mut response).await;
@@ -72,13 +72,13 @@ pub(crate) async fn inspect(
     caller: &Caller,
     request: InspectRequest,
 ) -> Result<InspectResponse> {
-    member.auth().require_user(caller).await?;
-    let admin = member.auth().require_admin(caller).await;
+    member.auth.require_user(caller).await?;
+    let admin = member.auth.require_admin(caller).await;
     let is_admin = admin.is_ok();
     let mut hash = None;
     if let Some(revision) = request.hash_revision {
         admin?;
-        hash = Some(maintenance::hash_history(member.store(), revision).await?);
+        hash = Some(maintenance::hash_history(&member.store, revision).await?);
     }
     Ok(InspectResponse { hash, ..describe(member, is_admin).await? })
 }
@@ -88,12 +88,12 @@ pub(crate) async fn finalize_migration(
     caller: &Caller,
     _: FinalizeMigrationRequest,
 ) -> Result<FinalizeMigrationResponse> {
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     let handle = member.clone();
     let was_reversible = maintenance::blocking(move || Ok(mirror_loop::finalize(&handle))).await?;
     let was_reversible =
         was_reversible.map_err(|error| failure(Code::Internal, format!("oxetcd: {error:#}")))?;
-    let header = Some(member.status().header(0));
+    let header = Some(member.status.header(0));
     Ok(FinalizeMigrationResponse { header, was_reversible })
 }
 
@@ -102,7 +102,7 @@ pub(crate) async fn set_autopilot(
     caller: &Caller,
     request: SetAutopilotRequest,
 ) -> Result<SetAutopilotResponse> {
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     let set = request.settings.clone().unwrap_or_default();
     for (name, ms) in [("dead-after", set.dead_after_ms), ("start-within", set.start_within_ms)] {
         let checked = ms.map(|ms| config::check_autopilot_time(name, Duration::from_millis(ms)));
@@ -114,8 +114,8 @@ pub(crate) async fn set_autopilot(
     // alarms, which changes nothing.
     let (alarm, set_autopilot) = (Some(AlarmRequest::default()), Some(request));
     let request = InternalRaftRequest { alarm, set_autopilot, ..Default::default() };
-    member.admission().propose(caller, request).await?;
-    let policy = member.monitoring().policy(&member.status().shared().membership());
+    member.admission.propose(caller, request).await?;
+    let policy = member.monitoring.policy(&member.status.shared.membership());
     tracing::info!(
         enabled = policy.enabled,
         "dead-after-ms" = policy.dead_after_ms,
@@ -123,6 +123,6 @@ pub(crate) async fn set_autopilot(
         "permanent-learners" = policy.permanent_learners,
         "changed autopilot settings"
     );
-    let (header, settings) = (Some(member.status().header(0)), Some(policy.to_proto()));
+    let (header, settings) = (Some(member.status.header(0)), Some(policy.to_proto()));
     Ok(SetAutopilotResponse { header, settings })
 }

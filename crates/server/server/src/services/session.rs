@@ -97,7 +97,7 @@ impl Session {
 
     /// Watches a range from the revision `from`.
     pub(super) async fn watch(&self, range: KeyRange, from: i64) -> Result<Events> {
-        let auth = self.member.auth();
+        let auth = &self.member.auth;
         let permitted =
             auth.permitted(&self.caller, |permit| permit.auth.check_read(permit.who, &range));
         permitted.await.map_err(as_unknown)?;
@@ -261,7 +261,7 @@ impl Events {
     /// Returns the next events, with the revision of their header.
     pub(super) async fn next(&mut self) -> Result<(i64, Arc<[Event]>)> {
         let lost = || failure(Code::Unknown, "lost watcher waiting for delete");
-        let status = self.subscription.commands.member.status().clone();
+        let status = self.subscription.commands.member.status.clone();
         loop {
             if let Some((revision, pieces)) = self.large.take().filter(|(_, it)| !it.is_done()) {
                 let (events, pieces) = large::read(&status, pieces, None).await?;
@@ -270,10 +270,10 @@ impl Events {
             }
             let item = tokio::select! {
                 item = poll_fn(|cx| self.subscription.poll_item(cx)) => item.ok_or_else(lost)?,
-                () = status.progress().wait_stopping() => return Err(lost()),
+                () = status.progress.wait_stopping() => return Err(lost()),
             };
             if let Item::Delivery(delivery) = &item {
-                let metrics = self.subscription.commands.member.observers().metrics();
+                let metrics = &self.subscription.commands.member.observers().metrics;
                 metrics.events_taken.inc_by(delivery.count() as u64);
             }
             match item {

@@ -51,7 +51,7 @@ type Message = Result<SnapshotResponse>;
 pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
     // This moves the connection to a background thread before the first message is ready.
     let long = LargeResponse::begin();
-    let permit = handle.snapshots().clone().acquire_owned().await;
+    let permit = handle.snapshots.clone().acquire_owned().await;
     let permit = permit.expect("the semaphore is never closed");
     let (sender, receiver) = mpsc::channel(QUEUED_MAX);
     let handle = handle.clone();
@@ -111,7 +111,7 @@ fn send(
     match send_view(handle, sender, abort_reason, with_v2) {
         Ok(bytes) => {
             let took = began.elapsed();
-            handle.observers().metrics().snapshot_duration.observe(took.as_secs_f64());
+            handle.observers.metrics.snapshot_duration.observe(took.as_secs_f64());
             tracing::info!(
                 "total-bytes" = bytes,
                 ?took,
@@ -165,7 +165,7 @@ fn send_view(
     abort_reason: &AbortReason,
     with_v2: bool,
 ) -> Result<u64, backend::Error> {
-    let view = handle.backend().read()?;
+    let view = handle.backend.read()?;
     let version = schema::meta::read_storage_version(&*view)?.unwrap_or_default();
     let index = schema::read_consistent(&*view)?.map_or(RaftIndex(0), |(index, _)| index);
     let image = if with_v2 { Image::plan_with_v2(&*view)? } else { Image::plan(&*view)? };
@@ -177,14 +177,14 @@ fn send_view(
         "sending database snapshot to client"
     );
     let post = |remaining_bytes: u64, blob: Bytes| -> io::Result<()> {
-        let (header, version) = (Some(handle.status().header(0)), version.clone());
+        let (header, version) = (Some(handle.status.header(0)), version.clone());
         let mut message = Ok(SnapshotResponse { header, remaining_bytes, blob, version });
         let began = Instant::now();
         let why = loop {
             if space::keeper::pins_too_much(handle, &*view) {
                 break TOO_SLOW;
             }
-            match handle.tasks().block_on(sender.send_timeout(message, CHECK_INTERVAL)) {
+            match handle.tasks.block_on(sender.send_timeout(message, CHECK_INTERVAL)) {
                 Ok(()) => return Ok(()),
                 Err(SendTimeoutError::Closed(_)) => return Err(io::ErrorKind::BrokenPipe.into()),
                 Err(SendTimeoutError::Timeout(_)) if began.elapsed() > STALLED_MAX => {

@@ -30,7 +30,7 @@ fn check(member: &Handle, request: &SetQuotaRequest) -> Result<()> {
         )
     };
     prefix::check_pattern(pattern).map_err(invalid)?;
-    let membership = member.status().shared().membership();
+    let membership = member.status.shared.membership();
     if !request.remove {
         return membership.check_quota(request).map_err(invalid);
     }
@@ -47,7 +47,7 @@ fn check(member: &Handle, request: &SetQuotaRequest) -> Result<()> {
 }
 
 pub(crate) async fn top(member: &Handle, caller: &Caller, _: TopRequest) -> Result<TopResponse> {
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     Ok(Reports::from(member).top().await)
 }
 
@@ -56,7 +56,7 @@ pub(crate) async fn watchers(
     caller: &Caller,
     request: WatchersRequest,
 ) -> Result<WatchersResponse> {
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     Ok(Reports::from(member).watchers(request.limit).await)
 }
 
@@ -66,7 +66,7 @@ pub(crate) async fn writers(
     request: WritersRequest,
 ) -> Result<WritersResponse> {
     let revisions = request.revisions;
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     if revisions.len() > REVISIONS_MAX {
         let message = format!("oxetcd: a request may name at most {REVISIONS_MAX} revisions");
         return Err(failure(Code::InvalidArgument, message));
@@ -79,7 +79,7 @@ pub(crate) async fn quotas(
     caller: &Caller,
     _: QuotasRequest,
 ) -> Result<QuotasResponse> {
-    member.auth().require_admin(caller).await?;
+    member.auth.require_admin(caller).await?;
     Ok(Reports::from(member).counted_quotas().await)
 }
 
@@ -91,15 +91,15 @@ pub(crate) async fn set_quota(
     let pattern = request.quota.clone().unwrap_or_default().pattern;
     // The audit record of a refused change names its prefix.
     let note = |_: &Failure| _ = calls::note(|call| call.touches(&pattern));
-    member.auth().require_admin(caller).await.inspect_err(note)?;
-    member.reader().linearizable().await?;
+    member.auth.require_admin(caller).await.inspect_err(note)?;
+    member.reader.linearizable().await?;
     check(member, &request).inspect_err(note)?;
     let (quota, removed) = (request.quota.clone().unwrap_or_default(), request.remove);
     // etcd exits on an entry without a request that it knows. It takes this one for a listing of
     // alarms, which changes nothing.
     let (alarm, set_quota) = (Some(AlarmRequest::default()), Some(request));
     let request = InternalRaftRequest { alarm, set_quota, ..Default::default() };
-    member.admission().propose(caller, request).await?;
+    member.admission.propose(caller, request).await?;
     let prefix = &*escape(&quota.pattern);
     tracing::info!(prefix, limit = quota.limit, removed, "changed a prefix quota");
     Ok(Reports::from(member).counted_quotas().await)

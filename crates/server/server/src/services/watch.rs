@@ -85,7 +85,7 @@ pub(crate) async fn watch(
         takes_pieces: !http_stack::grpc::is_gzip(metadata.as_ref()),
         large: None,
         dropped: HashSet::new(),
-        sent: SentEvents::new(member.observers().metrics()),
+        sent: SentEvents::new(&member.observers().metrics),
     })
 }
 
@@ -106,7 +106,7 @@ async fn serve_requests(
         let message = tokio::select! {
             message = requests.next() => message,
             lost = permissions.lost(member) => {
-                let revision = member.status().shared().store().revision();
+                let revision = member.status.shared.store.revision();
                 for (watch_id, refusal) in lost {
                     for action in state.forbid(watch_id, revision, refusal) {
                         spans.follow(&action, &None);
@@ -124,16 +124,16 @@ async fn serve_requests(
                 // The stream's credentials are checked again for each watcher that it creates.
                 let creates = matches!(request.request_union, Some(RequestUnion::CreateRequest(_)));
                 let who = match creates {
-                    true => member.auth().identify(caller).await,
+                    true => member.auth.identify(caller).await,
                     false => Ok(None),
                 };
                 let name =
                     who.as_ref().ok().and_then(|who| who.as_ref()).map(|who| who.user.clone());
                 let user = name.unwrap_or_default();
-                let revision = member.status().shared().store().revision();
+                let revision = member.status.shared.store.revision();
                 let permit = |range: &KeyRange| {
                     let checked = who.and_then(|who| {
-                        let auth = member.status().shared().auth();
+                        let auth = member.status.shared.auth();
                         Ok(auth.check_read(&who.unwrap_or_default(), range)?)
                     });
                     let checked =
@@ -150,7 +150,7 @@ async fn serve_requests(
             }
             None => std::future::pending().await,
             Some(Err(failure)) => {
-                let failures = &member.observers().metrics().requests.stream_failures;
+                let failures = &member.observers().metrics.requests.stream_failures;
                 failures.with_label_values(&["receive", "watch"]).inc();
                 return failure;
             }
@@ -215,22 +215,22 @@ pub(crate) struct Responses {
 impl Responses {
     fn complete(&self, mut response: WatchResponse) -> WatchResponse {
         let revision = response.header.map_or(0, |header| header.revision);
-        let mut header = self.member.status().header_without_revision();
+        let mut header = self.member.status.header_without_revision();
         header.revision = revision;
         response.header = Some(header);
         response
     }
 
     fn publish(&mut self) {
-        self.sent.publish(self.member.observers().metrics());
+        self.sent.publish(&self.member.observers().metrics);
     }
 
     /// Converts a delivery to a response. If that is fragmented, returns the first fragment and
     /// queues the others.
     fn unpack(&mut self, delivery: Delivery) -> WatchResponse {
-        self.member.observers().usage().delivered(&delivery);
+        self.member.observers().usage.delivered(&delivery);
         let fragmented = matches!(delivery, Delivery::Events { fragment: true, .. });
-        let metrics = self.member.observers().metrics();
+        let metrics = &self.member.observers().metrics;
         let _timed = match &delivery {
             Delivery::Events { events, .. } => {
                 self.sent.add(events.len(), metrics);
@@ -243,7 +243,7 @@ impl Responses {
         if !fragmented {
             return whole;
         }
-        let limit = self.member.status().limits().grpc_bytes_max;
+        let limit = self.member.status.limits.grpc_bytes_max;
         self.fragments = response::fragment(whole, limit).into();
         self.fragments.pop_front().expect("a response has at least one part")
     }
@@ -284,7 +284,7 @@ impl Stream for Responses {
                     return none.map(|_| None);
                 }
             };
-            let metrics = this.member.observers().metrics();
+            let metrics = &this.member.observers().metrics;
             match item {
                 Item::Corrupt => {
                     return Poll::Ready(Some(Err(Error::Corrupt.into())));
@@ -296,7 +296,7 @@ impl Stream for Responses {
                     this.sent.add(events.count, metrics);
                     let large = events.clone();
                     let sending = Sending {
-                        status: this.member.status().clone(),
+                        status: this.member.status.clone(),
                         connection: this.connection.clone(),
                         measuring: this.measuring.clone(),
                         large,

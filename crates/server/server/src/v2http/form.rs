@@ -107,7 +107,7 @@ where
     B: Body<Data = Bytes>,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let connection = calls::note(|call| call.connection().clone()).expect("a v2 request is a call");
+    let connection = calls::note(|call| call.connection.clone()).expect("a v2 request is a call");
     let kept = connection.read_body(body, V2_BODY_BYTES_MAX).await.and_then(|(body, memory)| {
         let bytes = memory.bytes();
         drop(memory);

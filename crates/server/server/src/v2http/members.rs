@@ -56,7 +56,7 @@ pub(super) fn machines(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return method_not_allowed("GET,HEAD");
     }
-    let membership = v2.ports.status.shared().membership();
+    let membership = v2.ports.status.shared.membership();
     let mut urls: Vec<String> =
         membership.members().flat_map(|member| member.client_urls.clone()).collect();
     urls.sort_unstable();
@@ -86,13 +86,13 @@ pub(super) async fn serve(v2: &V2, request: Request<Incoming>, below: &str) -> R
 type Outcome = Result<Response<Body>, Response<Body>>;
 
 fn get(v2: &V2, below: &str) -> Response<Body> {
-    let membership = v2.ports.status.shared().membership();
+    let membership = v2.ports.status.shared.membership();
     match below {
         "" => {
             let members = MembersJson { members: membership.members().map(Into::into).collect() };
             json(StatusCode::OK, go_json(&members) + "\n")
         }
-        "leader" => match membership.member(v2.ports.status.progress().leader()) {
+        "leader" => match membership.member(v2.ports.status.progress.leader()) {
             Some(leader) => json(StatusCode::OK, go_json(&MemberJson::from(leader)) + "\n"),
             None => message(StatusCode::SERVICE_UNAVAILABLE, "During election"),
         },
@@ -116,7 +116,7 @@ async fn add(v2: &V2, request: Request<Incoming>) -> Outcome {
 async fn remove(v2: &V2, below: &str) -> Outcome {
     let id = member_id(below)?;
     permit(v2).await?;
-    if v2.ports.status.shared().membership().is_removed(id) {
+    if v2.ports.status.shared.membership().is_removed(id) {
         let text = format!("Member permanently removed: {id}");
         return Err(message(StatusCode::GONE, &text));
     }

@@ -42,8 +42,8 @@ pub(crate) struct Ports {
 impl From<&Handle> for Ports {
     fn from(handle: &Handle) -> Ports {
         Ports {
-            status: handle.status().clone(),
-            auth: handle.auth().clone(),
+            status: handle.status.clone(),
+            auth: handle.auth.clone(),
             keys: V2Keys::from(handle),
             members: Members::from(handle),
             observers: handle.observers().clone(),
@@ -91,7 +91,7 @@ fn header(number: u64) -> HeaderValue {
 }
 
 fn cluster_id(ports: &Ports) -> HeaderValue {
-    HeaderValue::from_str(&ports.status.cluster().to_string()).expect("digits are a header")
+    HeaderValue::from_str(&ports.status.cluster.to_string()).expect("digits are a header")
 }
 
 fn with_cluster_id(ports: &Ports, mut response: Response<Body>) -> Response<Body> {
@@ -103,6 +103,6 @@ fn with_cluster_id(ports: &Ports, mut response: Response<Body>) -> Response<Body
 fn add_indexes(ports: &Ports, response: &mut Response<Body>, index: u64) {
     let headers = response.headers_mut();
     headers.insert("x-etcd-index", header(index));
-    headers.insert("x-raft-index", header(ports.status.progress().committed().0));
-    headers.insert("x-raft-term", header(ports.status.progress().term().0));
+    headers.insert("x-raft-index", header(ports.status.progress.committed().0));
+    headers.insert("x-raft-term", header(ports.status.progress.term().0));
 }

@@ -45,7 +45,7 @@ impl Watching {
         }
         let event = tokio::select! {
             event = self.events.recv() => event?,
-            () = self.ports.status.progress().wait_stopping() => return None,
+            () = self.ports.status.progress.wait_stopping() => return None,
         };
         self.done = !self.stream;
         let line = event.to_json(NAMESPACE, true) + "\n";
@@ -56,7 +56,7 @@ impl Watching {
 impl Drop for Watching {
     fn drop(&mut self) {
         if let Some(id) = self.id {
-            self.ports.status.shared().v2_mut().unwatch(id);
+            self.ports.status.shared.v2_mut().unwatch(id);
         }
     }
 }
@@ -72,12 +72,12 @@ pub(super) fn begin(
 ) -> Result<Response<Body>, Error> {
     let (sender, events) = mpsc::channel(V2_WATCHER_EVENTS_MAX);
     let (id, index) = {
-        let mut store = ports.status.shared().v2_mut();
+        let mut store = ports.status.shared.v2_mut();
         let index = store.index();
         if store.watchers() >= V2_WATCHERS_MAX {
             let text = format!("the v2 API has its maximum of {V2_WATCHERS_MAX} watchers");
             let failure = Failure::new(api::error::Code::ResourceExhausted, text.into());
-            calls::note(|call| call.connection().refuse(Limit::Other, failure));
+            calls::note(|call| call.connection.refuse(Limit::Other, failure));
             return Err(Error::new(Code::RaftInternal, "too many watchers", index));
         }
         let sink = Box::new(Events(sender));

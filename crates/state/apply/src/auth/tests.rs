@@ -200,7 +200,7 @@ fn read_only_transactions_get_the_same_checks() {
     let shared = &guarded.member.shared;
     let auth = shared.auth();
     let who = auth::Identity { user: "alice".into(), revision };
-    let permit = crate::Permit { auth: &auth, lessor: shared.lessor(), who: &who };
+    let permit = crate::Permit { auth: &auth, lessor: &shared.lessor, who: &who };
     permit.txn(&txn_request(txn(vec![exists("r")], vec![get("b", "")], vec![]))).unwrap();
     let other = txn_request(txn(vec![], vec![], vec![get("w", "")]));
     assert!(permit.txn(&other).unwrap_err().is(Error::PermissionDenied));

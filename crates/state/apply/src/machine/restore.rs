@@ -67,7 +67,7 @@ impl StateMachine {
         let view = backend.read()?;
         let mut loaded = Loaded::read(&*view, &self.config, attachments)?;
         *self.shared.membership_mut() = loaded.membership;
-        *self.shared.lessor().lock() = loaded.lessor;
+        *self.shared.lessor.lock() = loaded.lessor;
         *self.shared.alarms_mut() = loaded.alarms;
         if !mutants::is_on(mutants::Mutant::AuthNotReloaded) {
             self.shared.replace_auth(loaded.auth);

@@ -69,7 +69,7 @@ fn stored_leases(member: &Member) -> Vec<leasepb::Lease> {
 }
 
 fn keys_of(member: &Member, lease: i64) -> Vec<Bytes> {
-    member.shared.lessor().lock().keys(LeaseId(lease)).unwrap()
+    member.shared.lessor.lock().keys(LeaseId(lease)).unwrap()
 }
 
 /// Encodes a v2 put as etcd 3.5 does.
@@ -132,7 +132,7 @@ fn revoking_deletes_the_keys_in_order_at_one_revision() {
     member.request(lease_grant(6, 60)).result.unwrap();
     let applied = member.request(lease_revoke(6));
     assert!(applied.changes.is_none());
-    assert_eq!(member.shared.store().revision(), 6);
+    assert_eq!(member.shared.store.revision(), 6);
 }
 
 #[test]

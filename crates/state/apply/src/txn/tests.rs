@@ -21,7 +21,7 @@ fn member() -> Member {
     for op in [put("a", "1"), put("b", "2"), put("b", "2"), put("c", "3"), del("c", "")] {
         member.result(op).unwrap();
     }
-    assert_eq!(member.shared.store().revision(), 6);
+    assert_eq!(member.shared.store.revision(), 6);
     member
 }
 
@@ -38,7 +38,7 @@ fn check_comparisons(comparisons: Vec<Compare>, hold: bool) {
     let mut member = member();
     let branch = if hold { "then@6()" } else { "else@6()" };
     let request = txn(comparisons, Vec::new(), Vec::new());
-    let read = read_only(member.shared.store(), &txn_request(request.clone())).unwrap();
+    let read = read_only(&member.shared.store, &txn_request(request.clone())).unwrap();
     assert_eq!(show_txn(&read), branch);
     assert_eq!(member.run(request), branch);
 }
@@ -136,7 +136,7 @@ fn a_put_can_keep_value_or_lease() {
     assert_eq!(member.run(keep_value("a", 5)), "put@7");
     assert_eq!(member.run(keep_lease("a", "new")), "put@8");
     assert_eq!(member.run(get("a", "")), "get@8 1[a=new:2/8v3L5]");
-    assert_eq!(member.shared.lessor().lock().keys(api::ids::LeaseId(5)).unwrap(), ["a"]);
+    assert_eq!(member.shared.lessor.lock().keys(api::ids::LeaseId(5)).unwrap(), ["a"]);
     let both = put_with("a", "", |put| {
         put.ignore_value = true;
         put.ignore_lease = true;
@@ -164,7 +164,7 @@ fn a_put_can_keep_value_or_lease() {
         )),
         missing
     );
-    assert_eq!(member.shared.store().revision(), 9);
+    assert_eq!(member.shared.store.revision(), 9);
 }
 
 /// etcd panics on these requests.
@@ -200,7 +200,7 @@ fn a_failing_operation_leaves_the_transaction_without_effect() {
         check(txn(vec![], vec![put("q", "1"), bad.clone()], vec![]), error);
         let inner = txn(vec![], vec![bad.clone()], vec![]);
         let member = check(txn(vec![], vec![put("q", "1"), inner], vec![]), error);
-        assert_eq!(member.shared.store().revision(), 6);
+        assert_eq!(member.shared.store.revision(), 6);
         // The branch that is not chosen is not checked.
         check(txn(vec![exists("nope")], vec![bad], vec![put("q", "1")]), "else@7(put@7)");
     }
@@ -297,7 +297,7 @@ fn a_lease_comparison_works_on_the_read_path() {
     let comparison =
         compare("l", "", CompareTarget::Lease, CompareResult::Equal, Some(TargetUnion::Lease(5)));
     let request = txn(vec![comparison], vec![], vec![]);
-    let read = read_only(member.shared.store(), &txn_request(request.clone())).unwrap();
+    let read = read_only(&member.shared.store, &txn_request(request.clone())).unwrap();
     assert!(read.succeeded);
     assert_eq!(member.run(request), "then@7()");
 }
@@ -308,7 +308,7 @@ fn reads_of_a_read_only_transaction_agree_with_those_of_a_write() {
     let read = |ops: Vec<RequestOp>| {
         let request = txn_request(txn(vec![exists("a")], ops, vec![]));
         assert!(is_read_only(&request));
-        match read_only(member.shared.store(), &request) {
+        match read_only(&member.shared.store, &request) {
             Ok(response) => show_txn(&response),
             Err(error) => error.message().to_owned(),
         }
@@ -389,7 +389,7 @@ fn a_write_takes_effect_even_if_its_response_needs_a_corrupt_row() {
         assert!(corrupt.backend.corrupt_row(Bucket::Key, &row));
         intact.result(write.clone()).unwrap();
         assert_eq!(corrupt.run(write), api::error::Error::Corrupt.message());
-        assert_eq!(corrupt.shared.store().revision(), 7);
+        assert_eq!(corrupt.shared.store.revision(), 7);
         assert_eq!(history(&corrupt), history(&intact));
     }
 }

@@ -29,14 +29,14 @@ pub(crate) fn write(
     mut reads: Reads,
     out: &mut Effects,
 ) -> Result<Response, ApplyError> {
-    let mut txn = shared.store().write(&mut out.ops);
+    let mut txn = shared.store.write(&mut out.ops);
     let unchecked = is_on(Mutant::TxnCheckedWhereAwaited) && !has_waiter;
     let before = Unchanged(&txn, unchecked);
     let plan = Plan::choose(request, &before)?;
-    plan.check(&before, &|put| kv::check_lease(shared.lessor(), put))?;
+    plan.check(&before, &|put| kv::check_lease(&shared.lessor, put))?;
     let mut run = Run {
         txn: &mut txn,
-        lessor: shared.lessor(),
+        lessor: &shared.lessor,
         has_waiter,
         reads: &mut reads,
         read_error: None,
@@ -47,7 +47,7 @@ pub(crate) fn write(
     out.changes = txn.end();
     match read_error {
         Some(error) => Err(error.into()),
-        None => Ok(reads.respond(shared.store(), Response::Txn(response))),
+        None => Ok(reads.respond(&shared.store, Response::Txn(response))),
     }
 }
 

@@ -17,12 +17,12 @@ impl<S: Source> Db<S> {
     /// Reads every page and reports each defect, with bbolt's message if it has one. Only an I/O
     /// error stops the check early.
     pub fn check(&self, report: &mut dyn FnMut(String)) -> Result<(), Error> {
-        let pages = self.meta().high_water;
+        let pages = self.meta.high_water;
         let mut walk = Walk { db: self, reached: Pages::new(pages), freed: None, report };
         walk.reached.insert(0);
         walk.reached.insert(1);
         walk.freelist()?;
-        walk.tree(self.meta().root, 0)?;
+        walk.tree(self.meta.root, 0)?;
         let Walk { reached, freed, report, .. } = walk;
         // If the file has no freelist, every unreachable page is free.
         let Some(freed) = freed else { return Ok(()) };
@@ -69,7 +69,7 @@ struct Walk<'d, S> {
 impl<S: Source> Walk<'_, S> {
     /// Reads the freelist in chunks, because it can list every page of the file.
     fn freelist(&mut self) -> Result<(), Error> {
-        let meta = self.db.meta();
+        let meta = &self.db.meta;
         if meta.freelist == NO_FREELIST {
             return Ok(());
         }

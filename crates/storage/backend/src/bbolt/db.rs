@@ -14,7 +14,7 @@ const PAGE_SIZES: std::ops::RangeInclusive<u32> = 1 << 10..=1 << 24;
 #[derive(Debug)]
 pub struct Db<S> {
     pub(crate) source: S,
-    meta: Meta,
+    pub meta: Meta,
 }
 
 impl<S: Source> Db<S> {
@@ -32,10 +32,6 @@ impl<S: Source> Db<S> {
         };
         validate(&meta, source.len())?;
         Ok(Db { source, meta })
-    }
-
-    pub fn meta(&self) -> &Meta {
-        &self.meta
     }
 
     /// Returns whether [`Writer`](crate::bbolt::Writer) created the file, and bbolt has not committed to it since.

@@ -27,7 +27,7 @@ pub(crate) struct Node {
 impl Node {
     /// Reads page `id`, reusing the buffer of `spare`.
     pub(crate) fn read<S: Source>(db: &Db<S>, id: u64, spare: Node) -> Result<Node, Error> {
-        let meta = db.meta();
+        let meta = &db.meta;
         let page_size = u64::from(meta.page_size);
         if id < 2 || id >= meta.high_water {
             return Err(corrupt(id, "out of bounds"));

@@ -72,7 +72,7 @@ fn an_empty_file_has_an_empty_root_bucket() {
     let db = Db::open(file).unwrap();
     assert!(read(&db).unwrap().is_empty());
     assert!(faults(&db).is_empty());
-    assert_eq!((db.meta().txid, db.meta().freelist), (2, NO_FREELIST));
+    assert_eq!((db.meta.txid, db.meta.freelist), (2, NO_FREELIST));
     assert!(db.bucket(b"key").unwrap().is_none());
 }
 

@@ -96,12 +96,12 @@ impl Live {
         let cuts =
             Cuts::new(RaftIndex(snapshot.index), tuning.snapshot_count, tuning.raft.max_log_bytes);
         let shared = machine.shared().clone();
-        let resumed = checkpoints::check(shared.store(), backend.clone())?;
+        let resumed = checkpoints::check(&shared.store, backend.clone())?;
         let rules = tuning.checkpoint_rules(&mut StdRng::seed_from_u64(seed));
-        let checkpointer = Checkpointer::new(shared.store(), checkpoints::dir(&disk.index), rules);
+        let checkpointer = Checkpointer::new(&shared.store, checkpoints::dir(&disk.index), rules);
         let snapshots = Snapshots::new(tuning.log, conf_state, applied);
         let mut waiters = Waiters::default();
-        waiters.opened(shared.store());
+        waiters.opened(&shared.store);
         let mut workers = Workers {
             wal: WalWriter::new(wal, fs, snap_dir(), tuning.keep),
             apply: Applier::new(machine, (applied, applied_term), cuts),
@@ -111,7 +111,7 @@ impl Live {
             vote: (0, 0),
             voted: false,
             env: Environment {
-                watching: Watching::new(shared.store().revision(), tuning.watch),
+                watching: Watching::new(shared.store.revision(), tuning.watch),
                 waiters,
                 is_holding: mirror.is_some(),
                 mirror,

@@ -271,7 +271,7 @@ impl Live {
     pub(super) fn tick_leases(&mut self, now_ms: u64) {
         let mut actions = Vec::new();
         let env = &mut self.workers.env;
-        let mut lessor = env.shared.lessor().lock();
+        let mut lessor = env.shared.lessor.lock();
         let Some(term) = lessor.primary_term() else { return };
         lessor.handle_tick(now_ms, &mut actions);
         drop(lessor);
@@ -325,7 +325,7 @@ impl Live {
 
     /// Describes the remaining TTLs of the leases.
     pub(super) fn describe_leases(&self, now_ms: u64) -> String {
-        let lessor = self.workers.env.shared.lessor().lock();
+        let lessor = self.workers.env.shared.lessor.lock();
         let left = |id: &api::ids::LeaseId| (id.0, lessor.time_to_live(*id, now_ms));
         let left: Vec<_> = lessor.leases().iter().map(left).collect();
         format!("primary {} leases {left:?}", lessor.is_primary())

@@ -62,10 +62,10 @@ pub(super) fn check_swap(identity: &Identity, disk: &Disk, own: &StateMachine) -
     let state = |machine: &StateMachine| -> Checked<_> {
         let shared = machine.shared();
         let (members, mut leases) =
-            (shared.membership().conf_state(), shared.lessor().lock().leases());
+            (shared.membership().conf_state(), shared.lessor.lock().leases());
         leases.sort();
-        let keys = shared.store().range(&RangeQuery::new(KeyRange::From("\0".into())))?;
-        Ok((machine.applied(), keys, shared.store().compact_revision(), members, leases))
+        let keys = shared.store.range(&RangeQuery::new(KeyRange::From("\0".into())))?;
+        Ok((machine.applied(), keys, shared.store.compact_revision(), members, leases))
     };
     let (theirs, ours) = (state(&etcd)?, state(own)?);
     if theirs != ours {

@@ -70,7 +70,7 @@ impl Live {
         let before =
             step.filter(|step| step.must_flush).map(|_| finished(&*env.backend)).transpose()?;
         for _ in 0..steps.checkpoint_steps {
-            let stepped = self.checkpointer.step(env.shared.store(), u64::MAX);
+            let stepped = self.checkpointer.step(&env.shared.store, u64::MAX);
             stepped.map_err(|error| Fatal(error.to_string()))?;
         }
         if env.waiters.defragments {
@@ -121,7 +121,7 @@ impl Live {
             return Ok(self.workers.env.backend.commit(&index)?);
         }
         let env = &mut self.workers.env;
-        env.waiters.wait(env.shared.store().compact_revision(), true);
+        env.waiters.wait(env.shared.store.compact_revision(), true);
         self.flush_store(now_ms)
     }
 

@@ -112,7 +112,7 @@ impl ApplyHooks for Environment {
     }
 
     fn buffer_ops(&mut self, ops: Vec<Op>, at: At) {
-        self.window.append(ops, at, self.shared.store().revision());
+        self.window.append(ops, at, self.shared.store.revision());
         let urgency = self.commit_rule.urgency(self.window.queued().0);
         self.next_commit.request(urgency, self.now_ms);
     }
@@ -125,7 +125,7 @@ impl ApplyHooks for Environment {
             Effect::LeaderElected { term } => {
                 // The leader of this term becomes responsible for lease expiry.
                 if self.leads && self.term == term {
-                    self.shared.lessor().lock().promote(term, 1000, self.now_ms);
+                    self.shared.lessor.lock().promote(term, 1000, self.now_ms);
                 }
                 self.outputs.push(Output::FirstCommit);
             }
@@ -151,7 +151,7 @@ impl ApplyHooks for Environment {
     }
 
     fn notify_watchers(&mut self, changes: Vec<Changes>) {
-        self.watching.changed(&changes, self.shared.store());
+        self.watching.changed(&changes, &self.shared.store);
     }
 
     fn respond(&mut self, results: impl ExactSizeIterator<Item = RequestResult>) {
@@ -164,7 +164,7 @@ impl ApplyHooks for Environment {
     }
 
     fn history_replaced(&mut self) {
-        self.watching.replaced(self.shared.store());
+        self.watching.replaced(&self.shared.store);
         self.outputs.push(Output::Restored);
     }
 }
@@ -301,12 +301,12 @@ impl Environment {
             self.outputs.push(Output::LeaderChanged(leader));
         }
         if !self.leads {
-            self.shared.lessor().lock().demote();
+            self.shared.lessor.lock().demote();
         }
     }
 
     pub(super) fn parts(&self) -> Parts<'_> {
-        Parts { store: self.shared.store(), window: &self.window, backend: &*self.backend }
+        Parts { store: &self.shared.store, window: &self.window, backend: &*self.backend }
     }
 
     /// Commits the window to the backend and reports that to `Consensus`.

@@ -43,7 +43,7 @@ fn run(invocation: &Invocation) -> Outcome {
 /// Validates the arguments before connecting, and returns the key or prefix that they name.
 fn arguments(invocation: &Invocation) -> Result<Option<&[u8]>, Failure> {
     let name = invocation.command().name();
-    let path = match (invocation.args(), name) {
+    let path = match (invocation.args.as_slice(), name) {
         ([path], _) => Some(&path[..]),
         (_, "history") => return Err(Failure::bad_args("history expects exactly one key")),
         ([], "diff") => Some(&[][..]),
@@ -51,7 +51,7 @@ fn arguments(invocation: &Invocation) -> Result<Option<&[u8]>, Failure> {
         _ => return Err(Failure::bad_args(format!("{name} expects at most one prefix"))),
     };
     if name == "diff" {
-        diff::revisions_to_compare(invocation.flags(), 0)?;
+        diff::revisions_to_compare(&invocation.flags, 0)?;
     }
     Ok(path)
 }

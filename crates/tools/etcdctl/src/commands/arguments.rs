@@ -5,7 +5,7 @@ use go_text::number;
 
 /// Returns the only argument, or fails with `usage`.
 pub(super) fn only(invocation: &Invocation, usage: &str) -> Result<String, Failure> {
-    match invocation.args().len() {
+    match invocation.args.len() {
         1 => Ok(invocation.arg(0)),
         _ => Err(Failure::bad_args(usage)),
     }
@@ -13,7 +13,7 @@ pub(super) fn only(invocation: &Invocation, usage: &str) -> Result<String, Failu
 
 /// Fails with `usage` if there are arguments.
 pub(super) fn none(invocation: &Invocation, usage: &str) -> Result<(), Failure> {
-    if invocation.args().is_empty() { Ok(()) } else { Err(Failure::bad_args(usage)) }
+    if invocation.args.is_empty() { Ok(()) } else { Err(Failure::bad_args(usage)) }
 }
 
 /// Parses a lease ID in hexadecimal. The error text is that of Go's `strconv`.

@@ -78,7 +78,7 @@ fn status(invocation: &Invocation) -> Outcome {
 }
 
 fn enable(invocation: &Invocation) -> Outcome {
-    let flags = invocation.flags();
+    let flags = &invocation.flags;
     let ms = |name| flags.changed(name).then(|| flags.duration(name).as_millis() as u64);
     let names = |name| flags.changed(name).then(|| flags.list(name).join(","));
     let learners = flags.list("permanent-learners").iter().map(|name| name.trim());

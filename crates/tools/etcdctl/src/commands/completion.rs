@@ -20,8 +20,8 @@ pub(crate) static COMMAND: Command = Command::new(
 .choices(&["bash", "zsh", "fish", "powershell"]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let shell = String::from_utf8_lossy(&invocation.args()[0]);
-    let script = completion::script(invocation.path()[0], &shell);
+    let shell = String::from_utf8_lossy(&invocation.args[0]);
+    let script = completion::script(invocation.path[0], &shell);
     std::io::stdout().write_all(&script)?;
     Ok(())
 }

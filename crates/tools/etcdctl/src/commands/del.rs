@@ -34,8 +34,8 @@ pub(crate) static COMMAND: Command = Command::new(
 ]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let request = request(invocation.flags(), invocation.args())?;
-    warn(invocation.flags(), invocation.args());
+    let request = request(&invocation.flags, &invocation.args)?;
+    warn(&invocation.flags, &invocation.args);
     let session = Session::open(invocation)?;
     let response = session.run(session.timed_client()?.delete_range(request))?;
     session.print(&Output::Del(&response))

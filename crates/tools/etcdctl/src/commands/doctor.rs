@@ -43,7 +43,7 @@ fn run(invocation: &Invocation) -> Outcome {
     let config = |endpoint: &str| session.spec.at(endpoint).config();
     let access = Access { runtime: &session.runtime, timeout: session.timeout(), config: &config };
     let hashes = !session.flags.bool("skip-hashes");
-    let visits = inspect::doctor::examine(access, commands(invocation.flags(), &session), hashes)?;
+    let visits = inspect::doctor::examine(access, commands(&invocation.flags, &session), hashes)?;
     let findings = inspect::doctor::diagnose(&visits);
     let records: Vec<_> = findings.iter().map(record).collect();
     let text: String = findings.iter().map(Finding::line).collect();
@@ -66,7 +66,7 @@ pub(super) fn commands(given: &Flags, session: &Session) -> Commands {
         Some(Credentials::Token(_)) => flags.push(("auth-jwt-token", "\"$TOKEN\"".to_owned())),
         None => {}
     }
-    let names = global::FLAGS.iter().map(|flag| flag.name());
+    let names = global::FLAGS.iter().map(|flag| flag.name);
     let inherited = names.filter(|it| all.changed(it) && !given.changed(it));
     Commands {
         endpoints: spec.endpoints.clone(),

@@ -49,7 +49,7 @@ fn act(invocation: &Invocation, action: DowngradeAction, version: String) -> Out
 }
 
 fn version(invocation: &Invocation) -> Result<String, Failure> {
-    match invocation.args() {
+    match invocation.args.as_slice() {
         [] => Err(Failure::bad_args("TARGET_VERSION not provided")),
         [version] if version.is_empty() => Err(Failure::bad_args("target version not provided")),
         [version] => Ok(String::from_utf8_lossy(version).into_owned()),

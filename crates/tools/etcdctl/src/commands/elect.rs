@@ -30,9 +30,9 @@ pub(crate) static COMMAND: Command = Command::new(
 .short('l')]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let listen = invocation.flags().bool("listen");
+    let listen = invocation.flags.bool("listen");
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
-    match (invocation.args(), listen) {
+    match (invocation.args.as_slice(), listen) {
         ([name], true) => {
             let session = Session::open(invocation)?;
             let client = session.client()?;

@@ -96,7 +96,7 @@ pub(crate) const CONSISTENCY: Flag = Flag::new(
 .hints(&["l", "s"]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let request = request(invocation.flags(), invocation.args())?;
+    let request = request(&invocation.flags, &invocation.args)?;
     let session = Session::open(invocation)?;
     if revisions::is_requested(&session.flags) {
         return revisions::run(&session, request);

@@ -10,16 +10,16 @@ pub(crate) static COMMAND: Command =
         .group(Group::Utility);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let Some(path) = usage::topic(invocation.path()[0], invocation.args()) else {
+    let Some(path) = usage::topic(invocation.path[0], &invocation.args) else {
         let words: Vec<_> = invocation
-            .args()
+            .args
             .iter()
             .map(|word| format!("`{}`", String::from_utf8_lossy(word)))
             .collect();
         eprint!(
             "Unknown help topic [{}]\n{}",
             words.join(" "),
-            usage::usage(&[invocation.path()[0]])
+            usage::usage(&[invocation.path[0]])
         );
         return Ok(());
     };

@@ -29,7 +29,7 @@ pub(crate) static COMMAND: Command = Command::new(
 .default("10")]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let [name, command @ ..] = invocation.args() else {
+    let [name, command @ ..] = invocation.args.as_slice() else {
         let text = "lock takes a lock name argument and an optional command to execute";
         return Err(Failure::bad_args(text));
     };

@@ -87,11 +87,11 @@ pub(crate) static COMMAND: Command = Command::new(
 ]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let [destination] = invocation.args() else {
+    let [destination] = invocation.args.as_slice() else {
         return Err(Failure::bad_args("make-mirror takes one destination argument"));
     };
     let destination = String::from_utf8_lossy(destination).into_owned();
-    let flags = invocation.flags();
+    let flags = &invocation.flags;
     let credentials = global::password(
         flags.text("dest-user"),
         flags.text("dest-password"),

@@ -54,7 +54,7 @@ pub(crate) static COMMAND: Command = Command::parent(
 .group(Group::Maintenance);
 
 fn add(invocation: &Invocation) -> Outcome {
-    let name = match invocation.args() {
+    let name = match invocation.args.as_slice() {
         [] => return Err(Failure::bad_args("member name not provided")),
         [name] => String::from_utf8_lossy(name),
         names => {
@@ -67,7 +67,7 @@ fn add(invocation: &Invocation) -> Outcome {
             return Err(Failure::bad_args(text));
         }
     };
-    let urls = invocation.flags().text("peer-urls");
+    let urls = invocation.flags.text("peer-urls");
     if urls.is_empty() {
         return Err(Failure::bad_args("member peer urls not provided"));
     }
@@ -102,7 +102,7 @@ fn remove(invocation: &Invocation) -> Outcome {
 
 fn update(invocation: &Invocation) -> Outcome {
     let id = id(invocation)?;
-    let urls = invocation.flags().text("peer-urls");
+    let urls = invocation.flags.text("peer-urls");
     if urls.is_empty() {
         return Err(Failure::bad_args("member peer urls not provided"));
     }
@@ -114,7 +114,7 @@ fn update(invocation: &Invocation) -> Outcome {
 }
 
 fn list(invocation: &Invocation) -> Outcome {
-    let linearizable = !serializable(invocation.flags())?;
+    let linearizable = !serializable(&invocation.flags)?;
     let session = Session::open(invocation)?;
     if session.flags.bool("replication") {
         return replication::of_members(&session);

@@ -9,7 +9,7 @@ pub(crate) static COMMAND: Command =
         .group(Group::Utility);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let flags = usage::global_flags(invocation.path()[0]);
+    let flags = usage::global_flags(invocation.path[0]);
     print_line(format_args!(
         "The following options can be passed to any command:\n\n{}",
         flags.trim_end()

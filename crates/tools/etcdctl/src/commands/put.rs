@@ -34,7 +34,7 @@ pub(crate) static COMMAND: Command = Command::new(
 ]);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let request = request(invocation.flags(), invocation.args(), standard_input)?;
+    let request = request(&invocation.flags, &invocation.args, standard_input)?;
     let session = Session::open(invocation)?;
     let response = session.run(session.timed_client()?.put(request))?;
     session.print(&Output::Put(&response))

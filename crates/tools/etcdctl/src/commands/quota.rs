@@ -48,7 +48,7 @@ fn list(invocation: &Invocation) -> Outcome {
 }
 
 fn set(invocation: &Invocation) -> Outcome {
-    let [pattern, limit] = invocation.args() else {
+    let [pattern, limit] = invocation.args.as_slice() else {
         return Err(Failure::bad_args("quota set requires a prefix and a size, such as 512MiB"));
     };
     let limit = size::parse(&String::from_utf8_lossy(limit)).map_err(Failure::bad_args)?;
@@ -56,7 +56,7 @@ fn set(invocation: &Invocation) -> Outcome {
 }
 
 fn remove(invocation: &Invocation) -> Outcome {
-    let [pattern] = invocation.args() else {
+    let [pattern] = invocation.args.as_slice() else {
         return Err(Failure::bad_args("quota remove requires a prefix"));
     };
     change(invocation, Quota { pattern: pattern.clone().into(), limit: 0 }, true)

@@ -85,7 +85,7 @@ fn list(invocation: &Invocation) -> Outcome {
 }
 
 fn grant(invocation: &Invocation) -> Outcome {
-    let [role, kind, keys @ ..] = invocation.args() else {
+    let [role, kind, keys @ ..] = invocation.args.as_slice() else {
         return Err(Failure::bad_args(GRANT_USAGE));
     };
     if keys.is_empty() {
@@ -94,7 +94,7 @@ fn grant(invocation: &Invocation) -> Outcome {
     let kind = String::from_utf8_lossy(kind);
     let perm_type = permission::Type::from_str_name(&kind.to_uppercase())
         .ok_or_else(|| Failure::bad_args(format!("invalid permission type: {kind}")))?;
-    let (key, range_end) = range(invocation.flags(), keys)?;
+    let (key, range_end) = range(&invocation.flags, keys)?;
     let session = Session::open(invocation)?;
     let role = String::from_utf8_lossy(role);
     let request = AuthRoleGrantPermissionRequest {
@@ -111,11 +111,11 @@ const GRANT_USAGE: &str =
 fn revoke(invocation: &Invocation) -> Outcome {
     let usage =
         "role revoke-permission command requires role name and key [endkey] as its argument";
-    let [role, keys @ ..] = invocation.args() else {
+    let [role, keys @ ..] = invocation.args.as_slice() else {
         return Err(Failure::bad_args(usage));
     };
     let [given, ..] = keys else { return Err(Failure::bad_args(usage)) };
-    let (key, range_end) = range(invocation.flags(), keys)?;
+    let (key, range_end) = range(&invocation.flags, keys)?;
     let session = Session::open(invocation)?;
     let role = String::from_utf8_lossy(role);
     let request = AuthRoleRevokePermissionRequest {

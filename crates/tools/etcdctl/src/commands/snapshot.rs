@@ -81,11 +81,10 @@ fn without_cluster_flags(words: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     while let Some(word) = words.next() {
         let text = String::from_utf8_lossy(&word).into_owned();
         let name = text.strip_prefix("--").map(|name| name.split('=').next().unwrap_or(name));
-        let known =
-            FLAGS.iter().find(|flag| Some(flag.name()) == name && flag.name() != "write-out");
+        let known = FLAGS.iter().find(|flag| Some(flag.name) == name && flag.name != "write-out");
         match known {
             None => kept.push(word),
-            Some(flag) if flag.kind() != Kind::Bool && !text.contains('=') => drop(words.next()),
+            Some(flag) if flag.kind != Kind::Bool && !text.contains('=') => drop(words.next()),
             Some(_) => {}
         }
     }
@@ -93,7 +92,7 @@ fn without_cluster_flags(words: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
 }
 
 fn save(invocation: &Invocation) -> Outcome {
-    let [path] = invocation.args() else {
+    let [path] = invocation.args.as_slice() else {
         return Err(Failure::bad_args("snapshot save expects one argument <filename>"));
     };
     let path = PathBuf::from(OsStr::from_bytes(path));

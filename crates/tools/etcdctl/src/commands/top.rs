@@ -47,7 +47,7 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 
 fn run(invocation: &Invocation) -> Outcome {
     none(invocation, "top does not accept arguments")?;
-    let flags = invocation.flags();
+    let flags = &invocation.flags;
     let order = order(flags.text("sort-by"))?;
     if flags.duration("interval").is_zero() {
         return Err(Failure::bad_args("--interval must be positive"));

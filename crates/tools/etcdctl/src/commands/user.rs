@@ -61,7 +61,7 @@ const INTERACTIVE: Flag = Flag::new(
 
 fn add(invocation: &Invocation) -> Outcome {
     let argument = only(invocation, "user add command requires user name as its argument")?;
-    let flags = invocation.flags();
+    let flags = &invocation.flags;
     let no_password = flags.bool("no-password");
     let given = flags.text("new-user-password");
     let (user, password) = match argument.split_once(':') {
@@ -116,7 +116,7 @@ fn list(invocation: &Invocation) -> Outcome {
 
 fn passwd(invocation: &Invocation) -> Outcome {
     let user = only(invocation, "user passwd command requires user name as its argument")?;
-    let password = read_new_password(&user, invocation.flags().bool("interactive"))?;
+    let password = read_new_password(&user, invocation.flags.bool("interactive"))?;
     let session = Session::open(invocation)?;
     let request = AuthUserChangePasswordRequest { name: user, password, ..Default::default() };
     let response = session.run(session.client()?.user_change_password(request))?;
@@ -142,7 +142,7 @@ fn revoke(invocation: &Invocation) -> Outcome {
 }
 
 fn user_and_role(invocation: &Invocation, usage: &str) -> Result<(String, String), Failure> {
-    match invocation.args().len() {
+    match invocation.args.len() {
         2 => Ok((invocation.arg(0), invocation.arg(1))),
         _ => Err(Failure::bad_args(usage)),
     }

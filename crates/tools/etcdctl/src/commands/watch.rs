@@ -89,7 +89,7 @@ fn run(invocation: &Invocation) -> Outcome {
             "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END={end}"
         )));
     }
-    if invocation.flags().bool("interactive") {
+    if invocation.flags.bool("interactive") {
         let session = Session::open(invocation)?;
         let client = session.client()?.require_leader();
         return session.run(interactive(session.display(), &client, &environment));
@@ -110,9 +110,9 @@ fn arguments(
     invocation: &Invocation,
     environment: &Environment,
 ) -> Result<Arguments, &'static str> {
-    let count = invocation.before_dash().unwrap_or(invocation.args().len());
-    let (keys, command) = invocation.args().split_at(count);
-    if invocation.before_dash().is_some() && command.is_empty() {
+    let count = invocation.before_dash.unwrap_or(invocation.args.len());
+    let (keys, command) = invocation.args.split_at(count);
+    if invocation.before_dash.is_some() && command.is_empty() {
         return Err(BAD_SEPARATOR);
     }
     if environment.key.is_empty() {
@@ -245,7 +245,7 @@ fn read_watch(
 ) -> Result<Result<Plan, &'static str>, Failure> {
     let parsed = go_flags::parse(vec![&COMMAND], words).map_err(Failure::bad_args)?;
     let arguments = arguments(&parsed, environment).map_err(Failure::bad_args)?;
-    Ok(plan(parsed.flags(), arguments))
+    Ok(plan(&parsed.flags, arguments))
 }
 
 fn spawn(display: Display, watcher: Watcher, command: Vec<Vec<u8>>, failed: mpsc::Sender<Failure>) {

@@ -21,14 +21,14 @@ static HELP: Command =
 /// Finds a command of the root or of a group.
 fn find(group: &'static Command, name: &[u8]) -> Result<&'static Command, Exit> {
     let name = String::from_utf8_lossy(name);
-    let mut commands = group.children().iter().copied().chain([&HELP]);
+    let mut commands = group.children.iter().copied().chain([&HELP]);
     let found = commands.find(|command| help::names(command).any(|own| own == name));
     found.ok_or_else(|| Exit::new(3, format!("No help topic for '{name}'\n")))
 }
 
 /// Runs the words after the program's name.
 pub(crate) fn run(words: &[Vec<u8>]) -> Outcome {
-    let known = Flags::of(&[ROOT.persistent_flags(), &[HELP_FLAG, VERSION_FLAG]]);
+    let known = Flags::of(&[ROOT.persistent, &[HELP_FLAG, VERSION_FLAG]]);
     let Parsed { flags, args, error, twice, .. } = go::parse(known, words);
     let page = || help::root(&HELP);
     if let Some(twice) = twice {
@@ -48,7 +48,7 @@ pub(crate) fn run(words: &[Vec<u8>]) -> Outcome {
     }
     let Some((name, rest)) = args.split_first() else { return print(page().as_bytes()) };
     match find(&ROOT, name)? {
-        group if !group.children().is_empty() => run_group(group, flags, rest),
+        group if !group.children.is_empty() => run_group(group, flags, rest),
         command => run_command(&ROOT, command, flags, rest),
     }
 }
@@ -78,7 +78,7 @@ fn run_command(
     flags: Flags,
     words: &[Vec<u8>],
 ) -> Outcome {
-    let parsed = go::parse_reordered(Flags::of(&[command.own_flags(), &[HELP_FLAG]]), words);
+    let parsed = go::parse_reordered(Flags::of(&[command.flags, &[HELP_FLAG]]), words);
     let page = |command| help::command(group, command);
     if let Some(error) = parsed.error.as_ref().or(parsed.twice.as_ref()) {
         print(format!("Incorrect Usage: {error}\n\n{}", page(command)).as_bytes())?;
@@ -87,7 +87,7 @@ fn run_command(
     if parsed.flags.bool("help") {
         return print(page(command).as_bytes());
     }
-    if let Some(run) = command.run() {
+    if let Some(run) = command.run {
         return run(&Invocation::of_go(vec![group, command], flags, parsed));
     }
     let page = match parsed.args.first() {

@@ -11,13 +11,13 @@ pub(crate) const VERSION_FLAG: Flag =
 
 /// Returns the main page, which includes the `help` command.
 pub(crate) fn root(help: &'static Command) -> String {
-    let flags = ROOT.persistent_flags().iter().chain(&[HELP_FLAG, VERSION_FLAG]);
-    app(ROOT.name(), ROOT.short(), &[ROOT.children(), &[help]].concat(), flags)
+    let flags = ROOT.persistent.iter().chain(&[HELP_FLAG, VERSION_FLAG]);
+    app(ROOT.name(), ROOT.short, &[ROOT.children, &[help]].concat(), flags)
 }
 
 /// Returns the page that the `help` command of a group prints.
 pub(crate) fn group(group: &'static Command) -> String {
-    app(&full_name(&ROOT, group), group.short(), group.children(), &[HELP_FLAG])
+    app(&full_name(&ROOT, group), group.short, group.children, &[HELP_FLAG])
 }
 
 fn app<'f>(
@@ -41,8 +41,8 @@ pub(crate) fn subcommands(group: &'static Command) -> String {
     columns(&format!(
         "NAME:\n   {name} - {}\n\nUSAGE:\n   {name} command [command options] [arguments...]\n\n\
          COMMANDS:{}\n\nOPTIONS:\n   {}\n   \n",
-        group.short(),
-        list(group.children()),
+        group.short,
+        list(group.children),
         line(&HELP_FLAG)
     ))
 }
@@ -54,18 +54,18 @@ pub(crate) fn command(group: &'static Command, command: &'static Command) -> Str
         true => String::new(),
         false => full_name(group, command),
     };
-    let mut page = format!("NAME:\n   {name} - {}\n\nUSAGE:\n   {name}", command.short());
-    if !command.own_flags().is_empty() {
+    let mut page = format!("NAME:\n   {name} - {}\n\nUSAGE:\n   {name}", command.short);
+    if !command.flags.is_empty() {
         page += " [command options]";
     }
     page.push(' ');
-    page += command.usage().split_once(' ').map_or(" ", |(_, arguments)| arguments);
-    if !command.long_text().is_empty() {
-        page += &format!("\n\nDESCRIPTION:\n   {}", command.long_text());
+    page += command.usage.split_once(' ').map_or(" ", |(_, arguments)| arguments);
+    if !command.long.is_empty() {
+        page += &format!("\n\nDESCRIPTION:\n   {}", command.long);
     }
-    if !command.own_flags().is_empty() {
+    if !command.flags.is_empty() {
         page += "\n\nOPTIONS:\n   ";
-        for flag in command.own_flags() {
+        for flag in command.flags {
             page += &format!("{}\n   ", line(flag));
         }
     }
@@ -82,7 +82,7 @@ fn full_name(group: &'static Command, command: &'static Command) -> String {
 }
 
 fn is_help(command: &Command) -> bool {
-    command.run().is_none() && command.children().is_empty()
+    command.run.is_none() && command.children.is_empty()
 }
 
 /// Returns the name of a command and its aliases.
@@ -93,29 +93,29 @@ pub(crate) fn names(command: &Command) -> impl Iterator<Item = &'static str> {
 fn list(commands: &[&Command]) -> String {
     commands.iter().fold(String::new(), |list, command| {
         let names = names(command).collect::<Vec<_>>().join(", ");
-        format!("{list}\n   {names}\t{}", command.short())
+        format!("{list}\n   {names}\t{}", command.short)
     })
 }
 
 fn line(flag: &Flag) -> String {
-    let value = match flag.kind() {
+    let value = match flag.kind {
         Kind::Bool => String::new(),
-        _ => format!(" {}", flag.offered().first().unwrap_or(&"value")),
+        _ => format!(" {}", flag.hints.first().unwrap_or(&"value")),
     };
     let names = flag.names().map(|name| match name.len() {
         1 => format!("-{name}{value}"),
         _ => format!("--{name}{value}"),
     });
     let names = names.collect::<Vec<_>>().join(", ");
-    let default = match flag.kind() {
-        Kind::Int if flag.default_text().is_empty() => " (default: 0)".to_owned(),
-        Kind::Int | Kind::Duration => format!(" (default: {})", flag.default_text()),
-        Kind::Text if !flag.default_text().is_empty() => {
-            format!(" (default: \"{}\")", flag.default_text())
+    let default = match flag.kind {
+        Kind::Int if flag.default.is_empty() => " (default: 0)".to_owned(),
+        Kind::Int | Kind::Duration => format!(" (default: {})", flag.default),
+        Kind::Text if !flag.default.is_empty() => {
+            format!(" (default: \"{}\")", flag.default)
         }
         _ => String::new(),
     };
-    format!("{names}\t{}{default}", flag.help())
+    format!("{names}\t{}{default}", flag.help)
 }
 
 /// Aligns the tab-separated columns in each run of consecutive lines.

@@ -44,7 +44,7 @@ pub(crate) fn main(words: &[Vec<u8>], backup: Backup) -> ExitCode {
 }
 
 fn backup(context: &Context) -> Outcome {
-    BACKUP.get().expect("`main` has set it")(context.flags()).map_err(Exit::line)
+    BACKUP.get().expect("`main` has set it")(&context.flags).map_err(Exit::line)
 }
 
 fn print_line(line: impl AsRef<[u8]>) -> Outcome {

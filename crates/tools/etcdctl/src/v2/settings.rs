@@ -27,7 +27,7 @@ pub(super) fn variable(name: &str) -> String {
 
 /// Returns the value of a flag, or else that of an environment variable.
 fn flag_or(context: &Context, flag: &str, name: &str) -> String {
-    match context.flags().text(flag) {
+    match context.flags.text(flag) {
         "" => variable(name),
         text => text.to_owned(),
     }
@@ -36,8 +36,8 @@ fn flag_or(context: &Context, flag: &str, name: &str) -> String {
 /// Creates the client, and takes its endpoints from the member list unless `--no-sync` is given.
 pub(crate) fn cluster(context: &Context) -> Result<Cluster, Exit> {
     let cluster = cluster_as_given(context, transport(context).map_err(Exit::line)?)?;
-    let debug = context.flags().bool("debug");
-    if !context.flags().bool("no-sync") {
+    let debug = context.flags.bool("debug");
+    if !context.flags.bool("no-sync") {
         let before = cluster.endpoints();
         if debug {
             eprintln!("start to sync cluster using endpoints({})", before.join(","));
@@ -69,9 +69,9 @@ pub(crate) fn cluster(context: &Context) -> Result<Cluster, Exit> {
 pub(crate) fn cluster_as_given(context: &Context, transport: Transport) -> Result<Cluster, Exit> {
     let endpoints = endpoints(context).map_err(Exit::line)?;
     let options = Options {
-        debug: context.flags().bool("debug"),
-        header_timeout: Some(context.flags().duration("timeout")).filter(|time| !time.is_zero()),
-        total_timeout: context.flags().duration("total-timeout"),
+        debug: context.flags.bool("debug"),
+        header_timeout: Some(context.flags.duration("timeout")).filter(|time| !time.is_zero()),
+        total_timeout: context.flags.duration("total-timeout"),
         credentials: credentials(context)?,
     };
     Ok(Cluster::new(transport, options, endpoints))
@@ -88,7 +88,7 @@ fn credentials(context: &Context) -> Result<Option<(String, String)>, Exit> {
 
 /// Returns the domain of `--discovery-srv`, and whether endpoints without TLS are accepted.
 fn discovery_domain(context: &Context) -> (String, bool) {
-    let insecure = context.flags().bool("insecure-discovery")
+    let insecure = context.flags.bool("insecure-discovery")
         || !variable("ETCDCTL_INSECURE_DISCOVERY").is_empty();
     (flag_or(context, "discovery-srv", "ETCDCTL_DISCOVERY_SRV"), insecure)
 }
@@ -132,7 +132,7 @@ pub(crate) fn transport(context: &Context) -> Result<Transport, String> {
     let cert = flag_or(context, "cert-file", "ETCDCTL_CERT_FILE");
     let key = flag_or(context, "key-file", "ETCDCTL_KEY_FILE");
     let (domain, insecure) = discovery_domain(context);
-    let total = context.flags().duration("total-timeout");
+    let total = context.flags.duration("total-timeout");
     let dial_timeout = if total.is_zero() { DIAL_TIMEOUT } else { DIAL_TIMEOUT.min(total) };
     let server_name = if insecure { String::new() } else { domain };
     let secure = Secure { cert, key, cacert, server_name, ..Secure::default() };

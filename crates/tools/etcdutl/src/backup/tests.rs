@@ -108,7 +108,7 @@ fn a_backup_directory_that_is_not_empty_is_refused() {
     let config = config(dir.path(), false);
     fs::create_dir_all(config.backup_dir.join("member/snap/x")).unwrap();
     let failure = backup(&config, &mut |_| {}).unwrap_err();
-    assert!(failure.message().contains("not empty"), "{failure}");
+    assert!(failure.message.contains("not empty"), "{failure}");
     assert!(!config.backup_dir.join("member/wal").exists());
 }
 
@@ -117,7 +117,7 @@ fn the_v3_store_is_copied_without_members() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path(), true);
     let failure = backup(&config, &mut |_| {}).unwrap_err();
-    assert!(failure.message().contains("no such file"), "{failure}");
+    assert!(failure.message.contains("no such file"), "{failure}");
     // A snapshot is a bbolt file followed by a hash.
     let content = include_bytes!("../../../../storage/backend/src/bbolt/testdata/etcd-3.5.snap");
     let db = config.data_dir.join("member/snap/db");

@@ -106,7 +106,7 @@ pub(super) static RECOVER: Command = Command::new(
 ]);
 
 fn recover(invocation: &Invocation) -> Result<String, CommandError> {
-    let flags = invocation.flags();
+    let flags = &invocation.flags;
     let peers = peer_urls(invocation)?;
     if peers.is_empty() {
         require(invocation, &["data-dir"])?;
@@ -115,7 +115,7 @@ fn recover(invocation: &Invocation) -> Result<String, CommandError> {
     if !wals.is_empty() && wals.len() != roots.len() {
         return Err(Failure::bad_args("specify one --wal-dir for each --data-dir, or none").into());
     }
-    if !invocation.args().is_empty() {
+    if !invocation.args.is_empty() {
         return Err(Failure::bad_args(
             "recover takes no arguments; repeat --data-dir for each data directory",
         )
@@ -159,12 +159,12 @@ fn certificates(invocation: &Invocation) -> Result<Certificates, Failure> {
     if cert.is_some() != key.is_some() {
         return Err(Failure::bad_args("specify both --cert and --key, or neither"));
     }
-    let skip_verify = invocation.flags().bool("insecure-skip-tls-verify");
+    let skip_verify = invocation.flags.bool("insecure-skip-tls-verify");
     Ok(Certificates::from_flags(some_path(invocation, "cacert"), cert.zip(key), skip_verify))
 }
 
 fn peer_urls(invocation: &Invocation) -> Result<Vec<String>, Failure> {
-    match invocation.flags().list("peer-urls") {
+    match invocation.flags.list("peer-urls") {
         [] => Ok(Vec::new()),
         urls => membership::urls::parse(urls.iter().map(String::as_str))
             .map_err(|why| Failure::bad_args(format!("--peer-urls: {why}"))),
@@ -214,7 +214,7 @@ pub(super) static REBUILD: Command = Command::new(
 
 fn rebuild(invocation: &Invocation) -> Result<String, CommandError> {
     require(invocation, &["data-dir"])?;
-    let flags = invocation.flags();
+    let flags = &invocation.flags;
     if flags.bool("discard-writes") && !flags.bool("replace") {
         return Err(Failure::bad_args("--discard-writes requires --replace").into());
     }

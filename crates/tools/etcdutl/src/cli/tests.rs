@@ -29,7 +29,7 @@ fn usage_error(words: &[&str]) -> String {
 #[track_caller]
 fn failure(words: &[&str]) -> (u8, String) {
     match run(words) {
-        Err(CommandError::Failed(failure)) => (failure.code(), failure.to_string()),
+        Err(CommandError::Failed(failure)) => (failure.code, failure.to_string()),
         Err(CommandError::Usage(Misused { message, .. })) => panic!("{message}"),
         Ok(output) => panic!("{output}"),
     }

@@ -150,7 +150,7 @@ fn a_restored_data_dir_is_adopted() {
 #[track_caller]
 fn refused(dir: &Path, config: &Restore) -> String {
     let failure = restore(config).unwrap_err();
-    assert_eq!(failure.code(), 1);
+    assert_eq!(failure.code, 1);
     assert!(!dir.join("data").exists() && !dir.join("wal").exists());
     failure.to_string()
 }
@@ -165,7 +165,7 @@ fn bad_snapshots_are_refused_and_nothing_is_written() {
     }
     let mut broken_page = ETCD_3_7.to_vec();
     // Corrupt the element count of the root page.
-    let root = backend::bbolt::Db::open(ETCD_3_7).unwrap().meta().root as usize * 4096;
+    let root = backend::bbolt::Db::open(ETCD_3_7).unwrap().meta.root as usize * 4096;
     broken_page[root + 10..root + 12].copy_from_slice(&u16::MAX.to_le_bytes());
     let cases: [(&[u8], bool, &str); 13] = [
         (b"", false, "is empty"),
@@ -265,12 +265,12 @@ fn status_detects_corruption() {
     file[branch + 32 + pos] = 0xff;
     let dir = given(&file);
     let error = status(&dir.path().join("snap"), NOW).unwrap_err();
-    assert!(error.message().starts_with("snapshot file integrity check failed. "), "{error}");
+    assert!(error.message.starts_with("snapshot file integrity check failed. "), "{error}");
 
     for (content, message) in [(&b""[..], "is empty"), (&ETCD_3_7[..40_000], "file is truncated")] {
         let dir = given(content);
         let error = status(&dir.path().join("snap"), NOW).unwrap_err();
-        assert!(error.message().contains(message), "{error}");
+        assert!(error.message.contains(message), "{error}");
     }
 }
 

@@ -39,7 +39,7 @@ fn an_idle_period_has_an_exact_timestamp() {
     // A time during the idle minute restores the state before it.
     let plan = catalog.plan(Target::Time(CLOCK_MS + 30_000), None).unwrap();
     let segment = bench.segments(&plan).pop().unwrap();
-    let mut at = segment.before().index.0;
+    let mut at = segment.before.index.0;
     for frame in segment.frames() {
         match frame {
             crate::segment::Frame::Entry(entry) => at = entry.index,

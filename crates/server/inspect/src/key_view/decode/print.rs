@@ -30,17 +30,14 @@ pub const MANAGED_FIELDS: Flag = Flag::new(
 
 impl Show {
     pub fn from_flags(flags: &Flags) -> Show {
-        Show {
-            secrets: flags.bool(REVEAL.name()),
-            managed_fields: flags.bool(MANAGED_FIELDS.name()),
-        }
+        Show { secrets: flags.bool(REVEAL.name), managed_fields: flags.bool(MANAGED_FIELDS.name) }
     }
 }
 
 /// Returns the style that `--decode` selects, if the flag is set.
 pub fn style(flags: &Flags) -> Result<Option<Style>, Failure> {
-    match flags.changed(DECODE.name()) {
-        true => Style::named(flags.text(DECODE.name())).map(Some),
+    match flags.changed(DECODE.name) {
+        true => Style::named(flags.text(DECODE.name)).map(Some),
         false => Ok(None),
     }
 }

@@ -41,8 +41,10 @@ pub struct Ends {
 /// One identity, with all of its connections.
 #[derive(Debug)]
 pub struct Client {
-    id: u64,
-    name: Arc<str>,
+    /// A number that no other client or connection of this member has. A client gets a new one
+    /// after all of its connections have closed.
+    pub id: u64,
+    pub name: Arc<str>,
     /// Its share in the fair queues (`--client-weights`).
     pub(super) weight: u32,
     /// The memory of the connections with this certificate or address, in the budget's units.
@@ -51,29 +53,17 @@ pub struct Client {
     pub(super) lasting: AtomicUsize,
 }
 
-impl Client {
-    /// Returns a number that no other client or connection of this member has. A client gets a new one
-    /// after all of its connections have closed.
-    pub fn id(&self) -> u64 {
-        self.id
-    }
-
-    /// Returns `user:NAME`, `cert:NAME`, `addr:IP` or `addr:local`.
-    pub fn name(&self) -> &Arc<str> {
-        &self.name
-    }
-}
-
 /// One connection of a client.
 pub struct Connection {
-    id: u64,
-    ends: Ends,
+    /// A number that no other client or connection of this member has.
+    pub id: u64,
+    pub ends: Ends,
     pub(super) clients: Arc<Clients>,
     pub(super) account: Account,
     /// The cost of its running and waiting requests in each queue.
     pub(super) outstanding: [AtomicU64; 3],
     /// The client of calls that name no user.
-    anonymous: Arc<Client>,
+    pub anonymous: Arc<Client>,
     /// The user that was identified last.
     user: Mutex<Option<Arc<Client>>>,
     /// The last refusal that [`Connection::refuse`] has reported, with its time.
@@ -81,20 +71,6 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Returns a number that no other client or connection of this member has.
-    pub fn id(&self) -> u64 {
-        self.id
-    }
-
-    pub fn ends(&self) -> Ends {
-        self.ends
-    }
-
-    /// Returns the client of calls that name no user: the certificate, or otherwise the address.
-    pub fn anonymous(&self) -> &Arc<Client> {
-        &self.anonymous
-    }
-
     /// Returns the client of a call that `user` makes on this connection. An empty name means no user.
     pub fn client_of(&self, user: &str) -> Arc<Client> {
         if user.is_empty() {

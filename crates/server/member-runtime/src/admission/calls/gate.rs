@@ -169,8 +169,7 @@ impl Turn {
         }
         let (connection, queue, began) = (self.connection.clone(), self.queue, Instant::now());
         let (gate, metrics) = (gate(&connection, queue), &connection.clients.metrics);
-        let from =
-            Sender { client: client.id(), weight: client.weight, connection: connection.id() };
+        let from = Sender { client: client.id, weight: client.weight, connection: connection.id };
         let (sender, receiver) = oneshot::channel();
         metrics.waiting[queue as usize].inc();
         let outstanding = connection.outstanding[queue as usize].load(Relaxed);
@@ -255,7 +254,7 @@ mod tests {
 
     async fn enter(connection: &Arc<Connection>, cost: u64) -> Turn {
         let turn = Turn::request(connection, Queue::Write, cost, false).unwrap();
-        turn.wait(connection.anonymous()).await
+        turn.wait(&connection.anonymous).await
     }
 
     #[test]

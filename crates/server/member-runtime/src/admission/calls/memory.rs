@@ -213,12 +213,12 @@ impl Connection {
         let usage = Usage {
             limit: budget.limit,
             total: bytes(&budget.used) + uncounted + promised,
-            client: bytes(&self.anonymous().memory) + uncounted,
+            client: bytes(&self.anonymous.memory) + uncounted,
             connection: self.held() + uncounted,
         };
         let lasting = Lasting {
             total: budget.lasting.load(Relaxed),
-            client: self.anonymous().lasting.load(Relaxed),
+            client: self.anonymous.lasting.load(Relaxed),
             connection: self.account.lasting.load(Relaxed),
         };
         let allows = usage.allows_alongside(lasting, size, need);
@@ -256,7 +256,7 @@ impl Connection {
         let change = (after / UNIT_BYTES) as isize - (before / UNIT_BYTES) as isize;
         if change != 0 {
             self.clients.budget.used.fetch_add(change, Relaxed);
-            self.anonymous().memory.fetch_add(change, Relaxed);
+            self.anonymous.memory.fetch_add(change, Relaxed);
         }
     }
 
@@ -362,7 +362,7 @@ impl Reservation {
         }
         if self.is_lasting {
             connection.account.lasting.fetch_add(change, Relaxed);
-            connection.anonymous().lasting.fetch_add(change, Relaxed);
+            connection.anonymous.lasting.fetch_add(change, Relaxed);
             connection.clients.budget.lasting.fetch_add(change, Relaxed);
         }
         self.bytes = bytes;

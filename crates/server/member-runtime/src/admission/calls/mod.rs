@@ -95,10 +95,13 @@ impl Cost {
 
 /// The record of one call.
 pub struct Record {
-    connection: Arc<Connection>,
+    pub connection: Arc<Connection>,
     user: Option<Arc<Client>>,
-    method: Cow<'static, str>,
-    is_stream: bool,
+    /// The gRPC path, such as `/etcdserverpb.KV/Put`, or `/v2/` and an HTTP method. It is
+    /// `unknown` if the method does not exist.
+    pub method: Cow<'static, str>,
+    /// Whether the call is a stream or a long poll, whose duration is not a latency.
+    pub is_stream: bool,
     /// The memory of the call and its request.
     memory: Reservation,
     /// The bytes of the request that the transport counts until the call ends.
@@ -107,9 +110,11 @@ pub struct Record {
     ended: Option<Instant>,
     key: Option<Bytes>,
     request: Option<CallRequest>,
-    response: Option<ResponseSummary>,
-    cost: Cost,
-    code: Code,
+    /// The summary of a successful response of the KV service.
+    pub response: Option<ResponseSummary>,
+    pub cost: Cost,
+    /// The outcome. A write that was cancelled or timed out may still take effect.
+    pub code: Code,
     error: Option<Box<str>>,
     details: Option<Box<Details>>,
 }
@@ -138,22 +143,7 @@ impl Record {
 
     /// Returns the user, once the service has identified one, or otherwise the certificate or address.
     pub fn client(&self) -> &Arc<Client> {
-        self.user.as_ref().unwrap_or(self.connection.anonymous())
-    }
-
-    pub fn connection(&self) -> &Arc<Connection> {
-        &self.connection
-    }
-
-    /// Returns the gRPC path, such as `/etcdserverpb.KV/Put`, or `/v2/` and an HTTP method. It is
-    /// `unknown` if the method does not exist.
-    pub fn method(&self) -> &str {
-        &self.method
-    }
-
-    /// Returns whether the call is a stream or a long poll, whose duration is not a latency.
-    pub fn is_stream(&self) -> bool {
-        self.is_stream
+        self.user.as_ref().unwrap_or(&self.connection.anonymous)
     }
 
     /// Returns the time from the start of the call to its end, or to now if it has not ended.
@@ -175,21 +165,6 @@ impl Record {
     /// Returns the request, if it was read from the key space or proposed.
     pub fn request(&self) -> Option<&CallRequest> {
         self.request.as_ref()
-    }
-
-    /// Returns the summary of a successful response of the KV service.
-    pub fn response(&self) -> Option<ResponseSummary> {
-        self.response
-    }
-
-    /// Returns the resources used so far.
-    pub fn cost(&self) -> Cost {
-        self.cost
-    }
-
-    /// Returns the outcome. A write that was cancelled or timed out may still take effect.
-    pub fn code(&self) -> Code {
-        self.code
     }
 
     /// Returns the message that the client received with a failure.

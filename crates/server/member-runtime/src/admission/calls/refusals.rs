@@ -184,7 +184,7 @@ impl Connection {
     /// Reports that `limit` has refused something on this connection, and returns `failure`. If a call
     /// then ends with that failure, it is not reported a second time.
     pub fn refuse(&self, limit: Limit, failure: Failure) -> Failure {
-        let client = self.last_user().unwrap_or_else(|| self.anonymous().clone());
+        let client = self.last_user().unwrap_or_else(|| self.anonymous.clone());
         self.report_refusal(&client, limit, failure.message());
         *self.last_refusal.lock() = Some((Instant::now(), failure.clone()));
         failure
@@ -207,10 +207,10 @@ impl Connection {
     }
 
     fn report_refusal(&self, client: &Client, limit: Limit, error: &str) {
-        let (client, error) = (shortened(client.name()), shortened(error));
+        let (client, error) = (shortened(&client.name), shortened(error));
         let logged = self.clients.refusals.lock().add(Instant::now(), client, limit, error);
         let (Some(count), (limit, remedy)) = (logged, limit.describe()) else { return };
-        let remote = self.ends().remote.map(|address| address.to_string());
+        let remote = self.ends.remote.map(|address| address.to_string());
         tracing::warn!(
             client,
             remote,

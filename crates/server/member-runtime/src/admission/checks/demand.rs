@@ -88,7 +88,7 @@ impl Demand {
                 estimate.add_txn(txn);
                 if let Err(refusal) = estimate.count_passes() {
                     // A user who may not use these ranges learns nothing about their size.
-                    let (auth, lessor) = (member.shared().auth(), member.shared().lessor());
+                    let (auth, lessor) = (member.shared.auth(), &member.shared.lessor);
                     if auth.is_enabled() {
                         Permit { auth: &auth, lessor, who }.txn(txn)?;
                     }
@@ -109,7 +109,7 @@ impl Demand {
                 // Health checks list the alarms.
                 demand.is_exempt = request.alarm.is_some();
                 if let Some(revoke) = &request.lease_revoke {
-                    let keys = member.shared().lessor().lock().key_count(LeaseId(revoke.id));
+                    let keys = member.shared.lessor.lock().key_count(LeaseId(revoke.id));
                     demand.keys = DELETE_WORK * keys as u64;
                 }
                 // A revocation hands a lock to its next owner.
@@ -195,7 +195,7 @@ impl Estimate<'_> {
     fn stored_bytes(&mut self, key: &Bytes) -> usize {
         self.lookups += 1;
         if self.lookups > LOOKUPS_MAX || self.lookup_bytes > LOOKUP_BYTES_MAX {
-            return self.member.limits().request_bytes_max;
+            return self.member.limits.request_bytes_max;
         }
         let bytes = self.look_up(key);
         self.lookup_bytes += bytes;
@@ -206,7 +206,7 @@ impl Estimate<'_> {
         let (query, mut meter) =
             (RangeQuery::new(KeyRange::Single(key.clone())), Meter::measure(usize::MAX));
         // The state machine reports a value that cannot be read.
-        let _unreadable = self.member.shared().store().range_within(&query, &mut meter);
+        let _unreadable = self.member.shared.store.range_within(&query, &mut meter);
         meter.peak()
     }
 
@@ -216,7 +216,7 @@ impl Estimate<'_> {
         if self.passes.is_empty() {
             return Ok(());
         }
-        let store = self.member.shared().store();
+        let store = &self.member.shared.store;
         let is_repetitive = overlap(self.passes.iter().map(|(range, _)| range)) > OVERLAP_MAX;
         let (mut visits, mut values, mut deleted) = (0, 0, 0);
         for (range, pass) in &self.passes {
@@ -234,8 +234,8 @@ impl Estimate<'_> {
         let of_values = self.passes.iter().filter(|(_, pass)| *pass == Pass::Values);
         let depth = overlap(of_values.map(|(range, _)| range));
         let bytes = u64::min(
-            values.saturating_mul(self.member.limits().request_bytes_max as u64),
-            self.member.progress().db_counted().saturating_mul(depth as u64),
+            values.saturating_mul(self.member.limits.request_bytes_max as u64),
+            self.member.progress.db_counted().saturating_mul(depth as u64),
         );
         if depth > OVERLAP_MAX && bytes > COMPARED_BYTES_MAX {
             return Err(too_expensive(&format!("read more than {COMPARED_BYTES_MAX} bytes")));

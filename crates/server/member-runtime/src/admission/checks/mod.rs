@@ -39,7 +39,7 @@ pub struct Admission {
     reader: Arc<Reader>,
     store: StoreHandle,
     audit: Arc<Audit>,
-    quotas: PrefixQuotas,
+    pub(crate) quotas: PrefixQuotas,
 }
 
 /// A write that may be proposed, and what it holds until it has been applied.
@@ -56,10 +56,10 @@ impl Admission {
         reader: Arc<Reader>,
         store: StoreHandle,
     ) -> Admission {
-        let status = proposer.status().clone();
+        let status = proposer.status.clone();
         Admission {
             quotas: PrefixQuotas::new(status.clone(), reader.clone()),
-            audit: store.observers().audit().clone(),
+            audit: store.observers.audit.clone(),
             status,
             auth,
             proposer,
@@ -90,7 +90,7 @@ impl Admission {
     /// Refuses a write, or waits until it may be proposed. The first four steps are in etcd's order, so
     /// that a request with several faults gets the same error.
     async fn admit(&self, caller: &Caller, write: &Proposal) -> Result<Admitted<'_>, Failure> {
-        let shared = self.status.shared();
+        let shared = &self.status.shared;
 
         // 1. It fits into the backend's quota and on the disk.
         self.store.check_quota(backend_cost(write)).await?;
@@ -107,7 +107,7 @@ impl Admission {
             return Err(Error::UserEmpty.into());
         }
         let anonymous = Identity::anonymous();
-        self.store.observers().note_subjects(write);
+        self.store.observers.note_subjects(write);
 
         // 5. Its work in log order is bounded.
         let demand = Demand::of(write, &self.status, who.as_ref().unwrap_or(&anonymous))?;
@@ -156,15 +156,11 @@ impl Admission {
         }
     }
 
-    pub(crate) fn quotas(&self) -> &PrefixQuotas {
-        &self.quotas
-    }
-
     fn validate(&self, write: &Proposal) -> Result<(), Error> {
         match write {
             Proposal::Put(put) => validate::check_put(put),
             Proposal::DeleteRange(delete) => validate::check_delete_range(delete),
-            Proposal::Txn(txn) => validate::check_txn(txn, self.status.limits().txn_ops_max),
+            Proposal::Txn(txn) => validate::check_txn(txn, self.status.limits.txn_ops_max),
             Proposal::Other(_) => Ok(()),
         }
     }
@@ -177,7 +173,7 @@ impl Admission {
         mut who: Identity,
         write: &Proposal,
     ) -> Result<Identity, Failure> {
-        let (shared, request) = (self.status.shared(), write.to_request());
+        let (shared, request) = (&self.status.shared, write.to_request());
         if compat::check(shared, &who, &request).is_err() {
             // This member may be behind.
             self.reader.linearizable().await?;
@@ -195,7 +191,7 @@ pub(crate) async fn propose_v2(
     bytes: usize,
     through_raft: impl Future<Output = Outcome>,
 ) -> Outcome {
-    let (proposer, demand) = (store.proposer(), Demand::of_bytes(bytes));
+    let (proposer, demand) = (&store.proposer, Demand::of_bytes(bytes));
     let admitted = async {
         store.check_quota(bytes as u64).await?;
         proposer.check_pressure()?;

@@ -167,8 +167,8 @@ impl PrefixQuotas {
     /// Returns whether a write must be passed to [`PrefixQuotas::reserve`].
     pub(super) fn may_limit(&self, write: &Proposal) -> bool {
         matches!(write, Proposal::Put(_) | Proposal::Txn(_))
-            && (!self.status.limits().prefix_quotas.is_empty()
-                || !self.status.shared().membership().quotas().is_empty())
+            && (!self.status.limits.prefix_quotas.is_empty()
+                || !self.status.shared.membership().quotas().is_empty())
     }
 
     /// Rejects a write by `who` whose puts would exceed a quota. Of a transaction, the larger branch counts.
@@ -189,8 +189,7 @@ impl PrefixQuotas {
             if charges.is_empty() {
                 return Ok(None);
             }
-            if !has_caught_up && self.status.clock().now_ms() >= self.current_until_ms.load(Relaxed)
-            {
+            if !has_caught_up && self.status.clock.now_ms() >= self.current_until_ms.load(Relaxed) {
                 self.catch_up().await?;
                 has_caught_up = true;
                 continue;
@@ -205,7 +204,7 @@ impl PrefixQuotas {
                 Checked::Fits(reserved) => return Ok(Some(Box::new(reserved))),
                 Checked::Exceeds(charge) => {
                     // A user who may not write there learns nothing about the prefix, and causes no warning.
-                    self.status.shared().auth().check_write_key(who, charge.key)?;
+                    self.status.shared.auth().check_write_key(who, charge.key)?;
                     self.note_rejection(charge.prefix);
                     return Err(Error::NoSpace.into());
                 }
@@ -218,7 +217,7 @@ impl PrefixQuotas {
     /// member is behind, for example before it receives a snapshot.
     async fn catch_up(&self) -> Result<(), Failure> {
         loop {
-            let began_ms = self.status.clock().now_ms();
+            let began_ms = self.status.clock.now_ms();
             match self.reader.linearizable().await {
                 // etcd never fails a write with this error.
                 Err(failure) if failure.is(Error::LeaderChanged) => {}
@@ -232,7 +231,7 @@ impl PrefixQuotas {
     }
 
     async fn wait_for_count(&self) -> Result<(), Failure> {
-        if self.status.progress().stopping() {
+        if self.status.progress.stopping() {
             return Err(Error::Stopped.into());
         }
         if self.has_count_failed.load(Relaxed) {
@@ -247,8 +246,8 @@ impl PrefixQuotas {
     /// Reserves the charges if they fit. Those of a `deletion` may use the reserve of a full prefix.
     fn check<'c>(&self, charges: &'c [Charge<'c>], deletion: Option<Deletion>) -> Checked<'_, 'c> {
         let parts: Vec<_> = charges.iter().map(|it| (account_of(it), it.bytes)).collect();
-        let store = self.status.shared().store();
-        let (compacted, backend) = (store.compact_revision(), self.status.progress().db_counted());
+        let store = &self.status.shared.store;
+        let (compacted, backend) = (store.compact_revision(), self.status.progress.db_counted());
         let mut accounts = self.accounts.lock();
         let sizes = store.sizes();
         for (charge, (account, _)) in charges.iter().zip(&parts) {
@@ -290,20 +289,20 @@ impl PrefixQuotas {
 
     fn stored_bytes(&self, key: &Bytes) -> Option<u64> {
         let query = RangeQuery::new(KeyRange::Single(key.clone()));
-        Some(self.status.shared().store().range(&query).ok()?.kvs.first()?.0.len() as u64)
+        Some(self.status.shared.store.range(&query).ok()?.kvs.first()?.0.len() as u64)
     }
 
     fn note_rejection(&self, prefix: &[u8]) {
         self.rejections.fetch_add(1, Relaxed);
         let (mut rejected, prefix) = (self.rejected.lock(), shortened(prefix));
         if rejected.len() < PREFIXES_MAX || rejected.contains_key(&prefix) {
-            rejected.insert(prefix, self.status.clock().now_ms());
+            rejected.insert(prefix, self.status.clock.now_ms());
         }
     }
 
     /// Returns the quotas in effect. If they have changed, the store starts to track their prefixes.
     fn rules(&self) -> Arc<Rules> {
-        let membership = self.status.shared().membership();
+        let membership = self.status.shared.membership();
         let current = |rules: &Option<Arc<Rules>>| {
             rules.as_ref().filter(|it| Arc::ptr_eq(&it.run_time, membership.quotas())).cloned()
         };
@@ -312,8 +311,8 @@ impl PrefixQuotas {
         }
         let mut cached = self.rules.write();
         let rules =
-            Arc::new(Rules::new(&self.status.limits().prefix_quotas, membership.quotas().clone()));
-        let is_tracked = self.status.shared().store().sizes().is_tracked();
+            Arc::new(Rules::new(&self.status.limits.prefix_quotas, membership.quotas().clone()));
+        let is_tracked = self.status.shared.store.sizes().is_tracked();
         if is_tracked || rules.patterns().next().is_some() {
             self.track(&rules);
         }
@@ -323,7 +322,7 @@ impl PrefixQuotas {
     }
 
     fn track(&self, rules: &Rules) {
-        self.status.shared().store().track_sizes(rules.patterns(), TABLE_BYTES);
+        self.status.shared.store.track_sizes(rules.patterns(), TABLE_BYTES);
         self.wake.notify_one();
     }
 
@@ -332,7 +331,7 @@ impl PrefixQuotas {
         self.rules();
         // The lock keeps a concurrent change of the rules from being overwritten.
         if let Some(rules) = &*self.rules.read()
-            && !self.status.shared().store().sizes().is_tracked()
+            && !self.status.shared.store.sizes().is_tracked()
         {
             self.track(rules);
         }
@@ -341,8 +340,8 @@ impl PrefixQuotas {
     /// Lists how full the quotas are, fullest first.
     pub(crate) fn uses(&self) -> Vec<QuotaUse> {
         let rules = self.rules();
-        let mut uses = rules.uses(&self.status.shared().store().sizes());
-        let (mut rejected, now_ms) = (self.rejected.lock(), self.status.clock().now_ms());
+        let mut uses = rules.uses(&self.status.shared.store.sizes());
+        let (mut rejected, now_ms) = (self.rejected.lock(), self.status.clock.now_ms());
         rejected.retain(|_, at_ms| now_ms < *at_ms + REJECTING_MS);
         for used in &mut uses {
             used.rejecting = rejected.contains_key(&shortened(&used.prefix));

@@ -38,7 +38,7 @@ impl Proposer {
         let (cost, is_long) = (demand.cost(), demand.is_long());
         let queue = if is_long { Queue::LongWrite } else { Queue::Write };
         let request =
-            || calls::note(|call| Turn::request(call.connection(), queue, cost, demand.is_urgent));
+            || calls::note(|call| Turn::request(&call.connection, queue, cost, demand.is_urgent));
         let turn = match if demand.is_exempt { None } else { request().flatten() } {
             Some(turn) if !turn.has_started() || self.must_wait_for_backend(&turn) => {
                 // Boxing keeps the futures of writes that do not wait small.
@@ -61,10 +61,10 @@ impl Proposer {
             turn
         });
         loop {
-            let applied = self.status.progress().applied();
-            match tokio::time::timeout(self.status.limits().request_timeout, &mut waiting).await {
+            let applied = self.status.progress.applied();
+            match tokio::time::timeout(self.status.limits.request_timeout, &mut waiting).await {
                 Ok(turn) => return self.check_pressure().map(|()| turn),
-                Err(_) if self.status.progress().applied() > applied => {}
+                Err(_) if self.status.progress.applied() > applied => {}
                 Err(_) => return Err(Error::Timeout.into()),
             }
         }
@@ -72,7 +72,7 @@ impl Proposer {
 
     fn must_wait_for_backend(&self, turn: &Turn) -> bool {
         turn.cost() > SMALL_COST
-            && self.window.pending_bytes() > self.status.limits().window_bytes_wait
+            && self.window.pending_bytes() > self.status.limits.window_bytes_wait
     }
 
     /// Notes that the write is about to be proposed.
@@ -80,7 +80,7 @@ impl Proposer {
         let mut committed = RaftIndex(0);
         if write.is_long {
             self.has_reads.store(false, Relaxed);
-            committed = self.status.progress().committed();
+            committed = self.status.progress.committed();
         }
         write.proposed = Some((Instant::now(), committed));
     }
@@ -92,7 +92,7 @@ impl Proposer {
         };
         if write.is_long {
             let has_others = self.has_reads.load(Relaxed)
-                || self.status.progress().committed() > committed.next()
+                || self.status.progress.committed() > committed.next()
                 || self.pending() > 0;
             keep_for(turn, pause_after_long_write(began.elapsed().as_micros() as u64, has_others));
         } else if succeeded && turn.cost() <= SMALL_COST {

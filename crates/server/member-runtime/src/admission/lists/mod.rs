@@ -57,7 +57,7 @@ impl Payer {
     /// Returns the sender of the current call, or `None` outside of a call.
     pub fn current() -> Option<Payer> {
         calls::note(|call| Payer {
-            connection: call.connection().clone(),
+            connection: call.connection.clone(),
             client: call.client().clone(),
         })
     }
@@ -250,7 +250,7 @@ fn read_chunk(store: &Store, query: &RangeQuery) -> Result<(RangeResult, usize),
 
 /// Returns what the connection's thread may read for these queries.
 fn allowance(queries: &[RangeQuery]) -> Meter {
-    let is_busy = || calls::note(|call| call.connection().held() > BUSY_BYTES) == Some(true);
+    let is_busy = || calls::note(|call| call.connection.held() > BUSY_BYTES) == Some(true);
     let (keys, bytes) = match queries {
         [RangeQuery { range: KeyRange::Single(_), .. }] => return Meter::up_to(usize::MAX),
         _ if is_busy() => INLINE_BUSY,
@@ -266,7 +266,7 @@ fn keep_short(results: &mut [RangeResult], meter: &Meter) -> Option<Option<Box<L
     let memory = calls::note(|call| {
         call.visited(meter.keys() as u64);
         let is_small = meter.bytes() <= SMALL_BYTES;
-        (!is_small).then(|| call.connection().try_reserve(meter.bytes(), Need::Ordinary))
+        (!is_small).then(|| call.connection.try_reserve(meter.bytes(), Need::Ordinary))
     });
     let memory = match memory.flatten() {
         Some(reserved) => Some(reserved?),

@@ -146,7 +146,7 @@ impl Rest {
             () = sender.closed() => None,
         };
         let Some(failure) = failure else { return };
-        let client = self.payer.as_ref().map(|payer| &**payer.client.name());
+        let client = self.payer.as_ref().map(|payer| &*payer.client.name);
         tracing::warn!(
             client,
             error = failure.message(),

@@ -163,14 +163,15 @@ pub(crate) struct Sent<'a> {
 
 /// The port that proposes requests to Raft.
 pub struct Proposer {
-    pub(super) status: Arc<MemberStatus>,
-    observers: Arc<Observers>,
+    pub status: Arc<MemberStatus>,
+    pub(crate) observers: Arc<Observers>,
     ids: RequestIds,
-    waiters: Waiters<Outcome>,
+    pub(crate) waiters: Waiters<Outcome>,
     pending: AtomicUsize,
     /// Whether a client has read since the last long write began.
     pub(super) has_reads: AtomicBool,
-    node_inbox: Arc<Inbox<NodeEvent>>,
+    /// The inbox of the node thread, for tests that play that thread.
+    pub(crate) node_inbox: Arc<Inbox<NodeEvent>>,
     /// Only its size is read, because proposals are rejected while the backend is far behind.
     pub(super) window: Arc<Window>,
 }
@@ -178,10 +179,10 @@ pub struct Proposer {
 /// Periodically fails the requests that have timed out, and closes connections that have stalled with
 /// memory that others need. Never returns.
 pub async fn expire_waits(proposer: Arc<Proposer>, clients: Arc<Clients>) {
-    let progress = proposer.status.progress();
+    let progress = &proposer.status.progress;
     let mut leader = progress.watch_leader();
     loop {
-        let now_ms = proposer.status.clock().now_ms();
+        let now_ms = proposer.status.clock.now_ms();
         let left =
             proposer.waiters.expire(now_ms).map(|at_ms| Duration::from_millis(at_ms - now_ms));
         let holds_memory = clients.sweep(now_ms);
@@ -203,24 +204,10 @@ impl Proposer {
         window: Arc<Window>,
         node_inbox: Arc<Inbox<NodeEvent>>,
     ) -> Proposer {
-        let ids = RequestIds::new(status.member(), clock::unix_ms());
+        let ids = RequestIds::new(status.member, clock::unix_ms());
         let (waiters, pending, has_reads) =
             (Waiters::new(), AtomicUsize::new(0), AtomicBool::new(false));
         Proposer { status, observers, ids, waiters, pending, has_reads, node_inbox, window }
-    }
-
-    pub fn status(&self) -> &Arc<MemberStatus> {
-        &self.status
-    }
-
-    /// Returns the inbox of the node thread, for tests that play that thread.
-    #[cfg(test)]
-    pub(crate) fn node_inbox(&self) -> &Arc<Inbox<NodeEvent>> {
-        &self.node_inbox
-    }
-
-    pub(crate) fn waiters(&self) -> &Waiters<Outcome> {
-        &self.waiters
     }
 
     /// Returns the number of v3 requests that have been proposed and wait for their results.
@@ -268,9 +255,9 @@ impl Proposer {
 
     /// Registers a waiter for the request `id`, with the request timeout as its deadline.
     pub(crate) fn wait_for(&self, id: u64) -> Sent<'_> {
-        let began_ms = self.status.clock().now_ms();
-        let limit_ms = self.status.limits().request_timeout.as_millis() as u64;
-        let had_leader = self.status.progress().leader() != MemberId(0);
+        let began_ms = self.status.clock.now_ms();
+        let limit_ms = self.status.limits.request_timeout.as_millis() as u64;
+        let had_leader = self.status.progress.leader() != MemberId(0);
         Sent {
             wait: self.waiters.register(id, began_ms + limit_ms),
             began_ms,
@@ -280,10 +267,6 @@ impl Proposer {
         }
     }
 
-    pub(crate) fn observers(&self) -> &Observers {
-        &self.observers
-    }
-
     /// Encodes and counts a request, and passes it to the node thread.
     fn send(
         &self,
@@ -291,19 +274,18 @@ impl Proposer {
         mut proposal: Proposal,
         as_leader_of: Option<Term>,
     ) -> Result<Sent<'_>, Failure> {
-        self.observers.audit().note(|details| details.is_proposed = true);
+        self.observers.audit.note(|details| details.is_proposed = true);
         let rewrite = match &mut proposal {
             Proposal::Txn(txn) => Rewrite::apply(txn).map(Box::new),
             _ => None,
         };
         let (id, kind) = (self.next_id(), proposal.kind());
-        self.observers.audit().proposed(id, &proposal);
+        self.observers.audit.proposed(id, &proposal);
         let header = RequestHeader { id, username: who.user, auth_revision: who.revision };
-        let data = proposal.encode(header, self.status.limits().request_bytes_max);
+        let data = proposal.encode(header, self.status.limits.request_bytes_max);
         let data = Bytes::from(data.ok_or(Error::RequestTooLarge)?);
         // The request counts as pending from before the push until its future finishes or is cancelled.
-        let pending =
-            Pending::new(&self.pending, &self.observers.metrics().proposals_pending, kind);
+        let pending = Pending::new(&self.pending, &self.observers.metrics.proposals_pending, kind);
         calls::note(|call| call.set_request(CallRequest::Proposal(data.clone())));
         crate::telemetry::trace::event("Send raft proposal");
         let sent = self.send_entry(id, data, as_leader_of)?;
@@ -318,13 +300,13 @@ impl Proposer {
         as_leader_of: Option<Term>,
     ) -> Result<Sent<'_>, Failure> {
         let (sent, size) = (self.wait_for(id), data.len());
-        self.status.progress().add_unsynced(size);
+        self.status.progress.add_unsynced(size);
         let event = NodeEvent::Propose { id, data, as_leader_of };
         let is_light = self.pending() <= STAND_IN_PENDING_MAX;
         let is_light = executor::Shortcut::StandIn.forced().unwrap_or(is_light);
         let handled = if is_light { self.node_inbox.try_handle(event) } else { Err(event) };
         if handled.or_else(|event| self.node_inbox.push(event)).is_err() {
-            self.status.progress().remove_unsynced(size);
+            self.status.progress.remove_unsynced(size);
             return Err(Error::TooManyRequests.into());
         }
         Ok(sent)
@@ -335,7 +317,7 @@ impl Proposer {
         let ended = sent.wait.result().await;
         if let Some(Pending { kind, began, .. }) = &sent.pending {
             let has_result = matches!(ended, Ended::Completed(_));
-            self.observers.metrics().observe_request(kind.name(), has_result, began.elapsed());
+            self.observers.metrics.observe_request(kind.name(), has_result, began.elapsed());
         }
         match ended {
             Ended::Completed(mut outcome) => {
@@ -347,7 +329,7 @@ impl Proposer {
             }
             Ended::Dropped => Err(Error::Stopped.into()),
             Ended::Expired => {
-                self.observers.metrics().proposals_failed.inc();
+                self.observers.metrics.proposals_failed.inc();
                 let failure = self.timed_out(sent.began_ms, sent.had_leader);
                 crate::telemetry::trace::failed(failure.message());
                 Err(failure)
@@ -357,25 +339,25 @@ impl Proposer {
 
     /// Applies backpressure: fails while the WAL, the state machine or the backend is too far behind.
     pub(crate) fn check_pressure(&self) -> Result<(), Failure> {
-        self.check_gap(self.status.limits().apply_gap_max)
+        self.check_gap(self.status.limits.apply_gap_max)
     }
 
     /// Applies backpressure to one request. With the PriorityRequest feature gate, lease revocations
     /// tolerate twice the apply lag.
     pub(crate) fn check_pressure_on(&self, proposal: &Proposal) -> Result<(), Failure> {
-        let goes_first = self.status.limits().priority_requests && proposal.revokes();
+        let goes_first = self.status.limits.priority_requests && proposal.revokes();
         let factor = if goes_first { 2 } else { 1 };
-        self.check_gap(self.status.limits().apply_gap_max * factor)
+        self.check_gap(self.status.limits.apply_gap_max * factor)
     }
 
     fn check_gap(&self, apply_gap_max: u64) -> Result<(), Failure> {
-        if self.status.progress().stopping() {
+        if self.status.progress.stopping() {
             return Err(Error::Stopped.into());
         }
         let behind =
-            self.status.progress().committed().0.saturating_sub(self.status.progress().applied().0);
-        let unflushed = self.window.pending_bytes() > self.status.limits().window_bytes_max;
-        let unsynced = self.status.progress().unsynced() > self.status.limits().unsynced_bytes_max;
+            self.status.progress.committed().0.saturating_sub(self.status.progress.applied().0);
+        let unflushed = self.window.pending_bytes() > self.status.limits.window_bytes_max;
+        let unsynced = self.status.progress.unsynced() > self.status.limits.unsynced_bytes_max;
         if behind > apply_gap_max || unflushed || unsynced {
             return Err(Error::TooManyRequests.into());
         }
@@ -385,16 +367,15 @@ impl Proposer {
     /// Returns the error for a proposal that timed out (`docs/internals/spec/raft-server.md`, section
     /// 2). If no leader was known throughout, it was never proposed.
     fn timed_out(&self, began_ms: u64, had_leader: bool) -> Failure {
-        if !had_leader && self.status.progress().leader() == MemberId(0) {
+        if !had_leader && self.status.progress.leader() == MemberId(0) {
             return Failure::DEADLINE;
         }
-        let grace_ms = 2 * self.status.limits().election_timeout.as_millis() as u64;
-        let since = self.status.progress().leader_since_ms();
+        let grace_ms = 2 * self.status.limits.election_timeout.as_millis() as u64;
+        let since = self.status.progress.leader_since_ms();
         if since != 0 && began_ms < since && since - began_ms < grace_ms {
             return Error::TimeoutDueToLeaderFail.into();
         }
-        if self.status.progress().leader() != MemberId(0) && self.status.was_cut_off_since(began_ms)
-        {
+        if self.status.progress.leader() != MemberId(0) && self.status.was_cut_off_since(began_ms) {
             return Error::TimeoutDueToConnectionLost.into();
         }
         Error::Timeout.into()

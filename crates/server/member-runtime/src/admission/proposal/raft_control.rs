@@ -31,20 +31,20 @@ impl Proposer {
         check: impl Fn() -> Result<(), Failure>,
         leader_discards: impl Fn() -> F,
     ) -> Result<Vec<Member>, Failure> {
-        let progress = self.status().progress();
+        let progress = &self.status.progress;
         if progress.stopping() {
             return Err(Error::Stopped.into());
         }
         change.id = self.next_id();
         if change.r#type() == ConfChangeType::ConfChangeRemoveNode
-            && change.node_id == self.status().member().0
+            && change.node_id == self.status.member.0
         {
             check()?;
             // Otherwise the cluster would have no leader for an election timeout.
             self.hand_over_leadership().await;
         }
         let mut outcome = pin!(self.outcome(self.wait_for(change.id)));
-        while self.waiters().waits(change.id) {
+        while self.waiters.waits(change.id) {
             // The index is read first, so that the check sees at least this state.
             let checked_at = progress.applied();
             check()?;
@@ -52,7 +52,7 @@ impl Proposer {
             self.node_inbox.push_always(NodeEvent::ProposeConfChange { change, checked_at });
             let is_discarded = async {
                 progress.wait_members_changed(checked_at).await;
-                self.waiters().waits(id) && leader_discards().await
+                self.waiters.waits(id) && leader_discards().await
             };
             tokio::select! {
                 outcome = &mut outcome => return members_in(outcome),
@@ -78,21 +78,21 @@ impl Proposer {
     /// Transfers leadership to `target`, and waits up to `limit` until this member sees it as the
     /// leader. The caller must have checked that the target is a voter.
     pub async fn transfer_leader(&self, target: MemberId, limit: Duration) -> Result<(), Failure> {
-        let from = self.status().progress().leader();
+        let from = self.status.progress.leader();
         tracing::info!(
-            "local-member-id" = %self.status().member(),
+            "local-member-id" = %self.status.member,
             "current-leader-member-id" = %from,
             "transferee-member-id" = %target,
             "leadership transfer starting"
         );
         self.node_inbox.push_always(NodeEvent::TransferLeader { target });
-        let arrived = self.status().progress().wait_leader(|leader| leader == target);
+        let arrived = self.status.progress.wait_leader(|leader| leader == target);
         if timeout(limit, arrived).await.is_err() {
             let message = "etcdserver: request timed out, leader transfer took too long".into();
             return Err(Failure::new(Code::Unknown, message));
         }
         tracing::info!(
-            "local-member-id" = %self.status().member(),
+            "local-member-id" = %self.status.member,
             "old-leader-member-id" = %from,
             "new-leader-member-id" = %target,
             "leadership transfer finished"
@@ -103,26 +103,26 @@ impl Proposer {
     /// Transfers leadership to the voter that has been connected longest, before this member stops. A
     /// failure is only logged, because the others will hold an election.
     pub async fn hand_over_leadership(&self) {
-        if self.status().progress().leader() != self.status().member() {
+        if self.status.progress.leader() != self.status.member {
             return;
         }
         let voters: Vec<MemberId> =
-            self.status().shared().membership().voters().map(|member| member.id).collect();
+            self.status.shared.membership().voters().map(|member| member.id).collect();
         if voters.len() <= 1 {
             return;
         }
-        let others = voters.into_iter().filter(|id| *id != self.status().member());
-        let connected = others.filter_map(|id| Some((self.status().active_since(id)?, id)));
+        let others = voters.into_iter().filter(|id| *id != self.status.member);
+        let connected = others.filter_map(|id| Some((self.status.active_since(id)?, id)));
         let Some((_, transferee)) = connected.min() else {
             let error = Error::UnhealthyCluster.message();
-            tracing::warn!("local-member-id" = %self.status().member(), error, "leadership transfer failed");
+            tracing::warn!("local-member-id" = %self.status.member, error, "leadership transfer failed");
             return;
         };
         // Raft abandons the transfer by this time. A transferee that disconnects is not waited for.
-        let limit = self.status().limits().election_timeout + self.status().limits().heartbeat;
+        let limit = self.status.limits.election_timeout + self.status.limits.heartbeat;
         let gone = async {
-            while self.status().active_since(transferee).is_some() {
-                sleep(self.status().limits().heartbeat).await;
+            while self.status.active_since(transferee).is_some() {
+                sleep(self.status.limits.heartbeat).await;
             }
             let message = Error::UnhealthyCluster.message().into();
             Err(Failure::new(Code::Unavailable, message))
@@ -133,7 +133,7 @@ impl Proposer {
         };
         if let Err(failure) = transferred {
             let error = failure.message();
-            tracing::warn!("local-member-id" = %self.status().member(), %error, "leadership transfer failed");
+            tracing::warn!("local-member-id" = %self.status.member, %error, "leadership transfer failed");
         }
     }
 

@@ -43,8 +43,8 @@ impl Reader {
         observers: Arc<Observers>,
         node_inbox: Arc<Inbox<NodeEvent>>,
     ) -> Reader {
-        let ids = RequestIds::new(status.member(), clock::unix_ms());
-        let timeout = status.limits().request_timeout;
+        let ids = RequestIds::new(status.member, clock::unix_ms());
+        let timeout = status.limits.request_timeout;
         let (timeout_ms, retry_ms) = (timeout.as_millis() as u64, RETRY.as_millis() as u64);
         let reads = Mutex::new(Reads::new(Limits { timeout_ms, retry_ms, hurry_ms: HURRY_MS }));
         Reader { status, observers, node_inbox, ids, reads, confirmations: Mutex::new(None) }

@@ -25,7 +25,7 @@ impl Reader {
     /// Waits until a local read is linearizable: a round that began after this call has finished,
     /// and its index is applied.
     pub async fn linearizable(self: &Arc<Self>) -> Result<(), Failure> {
-        if self.status.progress().serves_reads() {
+        if self.status.progress.serves_reads() {
             return Ok(());
         }
         let (sender, receiver) = oneshot::channel();
@@ -40,7 +40,7 @@ impl Reader {
     /// Returns whether this member is still the leader. If its ticks have stalled, it may have been
     /// replaced without noticing, so it confirms that with a quorum.
     pub(crate) async fn ensure_leadership(self: &Arc<Self>) -> bool {
-        if !self.status.events().is_tick_late(self.status.clock().now_ms()) {
+        if !self.status.events.is_tick_late(self.status.clock.now_ms()) {
             return true;
         }
         if let Err(failure) = self.linearizable().await {
@@ -54,10 +54,10 @@ impl Reader {
     /// leader that was paused may have been replaced without noticing. On success, everything that
     /// any member had acknowledged before this call has been applied here.
     pub(crate) async fn is_confirmed_leader(self: &Arc<Self>) -> bool {
-        let term = self.status.progress().term();
+        let term = self.status.progress.term();
         self.linearizable().await.is_ok()
             && self.status.leads()
-            && self.status.progress().term() == term
+            && self.status.progress.term() == term
     }
 }
 
@@ -65,7 +65,7 @@ impl Reader {
 async fn run_rounds(reader: Arc<Reader>) {
     let mut events = Events::new(&reader);
     loop {
-        let now_ms = reader.status.clock().now_ms();
+        let now_ms = reader.status.clock.now_ms();
         let step = reader.reads.lock().step(now_ms);
         match step {
             Step::Ask { timed_out } => request_index(&reader, timed_out, now_ms),
@@ -100,12 +100,12 @@ fn request_index(reader: &Reader, timed_out: Option<u64>, now_ms: u64) {
 /// Counts and logs a failed round, and returns the error for its reads.
 fn report_failure(reader: &Reader, failed: Failed) -> Failure {
     if failed != Failed::Unapplied {
-        reader.observers.metrics().read_indexes_failed.inc();
+        reader.observers.metrics.read_indexes_failed.inc();
     }
     if failed == Failed::Unconfirmed {
-        reader.observers.metrics().read_indexes_slow.inc();
+        reader.observers.metrics.read_indexes_slow.inc();
         tracing::warn!(
-            timeout = %GoDuration::from(reader.status.limits().request_timeout),
+            timeout = %GoDuration::from(reader.status.limits.request_timeout),
             "timed out waiting for read index response (local node might have slow network)"
         );
     }
@@ -137,8 +137,8 @@ impl Events {
     fn new(reader: &Reader) -> Events {
         let (sender, confirmations) = mpsc::unbounded_channel();
         *reader.confirmations.lock() = Some(sender);
-        let leader = reader.status.progress().watch_leader();
-        Events { confirmations, leader, first_commit: reader.status.events().watch_first_commit() }
+        let leader = reader.status.progress.watch_leader();
+        Events { confirmations, leader, first_commit: reader.status.events.watch_first_commit() }
     }
 
     /// Ignores the changes that happened before the next round.
@@ -152,7 +152,7 @@ impl Events {
     async fn next(&mut self, reader: &Reader, at_most: Duration, index: Option<RaftIndex>) {
         let applied = async {
             match index {
-                Some(index) => reader.status.progress().wait_applied(index).await,
+                Some(index) => reader.status.progress.wait_applied(index).await,
                 None => std::future::pending().await,
             }
         };
@@ -160,7 +160,7 @@ impl Events {
         tokio::select! {
             biased;
             Some((id, index)) = self.confirmations.recv() => reads.lock().confirmed(id, index),
-            () = applied => reads.lock().applied(reader.status.progress().applied()),
+            () = applied => reads.lock().applied(reader.status.progress.applied()),
             changed = self.leader.changed() => {
                 changed.expect("the sender is in the status");
                 let leader = MemberId(*self.leader.borrow_and_update());
@@ -170,7 +170,7 @@ impl Events {
                 changed.expect("the sender is in the status");
                 reads.lock().first_commit();
             }
-            () = reader.status.progress().wait_stopping() => reads.lock().stop(),
+            () = reader.status.progress.wait_stopping() => reads.lock().stop(),
             () = sleep(at_most) => {}
         }
     }

@@ -54,12 +54,12 @@ pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Fai
     {
         let mut requests = handle.disks.requests.lock();
         requests.retain(|(_, waiting)| !waiting.is_closed());
-        requests.push((handle.status().shared().store().compact_revision(), sender));
+        requests.push((handle.status.shared.store.compact_revision(), sender));
     }
     handle.disks.requested.notify_one();
     tokio::select! {
         result = result => result.unwrap_or_else(|_| Err(Error::Stopped.into())),
-        () = handle.status().progress().wait_stopping() => Err(Error::Stopped.into()),
+        () = handle.status.progress.wait_stopping() => Err(Error::Stopped.into()),
         () = tokio::time::sleep(patience) => {
             tracing::info!("responded before the client's deadline; defragmentation continues in the \
                  background");
@@ -71,7 +71,7 @@ pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Fai
 /// Returns how many bytes a requested defragmentation would release. Returns 0 if its copy would not fit,
 /// or if the backend would soon take those bytes again.
 pub fn gain(handle: &StoreHandle) -> u64 {
-    let (allocated, in_use) = handle.status().progress().db_size();
+    let (allocated, in_use) = handle.status.progress.db_size();
     let fits = handle.disks.store_free.load(Ordering::Relaxed)
         >= in_use + spare(handle, REQUESTED_SPARE_BYTES);
     let gain = allocated.saturating_sub(in_use);
@@ -94,16 +94,16 @@ pub async fn run(handle: Handle, automatic: Automatic) {
     while !handle.progress().stopping() {
         let (allocated, in_use) = handle.progress().db_size();
         let size = Size { allocated, in_use, ..Size::default() };
-        let is_requested = !handle.store().disks.requests.lock().is_empty();
-        let spare = |usual| spare(handle.store(), usual);
+        let is_requested = !handle.store.disks.requests.lock().is_empty();
+        let spare = |usual| spare(&handle.store, usual);
         if is_requested {
             defragment(&handle, "request", spare(REQUESTED_SPARE_BYTES)).await;
-        } else if trigger.is_due(size, handle.status().clock().now_ms()) {
+        } else if trigger.is_due(size, handle.status.clock.now_ms()) {
             defragment(&handle, "--auto-defrag-percent", spare(SPARE_BYTES)).await;
         }
         tokio::select! {
             () = executor::next_tick(CHECK_INTERVAL) => {}
-            () = handle.store().disks.requested.notified() => {}
+            () = handle.store.disks.requested.notified() => {}
             () = handle.progress().wait_stopping() => {}
         }
     }
@@ -113,18 +113,18 @@ pub async fn run(handle: Handle, automatic: Automatic) {
 async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
     // Revisions that are about to be removed are not copied. The oldest request waits only for the
     // compactions that came before it.
-    let oldest = handle.store().disks.requests.lock().iter().map(|(revision, _)| *revision).min();
-    let awaited = oldest.unwrap_or_else(|| handle.shared().store().compact_revision());
-    while tokio::time::timeout(CHECK_INTERVAL, handle.store().compactions.wait(awaited))
+    let oldest = handle.store.disks.requests.lock().iter().map(|(revision, _)| *revision).min();
+    let awaited = oldest.unwrap_or_else(|| handle.shared().store.compact_revision());
+    while tokio::time::timeout(CHECK_INTERVAL, handle.store.compactions.wait(awaited))
         .await
         .is_err()
     {
-        if handle.store().disks.is_disk_full() || handle.progress().stopping() {
+        if handle.store.disks.is_disk_full() || handle.progress().stopping() {
             break;
         }
     }
-    let compacted = awaited.max(handle.store().compactions.finished());
-    keeper::count(handle.store(), || false).await;
+    let compacted = awaited.max(handle.store.compactions.finished());
+    keeper::count(&handle.store, || false).await;
     let (allocated, in_use) = handle.progress().db_size();
     tracing::info!(
         cause,
@@ -132,7 +132,7 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
         "current-db-size-in-use-bytes" = in_use,
         "defragmenting"
     );
-    let (began, metrics) = (Instant::now(), &handle.observers().metrics().store);
+    let (began, metrics) = (Instant::now(), &handle.observers().metrics.store);
     metrics.defragmenting.set(1);
     let outcome = run_on_thread(handle.clone(), in_use, spare).await;
     metrics.defragmenting.set(0);
@@ -151,7 +151,7 @@ async fn defragment(handle: &Handle, cause: &'static str, spare: u64) {
         Err(failure) => tracing::warn!(error = %failure.message(), "failed to defragment"),
     }
     // A request that arrived after a later compaction stays queued for the next defragmentation.
-    let mut requests = handle.store().disks.requests.lock();
+    let mut requests = handle.store.disks.requests.lock();
     for (_, waiting) in requests.extract_if(.., |(revision, _)| *revision <= compacted) {
         let _client_left = waiting.send(outcome.clone());
     }
@@ -176,34 +176,34 @@ fn take_steps(handle: &Handle, spare: u64) -> Result<(), Failure> {
     let mut outcome = Ok(());
     while !handle.progress().stopping() {
         let began = Instant::now();
-        let step = handle.store().backend().defragment(STEP_BYTES).unwrap_or_else(|error| {
+        let step = handle.store.backend.defragment(STEP_BYTES).unwrap_or_else(|error| {
             outcome = Err(failed(error));
             Defragmented::Released
         });
         let took = began.elapsed();
-        disk::refresh_size(handle.store());
+        disk::refresh_size(&handle.store);
         match step {
             Defragmented::Copied(_) => {
                 outcome = check_free_space(handle, spare);
                 if outcome.is_err() {
-                    handle.store().backend().abandon_defragmentation();
+                    handle.store.backend.abandon_defragmentation();
                 }
             }
             Defragmented::Swapped => {
-                handle.observers().metrics().store.defrag_blocking.observe(took.as_secs_f64())
+                handle.observers().metrics.store.defrag_blocking.observe(took.as_secs_f64())
             }
             Defragmented::Held | Defragmented::Released => {}
             Defragmented::Done => return outcome,
         }
         std::thread::sleep(pause(step, took));
     }
-    handle.store().backend().abandon_defragmentation();
+    handle.store.backend.abandon_defragmentation();
     Err(Error::Stopped.into())
 }
 
 fn check_free_space(handle: &Handle, needed: u64) -> Result<(), Failure> {
-    let free = handle.store().disks.store_free.load(Ordering::Relaxed);
-    if free >= needed && !handle.store().disks.is_disk_full() {
+    let free = handle.store.disks.store_free.load(Ordering::Relaxed);
+    if free >= needed && !handle.store.disks.is_disk_full() {
         return Ok(());
     }
     let message = format!(

@@ -29,16 +29,16 @@ const FULL: &str = "no space left on device, or address space exhausted: writes 
      the commands)";
 
 fn space(handle: &StoreHandle) -> Space {
-    let (allocated, in_use) = handle.status().progress().db_size();
+    let (allocated, in_use) = handle.status.progress.db_size();
     Space {
-        quota: handle.status().limits().quota,
+        quota: handle.status.limits.quota,
         allocated,
         in_use,
-        counted: handle.status().progress().db_counted(),
-        backend_free: handle.status().progress().db_free(),
+        counted: handle.status.progress.db_counted(),
+        backend_free: handle.status.progress.db_free(),
         wal_free: handle.disks.wal_free(),
         wal_headroom: handle.disks.wal_headroom,
-        waiting: (handle.window().pending_bytes() + handle.status().progress().unsynced()) as u64,
+        waiting: (handle.window.pending_bytes() + handle.status.progress.unsynced()) as u64,
     }
 }
 
@@ -46,7 +46,7 @@ fn space(handle: &StoreHandle) -> Space {
 pub(crate) fn is_space_scarce(handle: &StoreHandle) -> bool {
     let space = space(handle);
     space.lacks(space.counted / 4).is_some()
-        || handle.status().shared().alarms().has(AlarmType::Nospace)
+        || handle.status.shared.alarms().has(AlarmType::Nospace)
 }
 
 impl StoreHandle {
@@ -76,7 +76,7 @@ async fn measure_in_background(handle: &StoreHandle) {
 
 async fn recheck(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
     // With the alarm on, the write is refused in any case.
-    let has_alarm = || handle.status().shared().alarms().has(AlarmType::Nospace);
+    let has_alarm = || handle.status.shared.alarms().has(AlarmType::Nospace);
     if !has_alarm() {
         count(handle, || has_alarm() || space(handle).lacks(cost).is_none()).await;
     }
@@ -101,7 +101,7 @@ pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
     if known() {
         return;
     }
-    if let Some(revision) = handle.status().shared().store().compacting() {
+    if let Some(revision) = handle.status.shared.store.compacting() {
         let _in_time = tokio::time::timeout_at(deadline, handle.compactions.wait(revision)).await;
     }
     let counting = handle.clone();
@@ -123,8 +123,8 @@ pub(crate) fn while_full<T>(
         let done = handle.disks.store_pulse.during(&commit);
         let is_full = matches!(done, Err(backend::Error::Full(_)));
         handle.disks.disk_full.store(is_full, Ordering::Relaxed);
-        let may_wait = !handle.status().progress().stopping()
-            && handle.window().pending_bytes() <= handle.status().limits().window_bytes_max;
+        let may_wait = !handle.status.progress.stopping()
+            && handle.window.pending_bytes() <= handle.status.limits.window_bytes_max;
         if !is_full || !may_wait {
             return done;
         }
@@ -140,27 +140,27 @@ pub(crate) fn measure(handle: &StoreHandle, rows_changed: bool) -> Result<(), ba
     // Held throughout: an older measurement must not take the place of a newer one.
     let mut volumes = handle.disks.volumes.lock();
     let (store, log) = volumes.measure(handle.disks.is_disk_full());
-    let size = handle.backend().size()?;
+    let size = handle.backend.size()?;
     if rows_changed {
-        handle.status().progress().set_db_logical(size.logical, handle.window().taken_growth());
+        handle.status.progress.set_db_logical(size.logical, handle.window.taken_growth());
     }
     handle
-        .status()
-        .progress()
+        .status
+        .progress
         .set_db_size(backend::Size { free: size.free.min(store.for_puts), ..size });
     handle.disks.store_free.store(store.total, Ordering::Relaxed);
     handle.disks.wal_free.store(log.for_puts, Ordering::Relaxed);
     handle.disks.rejects_puts.store(space(handle).lacks_disk(0), Ordering::Relaxed);
     for (of, free) in [("store", store), ("log", log)] {
         let bytes = i64::try_from(free.for_puts).unwrap_or(i64::MAX);
-        handle.observers().metrics().store.free.with_label_values(&[of]).set(bytes);
+        handle.observers.metrics.store.free.with_label_values(&[of]).set(bytes);
     }
     Ok(())
 }
 
 /// Returns a message if the disk is too full for a request of the largest size.
 pub fn trouble(handle: &StoreHandle) -> Option<String> {
-    let is_short = space(handle).lacks_disk(handle.status().limits().request_bytes_max as u64);
+    let is_short = space(handle).lacks_disk(handle.status.limits.request_bytes_max as u64);
     (is_short || handle.disks.is_disk_full()).then(|| FULL.to_owned())
 }
 
@@ -168,9 +168,9 @@ fn warn(handle: &StoreHandle) {
     let mut warned = handle.disks.warned.lock();
     if warned.is_none_or(|last| last.elapsed() > WARNING_PAUSE) {
         *warned = Some(Instant::now());
-        let (allocated, in_use) = handle.status().progress().db_size();
+        let (allocated, in_use) = handle.status.progress.db_size();
         tracing::error!(
-            "left-bytes" = handle.status().progress().db_free(),
+            "left-bytes" = handle.status.progress.db_free(),
             "left-for-log-bytes" = handle.disks.wal_free(),
             "current-db-size-bytes" = allocated,
             "current-db-size-in-use-bytes" = in_use,
@@ -188,11 +188,11 @@ pub fn pins_too_much(handle: &StoreHandle, view: &dyn ReadTx) -> bool {
 pub(crate) async fn raise_no_space(handle: &StoreHandle) {
     let alarm = Some(AlarmRequest {
         action: AlarmAction::Activate as i32,
-        member_id: handle.status().member().0,
+        member_id: handle.status.member.0,
         alarm: AlarmType::Nospace as i32,
     });
     let request = InternalRaftRequest { alarm, ..Default::default() };
-    if let Err(failure) = handle.proposer().propose(request).await {
+    if let Err(failure) = handle.proposer.propose(request).await {
         tracing::warn!(error = %failure.message(), "failed to raise the NOSPACE alarm");
     }
 }

@@ -20,14 +20,13 @@ const STORE: &str = "store";
 /// Runs until the sender of `ended` is dropped. `limit` is `--disk-stall-timeout`.
 pub(crate) fn run(handle: &Handle, limit: Duration, ended: &Receiver<()>) {
     let limit = limit.as_secs_f64().ceil() as u64;
-    let pulses =
-        [(LOG, &handle.store().disks.log_pulse), (STORE, &handle.store().disks.store_pulse)];
+    let pulses = [(LOG, &handle.store.disks.log_pulse), (STORE, &handle.store.disks.store_pulse)];
     let mut watches = pulses.map(|(of, pulse)| {
         (
             of,
             pulse,
             Stall::new(limit),
-            handle.observers().metrics().store.stalled.with_label_values(&[of]),
+            handle.observers().metrics.store.stalled.with_label_values(&[of]),
         )
     });
     while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
@@ -39,7 +38,7 @@ pub(crate) fn run(handle: &Handle, limit: Duration, ended: &Receiver<()>) {
             }
         }
         let longest = watches.iter().map(|(_, _, stall, _)| stall.seconds()).max().unwrap_or(0);
-        handle.store().disks.stalled_seconds.store(longest, Ordering::Relaxed);
+        handle.store.disks.stalled_seconds.store(longest, Ordering::Relaxed);
     }
 }
 
@@ -49,7 +48,7 @@ fn act(handle: &Handle, of: &str, seconds: u64, finding: Finding) {
             of,
             seconds,
             "unsynced-bytes" = handle.progress().unsynced(),
-            "uncommitted-bytes" = handle.store().window().pending_bytes(),
+            "uncommitted-bytes" = handle.store.window.pending_bytes(),
             "disk write is stalled; the member resumes when it completes; check the device \
              (`dmesg`, `iostat -x`) or replace the member"
         ),
@@ -65,8 +64,7 @@ fn text(of: &str, seconds: u64) -> String {
 /// Returns a message for each disk that is stalled.
 pub fn troubles(handle: &StoreHandle) -> impl Iterator<Item = String> {
     [LOG, STORE].into_iter().filter_map(|of| {
-        let seconds =
-            handle.observers().metrics().store.stalled.with_label_values(&[of]).get() as u64;
+        let seconds = handle.observers.metrics.store.stalled.with_label_values(&[of]).get() as u64;
         (seconds >= STALLED_AFTER).then(|| text(of, seconds))
     })
 }

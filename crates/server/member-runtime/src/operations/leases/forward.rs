@@ -59,23 +59,23 @@ async fn run(ports: Leases) {
 
 /// Sends one batch to the current leader. Gives up if the leader changes.
 async fn send_batch(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let mut leaders = ports.status.progress().watch_leader();
+    let mut leaders = ports.status.progress.watch_leader();
     let leader = MemberId(*leaders.borrow_and_update());
-    let leader = ports.status.shared().membership().member(leader).cloned()?;
-    if leader.id == ports.status.member() {
+    let leader = ports.status.shared.membership().member(leader).cloned()?;
+    if leader.id == ports.status.member {
         return None;
     }
     tokio::select! {
         renewed = send_to_leader(ports, &leader, ids) => renewed,
         _another = leaders.changed() => None,
-        () = ports.status.progress().wait_stopping() => None,
+        () = ports.status.progress.wait_stopping() => None,
     }
 }
 
 async fn send_to_leader(ports: &Leases, leader: &Member, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let limit = ports.status.limits().request_timeout / TRIES;
+    let limit = ports.status.limits.request_timeout / TRIES;
     let deadline = Instant::now() + limit;
-    let (forwards, term) = (&ports.forwards, ports.status.progress().term());
+    let (forwards, term) = (&ports.forwards, ports.status.progress.term());
     for url in &leader.peer_urls {
         if ids.len() > 1 && !forwards.is_single(leader.id, term) {
             match ports.peers.renew_all(url, ids, limit).await {

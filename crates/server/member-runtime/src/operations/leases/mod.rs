@@ -49,12 +49,12 @@ pub struct Leases {
 impl From<&Handle> for Leases {
     fn from(handle: &Handle) -> Leases {
         Leases {
-            status: handle.status().clone(),
+            status: handle.status.clone(),
             forwards: handle.forwards.clone(),
             observers: handle.observers().clone(),
-            peers: handle.peers().clone(),
-            proposer: handle.proposer().clone(),
-            reader: handle.reader().clone(),
+            peers: handle.peers.clone(),
+            proposer: handle.proposer.clone(),
+            reader: handle.reader.clone(),
             renewals: handle.renewals.clone(),
             tasks: handle.tasks().clone(),
         }
@@ -106,10 +106,10 @@ pub async fn time_to_live(
             Err(LeaseFailure::Failed(failure)) => Err(failure),
         };
     }
-    let deadline = Instant::now() + ports.status.limits().request_timeout;
+    let deadline = Instant::now() + ports.status.limits.request_timeout;
     while Instant::now() < deadline {
         let leader = ports.status.wait_leader(deadline).await?;
-        if leader.id == ports.status.member() {
+        if leader.id == ports.status.member {
             match time_to_live_here(ports, request).await {
                 Ok(found) => return Ok(found),
                 Err(LeaseFailure::NotFound) => return Ok(unknown),
@@ -151,8 +151,8 @@ fn time_left_of(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, LeaseFailure> {
     let id = LeaseId(request.id);
-    let now = ports.status.clock().now_ms();
-    let lessor = ports.status.shared().lessor().lock();
+    let now = ports.status.clock.now_ms();
+    let lessor = ports.status.shared.lessor.lock();
     let found = lessor.time_to_live(id, now).ok_or(LeaseFailure::NotFound)?;
     let ttl = found.remaining_ttl.ok_or(LeaseFailure::NotPrimary)?;
     let keys = if request.keys { lessor.keys(id).unwrap_or_default() } else { Vec::new() };

@@ -28,7 +28,7 @@ pub async fn renew(
         }
         // A grant or a revocation may be committed but not applied yet.
         let caught_up = ports.status.catch_up().await;
-        if ports.status.limits().slow_keep_alive {
+        if ports.status.limits.slow_keep_alive {
             caught_up?;
         }
         match renew_here(ports, permitted(ids, &permit)?).await {
@@ -37,11 +37,11 @@ pub async fn renew(
             Err(LeaseFailure::NotPrimary | LeaseFailure::NotFound) => {}
         }
     }
-    let deadline = Instant::now() + ports.status.limits().request_timeout;
+    let deadline = Instant::now() + ports.status.limits.request_timeout;
     while Instant::now() < deadline {
         let leader = ports.status.wait_leader(deadline).await?;
         let permitted = permitted(ids, &permit)?;
-        let renewed = if leader.id == ports.status.member() {
+        let renewed = if leader.id == ports.status.member {
             let _still_behind = ports.status.catch_up().await;
             renew_here(ports, permitted).await.ok()
         } else {
@@ -52,7 +52,7 @@ pub async fn renew(
         }
         tokio::select! {
             () = sleep(RETRY) => {}
-            () = ports.status.progress().wait_stopping() => return Err(Error::Stopped.into()),
+            () = ports.status.progress.wait_stopping() => return Err(Error::Stopped.into()),
         }
     }
     Err(Error::Timeout.into())
@@ -61,16 +61,16 @@ pub async fn renew(
 /// The fast path, which most renewals take. It applies if this member leads, has applied all
 /// committed entries, needs no confirmation from a quorum, and authentication is disabled.
 pub fn renew_at_once(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let (progress, now_ms) = (ports.status.progress(), ports.status.clock().now_ms());
+    let (progress, now_ms) = (&ports.status.progress, ports.status.clock.now_ms());
     let is_ready = ports.status.leads()
-        && !ports.status.events().is_tick_late(now_ms)
+        && !ports.status.events.is_tick_late(now_ms)
         && progress.applied() >= progress.committed()
-        && !ports.status.shared().auth().is_enabled();
+        && !ports.status.shared.auth().is_enabled();
     if !is_ready || ids.len() > STEP {
         return None;
     }
     let mut all = Vec::with_capacity(ids.len());
-    let checkpointed = ports.renewals.renew(ports.status.shared(), ids, now_ms, &mut all).ok()?;
+    let checkpointed = ports.renewals.renew(&ports.status.shared, ids, now_ms, &mut all).ok()?;
     let confirmation = ports.renewals.confirmation(&all, now_ms);
     (checkpointed.is_empty() && confirmation == Confirmation::NotNeeded).then(|| {
         count(ports, &all);
@@ -80,7 +80,7 @@ pub fn renew_at_once(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
 
 fn count(ports: &Leases, renewed: &[Renewed]) {
     let alive = renewed.iter().filter(|renewed| matches!(renewed, Renewed::Alive(_))).count();
-    ports.observers.metrics().leases.renewed.inc_by(alive as u64);
+    ports.observers.metrics.leases.renewed.inc_by(alive as u64);
 }
 
 /// Renews one lease locally, if this member is the primary lessor, and returns its TTL.
@@ -93,7 +93,7 @@ pub async fn renew_one_here(ports: &Leases, id: LeaseId) -> Result<i64, LeaseFai
         }
         tokio::select! {
             () = sleep(RETRY) => {}
-            () = ports.status.progress().wait_stopping() => return Err(LeaseFailure::NotPrimary),
+            () = ports.status.progress.wait_stopping() => return Err(LeaseFailure::NotPrimary),
         }
     }
 }
@@ -117,7 +117,7 @@ fn permitted(
 /// Renews leases locally and returns the result for each. Fails unless this member is the primary
 /// lessor. The caller must have waited until the committed entries are applied.
 pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>, LeaseFailure> {
-    let (renewals, shared, clock) = (&ports.renewals, ports.status.shared(), &ports.status.clock());
+    let (renewals, shared, clock) = (&ports.renewals, &ports.status.shared, &ports.status.clock);
     let mut all = Vec::with_capacity(ids.len());
     for step in ids.chunks(STEP) {
         if !all.is_empty() {

@@ -144,7 +144,7 @@ impl Log {
             return false;
         }
         self.status.upgrade().is_some_and(|status| {
-            let auth = status.shared().auth();
+            let auth = status.shared.auth();
             let user = line.client.strip_prefix("user:");
             auth.is_enabled() && user.is_none_or(|name| auth.user(name).is_none())
         })

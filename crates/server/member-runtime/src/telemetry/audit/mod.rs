@@ -139,9 +139,9 @@ impl Audit {
         };
         let is_audited = calls::note(|call| {
             let Some(details) = call.details() else { return false };
-            PROPOSING.contains(&filter::name_of(call.method()))
-                && log.filter.has_method(call.method(), details.is_read)
-                && log.filter.has_client(call.client().name(), call.connection().anonymous().name())
+            PROPOSING.contains(&filter::name_of(&call.method))
+                && log.filter.has_method(&call.method, details.is_read)
+                && log.filter.has_client(&call.client().name, &call.connection.anonymous.name)
                 && log.filter.has_keys(&details.keys)
         });
         if is_audited == Some(true) { log.reject() } else { Ok(()) }
@@ -193,12 +193,12 @@ impl Audit {
         let keys = [key_use("watch", range.start(), &range.end())];
         let filter = &log.filter;
         if filter.has_method(WATCH, true)
-            && filter.has_client(client, connection.anonymous().name())
+            && filter.has_client(client, &connection.anonymous.name)
             && filter.has_keys(&keys)
         {
             log.push(&Line {
                 client,
-                remote: connection.ends().remote,
+                remote: connection.ends.remote,
                 method: short_method(WATCH),
                 keys: &keys,
                 details: &Details::default(),
@@ -226,9 +226,9 @@ impl Audit {
             || details.keys.is_empty() && matches!(call.request(), Some(CallRequest::Reads(_)));
         // Calls that were rejected because the log is failing are only counted, so that they cannot
         // fill the queue.
-        if call.method() == WATCH
-            || !log.filter.has_method(call.method(), is_read)
-            || !log.filter.has_client(call.client().name(), call.connection().anonymous().name())
+        if call.method == WATCH
+            || !log.filter.has_method(&call.method, is_read)
+            || !log.filter.has_client(&call.client().name, &call.connection.anonymous.name)
             || call.error() == Some(UNAVAILABLE_TEXT)
         {
             return;
@@ -239,9 +239,9 @@ impl Audit {
         }
         // A request of the v2 API, or one that was rejected before it was examined.
         let mut details = Cow::Borrowed(details);
-        let has_result = call.response().is_some() || details.succeeded.is_some();
+        let has_result = call.response.is_some() || details.succeeded.is_some();
         if let Some(key) = call.key().filter(|_| keys.is_empty() && !has_result) {
-            match call.method().starts_with("/v2/") {
+            match call.method.starts_with("/v2/") {
                 true => keys = subjects::of_v2(key, details.to_mut()).into(),
                 false => {
                     keys =
@@ -253,15 +253,15 @@ impl Audit {
             return;
         }
         let known = |text| Error::ALL.iter().map(|it| it.message()).find(|known| *known == text);
-        let read_at = call.response().map_or(0, |response| response.revision);
+        let read_at = call.response.map_or(0, |response| response.revision);
         log.push(&Line {
-            client: call.client().name(),
-            remote: call.connection().ends().remote,
-            method: short_method(call.method()),
+            client: &call.client().name,
+            remote: call.connection.ends.remote,
+            method: short_method(&call.method),
             keys: &keys,
             details: &details,
             revision: if details.revision == 0 { read_at } else { details.revision },
-            code: call.code(),
+            code: call.code,
             error: call.error().and_then(known),
             took: call.elapsed(),
         });

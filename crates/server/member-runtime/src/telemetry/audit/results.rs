@@ -40,9 +40,8 @@ impl Audit {
             if is_awaited {
                 call.details_mut().pending.push(id);
             }
-            let (client, connection) = (call.client().name().clone(), call.connection());
-            let (origin, remote) =
-                (connection.anonymous().name().clone(), connection.ends().remote);
+            let (client, connection) = (call.client().name.clone(), &call.connection);
+            let (origin, remote) = (connection.anonymous.name.clone(), connection.ends.remote);
             Write { client, origin, remote, method, lease, is_awaited }
         });
         let write = of_call.unwrap_or_else(|| {

@@ -81,7 +81,7 @@ pub(super) fn of_read(call: &Record) -> Vec<KeyUse> {
         Some(CallRequest::Reads(txn)) => {
             of_txn(txn, &[], &mut keys);
             // A transaction with a nested one is never served as a read.
-            if let Some(ResponseSummary { succeeded, .. }) = call.response() {
+            if let Some(ResponseSummary { succeeded, .. }) = call.response {
                 keep_taken(&mut keys, &TxnResponse { succeeded, ..TxnResponse::default() });
             }
         }

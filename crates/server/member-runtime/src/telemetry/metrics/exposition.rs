@@ -8,31 +8,31 @@ use super::{Metrics, named, network, process, scraped};
 use crate::handle::Handle;
 
 pub fn text(handle: &Handle) -> Vec<u8> {
-    let metrics = handle.observers().metrics();
+    let metrics = &handle.observers().metrics;
     metrics.scraping.inc();
     refresh_gauges(handle);
     refresh_state(handle, metrics);
-    if handle.observers().v2_stats().is_enabled() {
+    if handle.observers().v2_stats.is_enabled() {
         // etcd also leaves these metrics unchanged without `--enable-v2`.
         metrics.v2.refresh(handle.shared().v2().counts());
     }
     let mut text = Vec::new();
     let mut families = metrics.registry.gather();
     families.extend(cluster_metrics(handle));
-    let (quotas, audit) = (handle.admission().quotas(), handle.observers().audit().stats());
+    let (quotas, audit) = (&handle.admission.quotas, handle.observers().audit.stats());
     families.extend(scraped::usage(&quotas.uses(), quotas.rejections(), audit));
     TextEncoder::new().encode(&families, &mut text).expect("writing to a vector cannot fail");
     text.extend_from_slice(network_metrics(handle).as_bytes());
-    text.extend_from_slice(process::text(handle.store().tasks()).as_bytes());
+    text.extend_from_slice(process::text(&handle.store.tasks).as_bytes());
     metrics.scrapes.with_label_values(&["200"]).inc();
     metrics.scraping.dec();
     text
 }
 
 fn refresh_gauges(handle: &Handle) {
-    let (gauges, progress) = (&handle.observers().metrics().state, handle.progress());
+    let (gauges, progress) = (&handle.observers().metrics.state, handle.progress());
     let (allocated, in_use) = progress.db_size();
-    let store = handle.shared().store();
+    let store = &handle.shared().store;
     gauges.has_leader.set(i64::from(progress.leader().0 != 0));
     gauges.is_leader.set(i64::from(progress.leader() == handle.member()));
     gauges.committed.set(progress.committed().0 as i64);
@@ -63,9 +63,9 @@ fn refresh_state(handle: &Handle, metrics: &Metrics) {
         let short = version.rsplit_once('.').map_or(&*version, |(short, _)| short);
         state.cluster_version.with_label_values(&[short]).set(1);
     }
-    state.is_learner.set(i64::from(handle.status().is_learner()));
+    state.is_learner.set(i64::from(handle.status.is_learner()));
     let streams = handle.limits().snapshot_streams_max;
-    let reading = streams.saturating_sub(handle.store().snapshots().available_permits());
+    let reading = streams.saturating_sub(handle.store.snapshots.available_permits());
     metrics.store.readers.set(reading as i64);
     if let Some(watch) = *handle.watch_stats.lock() {
         let pending = watch.delivered_events.saturating_sub(metrics.events_taken.get());
@@ -84,14 +84,14 @@ fn refresh_state(handle: &Handle, metrics: &Metrics) {
 
 fn cluster_metrics(handle: &Handle) -> Vec<MetricFamily> {
     let members = handle.shared().membership();
-    let autopilot = handle.monitoring().policy(&members).enabled;
+    let autopilot = handle.monitoring.policy(&members).enabled;
     let is_learner = |id| members.member(id).is_some_and(|member| member.is_learner);
-    scraped::cluster(&handle.monitoring().findings(), autopilot, is_learner)
+    scraped::cluster(&handle.monitoring.findings(), autopilot, is_learner)
 }
 
 /// Returns the metrics of the peer transport, or nothing if it is not running.
 fn network_metrics(handle: &Handle) -> String {
-    let Some(stats) = handle.status().network().stats() else { return String::new() };
+    let Some(stats) = handle.status.network.stats() else { return String::new() };
     let known: Vec<MemberId> = {
         let membership = handle.shared().membership();
         // As in etcd, the list includes this member.

@@ -51,7 +51,7 @@ pub struct Totals {
 
 impl From<&Handle> for Totals {
     fn from(handle: &Handle) -> Totals {
-        let metrics = handle.observers().metrics();
+        let metrics = &handle.observers().metrics;
         let requests = |types: &[&str]| {
             Latency::sum(&metrics.requests.duration, |series| {
                 series.get_label().iter().any(|label| types.contains(&label.value()))

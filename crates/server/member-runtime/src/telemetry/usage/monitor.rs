@@ -35,8 +35,8 @@ pub(super) const LEASES_AT_ONCE: usize = 1000;
 
 /// Runs until it is cancelled.
 pub async fn run(handle: Handle) {
-    let (usage, store) = (handle.observers().usage(), handle.shared().store());
-    let quotas = handle.admission().quotas();
+    let (usage, store) = (&handle.observers().usage, &handle.shared().store);
+    let quotas = &handle.admission.quotas;
     let (mut warned, mut refined) = (BTreeSet::new(), None::<Instant>);
     loop {
         warn(&quotas.uses(), &mut warned);
@@ -56,10 +56,10 @@ pub async fn run(handle: Handle) {
 
 /// Counts sizes for up to one interval, with half of one CPU at most unless writes wait for them.
 async fn count(handle: &Handle) {
-    let (quotas, began) = (handle.admission().quotas(), Instant::now());
+    let (quotas, began) = (&handle.admission.quotas, Instant::now());
     while began.elapsed() < INTERVAL {
-        let (store, turn) = (handle.shared().store().clone(), Instant::now());
-        let backend = handle.store().clone();
+        let (store, turn) = (handle.shared().store.clone(), Instant::now());
+        let backend = handle.store.clone();
         let steps = move || loop {
             match store.count_sizes(BATCH) {
                 Ok(SizeStep::Advanced) if turn.elapsed() < TURN => {}
@@ -107,7 +107,7 @@ fn warn(uses: &[QuotaUse], warned: &mut BTreeSet<(Bytes, bool)>) {
 
 fn sample(usage: &Usage, shared: &Shared) {
     let (at_ms, mut samples) = (usage.clock.now_ms(), usage.samples.lock());
-    let sizes = shared.store().sizes();
+    let sizes = shared.store.sizes();
     if !sizes.is_complete(None) || samples.back().is_some_and(|it| at_ms < it.at_ms + SAMPLE_MS) {
         return;
     }
@@ -124,7 +124,7 @@ fn sample(usage: &Usage, shared: &Shared) {
 
 /// Drops the owners of leases that no longer exist, once those are the majority.
 async fn forget_leases(usage: &Usage, shared: &Shared) {
-    let leases = shared.lessor().lock().count();
+    let leases = shared.lessor.lock().count();
     if usage.grants.lock().len() <= 2 * leases {
         return;
     }
@@ -135,7 +135,7 @@ async fn forget_leases(usage: &Usage, shared: &Shared) {
             let mut ids: Vec<_> =
                 grants.range(first..).map(|it| *it.0).take(LEASES_AT_ONCE + 1).collect();
             from = if ids.len() > LEASES_AT_ONCE { ids.pop() } else { None };
-            let lessor = shared.lessor().lock();
+            let lessor = shared.lessor.lock();
             for id in ids.iter().filter(|id| !lessor.contains(**id)) {
                 grants.remove(id);
             }

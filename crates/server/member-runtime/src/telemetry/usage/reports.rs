@@ -83,13 +83,13 @@ impl Loads {
 
 impl Reports {
     fn usage(&self) -> &Usage {
-        self.0.observers().usage()
+        &self.0.observers().usage
     }
 
     /// Reports the recent load, the sizes and the slow requests. The first call makes the member track
     /// sizes from then on.
     pub async fn top(&self) -> TopResponse {
-        self.0.admission().quotas().want_sizes();
+        self.0.admission.quotas.want_sizes();
         self.wait_for(|sizes| sizes.is_complete(None)).await;
         let (watchers, own) = (self.survey().await, self.clone());
         executor::blocking(move || own.assemble(&watchers)).await.unwrap_or_default()
@@ -98,7 +98,7 @@ impl Reports {
     /// Lists up to `limit` watchers, starting with those that are furthest behind.
     pub async fn watchers(&self, limit: u32) -> WatchersResponse {
         let mut all = self.survey().await;
-        let (total, revision) = (all.len() as u64, self.0.shared().store().revision());
+        let (total, revision) = (all.len() as u64, self.0.shared().store.revision());
         let limit = if limit == 0 { WATCHERS_DEFAULT } else { limit } as usize;
         let order = |it: &Surveyed| (Reverse((it.behind, it.backlog_bytes)), it.key);
         if all.len() > limit {
@@ -117,7 +117,7 @@ impl Reports {
             stream_backlog_bytes: it.backlog_bytes as u64,
         };
         let watchers = all.into_iter().map(status).collect();
-        WatchersResponse { header: Some(self.0.status().header(revision)), watchers, total }
+        WatchersResponse { header: Some(self.0.status.header(revision)), watchers, total }
     }
 
     /// Returns the clients that created these revisions, if this member served the writes and still
@@ -131,13 +131,13 @@ impl Reports {
             method: it.method.to_owned(),
             unix_ms: it.unix_ms,
         });
-        WritersResponse { header: Some(self.0.status().header(0)), writers: writers.collect() }
+        WritersResponse { header: Some(self.0.status.header(0)), writers: writers.collect() }
     }
 
     /// Lists the quotas and how full they are.
     pub fn quotas(&self) -> QuotasResponse {
-        let quotas = self.0.admission().quotas().uses();
-        QuotasResponse { header: Some(self.0.status().header(0)), quotas }
+        let quotas = self.0.admission.quotas.uses();
+        QuotasResponse { header: Some(self.0.status.header(0)), quotas }
     }
 
     /// Like [`Reports::quotas`], but waits briefly if a new quota is still being counted.
@@ -153,20 +153,20 @@ impl Reports {
     /// Adds the facts about clients and prefixes from which the doctor derives its findings.
     pub async fn inspect(&self, response: &mut InspectResponse) {
         let shared = self.0.shared();
-        response.audit_error = self.0.observers().audit().error().unwrap_or_default();
-        response.full_quotas = self.0.admission().quotas().uses();
+        response.audit_error = self.0.observers().audit.error().unwrap_or_default();
+        response.full_quotas = self.0.admission.quotas.uses();
         response.full_quotas.retain(rules::is_nearly_full);
         let quota = u64::try_from(self.0.limits().quota_bytes).unwrap_or(u64::MAX);
         let is_alarmed = shared.alarms().has(AlarmType::Nospace);
         if is_alarmed || self.0.progress().db_counted() >= quota / 5 * 4 {
-            self.0.admission().quotas().want_sizes();
+            self.0.admission.quotas.want_sizes();
             self.wait_for(|sizes| sizes.is_complete(None)).await;
         }
         let sizes = self.sizes(1);
         response.largest_prefix =
             sizes.prefixes.into_iter().find(|it| !it.others && !sizes.counting);
         response.busy_client = self.busy_client();
-        response.refusals = self.0.clients().recent_refusals();
+        response.refusals = self.0.clients.recent_refusals();
     }
 
     fn busy_client(&self) -> Option<BusyClient> {
@@ -186,7 +186,7 @@ impl Reports {
 
     async fn wait_for(&self, is_done: impl Fn(&mvcc::Sizes) -> bool) {
         let began = Instant::now();
-        while !is_done(&self.0.shared().store().sizes()) && began.elapsed() < COUNT_PATIENCE {
+        while !is_done(&self.0.shared().store.sizes()) && began.elapsed() < COUNT_PATIENCE {
             sleep(POLL).await;
         }
     }
@@ -194,7 +194,7 @@ impl Reports {
     /// Asks the watch thread for its watchers. There are none once the member is stopping.
     async fn survey(&self) -> Vec<Surveyed> {
         let (reply, watchers) = oneshot::channel();
-        self.0.watch().push_always(WatchCommand::Survey(reply));
+        self.0.watch.push_always(WatchCommand::Survey(reply));
         tokio::select! {
             watchers = watchers => watchers.unwrap_or_default(),
             () = self.0.progress().wait_stopping() => Vec::new(),
@@ -218,7 +218,7 @@ impl Reports {
         total.leases = self.count_leases(&mut clients, &mut prefixes);
         let slow = usage.slow.lock().iter().cloned().collect();
         TopResponse {
-            header: Some(self.0.status().header(0)),
+            header: Some(self.0.status.header(0)),
             unix_ms: unix_ms(),
             window_ms: window.ms,
             clients: clients.notable(&total),
@@ -226,9 +226,9 @@ impl Reports {
             methods: methods.notable(&total),
             total: Some(total),
             sizes: Some(self.sizes(SIZES_MAX)),
-            quotas: self.0.admission().quotas().uses(),
+            quotas: self.0.admission.quotas.uses(),
             slow,
-            refusals: self.0.clients().recent_refusals(),
+            refusals: self.0.clients.recent_refusals(),
         }
     }
 
@@ -236,7 +236,7 @@ impl Reports {
     fn count_leases(&self, clients: &mut Loads, prefixes: &mut Loads) -> u64 {
         let (mut from, mut count) = (Some(LeaseId(i64::MIN)), 0);
         while let Some(first) = from {
-            let lessor = self.0.shared().lessor().lock();
+            let lessor = self.0.shared().lessor.lock();
             let leases = lessor.first_keys(first).take(LEASES_AT_ONCE + 1);
             let mut leases: Vec<_> = leases.map(|(id, key)| (id, key.cloned())).collect();
             drop(lessor);
@@ -257,7 +257,7 @@ impl Reports {
 
     fn sizes(&self, limit: usize) -> Sizes {
         let samples = self.usage().samples.lock();
-        let sizes = self.0.shared().store().sizes();
+        let sizes = self.0.shared().store.sizes();
         let (listing, counting) = (sizes.groups(limit), !sizes.is_complete(None));
         drop(sizes);
         let now_ms = self.usage().clock.now_ms();

@@ -79,25 +79,24 @@ impl Usage {
 
     /// Counts a finished call.
     pub(crate) fn finished(&self, call: &Record) {
-        let (cost, method) = (call.cost(), short_method(call.method()));
+        let (cost, method) = (call.cost, short_method(&call.method));
         let bytes = cost.bytes_in + cost.bytes_out;
-        let has_failed =
-            call.code() != Code::Ok && !(call.is_stream() && call.code() == Code::Cancelled);
+        let has_failed = call.code != Code::Ok && !(call.is_stream && call.code == Code::Cancelled);
         self.count(
             call,
             Counts { requests: 1, bytes, cost: cost.micros(), errors: has_failed.into() },
         );
         let took = call.elapsed();
-        if took > self.slow_limit && !call.is_stream() && !WAITING.contains(&method) {
+        if took > self.slow_limit && !call.is_stream && !WAITING.contains(&method) {
             let request = SlowRequest {
                 unix_ms: unix_ms(),
                 took_us: took.as_micros() as u64,
-                client: call.client().name().chars().take(KEY_BYTES_MAX).collect(),
+                client: call.client().name.chars().take(KEY_BYTES_MAX).collect(),
                 method: method.chars().take(KEY_BYTES_MAX).collect(),
                 key: shortened_key(call.key().unwrap_or_default()),
                 bytes,
                 cost: cost.micros(),
-                code: call.code() as i32,
+                code: call.code as i32,
             };
             let mut slow = self.slow.lock();
             slow.truncate(SLOW_MAX - 1);
@@ -114,7 +113,7 @@ impl Usage {
     }
 
     fn count(&self, call: &Record, counts: Counts) {
-        let who = (call.client().name(), short_method(call.method()));
+        let who = (&call.client().name, short_method(&call.method));
         let at_ms = self.clock.ms_at(call.ended_or_now());
         self.meter.add(at_ms, Some(who), call.key().map(prefix::group), counts);
     }

@@ -21,25 +21,25 @@ pub struct WatchStream {
 impl WatchStream {
     /// Begins the accounting of the stream that the current call opens.
     pub fn new(observers: Arc<Observers>, stream: StreamId) -> WatchStream {
-        WatchStream { observers, connection: calls::note(|call| call.connection().clone()), stream }
+        WatchStream { observers, connection: calls::note(|call| call.connection.clone()), stream }
     }
 
     /// Records a watch request by `user`, and the error if it was denied.
     pub fn watches(&self, user: &str, range: &KeyRange, denied: Option<Error>) {
         let Some(connection) = &self.connection else { return };
-        let (client, usage) = (connection.client_of(user), self.observers.usage());
-        usage.streams.lock().insert(self.stream, client.name().clone());
+        let (client, usage) = (connection.client_of(user), &self.observers.usage);
+        usage.streams.lock().insert(self.stream, client.name.clone());
         let cost = Cost::default().micros();
         let counts = Counts { requests: 1, bytes: 0, cost, errors: denied.is_some().into() };
-        let (who, prefix) = ((client.name(), "Watch/Watch"), prefix::group(range.start()));
+        let (who, prefix) = ((&client.name, "Watch/Watch"), prefix::group(range.start()));
         usage.meter.add(usage.clock.now_ms(), Some(who), Some(prefix), counts);
-        self.observers.audit().watcher((connection, client.name()), range, denied);
+        self.observers.audit.watcher((connection, &client.name), range, denied);
     }
 }
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
-        self.observers.usage().streams.lock().remove(&self.stream);
+        self.observers.usage.streams.lock().remove(&self.stream);
     }
 }
 

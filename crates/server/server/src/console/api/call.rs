@@ -33,7 +33,7 @@ impl Call<'_> {
 
     /// Returns the user's client for calls that need a quorum. It fails at once without a leader.
     pub(crate) fn quorum(&self) -> Result<Client, ApiError> {
-        match self.state.status.progress().leader().0 {
+        match self.state.status.progress.leader().0 {
             0 => Err(Failure::from(Etcd::NoLeader).into()),
             _ => Ok(self.viewer.client.clone()),
         }
@@ -43,10 +43,10 @@ impl Call<'_> {
     pub(crate) fn record_reveal(&self, key: &[u8], revision: i64) -> Result<(), ApiError> {
         let Viewer { user, connection, .. } = &self.viewer;
         let client = connection.client_of(user.as_deref().unwrap_or_default());
-        let client: &str = client.name();
-        let address = connection.ends().remote.map(|it| it.to_string()).unwrap_or_default();
+        let client: &str = &client.name;
+        let address = connection.ends.remote.map(|it| it.to_string()).unwrap_or_default();
         let event = audit::Event { client, method: "Console/Reveal", key, revision };
-        self.state.observers.audit().record(event)?;
+        self.state.observers.audit.record(event)?;
         let key = inspect::key_view::decode::text::key(key);
         tracing::info!(client, "remote-addr" = address, %key, revision, "revealed a secret in the web console");
         Ok(())

@@ -47,14 +47,14 @@ pub(crate) async fn session(
             "is_admin": viewer.is_admin,
             "allows_edits": state.allows_edits,
             "member": state.name,
-            "member_id": id(status.member().0),
-            "cluster_id": id(status.cluster().0),
-            "revision": int(status.shared().store().revision()),
+            "member_id": id(status.member.0),
+            "cluster_id": id(status.cluster.0),
+            "revision": int(status.shared.store.revision()),
         })
     });
     ok(&json!({
         "csrf_token": state.sessions.csrf_token(&credentials.subject()),
-        "has_leader": status.progress().leader().0 != 0,
+        "has_leader": status.progress.leader().0 != 0,
         "viewer": viewer,
     }))
 }
@@ -68,7 +68,7 @@ pub(crate) async fn login(
     is_https: bool,
     login: Login,
 ) -> Reply {
-    if state.status.progress().leader().0 == 0 {
+    if state.status.progress.leader().0 == 0 {
         let message = "Signing in with a password needs a quorum, and this member has no leader.";
         return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no-leader", message));
     }

@@ -76,7 +76,7 @@ impl Gateway {
     ) -> Result<Response<Body>, Status> {
         let (parts, body) = request.into_parts();
         let metadata = headers::metadata(&parts.headers)?;
-        let limit = self.status.limits().grpc_bytes_max.saturating_mul(JSON_FACTOR);
+        let limit = self.status.limits.grpc_bytes_max.saturating_mul(JSON_FACTOR);
         let (body, feeding) = if method.client_streams {
             let (body, feeding) =
                 messages::stream(method, Values::new(body, limit, &self.connection));

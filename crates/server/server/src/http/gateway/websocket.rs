@@ -113,7 +113,7 @@ fn forwarded(request: &HeaderMap) -> HeaderMap {
 /// Serves a WebSocket until its call finishes or its client disconnects.
 async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: HeaderMap) {
     let Ok(connection) = upgrade.await else { return };
-    let limit = gateway.status.limits().grpc_bytes_max.saturating_mul(JSON_FACTOR);
+    let limit = gateway.status.limits.grpc_bytes_max.saturating_mul(JSON_FACTOR);
     let limits =
         WebSocketConfig::default().max_message_size(Some(limit)).max_frame_size(Some(limit));
     let io = TokioIo::new(connection);
@@ -180,7 +180,7 @@ async fn serve(gateway: Gateway, upgrade: OnUpgrade, uri: http::Uri, headers: He
         () = read => {}
         // A client that does not read would not receive the closing message either.
         () = gateway.connection.evicted() => return,
-        () = gateway.status.progress().wait_stopping() => {}
+        () = gateway.status.progress.wait_stopping() => {}
     }
     let _gone = sink.close().await;
 }

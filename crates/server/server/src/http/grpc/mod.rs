@@ -117,7 +117,7 @@ impl Accounts {
 /// Ends the record of a call, and logs a unary call that was slow.
 fn end_record(mut record: Record, status: Option<&Status>, member: &Handle) {
     record.end(status);
-    if !record.is_stream() {
+    if !record.is_stream {
         slow::log_call(&record, member.limits().slow_request);
     }
 }
@@ -183,10 +183,10 @@ impl Grpc {
         // `Record::end` replaces the owned path of a method that does not exist.
         let name = call.method.map_or_else(|| Cow::Owned(call.path.into()), |it| it.path().into());
         let mut record = Record::new(call.connection.clone(), name, call.is_stream());
-        let mut metrics = observers.metrics().grpc.start(call.path);
+        let mut metrics = observers.metrics.grpc.start(call.path);
         let span = metrics.as_mut().and_then(|metrics| {
-            let span = observers.tracer().call(call.path, call.headers())?;
-            metrics.begin_span(span, call.connection.ends().local)
+            let span = observers.tracer.call(call.path, call.headers())?;
+            metrics.begin_span(span, call.connection.ends.local)
         });
         let bytes = match &input {
             Input::Whole(message) => {
@@ -196,7 +196,7 @@ impl Grpc {
             Input::Body(_) => BUFFER_BYTES,
         };
         let serving = self.admit(call, &mut record, bytes).and_then(|version| {
-            observers.metrics().grpc.admitted(metrics.as_ref(), version);
+            observers.metrics.grpc.admitted(metrics.as_ref(), version);
             let method = call.method.ok_or_else(|| unknown(call.path))?;
             input.begin(call.headers(), metrics.as_ref())?;
             Ok(method.dispatch(&self.member, call, input))
@@ -224,17 +224,17 @@ impl Grpc {
         record: &mut Record,
         bytes: usize,
     ) -> Result<&'a str, Failure> {
-        let status = self.member.status();
+        let status = &self.member.status;
         if status.is_learner() && !call.has(Flag::Learner) {
             return Err(Error::NotSupportedForLearner.into());
         }
         let version = call.headers().get("client-api-version");
         let version = std::str::from_utf8(version.map_or(&[], HeaderValue::as_bytes))
             .map_err(|_| Error::InvalidClientApiVersion)?;
-        if call.requires_leader() && status.progress().leader() == MemberId(0) {
+        if call.requires_leader() && status.progress.leader() == MemberId(0) {
             return Err(Error::NoLeader.into());
         }
-        self.member.admission().admit_call(call.path)?;
+        self.member.admission.admit_call(call.path)?;
         record.reserve(bytes, call.need(bytes))?;
         Ok(version)
     }
@@ -242,7 +242,7 @@ impl Grpc {
     /// Returns a future that resolves when a response stream must be closed: at its deadline, or after three
     /// election timeouts without a leader if it requires one (`docs/internals/spec/grpc.md`, section 3.1).
     fn cutoff(&self, call: &Call<'_>) -> Option<BoxFuture<'static, Failure>> {
-        let events = self.member.status().events();
+        let events = &self.member.status.events;
         let leaderless = call.requires_leader().then(|| events.watch_leaderless());
         let deadline = call.deadline;
         if leaderless.is_none() && deadline.is_none() {

@@ -27,7 +27,7 @@ pub(crate) async fn downgrade(
         }
     };
     let version = decide::shown(result?);
-    Ok(DowngradeResponse { header: Some(handle.status().header(0)), version })
+    Ok(DowngradeResponse { header: Some(handle.status.header(0)), version })
 }
 
 /// Checks that the cluster can be downgraded to `target`, and returns the current cluster version.
@@ -59,16 +59,15 @@ async fn enable(handle: &Handle, target: &str) -> Result<Version, Failure> {
 /// Returns whether a reversible migration has kept the cluster from ever exceeding `target`, and every
 /// member supports it. The steps of a rollback begin at 3.7, and must also work in such a cluster.
 async fn is_above_held_version(handle: &Handle, target: Version) -> Result<bool, Failure> {
-    handle.reader().linearizable().await?;
+    handle.reader.linearizable().await?;
     let members = handle.shared().membership().clone();
-    let held =
-        handle.store().reversible().release(&members).filter(|_| !members.downgrade().enabled);
+    let held = handle.store.reversible.release(&members).filter(|_| !members.downgrade().enabled);
     if !held.is_some_and(|held| (held..decide::server().minor_only()).contains(&target)) {
         return Ok(false);
     }
     let others = members.members().filter(|member| member.id != handle.member());
     for member in others.filter(|_| held != Some(target)) {
-        let versions = handle.peers().versions(member, handle.limits().request_timeout).await;
+        let versions = handle.peers.versions(member, handle.limits().request_timeout).await;
         if !versions
             .is_some_and(|it| it.is_reversible || Version::parse(&it.server) >= Some(target))
         {
@@ -83,7 +82,7 @@ async fn raise(handle: &Handle, target: Version) -> Result<(), Failure> {
     if cluster_version(handle)? < target {
         let cluster_version_set = Some(ClusterVersionSetRequest { ver: target.to_string() });
         let request = InternalRaftRequest { cluster_version_set, ..Default::default() };
-        handle.proposer().propose(request).await?;
+        handle.proposer.propose(request).await?;
     }
     Ok(())
 }
@@ -91,7 +90,7 @@ async fn raise(handle: &Handle, target: Version) -> Result<(), Failure> {
 /// Cancels a downgrade. The client gets no error if there is none.
 async fn cancel(handle: &Handle) -> Result<Version, Failure> {
     let cancelled = async {
-        handle.reader().linearizable().await?;
+        handle.reader.linearizable().await?;
         if !handle.shared().membership().downgrade().enabled {
             return Err(Error::NoInflightDowngrade.into());
         }
@@ -108,7 +107,7 @@ pub(crate) async fn set(handle: &Handle, target: Option<Version>) -> Result<(), 
     let ver = target.map(|target| target.to_string()).unwrap_or_default();
     let downgrade_info_set = Some(DowngradeInfoSetRequest { enabled: target.is_some(), ver });
     handle
-        .proposer()
+        .proposer
         .propose(InternalRaftRequest { downgrade_info_set, ..Default::default() })
         .await?;
     Ok(())
@@ -125,7 +124,7 @@ fn cluster_version(handle: &Handle) -> Result<Version, Failure> {
 
 /// Validates a target against the committed state of the cluster.
 async fn check(handle: &Handle, target: Version) -> Result<(), Failure> {
-    handle.reader().linearizable().await?;
+    handle.reader.linearizable().await?;
     let current = cluster_version(handle)?;
     let current_downgrade = handle.shared().membership().downgrade().clone();
     Ok(check_target(target, current, &current_downgrade)?)

@@ -12,7 +12,7 @@ use member_runtime::{handle::Handle, peers::versions as decide};
 /// The downgrade itself may be over by then, because a leader that runs etcd 3.5 ends it without
 /// waiting for the other members to be replaced.
 pub(crate) async fn follow(handle: Handle) -> Option<Version> {
-    let mut changes = handle.status().events().watch_cluster_version();
+    let mut changes = handle.status.events.watch_cluster_version();
     let mut seen = None;
     loop {
         seen = destination(&handle, seen);
@@ -41,7 +41,7 @@ pub(crate) fn export_if_due(handle: &Handle, files: &Files, seen: Option<Version
         "exporting the data dir for etcd; if this is interrupted, run etcdutl export"
     );
     let target = Target { release: Some(release), all_stopped: false };
-    match repair::export::export(files, handle.store().backend(), target, &mut |_, _| {}) {
+    match repair::export::export(files, &handle.store.backend, target, &mut |_, _| {}) {
         Ok(done) => tracing::info!(
             "target-version" = %release,
             bytes = done.bytes,

@@ -14,7 +14,7 @@ use member_runtime::peers::versions as decide;
 /// While this member leads, updates the cluster version at the start of its term and after each
 /// `interval`.
 pub(crate) async fn watch_cluster(handle: Handle, interval: Duration) {
-    let mut first_commit = handle.status().events().watch_first_commit();
+    let mut first_commit = handle.status.events.watch_first_commit();
     // Raft starts before this task, so the first commit may have happened already.
     if *first_commit.borrow() > 0 {
         first_commit.mark_changed();
@@ -25,7 +25,7 @@ pub(crate) async fn watch_cluster(handle: Handle, interval: Duration) {
             () = sleep(interval) => {}
             () = handle.progress().wait_stopping() => return,
         }
-        if handle.status().leads() {
+        if handle.status.leads() {
             update_cluster(&handle).await;
         }
     }
@@ -63,7 +63,7 @@ async fn set_cluster(handle: &Handle, current: Option<Version>, version: Version
     }
     let cluster_version_set = Some(ClusterVersionSetRequest { ver: version.to_string() });
     let request = InternalRaftRequest { cluster_version_set, ..Default::default() };
-    match handle.proposer().propose(request).await {
+    match handle.proposer.propose(request).await {
         Ok(_) => tracing::info!("cluster-version" = %shown, "cluster version is updated"),
         Err(failure) => {
             tracing::warn!(error = %failure.message(), "failed to update cluster version");
@@ -82,7 +82,7 @@ async fn servers(handle: &Handle) -> Vec<Option<Version>> {
         let handle = handle.clone();
         requests.spawn(async move {
             let limit = handle.limits().request_timeout;
-            let versions = handle.peers().versions(&member, limit).await?;
+            let versions = handle.peers.versions(&member, limit).await?;
             let server = Version::parse(&versions.server);
             if server.is_some_and(|server| server > decide::server()) {
                 tracing::warn!(
@@ -94,7 +94,7 @@ async fn servers(handle: &Handle) -> Vec<Option<Version>> {
             server
         });
     }
-    let held = handle.store().reversible().release(&handle.shared().membership());
+    let held = handle.store.reversible.release(&handle.shared().membership());
     let mut servers = vec![Some(held.unwrap_or_else(decide::server))];
     while let Some(version) = requests.join_next().await {
         servers.push(version.expect("asking for a version does not panic"));
@@ -106,7 +106,7 @@ async fn servers(handle: &Handle) -> Vec<Option<Version>> {
 pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
     while handle.progress().runs_after(sleep(interval)).await {
         let downgrade = handle.shared().membership().downgrade().clone();
-        if !handle.status().leads() || !downgrade.enabled {
+        if !handle.status.leads() || !downgrade.enabled {
             continue;
         }
         let Some(target) = Version::parse(&downgrade.target_version) else { continue };
@@ -123,9 +123,9 @@ pub(crate) async fn watch_downgrade(handle: Handle, interval: Duration) {
 /// Updates the storage version to match the cluster version: at startup, on every change, and after
 /// each `interval`.
 pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
-    let mut cluster_version = handle.status().events().watch_cluster_version();
+    let mut cluster_version = handle.status.events.watch_cluster_version();
     cluster_version.mark_changed();
-    let mut reported = storage::version(handle.store()).ok().flatten();
+    let mut reported = storage::version(&handle.store).ok().flatten();
     loop {
         tokio::select! {
             changed = cluster_version.changed() => changed.expect("the sender is in the handle"),
@@ -134,7 +134,7 @@ pub(crate) async fn watch_storage(handle: Handle, interval: Duration) {
         }
         let handle = handle.clone();
         let done =
-            executor::blocking(move || storage::follow_cluster(handle.store(), reported)).await;
+            executor::blocking(move || storage::follow_cluster(&handle.store, reported)).await;
         match done.expect("it does not panic") {
             Ok(version) => reported = version,
             Err(failure) => {

@@ -18,7 +18,7 @@ const RECORDED_FROM: Version = Version { major: 3, minor: 6, patch: 0 };
 
 /// Returns the storage version, or `None` while the backend is empty. Fails if its row is corrupt.
 pub(crate) fn version(handle: &StoreHandle) -> Result<Option<Version>, Failure> {
-    let view = handle.backend().read()?;
+    let view = handle.backend.read()?;
     if let Some(recorded) = meta::read_storage_version(&*view)? {
         return Ok(Version::parse(&recorded));
     }
@@ -35,7 +35,7 @@ pub(crate) fn follow_cluster(
     handle: &StoreHandle,
     reported: Option<Version>,
 ) -> Result<Option<Version>, Failure> {
-    let cluster = handle.status().shared().membership().cluster_version();
+    let cluster = handle.status.shared.membership().cluster_version();
     let Some(cluster) = cluster.filter(|cluster| *cluster != decide::minimum()) else {
         return Ok(reported);
     };
@@ -57,18 +57,18 @@ pub(crate) fn follow_cluster(
     }
     if !is_target(current) {
         let Some(op) = step(current, target) else { return Ok(current) };
-        handle.window().append_background(vec![op]);
+        handle.window.append_background(vec![op]);
         disk::flush(handle);
     }
     tracing::info!("new-storage-version" = %target, "updated storage version");
-    let downgrade = handle.status().shared().membership().downgrade().clone();
+    let downgrade = handle.status.shared.membership().downgrade().clone();
     if downgrade.enabled && version(handle)? == Some(target) {
         tracing::info!(
             "target-version" = %target,
             "server-version" = api::version::SERVER,
             "The server is ready to downgrade"
         );
-        if let Err(error) = repair::export::check_v2_keys(&handle.status().shared().v2(), target) {
+        if let Err(error) = repair::export::check_v2_keys(&handle.status.shared.v2(), target) {
             tracing::warn!(%error, "the data dir cannot be exported for the target version yet");
         }
     }

@@ -131,15 +131,15 @@ pub(crate) async fn run(proposer: Arc<Proposer>, mut compactor: Compactor) {
     let began = Instant::now();
     let now_ms = || began.elapsed().as_millis() as u64;
     loop {
-        let wait = compactor.begin_wait(proposer.status().shared().store().revision());
+        let wait = compactor.begin_wait(proposer.status.shared.store.revision());
         tokio::select! {
             () = tokio::time::sleep(wait) => {}
-            () = proposer.status().progress().wait_stopping() => return,
+            () = proposer.status.progress.wait_stopping() => return,
         }
-        if proposer.status().progress().leader() != proposer.status().member() {
+        if proposer.status.progress.leader() != proposer.status.member {
             continue;
         }
-        let Some(revision) = compactor.due(proposer.status().shared().store().revision(), now_ms())
+        let Some(revision) = compactor.due(proposer.status.shared.store.revision(), now_ms())
         else {
             continue;
         };

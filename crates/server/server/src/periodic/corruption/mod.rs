@@ -68,7 +68,7 @@ pub(crate) async fn check_periodically(handle: Handle, period: Duration) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     ticks.tick().await; // The first tick completes immediately.
     while handle.progress().runs_after(ticks.tick()).await {
-        if !handle.status().leads() {
+        if !handle.status.leads() {
             continue;
         }
         if let Err(failure) = check_now(&handle).await {
@@ -81,9 +81,9 @@ pub(crate) async fn check_periodically(handle: Handle, period: Duration) {
 async fn check_now(handle: &Handle) -> Result<(), Failure> {
     let first = own_hash(handle, 0).await?;
     let peers = peer_hashes(handle, first.revision).await;
-    handle.reader().linearizable().await?;
+    handle.reader.linearizable().await?;
     let second = own_hash(handle, 0).await?;
-    let revision = handle.shared().store().revision();
+    let revision = handle.shared().store.revision();
     let own = Own { id: handle.member(), first, second, revision };
     if let Some(corrupt) = compare::now(&own, &peers) {
         tracing::warn!("member-id" = %corrupt, "found hash mismatch");
@@ -100,7 +100,7 @@ pub(crate) async fn check_compactions(handle: Handle, period: Duration) {
     // The newest revision at which all members were found equal.
     let mut checked = 0;
     while handle.progress().runs_after(sleep(period)).await {
-        if handle.status().leads() {
+        if handle.status.leads() {
             check_compaction_hashes(&handle, &mut checked).await;
         }
     }
@@ -108,7 +108,7 @@ pub(crate) async fn check_compactions(handle: Handle, period: Duration) {
 
 /// Checks the newest compactions first, and stops at one at which all members agree or one differs.
 async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
-    let mut hashes = handle.shared().store().compaction_hashes();
+    let mut hashes = handle.shared().store.compaction_hashes();
     hashes.sort_by_key(|hash| std::cmp::Reverse(hash.revision));
     hashes.retain(|hash| hash.revision > *checked);
     let mut count = 0;
@@ -143,12 +143,12 @@ async fn check_compaction_hashes(handle: &Handle, checked: &mut i64) {
 }
 
 async fn own_hash(handle: &Handle, revision: i64) -> Result<HashKv, Failure> {
-    Ok(hash(handle.status(), revision).await?)
+    Ok(hash(&handle.status, revision).await?)
 }
 
 /// Computes this member's hash on a blocking thread, because it may read the whole key space.
 pub(crate) async fn hash(status: &MemberStatus, revision: i64) -> Result<HashKv, ReadError> {
-    let store = status.shared().store().clone();
+    let store = status.shared.store.clone();
     let hashed = executor::blocking(move || store.hash_kv(revision)).await;
     hashed.expect("hashing does not panic")
 }
@@ -165,7 +165,7 @@ async fn peer_hashes(handle: &Handle, revision: i64) -> Vec<PeerHash> {
         let handle = handle.clone();
         requests.spawn(async move {
             let limit = handle.limits().request_timeout;
-            handle.peers().hash_kv(handle.cluster(), &member, revision, limit).await
+            handle.peers.hash_kv(handle.cluster(), &member, revision, limit).await
         });
     }
     let mut hashes = requests.join_all().await;
@@ -184,7 +184,7 @@ fn raise(handle: &Handle, member: MemberId) {
             alarm: AlarmType::Corrupt as i32,
         });
         let request = InternalRaftRequest { alarm, ..Default::default() };
-        if let Err(failure) = handle.proposer().propose(request).await {
+        if let Err(failure) = handle.proposer.propose(request).await {
             tracing::warn!(error = %failure.message(), "failed to raise the CORRUPT alarm");
         }
     });

@@ -33,15 +33,15 @@ pub(crate) async fn range_stream(
         call.touches(&request.key);
         call.set_request(CallRequest::Range(request.clone()));
     });
-    member.observers().metrics().ranges.inc();
-    member.admission().note_read();
+    member.observers().metrics.ranges.inc();
+    member.admission.note_read();
     validate::check_range(&request)?;
     validate::check_range_stream(&request)?;
     let span = trace::child("range_streaming", || trace::range_stream(&request));
     if !request.serializable {
-        member.reader().linearizable().await?;
+        member.reader.linearizable().await?;
     }
-    let who = member.auth().permitted(caller, |permit| permit.range(&request)).await?;
+    let who = member.auth.permitted(caller, |permit| permit.range(&request)).await?;
     // A negative limit means that there is none.
     request.limit = request.limit.max(0);
     let cursor = Cursor {
@@ -60,7 +60,7 @@ pub(crate) async fn range_stream(
     let chunks = stream::try_unfold(cursor, |mut cursor| async move {
         if cursor.is_done {
             // As in etcd, the stream fails at its end if users or roles have changed in the meantime.
-            return cursor.member.auth().still_permitted(&cursor.who).map(|()| None);
+            return cursor.member.auth.still_permitted(&cursor.who).map(|()| None);
         }
         let range_response = Some(cursor.next_chunk().await?);
         Ok(Some((RangeStreamResponse { range_response }, cursor)))
@@ -89,8 +89,8 @@ struct Cursor {
 
 impl Cursor {
     async fn next_chunk(&mut self) -> Result<RangeResponse> {
-        let store = self.member.status().shared().store();
-        let chunk = self.member.lists().chunk(self.payer.as_ref(), store, self.query()).await?;
+        let store = &self.member.status.shared.store;
+        let chunk = self.member.lists.chunk(self.payer.as_ref(), store, self.query()).await?;
         if self.pinned == 0 {
             self.pinned =
                 if self.request.revision > 0 { self.request.revision } else { chunk.revision };
@@ -101,7 +101,7 @@ impl Cursor {
         let limit_reached = self.request.limit > 0 && self.sent >= self.request.limit;
         self.is_done = self.request.count_only || limit_reached || !chunk.more;
         if self.is_done {
-            let header = Some(self.member.status().header(self.header));
+            let header = Some(self.member.status.header(self.header));
             let more = chunk.more && !self.request.count_only;
             return Ok(RangeResponse { header, kvs: chunk.kvs, more, count: self.count });
         }

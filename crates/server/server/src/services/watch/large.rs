@@ -73,7 +73,7 @@ pub(in crate::services) async fn read(
     let status = status.clone();
     let read = executor::blocking(move || {
         let fail = |error: &ReadError| fatal("failed to read a previous value for watchers", error);
-        let history = StoreHistory::new(status.shared().store(), fail).with(pin.as_deref());
+        let history = StoreHistory::new(&status.shared.store, fail).with(pin.as_deref());
         pieces.read(&history, PIECE_BYTES).map(|events| (events, pieces))
     });
     read.await.map_err(|_| Obstacle::Failed(Error::Stopped.into()))?.map_err(|error| match error {
@@ -138,7 +138,7 @@ impl Sending {
 
     /// Pins the events, with their previous values if those are wanted and still exist.
     fn pin(&self) -> Option<TimedPin> {
-        let (store, revision) = (self.status.shared().store(), self.large.revision);
+        let (store, revision) = (&self.status.shared.store, self.large.revision);
         let previous = self.large.spec.prev_kv.then(|| store.try_pin(revision - 1)).flatten();
         let pin = previous.or_else(|| store.try_pin(revision))?;
         Some(TimedPin::new(store.clone(), pin, self.connection.clone()))
@@ -181,7 +181,7 @@ impl Sending {
             return Err(Obstacle::Refused(connection.never_fits(&what, bytes)));
         }
         pin.iter().for_each(TimedPin::waiting);
-        let timeout = MEMORY_TIMEOUTS * self.status.limits().request_timeout;
+        let timeout = MEMORY_TIMEOUTS * self.status.limits.request_timeout;
         let memory = match connection.try_reserve(bytes, Need::Ordinary) {
             Some(memory) => memory,
             None if self.is_whole() => {
@@ -231,7 +231,7 @@ impl Sending {
         }
         if self.large.spec.fragment {
             let piece = WatchResponse { events: piece.events, ..self.empty.clone() };
-            let fragments = response::fragment(piece, self.status.limits().grpc_bytes_max);
+            let fragments = response::fragment(piece, self.status.limits.grpc_bytes_max);
             let part = |it: WatchResponse| {
                 Part::Whole(WatchResponse { fragment: it.fragment || !is_last, ..it })
             };

@@ -24,7 +24,7 @@ pub(super) struct Permissions {
 
 impl Permissions {
     pub(super) fn new(member: &Handle) -> Permissions {
-        let timer = member.auth().ends_watches().then(|| interval(CHECK_INTERVAL));
+        let timer = member.auth.ends_watches.then(|| interval(CHECK_INTERVAL));
         Permissions { watchers: HashMap::new(), checked: (false, 0), timer }
     }
 
@@ -45,7 +45,7 @@ impl Permissions {
         let Some(timer) = &mut self.timer else { return pending().await };
         loop {
             timer.tick().await;
-            let auth = member.status().shared().auth();
+            let auth = member.status.shared.auth();
             let now = (auth.is_enabled(), auth.revision());
             if std::mem::replace(&mut self.checked, now) == now {
                 continue;

@@ -60,7 +60,7 @@ impl Subscription {
 impl Drop for Subscription {
     fn drop(&mut self) {
         // Events that will never be sent no longer count as pending.
-        let taken = &self.commands.member.observers().metrics().events_taken;
+        let taken = &self.commands.member.observers().metrics.events_taken;
         self.items.close();
         while let Ok(item) = self.items.try_recv() {
             if let Item::Delivery(delivery) = item {
@@ -73,7 +73,7 @@ impl Drop for Subscription {
 
 impl Commands {
     fn send(&self, command: WatchCommand) {
-        self.member.watch().push_always(command);
+        self.member.watch.push_always(command);
     }
 
     pub(in crate::services) fn create(&self, watch_id: i64, spec: WatcherSpec) {

@@ -49,7 +49,7 @@ fn state(member: &Member) -> (u32, String) {
         })
         .unwrap();
     }
-    let leases: Vec<_> = (1..5).map(|id| member.shared.lessor().lock().keys(LeaseId(id))).collect();
+    let leases: Vec<_> = (1..5).map(|id| member.shared.lessor.lock().keys(LeaseId(id))).collect();
     rest += &format!("{leases:?} {:?}", member.shared.alarms());
     (hash, rest)
 }
@@ -140,7 +140,7 @@ fn a_member_continues_from_a_snapshot_of_another() {
             delete => delete,
         });
         let old: Vec<_> = old.collect();
-        let replaced = member.shared.store().replace(ops.into_iter().map(Ok), |ops| {
+        let replaced = member.shared.store.replace(ops.into_iter().map(Ok), |ops| {
             let ops: Vec<_> = old.into_iter().map(Ok).chain(ops).collect::<Result<_, _>>()?;
             member.backend.commit(&ops)
         });

@@ -32,7 +32,7 @@ fn sample() -> Vec<u8> {
 /// Returns `file` with a changed meta record and a valid checksum.
 fn with_meta(file: &[u8], change: impl Fn(&mut Meta)) -> Vec<u8> {
     let mut file = file.to_vec();
-    let mut meta = *Db::open(&file).unwrap().meta();
+    let mut meta = Db::open(&file).unwrap().meta;
     change(&mut meta);
     for at in [0, PAGE_BYTES] {
         let at = at + HEADER_BYTES;
@@ -75,7 +75,7 @@ fn one_valid_meta_page_is_enough() {
         let mut file = good.clone();
         file[page + HEADER_BYTES + 30] ^= 1;
         let db = Db::open(&file).unwrap();
-        assert_eq!(db.meta().txid, if page == 0 { 1 } else { 2 });
+        assert_eq!(db.meta.txid, if page == 0 { 1 } else { 2 });
         assert_eq!(read(&db).unwrap(), read(&Db::open(&good).unwrap()).unwrap());
     }
 }

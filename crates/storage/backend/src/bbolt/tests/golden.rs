@@ -47,7 +47,7 @@ fn snapshots_of_etcd_are_read() {
 fn a_freelist_and_nested_buckets_are_read() {
     let db = Db::open(FREELIST).unwrap();
     assert_eq!(faults(&db), Vec::<String>::new());
-    assert_ne!(db.meta().freelist, NO_FREELIST);
+    assert_ne!(db.meta.freelist, NO_FREELIST);
     let outer = db.bucket(b"outer").unwrap().unwrap();
     assert_eq!(outer.sequence, 7);
     assert_eq!(outer.get(b"plain").unwrap(), Some(b"x".to_vec()));

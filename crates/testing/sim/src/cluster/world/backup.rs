@@ -150,7 +150,7 @@ impl World {
         // The hash of a corrupt backend would be wrong.
         if !self.slots[&member].is_corrupt
             && self.backup.as_mut().is_some_and(|backup| backup.rng.random_bool(0.02))
-            && let Ok(hash) = live.shared().store().hash_kv(0)
+            && let Ok(hash) = live.shared().store.hash_kv(0)
         {
             // A real member continues to apply entries while it computes the hash.
             let index = RaftIndex(state.applied.0 + u64::from(hash.hash % 8));
@@ -320,7 +320,7 @@ impl Live {
         let status = self.consensus.node().status();
         let positions = status.positions;
         let env = &self.workers.env;
-        let knows_all = env.shared.lessor().lock().primary_term() == Some(status.term);
+        let knows_all = env.shared.lessor.lock().primary_term() == Some(status.term);
         let names = env.disk.fs.list(&wal_dir()).unwrap_or_default();
         let mut segments: Vec<&String> =
             names.iter().filter(|name| name.ends_with(".wal")).collect();
@@ -337,7 +337,7 @@ impl Live {
             readable: applied.min(positions.persisted),
             first: RaftIndex(first.unwrap_or(0)),
             applied,
-            revision: env.shared.store().revision(),
+            revision: env.shared.store.revision(),
             log_bytes: segments.len() as u64 * env.identity.tuning.wal.segment_bytes,
             backend_bytes: 0,
         }
@@ -350,7 +350,7 @@ impl Live {
         let view = view(&*backend);
         let at = schema::read_consistent(&*view).expect("written by this member");
         let (index, term) = at.unwrap_or_default();
-        let revision = self.workers.env.shared.store().revision();
+        let revision = self.workers.env.shared.store.revision();
         Ok((FullBackup { index, term, revision, time_ms }, image_with_v2(&*view)?))
     }
 }

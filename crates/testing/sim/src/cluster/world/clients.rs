@@ -66,7 +66,7 @@ impl World {
 
     fn send_random(&mut self, client: usize, member: u64, running: &[u64]) -> Result<(), String> {
         self.log_in(client, member);
-        let revision = self.live(member).map_or(1, |live| live.shared().store().revision());
+        let revision = self.live(member).map_or(1, |live| live.shared().store.revision());
         let caller = self.clients[client].caller.clone();
         let kind = self.rng.random_range(0..100);
         if kind < 55 {
@@ -100,7 +100,7 @@ impl World {
     /// Sends a read at the moment when a member starts serving reads without ReadIndex rounds.
     pub(super) fn read_at_once(&mut self, member: u64) -> Result<(), String> {
         let Some(client) = self.free_probe() else { return Ok(()) };
-        let revision = self.live(member).map_or(1, |l| l.shared().store().revision());
+        let revision = self.live(member).map_or(1, |l| l.shared().store.revision());
         let request = requests::range(&mut self.rng, &self.swarm.shape, revision);
         let caller = self.clients[client].caller.clone();
         let operation = self.begin(client, Call::Read(request), caller);

@@ -35,7 +35,7 @@ impl World {
         let is_due = |every_ms| self.operator.compacted_us + every_ms * 1000 <= self.now_us;
         if frees || self.swarm.compaction_ms.is_some_and(is_due) {
             self.operator.compacted_us = self.now_us;
-            let revision = shared.store().revision() - self.rng.random_range(0..10);
+            let revision = shared.store.revision() - self.rng.random_range(0..10);
             let compaction = Some(CompactionRequest { revision, physical: self.rng.random() });
             requests.push(InternalRaftRequest { compaction, ..nothing() });
         }

@@ -172,11 +172,11 @@ impl World {
         let permitted = {
             let Caller { user, revision } = caller;
             let (auth, caller) = (shared.auth(), auth::Identity { user, revision });
-            apply::Permit { auth: &auth, lessor: shared.lessor(), who: &caller }.range(&request)
+            apply::Permit { auth: &auth, lessor: &shared.lessor, who: &caller }.range(&request)
         };
         let response = match permitted {
             Err(refusal) => Err(refusal.message.to_string()),
-            Ok(()) => match shared.store().range(&RangeQuery::from(&request)) {
+            Ok(()) => match shared.store.range(&RangeQuery::from(&request)) {
                 Ok(response) => Ok(response),
                 Err(mvcc::ReadError::Compacted) => Err(text(api::error::Error::Compacted)),
                 Err(mvcc::ReadError::Future) => Err(text(api::error::Error::FutureRev)),

@@ -343,7 +343,7 @@ pub(super) fn same_keys(model: &Model, revision: i64, store: MemBackend) -> Resu
     let (machine, _) = opened.map_err(|error| error.to_string())?;
     let all = KeyRange::From(Bytes::new());
     let query = RangeQuery::new(all.clone());
-    let found = machine.shared().store().range(&query).map_err(|error| error.to_string())?;
+    let found = machine.shared().store.range(&query).map_err(|error| error.to_string())?;
     let expected = model.keys().existing(&all, revision);
     let same = found.revision == revision
         && found.kvs.len() == expected.len()

@@ -226,7 +226,7 @@ impl World {
     fn leases(&self) -> usize {
         let members = self.members();
         let live = members.iter().filter_map(|id| self.live(*id));
-        live.map(|live| live.shared().lessor().lock().count()).max().unwrap_or(0)
+        live.map(|live| live.shared().lessor.lock().count()).max().unwrap_or(0)
     }
 
     /// Returns whether all members are running and have applied the whole committed log.

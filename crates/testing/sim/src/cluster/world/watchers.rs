@@ -166,16 +166,16 @@ impl World {
             }
             let stream = StreamId(at as u64);
             let Environment { watching, shared, .. } = &mut live.workers.env;
-            if let Err(what) = watching.sync(shared.store()) {
+            if let Err(what) = watching.sync(&shared.store) {
                 return self.found_corruption(member, &what);
             }
             match watcher.at {
                 Some((on, its_life, stream)) if on == member && its_life == life => {
                     if ticks {
-                        watching.tick(stream, shared.store());
+                        watching.tick(stream, &shared.store);
                     }
                     if asks {
-                        watching.progress(stream, shared.store());
+                        watching.progress(stream, &shared.store);
                     }
                     for delivery in watching.take(stream, batch) {
                         watcher.receive(delivery)?;

@@ -57,7 +57,7 @@ impl Read for Log {
 
 fn flags(words: &str) -> Flags {
     let words: Vec<_> = words.split_whitespace().map(|word| word.as_bytes().to_vec()).collect();
-    go_flags::parse(vec![&COMMAND], &words).unwrap().flags().clone()
+    go_flags::parse(vec![&COMMAND], &words).unwrap().flags.clone()
 }
 
 #[track_caller]

@@ -88,7 +88,7 @@ impl Unfinished {
     /// Returns the command or flag names that are valid here, or `None` if a key is expected.
     fn names(&self) -> Option<Vec<String>> {
         let children = |command: &'static Command| {
-            command.children().iter().map(|child| child.name().to_owned()).collect::<Vec<_>>()
+            command.children.iter().map(|child| child.name().to_owned()).collect::<Vec<_>>()
         };
         let names = || VERBS.iter().map(|verb| verb.name().to_owned());
         let Some((name, rest)) = self.before.split_first() else {
@@ -106,10 +106,10 @@ impl Unfinished {
         let verb = find_verb(name);
         let command = verb.unwrap_or_else(|| self.command(rest));
         if self.word.first() == Some(&b'-') {
-            let flags = command.own_flags().iter().chain(command.persistent_flags());
-            return Some(flags.map(|flag| format!("--{}", flag.name())).collect());
+            let flags = command.flags.iter().chain(command.persistent);
+            return Some(flags.map(|flag| format!("--{}", flag.name)).collect());
         }
-        (verb.is_none() && !command.children().is_empty()).then(|| children(command))
+        (verb.is_none() && !command.children.is_empty()).then(|| children(command))
     }
 
     /// Returns the etcdctl command that the preceding words name.

@@ -43,12 +43,11 @@ fn connect<'a>(runtime: &'a Runtime, sh: &mini_sh::Shell) -> Result<Shell<'a>, F
     let mut variables = sh.exported("");
     variables.retain(|(_, value)| !value.is_empty());
     let words = variables.iter().filter_map(|(name, value)| {
-        let flag = FLAGS.iter().find(|flag| variable(flag.name()) == *name)?;
-        Some(format!("--{}={value}", flag.name()).into_bytes())
+        let flag = FLAGS.iter().find(|flag| variable(flag.name) == *name)?;
+        Some(format!("--{}={value}", flag.name).into_bytes())
     });
     let words: Vec<_> = words.collect();
-    let mut flags =
-        go_flags::parse(vec![&ROOT], &words).map_err(Failure::bad_args)?.flags().clone();
+    let mut flags = go_flags::parse(vec![&ROOT], &words).map_err(Failure::bad_args)?.flags.clone();
     kubeadm::use_certificates(&mut flags, |name| {
         variables.iter().find(|(it, _)| it == name).map(|(_, value)| value.clone())
     });

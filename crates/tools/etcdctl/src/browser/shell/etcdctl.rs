@@ -30,11 +30,11 @@ impl Etcdctl {
     pub(super) fn with_flags(given: &Flags, session: &Session) -> Etcdctl {
         let set = given.inherited().into_iter().filter(|(_, is_set)| *is_set);
         let flags = set.map(|(flag, _)| {
-            let value = match flag.kind() {
-                Kind::List => given.list(flag.name()).join(","),
-                _ => given.shown(flag.name()),
+            let value = match flag.kind {
+                Kind::List => given.list(flag.name).join(","),
+                _ => given.shown(flag.name),
             };
-            format!("--{}={value}", flag.name()).into()
+            format!("--{}={value}", flag.name).into()
         });
         let prompted =
             session.flags.text("password").is_empty() && !session.flags.text("user").contains(':');

@@ -20,16 +20,16 @@ pub(super) fn help(about: &[Vec<u8>], out: &mut dyn Write) -> Outcome {
             quote(name)
         )));
     };
-    let text = if verb.long_text().is_empty() { verb.short() } else { verb.long_text() };
-    let mut flags: Vec<_> = verb.own_flags().iter().collect();
+    let text = if verb.long.is_empty() { verb.short } else { verb.long };
+    let mut flags: Vec<_> = verb.flags.iter().collect();
     flags.push(&HELP);
-    write!(out, "{}\n\n{text}\n\n{}", verb.usage(), flag_usages(&flags, verb.name()))?;
+    write!(out, "{}\n\n{text}\n\n{}", verb.usage, flag_usages(&flags, verb.name()))?;
     Ok(())
 }
 
 fn all(out: &mut dyn Write) -> Outcome {
     for verb in VERBS {
-        writeln!(out, "  {:10} {}", verb.name(), verb.short())?;
+        writeln!(out, "  {:10} {}", verb.name(), verb.short)?;
     }
     for (name, command) in ALIASES {
         let command = command.iter().filter(|word| !word.starts_with('-'));

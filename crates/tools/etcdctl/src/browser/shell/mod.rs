@@ -84,7 +84,7 @@ pub(super) fn run(
     start: Option<&[u8]>,
 ) -> Outcome {
     let (runtime, flags) = (&session.runtime, &session.flags);
-    let etcdctl = Rc::new(Etcdctl::with_flags(invocation.flags(), session));
+    let etcdctl = Rc::new(Etcdctl::with_flags(&invocation.flags, session));
     view.keys.revision = flags.int("rev").max(0);
     outlive_interrupts(runtime)?;
     let at = match start {
@@ -167,8 +167,8 @@ impl Shell<'_> {
         match self.lines(line, &mut |question| Ok(editor.confirm(question))) {
             Ok(exits) => return exits,
             // End the line after the ^C that the terminal echoes.
-            Err(failure) if failure.code() == Code::Interrupted as u8 => println!(),
-            Err(failure) if !failure.message().is_empty() => eprintln!("{failure}"),
+            Err(failure) if failure.code == Code::Interrupted as u8 => println!(),
+            Err(failure) if !failure.message.is_empty() => eprintln!("{failure}"),
             Err(_) => {}
         }
         false
@@ -199,7 +199,7 @@ impl Shell<'_> {
         let outcome = self.run(line.words, &mut output, confirm);
         // A program such as `head` may close the pipe early, which is not a failure.
         let reader_closed =
-            line.pipe.is_some() && matches!(&outcome, Err(failure) if failure.code() == 141);
+            line.pipe.is_some() && matches!(&outcome, Err(failure) if failure.code == 141);
         output.close()?;
         if reader_closed { Ok(false) } else { outcome }
     }
@@ -230,8 +230,8 @@ impl Shell<'_> {
             return outcome.map(|()| false);
         };
         let invocation = go_flags::parse(vec![verb], rest).map_err(Failure::bad_args)?;
-        if invocation.flags().bool("help") || name == "help" {
-            let about = if name == "help" { invocation.args() } else { &[name.into_bytes()] };
+        if invocation.flags.bool("help") || name == "help" {
+            let about = if name == "help" { &invocation.args[..] } else { &[name.into_bytes()] };
             help::help(about, output)?;
             return Ok(false);
         }

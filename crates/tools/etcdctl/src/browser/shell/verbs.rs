@@ -129,7 +129,7 @@ pub(super) fn find_verb(name: &[u8]) -> Option<&'static Command> {
 
 /// Finds a subcommand by its full name.
 pub(super) fn child(command: &'static Command, name: &[u8]) -> Option<&'static Command> {
-    command.children().iter().copied().find(|child| child.name().as_bytes() == name)
+    command.children.iter().copied().find(|child| child.name().as_bytes() == name)
 }
 
 /// Aliases for etcdctl commands.
@@ -154,14 +154,14 @@ pub(super) async fn run(
     invocation: &Invocation,
     out: &mut dyn Write,
 ) -> Result<Step, Failure> {
-    let (flags, args) = (invocation.flags(), invocation.args());
+    let (flags, args) = (&invocation.flags, &invocation.args);
     match invocation.command().name() {
         name @ ("ls" | "tree" | "du" | "diff") => {
             let path = place.argument(args)?;
             browser::read(name, &place.view, flags, Some(&path), out).await?;
         }
         "history" => {
-            let [key] = args else {
+            let [key] = args.as_slice() else {
                 return Err(Failure::bad_args("history expects exactly one key"));
             };
             browser::read("history", &place.view, flags, Some(&place.resolve(key)), out).await?;

@@ -33,7 +33,7 @@ const LISTED_MAX: usize = 10;
 
 /// Returns whether the command will ask for confirmation, and fails if it could not.
 pub(super) fn will_ask(flags: &Flags) -> Result<bool, Failure> {
-    let asks = !flags.bool(YES.name()) && !flags.bool(DRY_RUN.name());
+    let asks = !flags.bool(YES.name) && !flags.bool(DRY_RUN.name);
     if asks && !stdin().is_terminal() {
         return Err(Failure::bad_args(
             "cannot ask for confirmation because standard input is not a terminal; add --yes \
@@ -80,14 +80,14 @@ fn check_quotas(
     changes: &[Change],
 ) -> Result<Vec<String>, Failure> {
     let puts: Vec<_> = changes.iter().filter_map(|change| change.then.as_ref()).collect();
-    quotas::check(session, &commands(invocation.flags(), session), &puts)
+    quotas::check(session, &commands(&invocation.flags, session), &puts)
 }
 
 /// Checks the quotas again, the permissions and the request size, and then writes the changes in order. Fails
 /// unless all of them were written.
 pub(super) fn write(invocation: &Invocation, session: &Session, changes: &[Change]) -> Outcome {
     check_quotas(invocation, session, changes)?;
-    let ops_max = usize::try_from(session.flags.uint(MAX_TXN_OPS.name())).unwrap_or(usize::MAX);
+    let ops_max = usize::try_from(session.flags.uint(MAX_TXN_OPS.name)).unwrap_or(usize::MAX);
     let client = session.client()?;
     let send = |request| -> Result<bool, Failure> {
         match session.run(client.with_timeout(session.timeout()).txn(request)) {

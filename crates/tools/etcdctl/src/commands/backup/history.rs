@@ -156,7 +156,7 @@ impl Versions {
 }
 
 fn run(invocation: &Invocation) -> Outcome {
-    let key = match invocation.args() {
+    let key = match invocation.args.as_slice() {
         [key] if !key.is_empty() => key,
         _ => return Err(Failure::bad_args("backup history expects exactly one key")),
     };
@@ -277,7 +277,7 @@ pub(super) fn missing_end(catalog: &Catalog, selection: &Selection) -> Option<St
 /// Rewords the failure of a replay for this command, which has no flags that select a restore
 /// point.
 fn explain(failure: &Failure) -> String {
-    let (message, advice) = (failure.message(), format!(". {}", Nearest::default()));
+    let (message, advice) = (failure.message.as_str(), format!(". {}", Nearest::default()));
     let why = message.split_once(advice.as_str()).map_or(message, |(why, _)| why);
     let remedy = if why.contains("key") {
         "If the encryption key was rotated, put the old and the new secret key in one file, or \

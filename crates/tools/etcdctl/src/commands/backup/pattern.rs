@@ -67,7 +67,7 @@ pub(super) struct Exclusions(pub(super) Vec<String>);
 
 impl Exclusions {
     pub(super) fn from_flags(flags: &Flags) -> Result<Exclusions, Failure> {
-        let patterns = flags.list(EXCLUDE.name());
+        let patterns = flags.list(EXCLUDE.name);
         match patterns.iter().any(String::is_empty) {
             true => Err(Failure::bad_args("invalid --exclude: the pattern is empty")),
             false => Ok(Exclusions(patterns.to_vec())),

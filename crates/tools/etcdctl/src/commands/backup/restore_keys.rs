@@ -117,10 +117,10 @@ struct Comparison {
 }
 
 fn run(invocation: &Invocation) -> Outcome {
-    let flags = invocation.flags();
+    let flags = &invocation.flags;
     let (is_prefix, is_glob) = (flags.bool("prefix"), flags.bool("glob"));
     let patterns: Vec<_> =
-        invocation.args().iter().map(|text| Pattern { text, is_prefix, is_glob }).collect();
+        invocation.args.iter().map(|text| Pattern { text, is_prefix, is_glob }).collect();
     let Some(first) = patterns.first().map(|pattern| pattern.range().key) else {
         return Err(Failure::bad_args("backup restore-keys expects at least one key"));
     };
@@ -177,7 +177,7 @@ fn run(invocation: &Invocation) -> Outcome {
         eprintln!("{note}");
     }
     apply::check(invocation, &session, changes)?;
-    if changes.is_empty() || flags.bool(DRY_RUN.name()) || asks && !apply::is_confirmed()? {
+    if changes.is_empty() || flags.bool(DRY_RUN.name) || asks && !apply::is_confirmed()? {
         return Ok(());
     }
     apply::write(invocation, &session, changes)?;

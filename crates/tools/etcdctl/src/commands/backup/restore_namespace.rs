@@ -74,10 +74,10 @@ const CONTROLLERS: &str = "Stop kube-controller-manager and any operators that m
     dependents, and replace them with new objects. Leave kube-apiserver running.";
 
 fn run(invocation: &Invocation) -> Outcome {
-    let [name] = invocation.args() else {
+    let [name] = invocation.args.as_slice() else {
         return Err(Failure::bad_args("backup restore-namespace expects exactly one namespace"));
     };
-    let flags = invocation.flags();
+    let flags = &invocation.flags;
     let layout = Layout::new(flags.text("etcd-prefix"), name)?;
     let exclusions = Exclusions::from_flags(flags)?;
     let selection = restore::flags::selection(flags)?;
@@ -122,7 +122,7 @@ fn run(invocation: &Invocation) -> Outcome {
     check_conflicts(&plan, skips_conflicts)?;
     apply::check(invocation, &session, &changes(&plan))?;
     eprintln!("Objects to restore: {count}");
-    if count == 0 || flags.bool(DRY_RUN.name()) || asks && !apply::is_confirmed()? {
+    if count == 0 || flags.bool(DRY_RUN.name) || asks && !apply::is_confirmed()? {
         return Ok(());
     }
     // The cluster can change during the search for deletions, and while the question is open.

@@ -45,7 +45,7 @@ const LOADS: [(u64, usize); 4] =
 const HALF: usize = 512;
 
 fn run(invocation: &Invocation) -> Outcome {
-    let (puts, count) = LOADS[load_index(invocation.flags().text("load"))?];
+    let (puts, count) = LOADS[load_index(invocation.flags.text("load"))?];
     let session = Session::open_parallel(invocation)?;
     let prefix = session.flags.text("prefix").to_owned();
     let clients = clients(&session, count)?;

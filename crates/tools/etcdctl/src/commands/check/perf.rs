@@ -44,7 +44,7 @@ const LOADS: [(u64, usize); 4] = [(150, 50), (1000, 200), (8000, 500), (15000, 1
 const DURATION: Duration = Duration::from_secs(60);
 
 fn run(invocation: &Invocation) -> Outcome {
-    let (rate, count) = LOADS[load_index(invocation.flags().text("load"))?];
+    let (rate, count) = LOADS[load_index(invocation.flags.text("load"))?];
     let session = Session::open_parallel(invocation)?;
     let prefix = session.flags.text("prefix").to_owned();
     let clients = clients(&session, count)?;

@@ -31,7 +31,7 @@ pub(crate) const AT_REV: Flag = Flag::new(
 
 /// Returns whether any flag of these extensions is set.
 pub(crate) fn is_requested(flags: &Flags) -> bool {
-    [&DECODE, &REVEAL, &MANAGED_FIELDS, &AT_REV].iter().any(|flag| flags.changed(flag.name()))
+    [&DECODE, &REVEAL, &MANAGED_FIELDS, &AT_REV].iter().any(|flag| flags.changed(flag.name))
 }
 
 pub(crate) fn run(session: &Session, request: RangeRequest) -> Outcome {
@@ -44,7 +44,7 @@ pub(crate) fn run(session: &Session, request: RangeRequest) -> Outcome {
         ));
     }
     let revisions = revisions(flags, request.revision)?;
-    let several = flags.changed(AT_REV.name());
+    let several = flags.changed(AT_REV.name);
     let client = session.client()?;
     let screen = Screen::stdout();
     let mut decoder = style.map(|style| Printer {
@@ -94,12 +94,12 @@ fn print_decoded(decoder: &mut Printer, response: &RangeResponse, note: &str) ->
 
 /// Returns the revisions of `--at-rev`, or else that of `--rev`.
 fn revisions(flags: &Flags, rev: i64) -> Result<Vec<i64>, Failure> {
-    if !flags.changed(AT_REV.name()) {
+    if !flags.changed(AT_REV.name) {
         return Ok(vec![rev]);
     }
     if flags.changed("rev") {
         let text = "`--rev` and `--at-rev` cannot be set at the same time, choose one";
         return Err(Failure::bad_args(text));
     }
-    flags.list(AT_REV.name()).iter().map(|text| revision(text)).collect()
+    flags.list(AT_REV.name).iter().map(|text| revision(text)).collect()
 }

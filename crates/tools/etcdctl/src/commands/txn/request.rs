@@ -23,7 +23,7 @@ pub(super) fn read(line: &[u8], warns: bool) -> Result<RequestOp, Failure> {
     let bad = || invalid(format!("invalid txn request: {shown}"));
     let (path, rest) = go_flags::find(&REQUESTS, &words).map_err(|_| bad())?;
     let parsed = go_flags::parse(path, &rest).map_err(|_| bad())?;
-    let (flags, args) = (parsed.flags(), parsed.args());
+    let (flags, args) = (&parsed.flags, &parsed.args);
     if flags.bool("help") {
         return Err(bad());
     }
@@ -67,14 +67,14 @@ mod tests {
             let message = format!("invalid txn request: {line}");
             assert_eq!(failure, Failure::new(Code::InvalidInput, message));
         }
-        assert_eq!(read(b"get", true).unwrap_err().code(), 3);
+        assert_eq!(read(b"get", true).unwrap_err().code, 3);
     }
 
     #[test]
     fn a_put_takes_no_value_from_the_input_of_the_transaction() {
         for line in ["put k", "put k '", "put --lease=1 k"] {
             let failure = read(line.as_bytes(), true).unwrap_err();
-            assert_eq!(failure.code(), Code::BadArgs as u8, "{line}");
+            assert_eq!(failure.code, Code::BadArgs as u8, "{line}");
         }
         assert!(read(b"put k --ignore-value", true).is_ok());
     }

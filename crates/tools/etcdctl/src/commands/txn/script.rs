@@ -219,7 +219,7 @@ mod tests {
             ),
         ] {
             let failure = read_as(script, false).unwrap_err();
-            assert_eq!((failure.code(), failure.message()), (code, message));
+            assert_eq!((failure.code, failure.message.as_str()), (code, message));
         }
     }
 

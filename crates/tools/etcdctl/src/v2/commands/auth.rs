@@ -25,7 +25,7 @@ pub(super) fn cluster(context: &Context) -> Result<Cluster, Exit> {
 
 /// Returns the client and the only argument, which is a name.
 pub(super) fn cluster_and_name(context: &Context, what: &str) -> Result<(Cluster, String), Exit> {
-    if context.args().len() != 1 {
+    if context.args.len() != 1 {
         return Err(Exit::line(format_args!("Please provide a {what}")));
     }
     Ok((cluster(context)?, context.arg(0)))

@@ -21,7 +21,7 @@ pub(crate) fn cluster_health(context: &Context) -> Outcome {
     let transport =
         transport(context).map_err(|why| Exit::error(Code::Server, &Error::Other(why)))?;
     let cluster = cluster_as_given(context, transport)?;
-    let forever = context.flags().bool("forever");
+    let forever = context.flags.bool("forever");
     if forever {
         cluster.transport.exit_on_interrupt();
     }

@@ -19,7 +19,7 @@ fn server_error(error: &Error) -> Exit {
 /// Returns the client and the required key argument.
 fn cluster_and_key(context: &Context) -> Result<(Cluster, Vec<u8>), Exit> {
     let cluster = cluster(context)?;
-    match context.args().first() {
+    match context.args.first() {
         Some(key) => Ok((cluster, key.clone())),
         None => Err(Exit::missing("key required")),
     }
@@ -27,7 +27,7 @@ fn cluster_and_key(context: &Context) -> Result<(Cluster, Vec<u8>), Exit> {
 
 /// Returns the second argument, or else all of standard input.
 fn value(context: &Context) -> Result<Vec<u8>, Exit> {
-    if let Some(value) = context.args().get(1) {
+    if let Some(value) = context.args.get(1) {
         return Ok(value.clone());
     }
     let mut value = Vec::new();
@@ -40,8 +40,8 @@ fn value(context: &Context) -> Result<Vec<u8>, Exit> {
 
 pub(crate) fn mk(context: &Context) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
-    let (value, ttl) = (value(context)?, context.flags().int("ttl"));
-    let response = if context.flags().bool("in-order") {
+    let (value, ttl) = (value(context)?, context.flags.int("ttl"));
+    let response = if context.flags.bool("in-order") {
         keys::create_in_order(&cluster, &key, value, ttl)
     } else {
         let condition = Condition { exists: "false", ..Condition::default() };
@@ -53,8 +53,8 @@ pub(crate) fn mk(context: &Context) -> Outcome {
 pub(crate) fn set(context: &Context) -> Outcome {
     let condition = Condition {
         exists: "",
-        value: context.flags().text("swap-with-value").to_owned(),
-        index: context.flags().int("swap-with-index").cast_unsigned(),
+        value: context.flags.text("swap-with-value").to_owned(),
+        index: context.flags.int("swap-with-index").cast_unsigned(),
     };
     put(context, condition)
 }
@@ -65,7 +65,7 @@ pub(crate) fn update(context: &Context) -> Outcome {
 
 fn put(context: &Context, condition: Condition) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
-    let (value, ttl) = (value(context)?, context.flags().int("ttl"));
+    let (value, ttl) = (value(context)?, context.flags.int("ttl"));
     let response = keys::set(&cluster, &key, &Set { value, ttl, condition, dir: false });
     show(context, &response.map_err(|error| server_error(&error))?)
 }
@@ -85,9 +85,9 @@ pub(crate) fn updatedir(context: &Context) -> Outcome {
 fn put_dir(context: &Context, exists: &'static str) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
     let condition = Condition { exists, ..Condition::default() };
-    let set = Set { dir: true, ttl: context.flags().int("ttl"), condition, value: Vec::new() };
+    let set = Set { dir: true, ttl: context.flags.int("ttl"), condition, value: Vec::new() };
     let response = keys::set(&cluster, &key, &set).map_err(|error| server_error(&error))?;
-    match context.flags().text("output") {
+    match context.flags.text("output") {
         "simple" => Ok(()),
         _ => show(context, &response),
     }
@@ -95,7 +95,7 @@ fn put_dir(context: &Context, exists: &'static str) -> Outcome {
 
 pub(crate) fn rm(context: &Context) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
-    let flags = context.flags();
+    let flags = &context.flags;
     let condition = Condition {
         exists: "",
         value: flags.text("with-value").to_owned(),
@@ -112,7 +112,7 @@ pub(crate) fn rmdir(context: &Context) -> Outcome {
 
 fn removed(context: &Context, response: Result<Response, Error>) -> Outcome {
     let response = response.map_err(|error| server_error(&error))?;
-    if response.node().is_dir() && context.flags().text("output") == "simple" {
+    if response.node().is_dir() && context.flags.text("output") == "simple" {
         return Ok(());
     }
     show(context, &response)
@@ -120,7 +120,7 @@ fn removed(context: &Context, response: Result<Response, Error>) -> Outcome {
 
 pub(crate) fn get(context: &Context) -> Outcome {
     let (cluster, key) = cluster_and_key(context)?;
-    let how = [false, context.flags().bool("sort"), context.flags().bool("quorum")];
+    let how = [false, context.flags.bool("sort"), context.flags.bool("quorum")];
     let response = keys::get(&cluster, &key, how).map_err(|error| server_error(&error))?;
     if response.node().is_dir() {
         return Err(Exit::line(format_args!("{}: is a directory", response.node().key())));
@@ -130,11 +130,11 @@ pub(crate) fn get(context: &Context) -> Outcome {
 
 pub(crate) fn ls(context: &Context) -> Outcome {
     let cluster = cluster(context)?;
-    let key = context.args().first().map_or(&b"/"[..], Vec::as_slice);
-    let flags = context.flags();
+    let key = context.args.first().map_or(&b"/"[..], Vec::as_slice);
+    let flags = &context.flags;
     let how = [flags.bool("recursive"), flags.bool("sort"), flags.bool("quorum")];
     let response = keys::get(&cluster, key, how).map_err(|error| server_error(&error))?;
-    if context.flags().text("output") != "simple" {
+    if context.flags.text("output") != "simple" {
         return show(context, &response);
     }
     let node = response.node();

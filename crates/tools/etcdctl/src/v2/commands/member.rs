@@ -34,7 +34,7 @@ pub(crate) fn list(context: &Context) -> Outcome {
 }
 
 pub(crate) fn add(context: &Context) -> Outcome {
-    if context.args().len() != 2 {
+    if context.args.len() != 2 {
         return Err(Exit::line("Provide a name and a single member peerURL"));
     }
     let cluster = cluster(context)?;
@@ -54,7 +54,7 @@ pub(crate) fn add(context: &Context) -> Outcome {
 }
 
 pub(crate) fn remove(context: &Context) -> Outcome {
-    if context.args().len() != 1 {
+    if context.args.len() != 1 {
         return Err(Exit::line("Provide a single member ID"));
     }
     let id = context.arg(0);
@@ -85,7 +85,7 @@ pub(crate) fn remove(context: &Context) -> Outcome {
 }
 
 pub(crate) fn update(context: &Context) -> Outcome {
-    if context.args().len() != 2 {
+    if context.args.len() != 2 {
         return Err(Exit::line(
             "Provide an ID and a list of comma separated peerURL (0xabcd \
              http://example.com,http://example1.com)",

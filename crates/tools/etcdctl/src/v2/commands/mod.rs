@@ -16,7 +16,7 @@ use crate::v2::{
 };
 
 fn no_arguments(context: &Context) -> Outcome {
-    match context.args().is_empty() {
+    match context.args.is_empty() {
         true => Ok(()),
         false => Err(Exit::line("No arguments accepted")),
     }
@@ -27,7 +27,7 @@ fn show(context: &Context, response: &Response) -> Outcome {
     let node = response.node();
     let previous = response.prev_node.as_ref().map(|node| node.value());
     let deleted = response.action() == "delete";
-    match context.flags().text("output") {
+    match context.flags.text("output") {
         "simple" if deleted => {
             print_line(format!("PrevNode.Value: {}", previous.unwrap_or_default()))
         }

@@ -47,7 +47,7 @@ pub(crate) fn remove(context: &Context) -> Outcome {
 }
 
 pub(crate) fn change(context: &Context, grant: bool) -> Outcome {
-    let path = context.flags().text("path");
+    let path = context.flags.text("path");
     if path.is_empty() {
         return Err(Exit::line("No path specified; please use `--path`"));
     }
@@ -57,7 +57,7 @@ pub(crate) fn change(context: &Context, grant: bool) -> Outcome {
             "Not canonical path; please use `--path={canonical}`"
         )));
     }
-    let wanted = ["read", "write", "readwrite"].map(|name| context.flags().bool(name));
+    let wanted = ["read", "write", "readwrite"].map(|name| context.flags.bool(name));
     if wanted.iter().filter(|wanted| **wanted).count() != 1 {
         let text = "Please specify exactly one of --read, --write or --readwrite";
         return Err(Exit::line(text));

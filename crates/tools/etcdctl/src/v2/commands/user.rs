@@ -57,7 +57,7 @@ pub(crate) fn passwd(context: &Context) -> Outcome {
 }
 
 pub(crate) fn change(context: &Context, grant: bool) -> Outcome {
-    let roles = context.flags().list("roles");
+    let roles = context.flags.list("roles");
     if roles.is_empty() {
         return Err(Exit::line("No roles specified; please use `--roles`"));
     }

@@ -17,9 +17,9 @@ use crate::v2::{
 
 pub(crate) fn watch(context: &Context) -> Outcome {
     let cluster = cluster(context)?;
-    let Some(key) = context.args().first() else { return Err(Exit::missing("key required")) };
-    let recursive = context.flags().bool("recursive");
-    let after = context.flags().int("after-index").cast_unsigned();
+    let Some(key) = context.args.first() else { return Err(Exit::missing("key required")) };
+    let recursive = context.flags.bool("recursive");
+    let after = context.flags.int("after-index").cast_unsigned();
     let mut watcher = Watcher::new(&cluster, key, after, recursive);
     cluster.transport.exit_on_interrupt();
     loop {
@@ -31,7 +31,7 @@ pub(crate) fn watch(context: &Context) -> Outcome {
             print_line(format!("[{}] {}", response.action(), response.node().key()))?;
         }
         show(context, &response)?;
-        if !context.flags().bool("forever") {
+        if !context.flags.bool("forever") {
             return Ok(());
         }
     }
@@ -39,17 +39,17 @@ pub(crate) fn watch(context: &Context) -> Outcome {
 
 pub(crate) fn exec_watch(context: &Context) -> Outcome {
     let cluster = cluster(context)?;
-    let args = context.args();
+    let args = &context.args;
     if args.len() < 2 {
         return Err(Exit::missing("key and command to exec required"));
     }
     // The documented form is `KEY -- COMMAND`. Without the dashes, the key comes last.
-    let (key, command) = match context.before_dash() {
+    let (key, command) = match context.before_dash {
         Some(1) => (&args[0], &args[1..]),
         _ => args.split_last().expect("there are two arguments"),
     };
-    let after = context.flags().int("after-index").cast_unsigned();
-    let mut watcher = Watcher::new(&cluster, key, after, context.flags().bool("recursive"));
+    let after = context.flags.int("after-index").cast_unsigned();
+    let mut watcher = Watcher::new(&cluster, key, after, context.flags.bool("recursive"));
     cluster.transport.exit_on_interrupt();
     loop {
         let response = watcher.next().map_err(|error| Exit::error(Code::Server, &error))?;

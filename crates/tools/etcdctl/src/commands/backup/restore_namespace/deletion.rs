@@ -86,7 +86,7 @@ pub(super) fn find(
 }
 
 fn encrypted(key: &str, flags: &Flags) -> Failure {
-    let given = [FROM, KEY_FILE, TIMELINE].map(|flag| (flag.name(), flags.text(flag.name())));
+    let given = [FROM, KEY_FILE, TIMELINE].map(|flag| (flag.name, flags.text(flag.name)));
     let given = given.iter().filter(|(_, value)| !value.is_empty());
     let given: String =
         given.map(|(name, value)| format!(" --{name}={}", shell_word(value))).collect();

@@ -144,11 +144,11 @@ fn dependents_of_replaced_or_deleted_owners_are_left_out() {
 fn a_terminating_namespace_and_a_wrong_prefix_are_refused() {
     let namespace = || vec![terminating("namespaces/shop")];
     let error = planned(namespace(), Vec::new()).unwrap_err();
-    assert!(error.message().contains("is still terminating"), "{error}");
+    assert!(error.message.contains("is still terminating"), "{error}");
     let error = planned(Vec::new(), namespace()).unwrap_err();
-    assert!(error.message().contains("was already terminating"), "{error}");
+    assert!(error.message.contains("was already terminating"), "{error}");
     let error = plan::check_cluster(&shop(), &Source::of(Vec::new())).unwrap_err();
-    assert!(error.message().contains("--etcd-prefix"), "{error}");
+    assert!(error.message.contains("--etcd-prefix"), "{error}");
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn node_ports_and_cluster_ips_of_other_services_are_conflicts() {
     assert_eq!(written(&plan), expected);
     let error = check_conflicts(&plan, false).unwrap_err();
     for taken in ["node port 30001", "cluster IP 10.0.0.1"] {
-        assert!(error.message().contains(&format!("{taken} now belongs to Service other/a")));
+        assert!(error.message.contains(&format!("{taken} now belongs to Service other/a")));
     }
     assert!(check_conflicts(&plan, true).is_ok());
     assert!(plan.warnings[0].contains("node ports (30002)"));
@@ -198,7 +198,7 @@ fn a_custom_resource_needs_its_definition_and_version() {
         let plan = planned(now, vec![definition("v1"), order.clone()]).unwrap();
         match (check_conflicts(&plan, false), expected) {
             (Ok(()), None) => assert_eq!(written(&plan).len(), 2),
-            (Err(error), Some(text)) => assert!(error.message().contains(text), "{error}"),
+            (Err(error), Some(text)) => assert!(error.message.contains(text), "{error}"),
             other => panic!("{other:?}"),
         }
     }
