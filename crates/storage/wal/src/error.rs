@@ -85,3 +85,8 @@ impl<T> Attempt<T> for io::Result<T> {
         self.map_err(|source| Error::Io { action, path: path.display().to_string(), source })
     }
 }
+
+/// Returns whether the disk has no space left, or the user has exhausted a quota on it.
+pub(crate) fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}

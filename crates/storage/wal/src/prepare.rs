@@ -4,14 +4,17 @@
 //! creates the next one itself, as `1.tmp`.
 
 use std::{
-    io::ErrorKind,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use vfs::{File, Fs, OpenMode};
 
-use crate::{Error, Options, error::Attempt, segment};
+use crate::{
+    Error, Options,
+    error::{Attempt, is_full},
+    segment,
+};
 
 /// The name of a segment that is prepared in advance.
 const AHEAD: &str = "0.tmp";
@@ -52,7 +55,7 @@ pub(crate) fn on_demand(
 ) -> Result<(PathBuf, Box<dyn File>), Error> {
     let path = dir.join(ON_DEMAND);
     let file = match allocate(fs, &path, options) {
-        Err(Error::Io { source, .. }) if source.kind() == ErrorKind::StorageFull => {
+        Err(Error::Io { source, .. }) if is_full(&source) => {
             segment::open_locked(fs, &path, OpenMode::Create)?
         }
         allocated => allocated?,

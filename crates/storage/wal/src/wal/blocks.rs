@@ -7,12 +7,10 @@
 //!   the records pays that only once for many blocks. The space already reads as zeros, so a crash finds
 //!   the same contents either way.
 
-use std::io;
-
 use api::raftpb::HardState;
 
 use super::{Stats, Wal};
-use crate::Error;
+use crate::{Error, error::is_full};
 
 /// The usual size of a file system block.
 const BLOCK_BYTES: u64 = 4096;
@@ -84,7 +82,7 @@ impl Wal {
         let reserved = self.at_tail(self.file().len(), "measure")?;
         match self.file().zero(self.offset, to.min(reserved)) {
             // Some file systems reserve nothing. The records do not need the zeros.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+            Err(error) if is_full(&error) => {
                 self.blocks.zeroed_to = None;
                 Ok(())
             }

@@ -9,7 +9,7 @@ use vfs::File;
 use super::{BUFFER_BYTES_MAX, Wal};
 use crate::{
     Error,
-    error::Attempt,
+    error::{Attempt, is_full},
     prepare,
     record::Kind,
     segment::{Name, Segment},
@@ -159,7 +159,7 @@ impl Wal {
         if length < self.options.segment_bytes {
             match self.file().preallocate(self.options.segment_bytes) {
                 // On a full disk the segment grows as it is written.
-                Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
+                Err(error) if is_full(&error) => {}
                 reserved => reserved.attempt("preallocate", &path)?,
             }
         }

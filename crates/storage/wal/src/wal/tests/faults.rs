@@ -139,3 +139,22 @@ fn opening_makes_the_found_entries_durable() {
     }
     assert_eq!(found, 2);
 }
+
+#[test]
+fn a_full_disk_or_quota_stops_only_reserving_and_zero_filling() {
+    for full in [libc::ENOSPC, libc::EDQUOT].map(Fault::Error) {
+        let fs = FaultFs::new(Arc::new(disk()));
+        let mut wal = Wal::create(Arc::new(fs.clone()), dir(), &METADATA, options(2048)).unwrap();
+        // The second write is that of the zeros.
+        fs.fail(Operation::Write, 2, full);
+        wal.save(None, &[entry(1, 1, 100)]).unwrap();
+        fs.fail(Operation::Preallocate, 1, full);
+        wal.save(None, &[entry(2, 1, 3000)]).unwrap();
+        drop(wal);
+        fs.fail(Operation::Preallocate, 1, full);
+        let (_, recovered) =
+            Wal::open(Arc::new(fs.clone()), dir(), &snapshot(0, 0), options(2048)).unwrap();
+        assert_eq!(recovered.entries.len(), 2);
+        assert!(fs.exhausted());
+    }
+}
