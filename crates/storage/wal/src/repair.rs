@@ -9,7 +9,7 @@ use vfs::{File, Fs, OpenMode};
 
 use crate::{
     Error,
-    error::Attempt,
+    error::{Attempt, is_full},
     reader::{FlippedBit, Reader},
     segment::{self, Segment},
 };
@@ -18,8 +18,8 @@ use crate::{
 pub struct Repaired {
     /// The segment that was truncated.
     pub file: PathBuf,
-    /// A copy of the segment from before the repair.
-    pub broken: PathBuf,
+    /// A copy of the segment from before the repair, or the error if the disk had no space for it.
+    pub broken: Result<PathBuf, String>,
     /// The segment's new length.
     pub length: u64,
     pub length_before: u64,
@@ -44,7 +44,14 @@ pub(crate) fn repair(fs: &dyn Fs, dir: &Path) -> Result<Option<Repaired>, Error>
     let [Segment { file, .. }] = segments;
     let broken = dir.join(format!("{name}.broken"));
     let length_before = file.len().attempt("measure", &path)?;
-    copy(fs, &*file, length_before, &broken)?;
+    let broken = match copy(fs, &*file, length_before, &broken) {
+        // The copy is only for diagnosis, so the member starts without it.
+        Err(Error::Io { source, .. }) if is_full(&source) => {
+            let _may_not_exist = fs.remove(&broken);
+            Err(source.to_string())
+        }
+        copied => Ok(copied.map(|()| broken)?),
+    };
     fs.sync_dir(dir).attempt("sync", dir)?;
     file.truncate(length).attempt("truncate", &path)?;
     file.sync_all().attempt("sync", &path)?;

@@ -1,6 +1,7 @@
 //! Tests torn writes and corruption at every byte of the last record.
 
 use super::*;
+use vfs::fault::{Fault, FaultFs, Operation};
 
 /// How etcd classifies the last record. `verdict` computes this independently of the reader.
 #[derive(Debug, PartialEq)]
@@ -69,7 +70,7 @@ fn check(fs: &MemFs, path: &Path, bytes: &[u8], wanted: &Verdict, start: usize) 
             assert_eq!(recovered.repaired.is_some(), *wanted == Verdict::Torn);
             if let Some(repaired) = recovered.repaired {
                 assert_eq!((repaired.length, &*repaired.file), (start as u64, path));
-                assert_eq!(fs.read(&repaired.broken).unwrap(), bytes);
+                assert_eq!(fs.read(&repaired.broken.unwrap()).unwrap(), bytes);
             }
             wal.save(None, &[entry(entries as u64 + 1, 2, 100)]).unwrap();
             drop(wal);
@@ -273,5 +274,30 @@ fn a_record_without_its_length_word() {
         bytes[start..start + 8].fill(0);
         let wanted = if word.is_power_of_two() { Verdict::Whole } else { Verdict::Absent };
         check(&fs, &path, &bytes, &wanted, start);
+    }
+}
+
+#[test]
+fn only_a_full_disk_lets_a_repair_do_without_its_copy() {
+    for code in [libc::ENOSPC, libc::EDQUOT, libc::EIO] {
+        // The segment is opened twice before its copy is created.
+        for (operation, nth) in [(Operation::Open, 3), (Operation::Write, 1), (Operation::Sync, 1)]
+        {
+            let (disk, path, _, start) = log(100, 1000);
+            disk.open(&path, OpenMode::Write).unwrap().truncate(start as u64 + 100).unwrap();
+            let fs = FaultFs::new(Arc::new(disk.clone()));
+            fs.fail(operation, nth, Fault::Error(code));
+            let opened = Wal::open(Arc::new(fs), dir(), &snapshot(0, 0), options(4096));
+            if code == libc::EIO {
+                assert!(opened.is_err());
+                assert_eq!(disk.len(&path).unwrap(), start as u64 + 100);
+                continue;
+            }
+            let (mut wal, recovered) = opened.unwrap();
+            assert_eq!((recovered.entries.len(), names(&disk).len()), (1, 1));
+            let reason = std::io::Error::from_raw_os_error(code).to_string();
+            assert_eq!(recovered.repaired.unwrap().broken, Err(reason));
+            wal.save(None, &[entry(2, 2, 100)]).unwrap();
+        }
     }
 }
