@@ -102,6 +102,8 @@ impl Wal {
         };
         self.segments.push(Segment { name, file });
         self.offset = 0;
+        // The segment may have been prepared before the size was reduced.
+        self.trim_tail()?;
         self.write_header();
         self.flush()?;
         self.sync_tail()?;

@@ -404,3 +404,14 @@ fn on_the_real_disk() {
     assert_eq!(recovered.entries.len(), 100);
     assert_eq!(recovered.repaired, None);
 }
+
+#[test]
+fn a_prepared_segment_is_trimmed_to_a_reduced_size() {
+    let fs = disk();
+    let mut wal = create(&fs, 1 << 20);
+    let prepared = wal.preparation().unwrap().run().unwrap();
+    wal.prepared(prepared);
+    wal.set_segment_bytes(2048).unwrap();
+    wal.save(None, &[entry(1, 1, 3000)]).unwrap();
+    assert_eq!((wal.stats().segments_cut, wal.file().len().unwrap()), (1, 2048));
+}
