@@ -33,8 +33,8 @@ pub enum Operation {
 pub enum Fault {
     /// It has no effect and returns this OS error, such as `libc::EIO`.
     Error(i32),
-    /// A write stores at most this many bytes and returns `ENOSPC`. Other operations only return
-    /// the error.
+    /// A write stores, or a preallocation reserves, at most this many bytes and returns `ENOSPC`.
+    /// Other operations only return the error.
     ShortWrite(usize),
 }
 
@@ -163,8 +163,15 @@ impl File for FaultFile {
     }
 
     fn preallocate(&self, len: u64) -> io::Result<()> {
-        check(&self.state, Operation::Preallocate)?;
-        self.inner.preallocate(len)
+        let fault = self.state.lock().next(Operation::Preallocate);
+        match fault {
+            None => self.inner.preallocate(len),
+            Some(Fault::Error(code)) => Err(io::Error::from_raw_os_error(code)),
+            Some(Fault::ShortWrite(bytes)) => {
+                self.inner.preallocate(len.min(bytes as u64))?;
+                Err(no_space())
+            }
+        }
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {

@@ -160,8 +160,10 @@ impl Wal {
         }
         if length < self.options.segment_bytes {
             match self.file().preallocate(self.options.segment_bytes) {
-                // On a full disk the segment grows as it is written.
-                Err(error) if is_full(&error) => {}
+                // On a full disk the segment grows as it is written. Any part that was reserved is freed.
+                Err(error) if is_full(&error) => {
+                    self.file().truncate(length).attempt("truncate", &path)?;
+                }
                 reserved => reserved.attempt("preallocate", &path)?,
             }
         }

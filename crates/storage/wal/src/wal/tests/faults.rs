@@ -158,3 +158,13 @@ fn a_full_disk_or_quota_stops_only_reserving_and_zero_filling() {
         assert!(fs.exhausted());
     }
 }
+
+#[test]
+fn opening_frees_a_partial_reservation() {
+    let disk = disk();
+    drop(create(&disk, 2048));
+    let fs = FaultFs::new(Arc::new(disk));
+    fs.fail(Operation::Preallocate, 1, Fault::ShortWrite(10_000));
+    let (wal, _) = Wal::open(Arc::new(fs), dir(), &snapshot(0, 0), options(1 << 20)).unwrap();
+    assert_eq!(wal.file().len().unwrap(), 2048);
+}
