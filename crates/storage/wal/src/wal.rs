@@ -85,6 +85,8 @@ pub struct Wal {
     prepared: Option<Prepared>,
     /// A token that is alive while a segment is being prepared.
     preparation_token: Weak<()>,
+    /// Whether a preparation was started since the last segment began.
+    has_tried_preparation: bool,
     stats: Stats,
     /// Entries from this index on are retained, even if a restart would not need them.
     held_from: Option<RaftIndex>,
@@ -250,6 +252,7 @@ impl Wal {
             last_index: 0,
             prepared: None,
             preparation_token: Weak::new(),
+            has_tried_preparation: false,
             stats: Stats::default(),
             held_from: None,
             poison: None,
@@ -381,15 +384,17 @@ impl Wal {
         Ok(purged)
     }
 
-    /// Returns the task that prepares the next segment, unless that has been started already. Without
-    /// it, the write that fills a segment creates the next one itself, which takes longer.
+    /// Returns the task that prepares the next segment, at most once for each segment. Without it,
+    /// or if it fails, the write that fills a segment creates the next one itself, which takes longer.
     pub fn preparation(&mut self) -> Option<Preparation> {
-        if self.prepared.is_some()
+        if self.has_tried_preparation
+            || self.prepared.is_some()
             || self.preparation_token.strong_count() > 0
             || self.poison.is_some()
         {
             return None;
         }
+        self.has_tried_preparation = true;
         let token = Arc::new(());
         self.preparation_token = Arc::downgrade(&token);
         let (fs, dir) = (Arc::clone(&self.fs), self.dir.clone());

@@ -111,6 +111,7 @@ impl Wal {
         self.fs.rename(&temporary, &path).attempt("rename to", &path)?;
         self.fs.sync_dir(&self.dir).attempt("sync", &self.dir)?;
         self.stats.segments_cut += 1;
+        self.has_tried_preparation = false;
         self.begin_zeroing_ahead();
         Ok(())
     }

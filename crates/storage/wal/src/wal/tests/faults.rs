@@ -99,13 +99,12 @@ fn creation_keeps_lost_and_found_and_is_atomic() {
 }
 
 #[test]
-fn a_failed_preparation_can_be_tried_again() {
+fn a_failed_preparation_is_tried_again_only_in_the_next_segment() {
     let fs = FaultFs::new(Arc::new(disk()));
     let mut wal = Wal::create(Arc::new(fs.clone()), dir(), &METADATA, options(2048)).unwrap();
     fs.fail(Operation::Preallocate, 1, Fault::Error(libc::ENOSPC));
     assert!(wal.preparation().unwrap().run().is_err());
-    let prepared = wal.preparation().unwrap().run().unwrap();
-    wal.prepared(prepared);
+    assert!(wal.preparation().is_none());
     wal.save(None, &[entry(1, 1, 3000)]).unwrap();
     assert_eq!(wal.stats().segments_cut, 1);
     // A preparation in progress does not block a cut.
