@@ -37,7 +37,14 @@ impl Pace {
     }
 
     /// Records a step that wrote `written` bytes to the backend's file, and returns the pause after it.
-    pub fn after(&mut self, step: &Step, took: Duration, written: u64) -> Duration {
+    /// `is_awaited` says whether something waits for a compaction to finish.
+    pub fn after(
+        &mut self,
+        step: &Step,
+        took: Duration,
+        written: u64,
+        is_awaited: bool,
+    ) -> Duration {
         if let Some(pause) = self.fixed_pause {
             return pause;
         }
@@ -45,8 +52,8 @@ impl Pace {
             return ETCD_PAUSE;
         }
         let shortest = (took / 2).min(ETCD_PAUSE);
-        if step.is_behind {
-            // The backend would reach its quota if compactions did not keep up.
+        if step.is_behind || (is_awaited && step.finished.is_none()) {
+            // At the usual pace the backend would reach its quota, or the waiting request its timeout.
             self.deletions = self.batch;
             return shortest;
         }
@@ -72,7 +79,7 @@ mod tests {
         [(); 3].map(|()| {
             let step = Step { removed: pace.deletions(), ..step };
             let written = step.removed as u64 * bytes_per_deletion;
-            (step.removed, pace.after(&step, Duration::from_millis(2), written).as_millis())
+            (step.removed, pace.after(&step, Duration::from_millis(2), written, false).as_millis())
         })
     }
 
@@ -91,9 +98,19 @@ mod tests {
     }
 
     #[test]
+    fn a_compaction_hurries_while_a_request_waits_for_it() {
+        let (mut pace, took) = (Pace::new(1000, None), Duration::from_millis(2));
+        let step = Step { removed: 100, ..STEP };
+        assert_eq!((pace.after(&step, took, STEP_BYTES, true), pace.deletions()), (took / 2, 1000));
+        // The next compaction starts with small steps again.
+        pace.after(&Step { finished: Some(7), ..step }, took, STEP_BYTES, true);
+        assert_eq!(pace.deletions(), DELETIONS_MIN);
+    }
+
+    #[test]
     fn a_blocked_compaction_does_not_spin() {
         let blocked = Step { is_blocked: true, is_behind: true, ..STEP };
-        assert_eq!(Pace::new(1000, None).after(&blocked, Duration::ZERO, 0), ETCD_PAUSE);
+        assert_eq!(Pace::new(1000, None).after(&blocked, Duration::ZERO, 0, true), ETCD_PAUSE);
     }
 
     #[test]

@@ -176,8 +176,10 @@ async fn the_store_ends_a_wait_when_compaction_reaches_its_revision() {
     let mut wait = pin!(store.wait_compacted(5));
     store.compactions.finish(4);
     assert!(wait.as_mut().now_or_never().is_none());
+    assert!(store.compactions.is_awaited());
     store.compactions.finish(5);
     assert!(wait.now_or_never().is_some());
+    assert!(!store.compactions.is_awaited());
 }
 
 #[tokio::test]

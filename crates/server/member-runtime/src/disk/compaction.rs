@@ -25,6 +25,11 @@ impl CompactionProgress {
         *self.finished.borrow()
     }
 
+    /// Returns whether any call of [`CompactionProgress::wait`] is in progress.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.finished.receiver_count() > 0
+    }
+
     pub(crate) async fn wait(&self, revision: i64) {
         let mut finished = self.finished.subscribe();
         finished.wait_for(|finished| *finished >= revision).await.expect("the sender is in self");

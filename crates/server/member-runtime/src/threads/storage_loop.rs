@@ -144,7 +144,8 @@ fn compaction_step(handle: &Handle, pace: &mut Pace) -> Option<Instant> {
         );
     }
     step.is_behind |= space::keeper::is_space_scarce(&handle.store);
-    let pause = pace.after(&step, began.elapsed(), written.saturating_sub(of_clients));
+    let is_awaited = handle.store.compactions.is_awaited();
+    let pause = pace.after(&step, began.elapsed(), written.saturating_sub(of_clients), is_awaited);
     handle.shared().store.compacting().map(|_| Instant::now() + pause)
 }
 
