@@ -1,7 +1,7 @@
 //! Tests the v2 HTTP API, mainly by comparing the responses to a few hundred requests with those of
 //! etcd 3.4.
 //!
-//! `transcripts/v2-responses.txt` has etcd 3.4's responses to `transcripts/v2-requests.txt`. To
+//! `transcripts/v2-answers.txt` has etcd 3.4's responses to `transcripts/v2-requests.txt`. To
 //! record it, run `OXETCD_BIN=/path/to/etcd-3.4 UPDATE=1 cargo test -p conformance --test v2
 //! transcript`. Without `UPDATE`, that command checks a real etcd against it.
 

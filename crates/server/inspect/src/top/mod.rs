@@ -1,5 +1,5 @@
 //! Asks every member of a cluster for its usage, and merges the responses into one report, for
-//! `etcdctl top` and the web console (docs/operate/isolation.md).
+//! `etcdctl top` and the web console (docs/operate/top.md).
 
 mod gather;
 mod report;

@@ -1,4 +1,4 @@
-//! `autopilot`: shows and changes the settings by which the leader changes members (docs/operate/doctor.md).
+//! `autopilot`: shows and changes the settings by which the leader changes members (docs/operate/autopilot.md).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `quota`: lists and changes the size limits of key prefixes (docs/operate/isolation.md).
+//! `quota`: lists and changes the size limits of key prefixes (docs/operate/quotas.md).
 
 use api::oxetcdpb::{Quota, QuotaUse, SetQuotaRequest};
 use go_flags::{

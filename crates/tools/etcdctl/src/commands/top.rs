@@ -1,5 +1,5 @@
 //! `top`: shows which clients, prefixes and methods load the cluster, and what fills it
-//! (docs/operate/isolation.md).
+//! (docs/operate/top.md).
 
 mod screen;
 

@@ -1,5 +1,5 @@
 //! The audit log, which has one line of JSON for each selected call, with its client, its keys and
-//! its outcome (docs/operate/isolation.md).
+//! its outcome (docs/operate/audit.md).
 //!
 //! No request is ever formatted as a whole. A line is built from [`Details`], which cannot hold a
 //! value, a password or a token, and from error texts that are constants.

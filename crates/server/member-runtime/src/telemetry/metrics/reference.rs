@@ -31,7 +31,7 @@ in etcd.
 The gRPC proxy serves its own `etcd_grpc_proxy_*`, `grpc_server_started_total` and
 `grpc_server_handled_total` at `/proxy/metrics`.
 
-<!-- Generated from crates/server/member-runtime/src/metrics. To update: UPDATE=1 cargo test -p member-runtime --lib metrics::reference -->
+<!-- Generated from crates/server/member-runtime/src/telemetry/metrics. To update: UPDATE=1 cargo test -p member-runtime --lib metrics::reference -->
 ";
 
 /// The sections of the page and their name prefixes. A metric belongs to the first that matches.
