@@ -36,6 +36,16 @@ pub fn too_large(size: usize, limit: usize) -> String {
     format!("grpc: received message larger than max ({size} vs. {limit})")
 }
 
+/// Sets `grpc-message` as grpc-go encodes it, whereas tonic also escapes spaces and quotes.
+pub fn set_message(headers: &mut HeaderMap, text: &str) {
+    let encode = |byte| match byte {
+        b' '..=b'~' if byte != b'%' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    let value = HeaderValue::try_from(text.bytes().map(encode).collect::<String>());
+    headers.insert("grpc-message", value.expect("printable ASCII is a header value"));
+}
+
 pub fn is_gzip(headers: &HeaderMap) -> bool {
     headers.get(ENCODING).is_some_and(|encoding| encoding == "gzip")
 }

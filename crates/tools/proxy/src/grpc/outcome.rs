@@ -37,7 +37,8 @@ pub(crate) fn translate(path: &str, encoding: Option<&HeaderValue>, response: &m
 }
 
 fn set_status(headers: &mut HeaderMap, code: Code, text: &str) {
-    Status::new(code, text).add_header(headers).expect("the text is percent-encoded");
+    headers.insert(Status::GRPC_STATUS, HeaderValue::from(code as i32));
+    http_stack::grpc::set_message(headers, text);
 }
 
 /// Extracts the size from tonic's "message length too large" error.

@@ -57,9 +57,13 @@ pub(in crate::http) fn serve(
     UnaryCall { head, message, mut respond }: UnaryCall,
 ) -> impl Future<Output = ()> + Send {
     async move {
-        let call = grpc.describe(method.path(), Some(method), head, &connection);
+        let mut call = grpc.describe(method.path(), Some(method), head, &connection);
         let output = {
-            let mut serving = pin!(grpc.serve(&call, Input::Whole(message)));
+            let mut serving = pin!({
+                // No budget counts the headers, so a call that waits must not keep them.
+                let metadata = std::mem::take(&mut call.metadata);
+                grpc.serve(&call, metadata.as_ref(), Input::Whole(message))
+            });
             let served = poll_fn(|cx| match serving.as_mut().poll(cx) {
                 Poll::Ready(served) => Poll::Ready(Some(served)),
                 Poll::Pending if respond.poll_reset(cx).is_ready() => Poll::Ready(None),

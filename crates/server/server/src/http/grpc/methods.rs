@@ -15,7 +15,11 @@ use http_stack::grpc::split_path;
 use member_runtime::{common::Failure, handle::Handle};
 
 use self::Flag::*;
-use super::{Call, requests::Input, responses::Output};
+use super::{
+    Call,
+    requests::Input,
+    responses::{IntoOutput as _, Output},
+};
 use crate::services::{
     auth, backup, cluster, election, health, kv, lease, lock, maintenance, operations, usage, watch,
 };
@@ -92,7 +96,7 @@ macro_rules! methods {
     };
     (@request BidiStream $input:ident) => { $input.stream() };
     (@request $kind:ident $input:ident) => { $input.single().await? };
-    (@response Unary $response:ident) => { Output::from($response) };
+    (@response Unary $response:ident) => { $response.into_output()? };
     (@response $kind:ident $response:ident) => { Output::Stream(Box::pin($response)) };
 }
 

@@ -19,7 +19,7 @@ use api::{
 };
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request, Response, request::Parts};
-use http_stack::grpc::{deadline, split_path, unknown_method, unknown_service};
+use http_stack::grpc::{deadline, set_message, split_path, unknown_method, unknown_service};
 use member_runtime::{
     admission::{
         calls::{self, Connection, Need, Record},
@@ -80,10 +80,6 @@ impl Call<'_> {
         self.method.is_some_and(|method| method.kind() != Kind::Unary)
     }
 
-    fn requires_leader(&self) -> bool {
-        self.headers().get("hasleader").is_some_and(|value| value == "true")
-    }
-
     /// Returns the priority of the call's first `bytes` in the memory budget.
     fn need(&self, bytes: usize) -> Need {
         if self.has(Flag::Urgent) || (self.has(Flag::UrgentIfSmall) && bytes <= BUFFER_BYTES) {
@@ -138,7 +134,8 @@ impl Grpc {
         let call = self.describe(uri.path(), Method::find(uri.path()), head, connection);
         let requests = Requests::new(body, &call, self.member.limits().grpc_bytes_max);
         let received = requests.received.clone();
-        let (output, mut accounts) = self.serve(&call, Input::Body(Box::new(requests))).await;
+        let (output, mut accounts) =
+            self.serve(&call, call.headers(), Input::Body(Box::new(requests))).await;
         accounts.record.transferred(received.lock().take_bytes(), 0);
         match output {
             Ok(output) => {
@@ -147,8 +144,10 @@ impl Grpc {
             }
             Err(status) => {
                 accounts.end(Some(&status), &self.member);
-                let mut response = status.into_http();
-                if requests::check_encoding(call.headers()).is_err() {
+                let mut response = status.clone().into_http();
+                let refusal = requests::check_encoding(call.headers()).err();
+                if refusal.is_some_and(|refusal| refusal.message() == status.message()) {
+                    set_message(response.headers_mut(), status.message());
                     let accepted = HeaderValue::from_static("gzip,identity");
                     response.headers_mut().insert("grpc-accept-encoding", accepted);
                 }
@@ -173,10 +172,12 @@ impl Grpc {
     /// Runs a call in etcd's order: counts it, starts its span, admits or rejects it, and runs its service
     /// function until the client's deadline.
     ///
-    /// The first three steps run before the future is created, which keeps it small.
+    /// The first three steps run before the future is created, which keeps it small and frees it from
+    /// `headers`.
     fn serve<'a>(
         &'a self,
         call: &'a Call<'a>,
+        headers: &HeaderMap,
         mut input: Input,
     ) -> impl Future<Output = (Result<Output, Status>, Accounts)> + Send + use<'a> {
         let observers = self.member.observers();
@@ -185,7 +186,7 @@ impl Grpc {
         let mut record = Record::new(call.connection.clone(), name, call.is_stream());
         let mut metrics = observers.metrics.grpc.start(call.path);
         let span = metrics.as_mut().and_then(|metrics| {
-            let span = observers.tracer.call(call.path, call.headers())?;
+            let span = observers.tracer.call(call.path, headers)?;
             metrics.begin_span(span, call.connection.ends.local)
         });
         let bytes = match &input {
@@ -195,10 +196,10 @@ impl Grpc {
             }
             Input::Body(_) => BUFFER_BYTES,
         };
-        let serving = self.admit(call, &mut record, bytes).and_then(|version| {
+        let serving = self.admit(call, headers, &mut record, bytes).and_then(|version| {
             observers.metrics.grpc.admitted(metrics.as_ref(), version);
             let method = call.method.ok_or_else(|| unknown(call.path))?;
-            input.begin(call.headers(), metrics.as_ref())?;
+            input.begin(headers, metrics.as_ref())?;
             Ok(method.dispatch(&self.member, call, input))
         });
         let serving = calls::within(
@@ -220,7 +221,8 @@ impl Grpc {
     /// Returns the API version that the client reports.
     fn admit<'a>(
         &self,
-        call: &'a Call<'_>,
+        call: &Call<'_>,
+        headers: &'a HeaderMap,
         record: &mut Record,
         bytes: usize,
     ) -> Result<&'a str, Failure> {
@@ -228,10 +230,10 @@ impl Grpc {
         if status.is_learner() && !call.has(Flag::Learner) {
             return Err(Error::NotSupportedForLearner.into());
         }
-        let version = call.headers().get("client-api-version");
+        let version = headers.get("client-api-version");
         let version = std::str::from_utf8(version.map_or(&[], HeaderValue::as_bytes))
             .map_err(|_| Error::InvalidClientApiVersion)?;
-        if call.requires_leader() && status.progress.leader() == MemberId(0) {
+        if requires_leader(headers) && status.progress.leader() == MemberId(0) {
             return Err(Error::NoLeader.into());
         }
         self.member.admission.admit_call(call.path)?;
@@ -243,7 +245,7 @@ impl Grpc {
     /// election timeouts without a leader if it requires one (`docs/internals/spec/grpc.md`, section 3.1).
     fn cutoff(&self, call: &Call<'_>) -> Option<BoxFuture<'static, Failure>> {
         let events = &self.member.status.events;
-        let leaderless = call.requires_leader().then(|| events.watch_leaderless());
+        let leaderless = requires_leader(call.headers()).then(|| events.watch_leaderless());
         let deadline = call.deadline;
         if leaderless.is_none() && deadline.is_none() {
             return None;
@@ -263,6 +265,10 @@ impl Grpc {
             }
         }))
     }
+}
+
+fn requires_leader(headers: &HeaderMap) -> bool {
+    headers.get("hasleader").is_some_and(|value| value == "true")
 }
 
 /// Returns the error for a path that names no method.

@@ -58,21 +58,38 @@ pub(super) enum Output {
     Stream(Pin<Box<dyn Source>>),
 }
 
-impl<M: Message> From<M> for Output {
-    fn from(message: M) -> Output {
-        let mut encoded = BytesMut::new();
-        append(&message, message.encoded_len(), &mut encoded);
-        Output::Message(encoded)
+/// The response of a unary method.
+pub(super) trait IntoOutput {
+    fn into_output(self) -> Result<Output, Failure>;
+}
+
+impl<M: Message> IntoOutput for M {
+    fn into_output(self) -> Result<Output, Failure> {
+        let (length, mut encoded) = (self.encoded_len(), BytesMut::new());
+        check_length(length)?;
+        append(&self, length, &mut encoded);
+        Ok(Output::Message(encoded))
     }
 }
 
-impl<M: Message> From<Reply<M>> for Output {
-    fn from(reply: Reply<M>) -> Output {
-        match reply {
-            Reply::Whole(message) => message.into(),
-            Reply::Large(pieces) => Output::Large(pieces),
+impl<M: Message> IntoOutput for Reply<M> {
+    fn into_output(self) -> Result<Output, Failure> {
+        match self {
+            Reply::Whole(message) => message.into_output(),
+            Reply::Large(pieces) => Ok(Output::Large(pieces)),
         }
     }
+}
+
+fn check_length(length: usize) -> Result<(), Failure> {
+    let limit = i32::MAX as usize;
+    if length <= limit {
+        return Ok(());
+    }
+    let text = format!(
+        "Error, encoded message length too large: found {length} bytes, the limit is: {limit} bytes"
+    );
+    Err(failure(Code::OutOfRange, text))
 }
 
 /// Appends a message of `length` bytes with its prefix.
@@ -109,19 +126,13 @@ pub(super) trait Encode {
 impl<M: Message> Encode for M {
     fn encode_to(self, encoder: &mut Encoder) -> Result<(), Failure> {
         let length = self.encoded_len();
-        if i32::try_from(length).is_err() {
-            let text = format!(
-                "Error, encoded message length too large: found {length} bytes, the limit is: {} bytes",
-                i32::MAX
-            );
-            return Err(failure(Code::OutOfRange, text));
-        }
+        check_length(length)?;
         if encoder.is_gzip {
             encoder.push(compress(&self.encode_to_vec()), true);
             return Ok(());
         }
         if encoder.buffer.capacity() == 0 {
-            encoder.buffer.reserve(SHARED_BYTES);
+            encoder.buffer.reserve(SHARED_BYTES.max(PREFIX_BYTES + length));
         }
         append(&self, length, &mut encoder.buffer);
         encoder.messages += 1;
