@@ -1,18 +1,16 @@
 //! Detects a connection's HTTP version and passes it to the server for that version.
 
-use std::{fmt, io, net::SocketAddr, time::Duration};
-
-use crate::base::limits::SILENCE;
-use http::Extensions;
-use tokio::io::{AsyncRead, AsyncWrite};
+use std::{io, net::SocketAddr, time::Duration};
 
 use crate::{
     application::Application,
     authority::AuthorityFilter,
+    base::{Io, limits::SILENCE},
     h2, http1,
     preface::{Preface, Rewound},
     refusal,
 };
+use http::Extensions;
 
 /// The HTTP versions that a client may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +34,8 @@ pub struct Settings {
 }
 
 /// The reason why a connection closed early.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub enum Broken {
     Http1(hyper::Error),
     /// The client did not begin with the HTTP/2 preface.
@@ -44,22 +43,10 @@ pub enum Broken {
     Http2(::h2::Error),
     /// The connection failed.
     Socket(io::Error),
-    /// The client did not respond to a keepalive ping.
+    #[error("the client did not respond to a keepalive ping")]
     Silent,
-    /// The client pings too often.
+    #[error("got too many pings from the client")]
     TooManyPings,
-}
-
-impl fmt::Display for Broken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Broken::Http1(error) => error.fmt(f),
-            Broken::Preface(error) | Broken::Http2(error) => error.fmt(f),
-            Broken::Socket(error) => error.fmt(f),
-            Broken::Silent => f.write_str("the client did not respond to a keepalive ping"),
-            Broken::TooManyPings => f.write_str("got too many pings from the client"),
-        }
-    }
 }
 
 impl Broken {
@@ -87,32 +74,24 @@ impl Broken {
 
 /// Serves a connection until it closes. `known` is attached to each of its requests. Whatever is rejected
 /// before `application` sees it is logged with the address `remote`.
-pub async fn serve<S, A>(
-    stream: S,
+pub async fn serve(
+    stream: impl Io,
     remote: Option<SocketAddr>,
-    application: A,
+    application: impl Application,
     known: Extensions,
     settings: &Settings,
-) -> Result<(), Broken>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    A: Application,
-{
+) -> Result<(), Broken> {
     let served = serve_any_version(stream, remote, application, known, settings).await;
     served.inspect_err(|broken| broken.log_refusal(remote))
 }
 
-async fn serve_any_version<S, A>(
-    mut stream: S,
+async fn serve_any_version(
+    mut stream: impl Io,
     remote: Option<SocketAddr>,
-    application: A,
+    application: impl Application,
     known: Extensions,
     settings: &Settings,
-) -> Result<(), Broken>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    A: Application,
-{
+) -> Result<(), Broken> {
     if settings.versions == Versions::Http1 {
         return http1::serve(stream, application, known).await.map_err(Broken::Http1);
     }

@@ -6,24 +6,14 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::grpc::PREFIX_BYTES;
 
 /// A response is not a sequence of uncompressed gRPC messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The server compressed a message, although the client did not offer compression.
+    #[error("received a compressed gRPC message (flag {0}), but compression was not negotiated")]
     Compressed(u8),
     /// The stream ended within a message.
+    #[error("the stream closed in the middle of a gRPC message")]
     Truncated,
-}
-
-impl std::fmt::Display for FrameError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Compressed(flag) => write!(
-                f,
-                "received a compressed gRPC message (flag {flag}), but compression was not negotiated"
-            ),
-            Self::Truncated => f.write_str("the stream closed in the middle of a gRPC message"),
-        }
-    }
 }
 
 /// Appends the prefix of an uncompressed message of `len` bytes, and reserves capacity for the

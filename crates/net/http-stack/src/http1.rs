@@ -5,21 +5,16 @@ use std::convert::Infallible;
 use http::{Extensions, Request};
 use hyper::{body::Incoming as Received, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::{application::Application, body::Incoming};
+use crate::{application::Application, base::Io, body::Incoming};
 
 /// Serves a connection until it closes. When the application stops, the request in flight is the
 /// last.
-pub(crate) async fn serve<S, A>(
+pub(crate) async fn serve<S: Io, A: Application>(
     stream: S,
     application: A,
     known: Extensions,
-) -> Result<(), hyper::Error>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    A: Application,
-{
+) -> Result<(), hyper::Error> {
     let stopping = application.stopping();
     let service = service_fn(move |mut request: Request<Received>| {
         request.extensions_mut().extend(known.clone());

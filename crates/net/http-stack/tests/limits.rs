@@ -8,6 +8,7 @@ use std::future::poll_fn;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Empty};
+use http_stack::base::limits;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
@@ -16,7 +17,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 fn serve(io: DuplexStream) {
     tokio::spawn(async move {
         let mut builder = h2::server::Builder::new();
-        http_stack::base::limits::http2_server(&mut builder);
+        limits::http2_server(&mut builder);
         let mut connection = builder.handshake::<_, Bytes>(io).await.unwrap();
         let mut unread = Vec::new();
         while let Some(Ok((request, mut respond))) = connection.accept().await {
@@ -30,6 +31,14 @@ fn serve(io: DuplexStream) {
     });
 }
 
+async fn connect() -> h2::client::SendRequest<Bytes> {
+    let (near, far) = duplex(1 << 20);
+    serve(far);
+    let (sender, connection) = h2::client::handshake(near).await.unwrap();
+    tokio::spawn(connection);
+    sender.ready().await.unwrap()
+}
+
 fn post(path: &str) -> http::request::Builder {
     Request::post(format!("http://localhost{path}"))
 }
@@ -37,11 +46,7 @@ fn post(path: &str) -> http::request::Builder {
 #[tokio::test]
 async fn many_small_unread_messages_do_not_close_the_connection() {
     const MESSAGES: usize = 60_000;
-    let (near, far) = duplex(1 << 20);
-    serve(far);
-    let (sender, connection) = h2::client::handshake(near).await.unwrap();
-    tokio::spawn(connection);
-    let mut sender = sender.ready().await.unwrap();
+    let mut sender = connect().await;
     let (_response, mut body) =
         sender.send_request(post("/unread").body(()).unwrap(), false).unwrap();
     for _ in 0..MESSAGES {
@@ -59,11 +64,7 @@ async fn many_small_unread_messages_do_not_close_the_connection() {
 
 #[tokio::test]
 async fn requests_with_large_headers_are_accepted() {
-    let (near, far) = duplex(1 << 20);
-    serve(far);
-    let (sender, connection) = h2::client::handshake(near).await.unwrap();
-    tokio::spawn(connection);
-    let mut sender = sender.ready().await.unwrap();
+    let mut sender = connect().await;
     for (count, bytes) in [(1, 20_000), (1, 700_000), (15_000, 1)] {
         let mut request = post("/");
         for number in 0..count {
@@ -118,12 +119,8 @@ async fn calls_canceled_before_they_are_accepted_do_not_close_the_connection() {
 #[tokio::test]
 async fn a_flood_of_tiny_frames_closes_the_connection_at_the_memory_limit() {
     let (data, headers, settings, go_away) = (0, 1, 4, 7);
-    let allowed = http_stack::base::limits::SMALL_FRAMES_MAX_BYTES
-        / (http_stack::base::limits::FRAME_BYTES as usize - 1);
-    assert!(
-        allowed < http_stack::base::limits::STREAM_WINDOW_BYTES as usize,
-        "flow control would allow more"
-    );
+    let allowed = limits::SMALL_FRAMES_MAX_BYTES / (limits::FRAME_BYTES as usize - 1);
+    assert!(allowed < limits::STREAM_WINDOW_BYTES as usize, "flow control would allow more");
     let (mut near, far) = duplex(16 << 20);
     serve(far);
     let mut next = async |bytes: &[u8], wanted: &[u8]| {
@@ -172,7 +169,7 @@ async fn unread_responses_do_not_block_others_on_their_connection() {
         }
     });
     let mut builder = http2::Builder::new(TokioExecutor::new());
-    http_stack::base::limits::http2_client(&mut builder);
+    limits::http2_client(&mut builder);
     let (mut sender, connection) = builder.handshake(TokioIo::new(near)).await.unwrap();
     tokio::spawn(connection);
     let mut send = async |path: &str| {

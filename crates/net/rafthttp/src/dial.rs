@@ -9,18 +9,12 @@ use std::{
     time::Duration,
 };
 
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    time::{Instant, sleep},
-};
+use http_stack::base::Io;
+use tokio::time::{Instant, sleep};
 
 use crate::url::PeerUrl;
 
 /// A connection, plain or encrypted.
-pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
-
 pub type BoxIo = Box<dyn Io>;
 
 pub type Dialing<'a> = Pin<Box<dyn Future<Output = io::Result<BoxIo>> + Send + 'a>>;

@@ -1,20 +1,20 @@
-//! Sends requests to a peer over one HTTP/1.1 connection, with the peer protocol's limits and
-//! errors.
+//! Sends requests to a peer and interprets its responses, with the peer protocol's limits and errors.
 
 use std::{io, time::Duration};
 
+use api::ids::MemberId;
 use bytes::Bytes;
-use http::{Request, Response, header};
+use http::{Method, Request, StatusCode, header, response};
 use http_stack::base::{Body, BodyError, Connection};
 use hyper::body::Incoming;
 
-use crate::{config::Config, dial::dial, io::WriteDeadline, url::PeerUrl};
+use crate::{
+    config::Config, dial::dial, headers, io::WriteDeadline, pipeline::Pipe,
+    sink::advice_on_mismatch, url::PeerUrl,
+};
 
 /// The size limit of a response body that is not a stream.
-pub(crate) const RESPONSE_BYTES_MAX: usize = 64 * 1024;
-
-/// An open connection to a peer.
-pub(crate) struct Exchange(Connection);
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 /// The connection broke or the peer does not speak HTTP.
 #[derive(Debug, thiserror::Error)]
@@ -23,8 +23,20 @@ pub(crate) enum ExchangeError {
     Io(#[from] io::Error),
     #[error("{}", describe(.0))]
     Http(#[from] hyper::Error),
-    #[error("{0}: i/o timeout")]
-    TimedOut(&'static str),
+    #[error("read: i/o timeout")]
+    TimedOut,
+}
+
+impl From<BodyError> for ExchangeError {
+    fn from(error: BodyError) -> ExchangeError {
+        match error {
+            BodyError::Http(error) => error.into(),
+            BodyError::TooLong(_) => {
+                let text = "the peer's response exceeds the size limit";
+                io::Error::new(io::ErrorKind::InvalidData, text).into()
+            }
+        }
+    }
 }
 
 /// Formats a hyper error with its cause, because its own text names only the kind.
@@ -35,74 +47,34 @@ fn describe(error: &hyper::Error) -> String {
     }
 }
 
-/// Runs `work` with a timeout. `what` names the operation in the error.
+/// Runs `work`, which reads from a peer, with a timeout.
 pub(crate) async fn within<T, E: Into<ExchangeError>>(
     limit: Duration,
-    what: &'static str,
     work: impl Future<Output = Result<T, E>>,
 ) -> Result<T, ExchangeError> {
-    match tokio::time::timeout(limit, work).await {
-        Ok(done) => done.map_err(Into::into),
-        Err(_) => Err(ExchangeError::TimedOut(what)),
-    }
+    tokio::time::timeout(limit, work)
+        .await
+        .map_err(|_| ExchangeError::TimedOut)?
+        .map_err(Into::into)
 }
 
-impl Exchange {
-    pub(crate) async fn open(config: &Config, url: &PeerUrl) -> Result<Exchange, ExchangeError> {
-        Exchange::open_with_timeout(config, url, config.timing.stalled).await
-    }
+/// Connects to `url`, with `stalled` as the write timeout.
+pub(crate) async fn connect(
+    config: &Config,
+    url: &PeerUrl,
+    stalled: Duration,
+) -> Result<Connection, ExchangeError> {
+    let io = dial(&*config.dial, url, config.timing.fresh_dial).await?;
+    Ok(Connection::over(Box::new(WriteDeadline::new(io, stalled))).await?)
+}
 
-    /// Connects to `url`, with `stalled` as the write timeout.
-    pub(crate) async fn open_with_timeout(
-        config: &Config,
-        url: &PeerUrl,
-        stalled: Duration,
-    ) -> Result<Exchange, ExchangeError> {
-        let io = dial(&*config.dial, url, config.timing.fresh_dial).await?;
-        Ok(Exchange(Connection::over(Box::new(WriteDeadline::new(io, stalled))).await?))
-    }
-
-    /// Sends `request` and waits for the response headers.
-    pub(crate) async fn send(
-        &mut self,
-        request: Request<Body>,
-    ) -> Result<Response<Incoming>, ExchangeError> {
-        Ok(self.0.send(request).await?)
-    }
-
-    /// Like [`Exchange::send`], but returns `None` if the connection was already closed, so that none
-    /// of the request was written. After an error the peer may have received the request.
-    pub(crate) async fn try_send(
-        &mut self,
-        request: Request<Body>,
-    ) -> Result<Option<Response<Incoming>>, ExchangeError> {
-        Ok(self.0.try_send(request).await?)
-    }
-
-    /// Returns the next chunk of a body, or `None` at its end.
-    pub(crate) async fn chunk(
-        &mut self,
-        body: &mut Incoming,
-    ) -> Option<Result<Bytes, ExchangeError>> {
-        Some(self.0.chunk(body).await?.map_err(Into::into))
-    }
-
-    /// Reads a whole response body, and fails if it exceeds the size limit.
-    pub(crate) async fn collect(&mut self, body: Incoming) -> Result<Bytes, ExchangeError> {
-        self.0.collect(body, RESPONSE_BYTES_MAX).await.map_err(|error| match error {
-            BodyError::Http(error) => error.into(),
-            BodyError::TooLong(_) => io::Error::new(
-                io::ErrorKind::InvalidData,
-                "the peer's response exceeds the size limit",
-            )
-            .into(),
-        })
-    }
-
-    /// Returns whether the connection still appears to be open for another request.
-    pub(crate) fn is_reusable(&self) -> bool {
-        self.0.is_reusable()
-    }
+/// Reads a whole response body within `limit`, and fails if it exceeds the size limit.
+pub(crate) async fn read_body(
+    connection: &mut Connection,
+    body: Incoming,
+    limit: Duration,
+) -> Result<Bytes, ExchangeError> {
+    within(limit, connection.collect(body, RESPONSE_BYTES_MAX)).await
 }
 
 pub(crate) fn request(
@@ -119,4 +91,91 @@ pub(crate) fn request(
         .header(header::HOST, host)
         .body(body)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error).into())
+}
+
+/// Why a post or a request for a stream failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error("{0}")]
+    Exchange(#[from] ExchangeError),
+    /// The peer reports that this member has been removed from the cluster.
+    #[error("the member has been permanently removed from the cluster")]
+    Removed,
+    #[error("incompatible version")]
+    Incompatible,
+    #[error("cluster ID mismatch")]
+    ClusterMismatch,
+    #[error("unhandled error {0:?} when precondition failed")]
+    Precondition(String),
+    #[error("unexpected http status {status} while posting to \"{url}{path}\"")]
+    Status { status: String, url: String, path: &'static str },
+    #[error("unhandled http status {0}")]
+    StreamStatus(u16),
+    #[error("unsupported stream type")]
+    Unsupported,
+    #[error("peer {0} failed to find local node {1}")]
+    NotFound(MemberId, MemberId),
+    #[error("stopped")]
+    Stopped,
+}
+
+pub(crate) fn post_request(
+    config: &Config,
+    url: &PeerUrl,
+    path: &str,
+    content_type: &'static str,
+    body: Body,
+) -> Result<Request<Body>, ExchangeError> {
+    let mut request = request(Method::POST, url, path, body)?;
+    headers::of_request(config, request.headers_mut());
+    let content_type = header::HeaderValue::from_static(content_type);
+    request.headers_mut().insert(header::CONTENT_TYPE, content_type);
+    Ok(request)
+}
+
+/// Converts the response to a POST request into a result.
+pub(crate) fn check_response(
+    pipe: &Pipe,
+    (url, path): (&PeerUrl, &'static str),
+    head: &response::Parts,
+    body: &[u8],
+) -> Result<(), RequestError> {
+    match head.status {
+        StatusCode::NO_CONTENT => Ok(()),
+        StatusCode::FORBIDDEN => Err(RequestError::Removed),
+        StatusCode::PRECONDITION_FAILED => {
+            let text = String::from_utf8_lossy(body);
+            Err(match text.trim_end_matches('\n') {
+                "incompatible version" => {
+                    if pipe.log_limiter.may_log() {
+                        let peer = pipe.peer;
+                        tracing::error!(
+                            "remote-peer-id" = %peer,
+                            "request sent was ignored by peer"
+                        );
+                    }
+                    RequestError::Incompatible
+                }
+                "cluster ID mismatch" => {
+                    if pipe.log_limiter.may_log() {
+                        let cluster = headers::text(&head.headers, &headers::CLUSTER_ID);
+                        tracing::error!(
+                            "remote-peer-id" = %pipe.peer,
+                            "remote-peer-cluster-id" = cluster,
+                            "local-member-cluster-id" = %pipe.config.cluster,
+                            advice = advice_on_mismatch(&*pipe.sink),
+                            "request sent was ignored due to cluster ID mismatch"
+                        );
+                    }
+                    RequestError::ClusterMismatch
+                }
+                other => RequestError::Precondition(other.to_owned()),
+            })
+        }
+        status => Err(RequestError::Status {
+            status: status.canonical_reason().unwrap_or_default().to_owned(),
+            url: url.to_string(),
+            path,
+        }),
+    }
 }

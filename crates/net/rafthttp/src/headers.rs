@@ -64,12 +64,6 @@ pub(crate) fn version(headers: &HeaderMap, name: &HeaderName) -> Option<Version>
     Version::parse(if text.is_empty() { version::WITHOUT_HEADER } else { &text })
 }
 
-/// Returns the ID and the peer URLs of a request's sender.
-pub(crate) fn sender(headers: &HeaderMap) -> Option<(MemberId, Vec<String>)> {
-    let from = parse_id(&text(headers, &SERVER_FROM))?;
-    Some((from, peer_urls(headers)?))
-}
-
 pub(crate) fn peer_urls(headers: &HeaderMap) -> Option<Vec<String>> {
     let urls = text(headers, &PEER_URLS);
     (!urls.is_empty()).then(|| urls.split(',').map(str::to_owned).collect())

@@ -29,7 +29,6 @@ mod log_limiter;
 mod outbox;
 mod peer;
 mod pipeline;
-mod post;
 mod probe;
 mod reader;
 pub mod sink;

@@ -26,7 +26,6 @@ use crate::{
     codec::{MsgAppV2Encoder, Output, encode_message, link_heartbeat},
     config::STREAM_MESSAGES_MAX,
     pipeline::Pipe,
-    status::Failure,
     stream::StreamKind,
 };
 
@@ -144,8 +143,7 @@ impl Outbox {
         state.attached = false;
         let lost = state.drop_queue();
         drop(state);
-        let failure = Failure { action: "write", source: self.kind.as_str() };
-        self.pipe.status.deactivate(failure, &"connection closed");
+        self.pipe.status.deactivate("write", self.kind.as_str(), &"connection closed");
         self.pipe.stats.sent_failures.add(1);
         self.warn("lost TCP streaming connection with remote peer");
         self.finish(lost, None);
@@ -204,26 +202,12 @@ pub(crate) fn payload_bytes(message: &Message) -> usize {
     entries + message.context.len()
 }
 
-enum Encoder {
-    MsgAppV2(MsgAppV2Encoder),
-    Message,
-}
-
-impl Encoder {
-    fn encode(&mut self, message: &Message, out: &mut Output) {
-        match self {
-            Encoder::MsgAppV2(encoder) => encoder.encode(message, out),
-            Encoder::Message => encode_message(message, out),
-        }
-    }
-}
-
 /// The response body of a stream. It writes the outbox's messages until the connection closes or
 /// the peer is removed.
 pub(crate) struct StreamBody {
     outbox: Arc<Outbox>,
     generation: u64,
-    encoder: Encoder,
+    appends: MsgAppV2Encoder,
     out: Output,
     batch: Vec<Message>,
     /// Fires when a link heartbeat may be due.
@@ -233,18 +217,18 @@ pub(crate) struct StreamBody {
 
 impl StreamBody {
     fn new(outbox: Arc<Outbox>, generation: u64) -> StreamBody {
-        let encoder = match outbox.kind {
-            StreamKind::MsgAppV2 => Encoder::MsgAppV2(MsgAppV2Encoder::new()),
-            StreamKind::Message => Encoder::Message,
-        };
+        let appends = MsgAppV2Encoder::new();
         let timer = Box::pin(tokio::time::sleep(outbox.pipe.config.timing.link_heartbeat));
         let (out, batch, written) = (Output::new(), Vec::new(), Instant::now());
-        StreamBody { outbox, generation, encoder, out, batch, timer, written }
+        StreamBody { outbox, generation, appends, out, batch, timer, written }
     }
 
     fn encode_batch(&mut self) {
         for message in self.batch.drain(..) {
-            self.encoder.encode(&message, &mut self.out);
+            match self.outbox.kind {
+                StreamKind::MsgAppV2 => self.appends.encode(&message, &mut self.out),
+                StreamKind::Message => encode_message(&message, &mut self.out),
+            }
         }
         self.written = Instant::now();
         self.outbox.pipe.stats.sent_bytes.add(self.out.len() as u64);

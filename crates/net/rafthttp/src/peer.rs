@@ -18,9 +18,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::{
-    config::Config,
     direct::direct,
-    inbound::Inbound,
     log_limiter::LogLimiter,
     outbox::{Outbox, Pushed, StreamBody},
     pipeline::{Pipe, Pipeline},
@@ -29,6 +27,7 @@ use crate::{
     snapshot::{SnapshotBody, Transfer},
     status::Status,
     stream::StreamKind,
+    transport::Shared,
     url::{PeerUrl, Picker},
 };
 
@@ -44,7 +43,8 @@ pub(crate) struct Peer {
     transfers: Mutex<JoinSet<()>>,
 }
 
-fn pipe(id: MemberId, urls: Vec<PeerUrl>, config: &Arc<Config>, inbound: &Inbound) -> Pipe {
+fn pipe(id: MemberId, urls: Vec<PeerUrl>, shared: &Shared) -> Pipe {
+    let Shared { config, inbound, .. } = shared;
     let stats = inbound.stats.peer(id);
     Pipe {
         peer: id,
@@ -58,25 +58,20 @@ fn pipe(id: MemberId, urls: Vec<PeerUrl>, config: &Arc<Config>, inbound: &Inboun
 }
 
 impl Peer {
-    pub(crate) fn start(
-        id: MemberId,
-        urls: Vec<PeerUrl>,
-        config: &Arc<Config>,
-        inbound: &Inbound,
-    ) -> Peer {
+    pub(crate) fn start(id: MemberId, urls: Vec<PeerUrl>, shared: &Shared) -> Peer {
         tracing::info!("remote-peer-id" = %id, "starting remote peer");
-        let pipe = pipe(id, urls.clone(), config, inbound);
+        let pipe = pipe(id, urls.clone(), shared);
         let paused = Arc::new(AtomicBool::new(false));
         let mut readers = JoinSet::new();
         for kind in [StreamKind::MsgAppV2, StreamKind::Message] {
             let reader = Reader {
                 kind,
                 pipe: pipe.clone(),
-                inbound: inbound.clone(),
+                inbound: shared.inbound.clone(),
                 log_limiter: LogLimiter::default(),
                 paused: paused.clone(),
             };
-            readers.spawn_on(direct(reader.run()), &config.runtime);
+            readers.spawn_on(direct(reader.run()), &shared.config.runtime);
         }
         let peer = Peer {
             msgapp: Arc::new(Outbox::new(StreamKind::MsgAppV2, pipe.clone())),
@@ -94,11 +89,10 @@ impl Peer {
     }
 
     fn start_probers(&self, urls: Vec<PeerUrl>) {
-        let Pipe { peer, config, stats, .. } = &self.pipe;
         let mut probers = JoinSet::new();
         for kind in [Kind::Snapshot, Kind::RaftMessage] {
-            let prober = Prober::new(kind, *peer, config.clone(), urls.clone(), stats.clone());
-            probers.spawn_on(prober.run(), &config.runtime);
+            let prober = Prober::new(kind, self.pipe.clone(), urls.clone());
+            probers.spawn_on(prober.run(), &self.pipe.config.runtime);
         }
         *self.probers.lock() = probers;
     }
@@ -201,13 +195,8 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    pub(crate) fn start(
-        id: MemberId,
-        urls: Vec<PeerUrl>,
-        config: &Arc<Config>,
-        inbound: &Inbound,
-    ) -> Remote {
-        let pipe = pipe(id, urls, config, inbound);
+    pub(crate) fn start(id: MemberId, urls: Vec<PeerUrl>, shared: &Shared) -> Remote {
+        let pipe = pipe(id, urls, shared);
         let pipeline = Pipeline::start(&pipe);
         Remote { pipe, pipeline, paused: AtomicBool::new(false) }
     }

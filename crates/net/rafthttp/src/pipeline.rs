@@ -11,6 +11,7 @@ use api::{
 };
 use bytes::Bytes;
 use http::Response;
+use http_stack::base::Connection;
 use hyper::body::Incoming;
 use prost::Message as _;
 use tokio::{
@@ -21,12 +22,11 @@ use tokio::{
 
 use crate::{
     config::{Config, PIPELINE_CONNECTIONS, PIPELINE_MESSAGES_MAX},
-    exchange::{Exchange, within},
+    exchange::{RequestError, check_response, connect, post_request, read_body, within},
     log_limiter::LogLimiter,
-    post::{PostError, check_response, post_request},
     sink::Sink,
     stats::PeerStats,
-    status::{Failure, Status},
+    status::Status,
     url::{PeerUrl, Picker},
 };
 
@@ -72,7 +72,7 @@ impl Pipeline {
 struct Worker {
     pipe: Pipe,
     /// The connection of the last post, with its URL and the time of its last use.
-    kept: Option<(Exchange, Arc<PeerUrl>, Instant)>,
+    kept: Option<(Connection, Arc<PeerUrl>, Instant)>,
 }
 
 impl Worker {
@@ -86,8 +86,8 @@ impl Worker {
             let posted = self.post(bytes).await;
             let Pipe { peer, status, stats, sink, .. } = &self.pipe;
             if let Err(error) = &posted {
-                status.deactivate(Failure { action: "write", source: "pipeline" }, error);
-                if matches!(error, PostError::Removed) {
+                status.deactivate("write", "pipeline", error);
+                if matches!(error, RequestError::Removed) {
                     sink.removed(*peer);
                 }
                 sink.unreachable(*peer);
@@ -103,7 +103,7 @@ impl Worker {
     }
 
     /// Posts to the current URL, and switches to the next URL for later posts if that fails.
-    async fn post(&mut self, message: Bytes) -> Result<(), PostError> {
+    async fn post(&mut self, message: Bytes) -> Result<(), RequestError> {
         let url = self.pipe.picker.pick();
         let posted = self.post_to(&url, message).await;
         if posted.is_err() {
@@ -114,43 +114,43 @@ impl Worker {
 
     /// Posts on the kept connection. Opens a new one if there is none, or if it was closed before any
     /// of the request was written.
-    async fn post_to(&mut self, url: &Arc<PeerUrl>, message: Bytes) -> Result<(), PostError> {
+    async fn post_to(&mut self, url: &Arc<PeerUrl>, message: Bytes) -> Result<(), RequestError> {
         let config = self.pipe.config.clone();
         let limit = config.timing.post;
         let request = || {
             let body = http_stack::base::full(message.clone());
             post_request(&config, url, PATH, "application/protobuf", body)
         };
-        if let Some(mut exchange) = self.take_kept(url)
-            && let Some(response) = within(limit, "read", exchange.try_send(request()?)).await?
+        if let Some(mut connection) = self.take_kept(url)
+            && let Some(response) = within(limit, connection.try_send(request()?)).await?
         {
-            return self.finish(exchange, url, response).await;
+            return self.finish(connection, url, response).await;
         }
-        let mut exchange = Exchange::open(&config, url).await?;
-        let response = within(limit, "read", exchange.send(request()?)).await?;
-        self.finish(exchange, url, response).await
+        let mut connection = connect(&config, url, config.timing.stalled).await?;
+        let response = within(limit, connection.send(request()?)).await?;
+        self.finish(connection, url, response).await
     }
 
     /// Returns the kept connection, unless it is for another URL, closed, or has been idle for too
     /// long.
-    fn take_kept(&mut self, url: &PeerUrl) -> Option<Exchange> {
-        let (exchange, kept_url, used) = self.kept.take()?;
+    fn take_kept(&mut self, url: &PeerUrl) -> Option<Connection> {
+        let (connection, kept_url, used) = self.kept.take()?;
         let fresh = used.elapsed() < self.pipe.config.timing.probe;
-        (fresh && *kept_url == *url && exchange.is_reusable()).then_some(exchange)
+        (fresh && *kept_url == *url && connection.is_reusable()).then_some(connection)
     }
 
     /// Reads and checks the response, and keeps the connection for the next post.
     async fn finish(
         &mut self,
-        mut exchange: Exchange,
+        mut connection: Connection,
         url: &Arc<PeerUrl>,
         response: Response<Incoming>,
-    ) -> Result<(), PostError> {
+    ) -> Result<(), RequestError> {
         let (head, body) = response.into_parts();
-        let body = within(self.pipe.config.timing.post, "read", exchange.collect(body)).await?;
+        let body = read_body(&mut connection, body, self.pipe.config.timing.post).await?;
         let checked = check_response(&self.pipe, (url, PATH), &head, &body);
-        if exchange.is_reusable() {
-            self.kept = Some((exchange, url.clone(), Instant::now()));
+        if connection.is_reusable() {
+            self.kept = Some((connection, url.clone(), Instant::now()));
         }
         checked
     }

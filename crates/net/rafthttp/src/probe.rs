@@ -1,20 +1,16 @@
 //! Probes a peer to measure the round-trip time and clock drift, and warns while it does not
 //! respond.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use api::ids::MemberId;
 use go_text::moment;
 use http::{Method, StatusCode};
+use http_stack::base::Connection;
 use tokio::time::{Instant, interval_at, sleep};
 
 use crate::{
-    config::Config,
-    exchange::{Exchange, ExchangeError, request, within},
-    stats::PeerStats,
+    exchange::{ExchangeError, connect, read_body, request, within},
+    pipeline::Pipe,
     url::PeerUrl,
 };
 
@@ -65,12 +61,10 @@ fn now() -> i64 {
 
 pub(crate) struct Prober {
     kind: Kind,
-    peer: MemberId,
-    config: Arc<Config>,
+    pipe: Pipe,
     urls: Vec<PeerUrl>,
-    stats: Arc<PeerStats>,
     at: usize,
-    kept: Option<Exchange>,
+    kept: Option<Connection>,
     results: Results,
 }
 
@@ -84,19 +78,13 @@ struct Results {
 }
 
 impl Prober {
-    pub(crate) fn new(
-        kind: Kind,
-        peer: MemberId,
-        config: Arc<Config>,
-        urls: Vec<PeerUrl>,
-        stats: Arc<PeerStats>,
-    ) -> Prober {
-        Prober { kind, peer, config, urls, stats, at: 0, kept: None, results: Results::default() }
+    pub(crate) fn new(kind: Kind, pipe: Pipe, urls: Vec<PeerUrl>) -> Prober {
+        Prober { kind, pipe, urls, at: 0, kept: None, results: Results::default() }
     }
 
     /// Probes until the task is aborted.
     pub(crate) async fn run(mut self) {
-        let timing = self.config.timing.clone();
+        let timing = self.pipe.config.timing.clone();
         let mut ticks = interval_at(Instant::now() + timing.probe, timing.probe);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut report = std::pin::pin!(sleep(timing.probe_report_unhealthy));
@@ -138,20 +126,20 @@ impl Prober {
 
     /// Sends a probe and returns the peer's time, or `None` if the response is not a healthy one.
     async fn request_time(&mut self) -> Result<Option<i128>, ExchangeError> {
-        let (config, url) = (&self.config, &self.urls[self.at]);
+        let (config, url) = (&self.pipe.config, &self.urls[self.at]);
         let request = request(Method::GET, url, PATH, http_stack::base::empty())?;
-        let mut exchange = match self.kept.take().filter(Exchange::is_reusable) {
-            Some(exchange) => exchange,
-            None => Exchange::open(config, url).await?,
+        let mut connection = match self.kept.take().filter(Connection::is_reusable) {
+            Some(connection) => connection,
+            None => connect(config, url, config.timing.stalled).await?,
         };
         let limit = config.timing.stalled;
-        let (head, body) = within(limit, "read", exchange.send(request)).await?.into_parts();
-        let body = within(limit, "read", exchange.collect(body)).await?;
+        let (head, body) = within(limit, connection.send(request)).await?.into_parts();
+        let body = read_body(&mut connection, body, limit).await?;
         if head.status != StatusCode::OK {
             return Ok(None);
         }
         if self.kind == Kind::Snapshot {
-            self.kept = Some(exchange);
+            self.kept = Some(connection);
         }
         let health = serde_json::from_slice::<Health>(&body).ok();
         Ok(health.filter(|health| health.ok).and_then(|health| moment::parse(&health.now)))
@@ -165,7 +153,7 @@ impl Prober {
         if !healthy {
             tracing::warn!(
                 "round-tripper-name" = name,
-                "remote-peer-id" = %self.peer,
+                "remote-peer-id" = %self.pipe.peer,
                 ?rtt,
                 error,
                 "prober detected unhealthy status"
@@ -175,7 +163,7 @@ impl Prober {
             let nanos = u64::try_from(*clock_difference_nanos).unwrap_or(u64::MAX);
             tracing::warn!(
                 "round-tripper-name" = name,
-                "remote-peer-id" = %self.peer,
+                "remote-peer-id" = %self.pipe.peer,
                 "clock-drift" = ?Duration::from_nanos(nanos),
                 ?rtt,
                 error,
@@ -183,7 +171,7 @@ impl Prober {
             );
         }
         if let Some(rtt) = round_trip {
-            self.stats.round_trip.observe(*rtt);
+            self.pipe.stats.round_trip.observe(*rtt);
         }
     }
 }

@@ -8,21 +8,21 @@ use std::{
     time::Duration,
 };
 
-use api::{ids::MemberId, raftpb::Message};
 use http::{Method, Response, StatusCode};
+use http_stack::base::Connection;
 use hyper::body::Incoming;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
     codec::{self, Input, MessageDecoder, MsgAppV2Decoder},
-    exchange::{Exchange, ExchangeError, request, within},
+    exchange::{ExchangeError, RequestError, connect, read_body, request, within},
     headers,
     inbound::Inbound,
     log_limiter::LogLimiter,
     pipeline::Pipe,
     sink::advice_on_mismatch,
-    status::Failure,
     stream::StreamKind,
+    url::PeerUrl,
 };
 
 pub(crate) struct Reader {
@@ -32,26 +32,6 @@ pub(crate) struct Reader {
     pub(crate) log_limiter: LogLimiter,
     /// While this is set, received messages are dropped. Tests use it to simulate partitions.
     pub(crate) paused: Arc<AtomicBool>,
-}
-
-#[derive(Debug, thiserror::Error)]
-enum DialError {
-    #[error("{0}")]
-    Exchange(#[from] ExchangeError),
-    #[error("unsupported stream type")]
-    Unsupported,
-    #[error("the member has been permanently removed from the cluster")]
-    Removed,
-    #[error("peer {0} failed to find local node {1}")]
-    NotFound(MemberId, MemberId),
-    #[error("incompatible version")]
-    Incompatible,
-    #[error("cluster ID mismatch")]
-    ClusterMismatch,
-    #[error("unhandled error {0:?} when precondition failed")]
-    Precondition(String),
-    #[error("unhandled http status {0}")]
-    Status(u16),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -65,20 +45,6 @@ enum ReadError {
     Codec(#[from] codec::Error),
 }
 
-enum Decoder {
-    MsgAppV2(MsgAppV2Decoder),
-    Message(MessageDecoder),
-}
-
-impl Decoder {
-    fn decode(&mut self, input: &mut Input) -> Result<Option<Message>, codec::Error> {
-        match self {
-            Decoder::MsgAppV2(decoder) => decoder.decode(input),
-            Decoder::Message(decoder) => decoder.decode(input),
-        }
-    }
-}
-
 impl Reader {
     /// Keeps the stream connected until the task is aborted.
     pub(crate) async fn run(self) {
@@ -86,7 +52,7 @@ impl Reader {
         loop {
             let started = Instant::now();
             match self.dial().await {
-                Ok((exchange, body)) => {
+                Ok((connection, body)) => {
                     self.pipe.status.activate();
                     tracing::info!(
                         "stream-reader-type" = kind,
@@ -94,7 +60,7 @@ impl Reader {
                         "remote-peer-id" = %self.pipe.peer,
                         "established TCP streaming connection with remote peer"
                     );
-                    let error = self.read(exchange, body).await;
+                    let error = self.read(connection, body).await;
                     tracing::warn!(
                         "stream-reader-type" = kind,
                         "local-member-id" = %self.pipe.config.member,
@@ -103,67 +69,63 @@ impl Reader {
                         "lost TCP streaming connection with remote peer"
                     );
                     if !matches!(error, ReadError::End) {
-                        let failure = Failure { action: "read", source: kind };
-                        self.pipe.status.deactivate(failure, &error);
+                        self.pipe.status.deactivate("read", kind, &error);
                     }
                 }
-                Err(DialError::Unsupported) => {}
+                Err(RequestError::Unsupported) => {}
                 Err(error) => {
-                    self.pipe.status.deactivate(Failure { action: "dial", source: kind }, &error);
+                    self.pipe.status.deactivate("dial", kind, &error);
                 }
             }
             sleep_until(started + self.pipe.config.timing.redial).await;
         }
     }
 
-    async fn dial(&self) -> Result<(Exchange, Incoming), DialError> {
+    async fn dial(&self) -> Result<(Connection, Incoming), RequestError> {
         let url = self.pipe.picker.pick();
         let dialed = self.request_stream(&url).await;
         if let Err(error) = &dialed {
             self.pipe.picker.unreachable(&url);
-            if matches!(error, DialError::Removed) {
+            if matches!(error, RequestError::Removed) {
                 self.inbound.sink.removed(self.pipe.peer);
             }
         }
         dialed
     }
 
-    async fn request_stream(
-        &self,
-        url: &crate::url::PeerUrl,
-    ) -> Result<(Exchange, Incoming), DialError> {
+    async fn request_stream(&self, url: &PeerUrl) -> Result<(Connection, Incoming), RequestError> {
         let config = &self.pipe.config;
         let path = format!("{}/{}", self.kind.path(), config.member);
         let mut request = request(Method::GET, url, &path, http_stack::base::empty())?;
         headers::of_request(config, request.headers_mut());
         request.headers_mut().insert(headers::RAFT_TO, headers::id_value(self.pipe.peer.0));
-        let mut exchange = Exchange::open(config, url).await?;
+        let mut connection = connect(config, url, config.timing.stalled).await?;
         let stalled = config.timing.stalled;
-        let response = within(stalled, "read", exchange.send(request)).await?;
+        let response = within(stalled, connection.send(request)).await?;
         let version = headers::version(response.headers(), &headers::SERVER_VERSION);
         if !version.is_some_and(|version| version.has_streams()) {
-            return Err(DialError::Unsupported);
+            return Err(RequestError::Unsupported);
         }
         match response.status() {
-            StatusCode::OK => Ok((exchange, response.into_body())),
-            StatusCode::GONE => Err(DialError::Removed),
-            StatusCode::NOT_FOUND => Err(DialError::NotFound(self.pipe.peer, config.member)),
+            StatusCode::OK => Ok((connection, response.into_body())),
+            StatusCode::GONE => Err(RequestError::Removed),
+            StatusCode::NOT_FOUND => Err(RequestError::NotFound(self.pipe.peer, config.member)),
             StatusCode::PRECONDITION_FAILED => {
-                Err(self.precondition_error(exchange, response, stalled).await)
+                Err(self.precondition_error(connection, response, stalled).await)
             }
-            status => Err(DialError::Status(status.as_u16())),
+            status => Err(RequestError::StreamStatus(status.as_u16())),
         }
     }
 
     /// Determines from the body of a 412 response which precondition failed.
     async fn precondition_error(
         &self,
-        mut exchange: Exchange,
+        mut connection: Connection,
         response: Response<Incoming>,
         limit: Duration,
-    ) -> DialError {
+    ) -> RequestError {
         let cluster = headers::text(response.headers(), &headers::CLUSTER_ID);
-        let body = match within(limit, "read", exchange.collect(response.into_body())).await {
+        let body = match read_body(&mut connection, response.into_body(), limit).await {
             Ok(body) => body,
             Err(error) => return error.into(),
         };
@@ -178,7 +140,7 @@ impl Reader {
                          incompatibility"
                     );
                 }
-                DialError::Incompatible
+                RequestError::Incompatible
             }
             "cluster ID mismatch" => {
                 if self.log_limiter.may_log() {
@@ -191,18 +153,18 @@ impl Reader {
                         "request sent was ignored by remote peer due to cluster ID mismatch"
                     );
                 }
-                DialError::ClusterMismatch
+                RequestError::ClusterMismatch
             }
-            other => DialError::Precondition(other.to_owned()),
+            other => RequestError::Precondition(other.to_owned()),
         }
     }
 
-    async fn read(&self, mut exchange: Exchange, mut body: Incoming) -> ReadError {
-        let mut decoder = match self.kind {
-            StreamKind::MsgAppV2 => {
-                Decoder::MsgAppV2(MsgAppV2Decoder::new(self.pipe.config.member, self.pipe.peer))
-            }
-            StreamKind::Message => Decoder::Message(MessageDecoder::default()),
+    async fn read(&self, mut connection: Connection, mut body: Incoming) -> ReadError {
+        let mut appends = MsgAppV2Decoder::new(self.pipe.config.member, self.pipe.peer);
+        let mut messages = MessageDecoder::default();
+        let mut decode = |input: &mut Input| match self.kind {
+            StreamKind::MsgAppV2 => appends.decode(input),
+            StreamKind::Message => messages.decode(input),
         };
         let mut input = Input::new();
         let stalled = self.pipe.config.timing.stalled;
@@ -212,10 +174,10 @@ impl Reader {
         loop {
             let chunk = tokio::select! {
                 biased;
-                chunk = exchange.chunk(&mut body) => chunk,
+                chunk = connection.chunk(&mut body) => chunk,
                 () = &mut timer => {
                     if last_read + stalled <= Instant::now() {
-                        return ExchangeError::TimedOut("read").into();
+                        return ExchangeError::TimedOut.into();
                     }
                     timer.as_mut().reset(last_read + stalled);
                     continue;
@@ -223,7 +185,7 @@ impl Reader {
             };
             match chunk {
                 None => return ReadError::End,
-                Some(Err(error)) => return error.into(),
+                Some(Err(error)) => return ExchangeError::from(error).into(),
                 Some(Ok(bytes)) => {
                     self.pipe.stats.received_bytes.add(bytes.len() as u64);
                     input.push(bytes);
@@ -232,7 +194,7 @@ impl Reader {
             last_read = Instant::now();
             let mut batch = Vec::new();
             let decoded = loop {
-                match decoder.decode(&mut input) {
+                match decode(&mut input) {
                     Ok(Some(message)) => batch.push(message),
                     Ok(None) => break Ok(()),
                     Err(error) => break Err(error),

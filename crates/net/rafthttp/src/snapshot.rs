@@ -17,10 +17,8 @@ use tokio::sync::oneshot;
 
 use crate::{
     codec::{Output, encode_message},
-    exchange::{Exchange, ExchangeError, within},
+    exchange::{ExchangeError, RequestError, check_response, connect, post_request, read_body},
     pipeline::Pipe,
-    post::{PostError, check_response, post_request},
-    status::Failure,
 };
 
 const PATH: &str = "/raft/snapshot";
@@ -53,7 +51,7 @@ async fn response_timeout(all_sent: oneshot::Receiver<()>, limit: Duration) -> E
         std::future::pending::<()>().await;
     }
     tokio::time::sleep(limit).await;
-    ExchangeError::TimedOut("read")
+    ExchangeError::TimedOut
 }
 
 impl Body for PostBody {
@@ -75,10 +73,8 @@ impl Body for PostBody {
             None if self.remaining > 0 => {
                 let reason =
                     format!("the last {} bytes of the snapshot are missing", self.remaining);
-                return Poll::Ready(Some(Err(io::Error::new(
-                    io::ErrorKind::UnexpectedEof,
-                    reason,
-                ))));
+                let error = io::Error::new(io::ErrorKind::UnexpectedEof, reason);
+                return Poll::Ready(Some(Err(error)));
             }
             None => {
                 if let Some(sent) = self.sent.take() {
@@ -118,7 +114,7 @@ impl Transfer {
         self.end(posted);
     }
 
-    async fn post(&self, message: Message, database: SnapshotBody) -> Result<(), PostError> {
+    async fn post(&self, message: Message, database: SnapshotBody) -> Result<(), RequestError> {
         let config = &self.pipe.config;
         let url = self.pipe.picker.pick();
         let mut head = Output::new();
@@ -129,14 +125,14 @@ impl Transfer {
         let posted = async {
             let request = post_request(config, &url, PATH, "application/octet-stream", body)?;
             let stalled = config.timing.snapshot_stalled;
-            let mut exchange = Exchange::open_with_timeout(config, &url, stalled).await?;
+            let mut connection = connect(config, &url, stalled).await?;
             let (response, body) = tokio::select! {
                 biased;
-                response = exchange.send(request) => response?,
+                response = connection.send(request) => response.map_err(ExchangeError::from)?,
                 error = response_timeout(all_sent, config.timing.snapshot_response) => return Err(error.into()),
             }
             .into_parts();
-            let body = within(config.timing.stalled, "read", exchange.collect(body)).await?;
+            let body = read_body(&mut connection, body, config.timing.stalled).await?;
             check_response(&self.pipe, (&url, PATH), &response, &body)
         };
         let posted = posted.await;
@@ -146,7 +142,7 @@ impl Transfer {
         posted
     }
 
-    fn end(&mut self, posted: Result<(), PostError>) {
+    fn end(&mut self, posted: Result<(), RequestError>) {
         self.ended = true;
         let Pipe { peer, status, stats, sink, .. } = &self.pipe;
         stats.snapshot_send_inflight.add(-1);
@@ -158,10 +154,10 @@ impl Transfer {
                 %error,
                 "failed to send database snapshot"
             );
-            if matches!(error, PostError::Removed) {
+            if matches!(error, RequestError::Removed) {
                 sink.removed(*peer);
             }
-            status.deactivate(Failure { action: "post", source: "sendMsgSnap" }, error);
+            status.deactivate("post", "sendMsgSnap", error);
             stats.sent_failures.add(1);
             stats.snapshot_send_failures.add(1);
             sink.unreachable(*peer);
@@ -184,7 +180,7 @@ impl Transfer {
 impl Drop for Transfer {
     fn drop(&mut self) {
         if !self.ended {
-            self.end(Err(PostError::Stopped));
+            self.end(Err(RequestError::Stopped));
         }
     }
 }

@@ -7,15 +7,6 @@ use parking_lot::Mutex;
 
 use crate::stats::PeerStats;
 
-/// Describes a failure in the terms of etcd's log.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Failure {
-    /// The operation: dial, read, write, heartbeat or post.
-    pub(crate) action: &'static str,
-    /// The stream or pipeline on which it failed.
-    pub(crate) source: &'static str,
-}
-
 /// A peer is active if a connection to it works in at least one direction.
 #[derive(Debug)]
 pub(crate) struct Status {
@@ -38,8 +29,9 @@ impl Status {
         }
     }
 
-    pub(crate) fn deactivate(&self, failure: Failure, reason: &dyn fmt::Display) {
-        let Failure { action, source } = failure;
+    /// Records that `action` (dial, read, write or post) failed on the stream or pipeline `source`. Both
+    /// are named as in etcd's log.
+    pub(crate) fn deactivate(&self, action: &str, source: &str, reason: &dyn fmt::Display) {
         let error = format_args!("failed to {action} {} on {source} ({reason})", self.id);
         let mut since = self.active_since.lock();
         if since.take().is_some() {
@@ -79,16 +71,15 @@ mod tests {
     fn only_changes_of_state_count() {
         let stats = Stats::default().peer(MemberId(1));
         let status = Status::new(MemberId(1), stats.clone());
-        let failure = Failure { action: "dial", source: "stream Message" };
-        status.deactivate(failure, &"refused");
+        status.deactivate("dial", "stream Message", &"refused");
         assert_eq!((stats.active.get(), stats.disconnected.get()), (0, 0));
         status.activate();
         let since = status.active_since();
         status.activate();
         assert!(since.is_some() && status.active_since() == since);
         assert_eq!(stats.active.get(), 1);
-        status.deactivate(failure, &"refused");
-        status.deactivate(failure, &"refused");
+        status.deactivate("dial", "stream Message", &"refused");
+        status.deactivate("dial", "stream Message", &"refused");
         assert_eq!((stats.active.get(), stats.disconnected.get()), (0, 1));
         assert!(!status.is_active());
     }

@@ -64,12 +64,12 @@ impl Transport {
     /// Adds a peer and starts connecting to it. Does nothing if it is already a peer.
     pub fn add_peer(&self, id: MemberId, urls: &[String]) -> Result<(), UrlError> {
         let parsed = parse_urls(urls)?;
-        let Shared { config, inbound, members, .. } = &*self.shared;
+        let Shared { config, members, .. } = &*self.shared;
         let mut members = members.write();
         if members.stopped || members.peers.contains_key(&id) {
             return Ok(());
         }
-        members.peers.insert(id, Arc::new(Peer::start(id, parsed, config, inbound)));
+        members.peers.insert(id, Arc::new(Peer::start(id, parsed, &self.shared)));
         let remote = members.remotes.remove(&id);
         drop(members);
         drop(remote);
@@ -123,7 +123,7 @@ impl Transport {
     /// Adds a remote, which can be sent messages until it becomes a peer. Does nothing if the
     /// member is already known, or if there are [`REMOTES_MAX`] remotes.
     pub fn add_remote(&self, id: MemberId, urls: &[String]) -> Result<(), UrlError> {
-        let Shared { config, inbound, members, .. } = &*self.shared;
+        let Shared { config, members, .. } = &*self.shared;
         let is_known = |members: &Members| {
             members.stopped || members.peers.contains_key(&id) || members.remotes.contains_key(&id)
         };
@@ -135,7 +135,7 @@ impl Transport {
         if is_known(&members) || members.remotes.len() >= REMOTES_MAX {
             return Ok(());
         }
-        members.remotes.insert(id, Arc::new(Remote::start(id, parsed, config, inbound)));
+        members.remotes.insert(id, Arc::new(Remote::start(id, parsed, &self.shared)));
         drop(members);
         tracing::info!(
             "local-member-id" = %config.member,

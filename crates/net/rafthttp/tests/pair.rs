@@ -10,10 +10,10 @@ use api::{
 };
 use bytes::Bytes;
 use harness::{CLUSTER, Member, append, body_of, chunks, message, nowhere, pair, serve, until};
+use http_stack::base::Io;
 use rafthttp::{
     SnapshotBody, Timing,
     config::{STREAM_MESSAGES_MAX, UNKNOWN_SENDER_SNAPSHOTS_MAX},
-    dial::Io,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -7,7 +7,7 @@
 use std::sync::{Arc, LazyLock};
 
 use rustls::{
-    CipherSuite, SupportedCipherSuite, SupportedProtocolVersion,
+    SupportedCipherSuite, SupportedProtocolVersion,
     crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs},
     version::{TLS12, TLS13},
 };
@@ -17,36 +17,6 @@ use crate::error::Error;
 /// The signature algorithms that certificates and handshakes may use.
 pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
     LazyLock::new(|| aws_lc_rs::default_provider().signature_verification_algorithms);
-
-/// The supported TLS 1.2 suites, by their names in Go.
-const SUPPORTED: [(&str, CipherSuite); 8] = [
-    (
-        "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
-        CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
-    ),
-    (
-        "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
-        CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
-    ),
-    (
-        "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
-        CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
-    ),
-    (
-        "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305",
-        CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
-    ),
-    ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256),
-    ("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", CipherSuite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384),
-    (
-        "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
-        CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
-    ),
-    (
-        "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305",
-        CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
-    ),
-];
 
 /// The TLS 1.3 suites. Go accepts their names, but they cannot be disabled.
 const TLS13_SUITES: [&str; 3] =
@@ -142,8 +112,11 @@ fn choose(
 ) -> Result<Vec<SupportedCipherSuite>, Error> {
     let mut chosen = Vec::new();
     for name in names {
-        match SUPPORTED.iter().find(|(known, _)| known == name) {
-            Some((_, suite)) => chosen.push(*suite),
+        // rustls names the TLS 1.2 suites as Go does, but Go also accepts ChaCha20 without its hash.
+        let hash = if name.ends_with("_POLY1305") { "_SHA256" } else { "" };
+        let full = format!("{name}{hash}");
+        match all.iter().find(|s| s.tls13().is_none() && s.suite().as_str() == Some(&full)) {
+            Some(suite) => chosen.push(suite.suite()),
             None if TLS13_SUITES.contains(&name.as_str()) => {}
             None if UNSUPPORTED.contains(&name.as_str()) => {
                 tracing::warn!("cipher-suite" = %name, "ignoring an unsupported cipher suite");
@@ -160,6 +133,8 @@ fn choose(
 
 #[cfg(test)]
 mod tests {
+    use rustls::CipherSuite;
+
     use super::*;
 
     fn suites(names: &[&str], min: &str, max: &str) -> Result<Vec<CipherSuite>, String> {

@@ -132,7 +132,8 @@ macro_rules! verify_signatures {
             cert: &CertificateDer<'_>,
             dss: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            verify_tls12(message, cert, dss)
+            // In TLS 1.2, a signature scheme can be used with several key types.
+            verify_signature(message, cert, dss, usize::MAX)
         }
 
         fn verify_tls13_signature(
@@ -141,7 +142,12 @@ macro_rules! verify_signatures {
             cert: &CertificateDer<'_>,
             dss: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            verify_tls13(message, cert, dss)
+            // In TLS 1.3, a scheme implies one key type, and PKCS #1 signatures are forbidden.
+            use SignatureScheme::{RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512};
+            if matches!(dss.scheme, RSA_PKCS1_SHA256 | RSA_PKCS1_SHA384 | RSA_PKCS1_SHA512) {
+                return Err(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme.into());
+            }
+            verify_signature(message, cert, dss, 1)
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -186,28 +192,6 @@ impl ServerCertVerifier for ServerVerifier {
     }
 
     verify_signatures!();
-}
-
-/// In TLS 1.2, a signature scheme can be used with several key types.
-fn verify_tls12(
-    message: &[u8],
-    cert: &CertificateDer<'_>,
-    dss: &DigitallySignedStruct,
-) -> Result<HandshakeSignatureValid, Error> {
-    verify_signature(message, cert, dss, usize::MAX)
-}
-
-/// In TLS 1.3, a scheme implies one key type, and PKCS #1 signatures are forbidden.
-fn verify_tls13(
-    message: &[u8],
-    cert: &CertificateDer<'_>,
-    dss: &DigitallySignedStruct,
-) -> Result<HandshakeSignatureValid, Error> {
-    use SignatureScheme as S;
-    if matches!(dss.scheme, S::RSA_PKCS1_SHA256 | S::RSA_PKCS1_SHA384 | S::RSA_PKCS1_SHA512) {
-        return Err(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme.into());
-    }
-    verify_signature(message, cert, dss, 1)
 }
 
 /// Verifies a handshake signature. The functions of rustls for this reject version 1 certificates.

@@ -174,8 +174,8 @@ impl Bucket {
             let mut mode = PutMode::Create;
             if supports_conditions.get() == Some(&false) {
                 mode = PutMode::Overwrite;
-                if let Some(same) = self.is_same(name, &body).await? {
-                    return Ok(if same { Put::Created } else { Put::Exists });
+                if let Some(put) = self.existing(name, &body).await? {
+                    return Ok(put);
                 }
             }
             let written = self.put_once(&path, &body, mode);
@@ -194,8 +194,8 @@ impl Bucket {
             if !is_taken(&error) {
                 return Err(attempt.of(&error));
             }
-            if let Some(same) = self.is_same(name, &body).await? {
-                return Ok(if same { Put::Created } else { Put::Exists });
+            if let Some(put) = self.existing(name, &body).await? {
+                return Ok(put);
             }
             tokio::time::sleep(Duration::from_millis(100) * 2u32.pow(turn)).await;
         }
@@ -248,13 +248,10 @@ impl Bucket {
     /// Runs an upload, with checksums if the server needs them. Amazon S3 demands them where Object
     /// Lock applies, while some compatible servers reject them, so they are sent only on demand. The
     /// request's signature covers the contents either way.
-    async fn upload<T, F>(
+    async fn upload<T, F: Future<Output = object_store::Result<T>>>(
         &self,
         send: impl Fn(Arc<dyn ObjectStore>) -> F,
-    ) -> object_store::Result<T>
-    where
-        F: Future<Output = object_store::Result<T>>,
-    {
+    ) -> object_store::Result<T> {
         let Inner { store, needs_checksums, .. } = &*self.inner;
         let Some(checksummed) = &store.checksummed else {
             return send(store.objects.clone()).await;
@@ -292,23 +289,23 @@ impl Bucket {
         supports_conditions.get_or_init(|| learned);
     }
 
-    /// Whether the object has these contents, or `None` if it does not exist.
-    async fn is_same(&self, name: &str, body: &Bytes) -> Result<Option<bool>, Error> {
+    /// Returns the outcome of putting `body` if the object exists already.
+    async fn existing(&self, name: &str, body: &Bytes) -> Result<Option<Put>, Error> {
         let mut reader = match self.read(name).await {
             Err(error) if error.kind == Kind::NotFound => return Ok(None),
             reader => reader?,
         };
         if reader.bytes() != body.len() as u64 {
-            return Ok(Some(false));
+            return Ok(Some(Put::Exists));
         }
         let mut left = &body[..];
         while let Some(chunk) = reader.chunk().await? {
             match left.strip_prefix(&chunk[..]) {
                 Some(rest) => left = rest,
-                None => return Ok(Some(false)),
+                None => return Ok(Some(Put::Exists)),
             }
         }
-        Ok(Some(left.is_empty()))
+        Ok(Some(if left.is_empty() { Put::Created } else { Put::Exists }))
     }
 
     /// Starts a large object, which exists once [`Writer::finish`] succeeds.

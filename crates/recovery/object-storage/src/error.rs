@@ -1,6 +1,6 @@
 //! Errors for operators, each with the operation, the cause and advice.
 
-use std::{error::Error as _, time::Duration};
+use std::{error::Error as _, iter::successors, time::Duration};
 
 use http::StatusCode;
 
@@ -218,13 +218,7 @@ fn clock(refusal: &Refusal) -> String {
 
 /// Finds this crate's failure among the sources of an error.
 pub(crate) fn failure(error: &object_store::Error) -> Option<&Failure> {
-    let mut error: &(dyn std::error::Error + 'static) = error.source()?;
-    loop {
-        if let Some(failure) = error.downcast_ref() {
-            return Some(failure);
-        }
-        error = error.source()?;
-    }
+    successors(error.source(), |&error| error.source()).find_map(|error| error.downcast_ref())
 }
 
 /// Finds the server's error response among the sources of an error.
@@ -237,10 +231,7 @@ pub(crate) fn refusal(error: &object_store::Error) -> Option<&Refusal> {
 
 /// Explains file system errors and malformed responses.
 fn of_library(error: &object_store::Error) -> (Kind, String) {
-    let mut inner: &(dyn std::error::Error + 'static) = error;
-    while let Some(source) = inner.source() {
-        inner = source;
-    }
+    let inner = successors(error.source(), |&error| error.source()).last().unwrap_or(error);
     if let object_store::Error::NotFound { .. } = error {
         return (Kind::NotFound, "the object does not exist".to_owned());
     }

@@ -135,7 +135,7 @@ mod tests {
 
     fn found(most: f64, capacity: f64) -> f64 {
         let search = search(most, async |rate| Ok(rate <= capacity));
-        crate::runtime::block_on(search).expect("a runtime").expect("a rate")
+        crate::block_on(search).expect("a runtime").expect("a rate")
     }
 
     #[test]

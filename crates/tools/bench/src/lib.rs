@@ -19,7 +19,6 @@ mod load;
 mod plot;
 mod probe;
 mod report;
-mod runtime;
 mod scale;
 mod single;
 mod verbs;
@@ -27,8 +26,11 @@ mod verbs;
 use anyhow::{Context as _, Result, bail};
 use args::{Cli, Command};
 use clap::Parser as _;
-use std::{ffi::OsString, process::ExitCode};
-use tokio::signal::unix::{SignalKind, signal};
+use std::{ffi::OsString, future::Future, process::ExitCode};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    task::LocalSet,
+};
 
 /// Runs the command. `args` starts with the program name, like `std::env::args_os`.
 ///
@@ -44,7 +46,7 @@ pub fn main(args: Vec<OsString>) -> ExitCode {
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
-    let outcome = runtime::block_on(async {
+    let outcome = block_on(async {
         tokio::select! {
             outcome = run(cli.command) => outcome,
             error = interrupted() => error,
@@ -72,8 +74,8 @@ async fn run(command: Command) -> Result<bool> {
         Command::Mvcc(command) => verbs::mvcc::run(&command).map(|()| true),
         Command::Plot(args) => plot::run(&args).map(|()| true),
         Command::Page(args) => plot::page::run(&args).map(|()| true),
-        Command::Idle(args) => single::idle::run(&args).await.map(|()| true),
-        Command::Restart(args) => single::restart::run(&args).await.map(|()| true),
+        Command::Idle(args) => single::run_idle(&args).await.map(|()| true),
+        Command::Restart(args) => single::run_restart(&args).await.map(|()| true),
         Command::Capacity(args) => capacity::run(&args).await.map(|()| true),
         Command::Scale(args) => scale::run(&args).await,
         Command::Isolation(args) => isolation::run(&args).await,
@@ -92,4 +94,14 @@ async fn interrupted() -> Result<bool> {
         _ = terminate.recv() => bail!("terminated"),
         _ = interrupt.recv() => bail!("interrupted"),
     }
+}
+
+/// Runs `future` on a new runtime, with local tasks allowed. The runtime has one thread, so that the
+/// generator never uses more than one core.
+fn block_on<F: Future>(future: F) -> Result<F::Output> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("failed to start the async runtime")?;
+    Ok(LocalSet::new().block_on(&runtime, future))
 }

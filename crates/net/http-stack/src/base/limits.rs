@@ -89,18 +89,18 @@ pub const CANCELLED_MAX: usize = 2 * TURN_BYTES / CANCELLED_MIN_BYTES;
 
 /// The number of locally reset streams that are remembered, because their frames may still be in
 /// transit. A frame of any other closed stream counts as a protocol error.
-pub const GIVEN_UP_MAX: usize = 10_000;
+pub const RESET_STREAMS_MAX: usize = 10_000;
 /// How long a reset stream is remembered. No frame is in transit for that long.
-pub const GIVEN_UP_FOR: Duration = Duration::from_secs(30);
+pub const RESET_STREAM_DURATION: Duration = Duration::from_secs(30);
 /// The limit on streams that are reset for the peer's protocol errors. There is none, because the
 /// library counts them over the life of a connection, which may be months, and such a stream costs
 /// no more than one that is served.
-const MISTAKES_MAX: Option<usize> = None;
+const ERROR_RESETS_MAX: Option<usize> = None;
 
 /// How long an HTTP/2 client may continue to send its request after it has the response. The
 /// protocol allows an immediate reset, but some clients treat that as a failure regardless of the
 /// response. Go's server waits equally long over HTTP/1.
-pub const REST_PATIENCE: Duration = Duration::from_millis(500);
+pub const REST_TIMEOUT: Duration = Duration::from_millis(500);
 /// How much of such a request is read and discarded. Go's server has the same limit over HTTP/1.
 pub const REST_MAX_BYTES: usize = 256 << 10;
 
@@ -117,9 +117,9 @@ pub fn http2_server(builder: &mut h2::server::Builder) {
         .data_frame_budget(SMALL_FRAMES_MAX_BYTES)
         .max_send_buffer_size(SEND_MAX_BYTES)
         .max_pending_accept_reset_streams(CANCELLED_MAX)
-        .max_concurrent_reset_streams(GIVEN_UP_MAX)
-        .reset_stream_duration(GIVEN_UP_FOR)
-        .max_local_error_reset_streams(MISTAKES_MAX);
+        .max_concurrent_reset_streams(RESET_STREAMS_MAX)
+        .reset_stream_duration(RESET_STREAM_DURATION)
+        .max_local_error_reset_streams(ERROR_RESETS_MAX);
 }
 
 /// Sets the limits of an HTTP/1 server. The builder also needs a timer.
@@ -132,7 +132,7 @@ pub fn http2_client<E: Clone>(builder: &mut client::Builder<E>) {
         .initial_stream_window_size(CLIENT_STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CLIENT_CONNECTION_WINDOW_BYTES)
         .max_header_list_size(HEADERS_MAX_BYTES)
-        .max_concurrent_reset_streams(GIVEN_UP_MAX)
-        .reset_stream_duration(GIVEN_UP_FOR)
-        .max_local_error_reset_streams(MISTAKES_MAX);
+        .max_concurrent_reset_streams(RESET_STREAMS_MAX)
+        .reset_stream_duration(RESET_STREAM_DURATION)
+        .max_local_error_reset_streams(ERROR_RESETS_MAX);
 }

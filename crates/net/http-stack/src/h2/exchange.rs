@@ -11,7 +11,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use crate::base::limits::{REST_MAX_BYTES, REST_PATIENCE};
+use crate::base::limits::{REST_MAX_BYTES, REST_TIMEOUT};
 use bytes::Bytes;
 use h2::{Reason, RecvStream, SendStream, server::SendResponse};
 use http::{HeaderMap, Response, header};
@@ -43,7 +43,8 @@ pub struct Received {
     rest: Option<UnreadBody>,
     /// The progress of the only message, if this is the body of a call that has just one.
     message: Option<Progress>,
-    counted: Option<Counted>,
+    /// Counts the data that has not been read yet.
+    pub(super) counted: Option<Counted>,
 }
 
 /// The amount of a gRPC message that has been read.
@@ -78,13 +79,6 @@ impl Received {
         }
     }
 
-    /// Creates the body of a stream whose unread data is `counted`.
-    pub(super) fn counted(stream: RecvStream, counted: Option<Counted>) -> Received {
-        let mut received = Received::new(Bytes::new(), stream);
-        received.counted = counted;
-        received
-    }
-
     /// Ends the body after its first gRPC message, without waiting for the client to close its side.
     pub(super) fn end_after_message(&mut self) {
         self.message = Some(Progress::default());
@@ -115,7 +109,7 @@ impl Drop for Received {
 }
 
 /// The unread part of a request that already has its response. Dropping it while the client is still
-/// sending resets the stream ([`REST_PATIENCE`]).
+/// sending resets the stream ([`REST_TIMEOUT`]).
 #[derive(Clone, Default)]
 pub(super) struct UnreadBody(Arc<Mutex<Option<RecvStream>>>);
 
@@ -140,7 +134,7 @@ impl UnreadBody {
             }
         };
         // A client that takes longer has its stream reset.
-        let _late = tokio::time::timeout(REST_PATIENCE, all).await;
+        let _late = tokio::time::timeout(REST_TIMEOUT, all).await;
     }
 }
 
@@ -341,7 +335,7 @@ mod tests {
             body.send_data(vec![7; 1000].into(), ends && piece == pieces).unwrap();
         }
         let reset = async { poll_fn(|cx| body.poll_reset(cx)).await.unwrap() };
-        let reset = tokio::time::timeout(REST_PATIENCE * 3, reset).await.ok();
+        let reset = tokio::time::timeout(REST_TIMEOUT * 3, reset).await.ok();
         drop((sender, body));
         driver.await.unwrap().unwrap();
         (reset, server.await.unwrap())
@@ -351,10 +345,10 @@ mod tests {
     async fn a_client_may_finish_its_request_after_the_response() {
         let (reset, took) = late(3, true).await;
         assert_eq!(reset, None);
-        assert!(took < REST_PATIENCE, "{took:?}");
+        assert!(took < REST_TIMEOUT, "{took:?}");
         // A client that never finishes eventually has its stream reset.
         let (reset, took) = late(3, false).await;
         assert_eq!(reset, Some(Reason::NO_ERROR));
-        assert!(took >= REST_PATIENCE, "{took:?}");
+        assert!(took >= REST_TIMEOUT, "{took:?}");
     }
 }

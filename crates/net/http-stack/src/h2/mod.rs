@@ -31,24 +31,22 @@ use std::{
     time::Duration,
 };
 
-use crate::base::limits::CONNECTION_WINDOW_BYTES;
-use futures_core::Stream as _;
-use futures_util::stream::FuturesUnordered;
-use h2::{RecvStream, server::SendResponse};
-use http::{Extensions, Request, request::Parts};
-use parking_lot::Mutex;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    time::Instant,
-};
-
 use crate::{
     application::{Application, Held, Work},
+    base::{Io, limits::CONNECTION_WINDOW_BYTES},
     body::Incoming,
     connection::{Broken, Settings},
     grpc,
     payload::Payload,
 };
+use bytes::Bytes;
+use futures_core::Stream as _;
+use futures_util::stream::FuturesUnordered;
+use h2::{RecvStream, server::SendResponse};
+use http::{Extensions, Request, request::Parts};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
 use call::Receiving;
 use exchange::Received;
 use keep_alive::KeepAlive;
@@ -71,17 +69,13 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 type InFlight = FuturesUnordered<Pin<Box<dyn Future<Output = ()> + Send>>>;
 
 /// Serves an HTTP/2 connection. `known` is attached to each of its requests.
-pub(crate) async fn serve<S, A>(
+pub(crate) async fn serve<S: Io, A: Application>(
     stream: S,
     remote: Option<SocketAddr>,
     application: A,
     known: Extensions,
     settings: &Settings,
-) -> Result<(), Broken>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    A: Application,
-{
+) -> Result<(), Broken> {
     let (socket, outgoing) = Outgoing::new(stream, settings.ping_min.map(PingLimit::new));
     outgoing.lock().serve(remote);
     let ended = drive(socket, outgoing.clone(), application, known, settings).await;
@@ -94,17 +88,13 @@ where
     ended
 }
 
-async fn drive<S, A>(
+async fn drive<S: Io, A: Application>(
     socket: Socket<S>,
     outgoing: Arc<Mutex<Outgoing<S>>>,
     application: A,
     known: Extensions,
     settings: &Settings,
-) -> Result<(), Broken>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    A: Application,
-{
+) -> Result<(), Broken> {
     let mut library = match builder(settings).handshake(socket).await {
         Ok(library) => library,
         Err(error) => {
@@ -169,11 +159,7 @@ struct Connection<S, A: Application> {
     stopping: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
-impl<S, A> Future for Connection<S, A>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    A: Application,
-{
+impl<S: Io, A: Application> Future for Connection<S, A> {
     type Output = Result<(), Broken>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), Broken>> {
@@ -231,11 +217,7 @@ where
     }
 }
 
-impl<S, A> Connection<S, A>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    A: Application,
-{
+impl<S: Io, A: Application> Connection<S, A> {
     /// Accepts the requests that have arrived. Returns `Ready` when the connection has closed.
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
         let mut read_all = false;
@@ -271,7 +253,9 @@ where
             }
             _ => {
                 let counted = (!stream.is_end_stream()).then(|| self.unread.follow(self.accepted));
-                self.serve(head, Received::counted(stream, counted), respond);
+                let mut body = Received::new(Bytes::new(), stream);
+                body.counted = counted;
+                self.serve(head, body, respond);
             }
         }
     }

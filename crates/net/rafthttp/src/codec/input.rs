@@ -53,9 +53,6 @@ impl Input {
             Some(first) => first,
             None => return Some(Bytes::new()),
         };
-        if size == 0 {
-            return Some(Bytes::new());
-        }
         let mut joined = BytesMut::with_capacity(size);
         joined.extend_from_slice(first);
         self.chunks.pop_front();

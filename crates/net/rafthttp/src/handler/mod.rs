@@ -6,16 +6,18 @@
     reason = "the error is a response too, so it is no larger than the value"
 )]
 
-mod post;
 mod response;
 mod slots;
 mod snapshot;
 mod stream;
 
-use bytes::{Buf, Bytes};
+use api::{ids::MemberId, raftpb::Message};
+use bytes::{Buf, Bytes, BytesMut};
 use http::{HeaderMap, Method, Request, StatusCode, header};
+use prost::Message as _;
 
 use crate::{
+    codec::MESSAGE_BYTES_MAX,
     headers, probe,
     transport::{Shared, Transport},
     version::Versions,
@@ -23,7 +25,7 @@ use crate::{
 
 pub use response::Body;
 pub(crate) use response::Response;
-use response::text;
+use response::{no_content, of_cluster, processing_failed, text};
 pub(crate) use slots::SnapshotSlots;
 
 const RAFT: &str = "/raft";
@@ -39,24 +41,6 @@ pub enum Served<B> {
     Response(http::Response<Body>),
     /// The path is not under `/raft`, so the request is returned for other peer handlers.
     NotMine(Request<B>),
-}
-
-/// Why a request is rejected on the basis of its headers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Refused {
-    Incompatible,
-    ClusterMismatch,
-}
-
-impl Refused {
-    fn response(self) -> Response {
-        match self {
-            Refused::Incompatible => text(StatusCode::PRECONDITION_FAILED, "incompatible version"),
-            Refused::ClusterMismatch => {
-                text(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch")
-            }
-        }
-    }
 }
 
 impl Transport {
@@ -78,6 +62,58 @@ impl Transport {
             _ if path.starts_with(STREAM) => self.serve_stream(&request),
             _ => text(StatusCode::NOT_FOUND, "404 page not found"),
         })
+    }
+
+    /// `POST /raft`: receives a single Raft message.
+    async fn serve_post(&self, request: Request<impl RequestBody>) -> Response {
+        if let Err(refused) = check_method(request.method(), Method::POST) {
+            return refused;
+        }
+        let result = self.take_message(request).await;
+        of_cluster(result.unwrap_or_else(|refused| refused), self.shared.config.cluster)
+    }
+
+    async fn take_message(&self, request: Request<impl RequestBody>) -> Result<Response, Response> {
+        check_compatible(&self.shared, request.headers())?;
+        note_sender(self, request.headers());
+        let inbound = &self.shared.inbound;
+        let failed = |reason: &'static str, log: &'static str, error: String| {
+            tracing::warn!("local-member-id" = %inbound.member, error, "{log}");
+            inbound.stats.unknown_received_failures.add(1);
+            text(StatusCode::BAD_REQUEST, reason)
+        };
+        let body = self.read_body(request.into_body()).await.map_err(|error| {
+            failed("error reading raft message", "failed to read Raft message", error)
+        })?;
+        let size = body.len() as u64;
+        let message = Message::decode(body.freeze()).map_err(|error| {
+            let log = "failed to unmarshal Raft message";
+            failed("error unmarshalling raft message", log, error.to_string())
+        })?;
+        inbound.stats.peer(MemberId(message.from)).received_bytes.add(size);
+        match inbound.post(message) {
+            Ok(()) => Ok(no_content()),
+            Err(error) => {
+                tracing::warn!(
+                    "local-member-id" = %inbound.member,
+                    %error,
+                    "failed to process Raft message"
+                );
+                Err(processing_failed("error processing raft message"))
+            }
+        }
+    }
+
+    async fn read_body(&self, mut body: impl RequestBody) -> Result<BytesMut, String> {
+        let mut all = BytesMut::new();
+        while let Some(chunk) = chunk(&mut body, self.shared.config.timing.stalled).await {
+            let chunk = chunk?;
+            if (all.len() + chunk.len()) as u64 > MESSAGE_BYTES_MAX {
+                return Err("the message is too large".to_owned());
+            }
+            all.extend_from_slice(&chunk);
+        }
+        Ok(all)
     }
 }
 
@@ -103,7 +139,7 @@ fn check_method(method: &Method, allowed: Method) -> Result<(), Response> {
 }
 
 /// Rejects requests from another cluster or from an incompatible version.
-fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Refused> {
+fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Response> {
     let config = &shared.config;
     let server = headers::version(headers, &headers::SERVER_VERSION);
     let min_cluster = headers::version(headers, &headers::MIN_CLUSTER_VERSION);
@@ -134,7 +170,7 @@ fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Refused>
                 "failed version compatibility check"
             );
         }
-        return Err(Refused::Incompatible);
+        return Err(text(StatusCode::PRECONDITION_FAILED, "incompatible version"));
     }
     if may_log {
         tracing::warn!(
@@ -147,12 +183,13 @@ fn check_compatible(shared: &Shared, headers: &HeaderMap) -> Result<(), Refused>
             "request cluster ID mismatch"
         );
     }
-    Err(Refused::ClusterMismatch)
+    Err(text(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"))
 }
 
 /// Adds the sender of a request as a remote, so that messages can be sent back to it.
 fn note_sender(transport: &Transport, headers: &HeaderMap) {
-    if let Some((from, urls)) = headers::sender(headers) {
+    let from = headers::parse_id(&headers::text(headers, &headers::SERVER_FROM));
+    if let Some((from, urls)) = from.zip(headers::peer_urls(headers)) {
         transport.note_sender(from, &urls);
     }
 }

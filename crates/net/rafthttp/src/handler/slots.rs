@@ -10,7 +10,6 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use api::ids::MemberId;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use crate::config::{SNAPSHOT_RATE_MIN, UNKNOWN_SENDER_SNAPSHOTS_MAX};
 
@@ -71,13 +70,9 @@ pub(crate) struct RateCheck {
 const GRACE: Duration = Duration::from_secs(10);
 
 impl RateCheck {
-    /// Records a chunk that has been awaited since `began`, and returns whether the average rate is
-    /// still sufficient.
-    pub(crate) fn record(&mut self, began: Instant, bytes: usize) -> bool {
-        self.add(began.elapsed(), bytes)
-    }
-
-    fn add(&mut self, waited: Duration, bytes: usize) -> bool {
+    /// Records a chunk that was awaited for `waited`, and returns whether the average rate is still
+    /// sufficient.
+    pub(crate) fn add(&mut self, waited: Duration, bytes: usize) -> bool {
         self.waited += waited;
         self.bytes += bytes as u64;
         let needed = self.waited.saturating_sub(GRACE).as_secs_f64() * SNAPSHOT_RATE_MIN as f64;

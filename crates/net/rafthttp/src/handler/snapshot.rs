@@ -43,7 +43,7 @@ impl Transport {
             }
             Err(refused) => {
                 failures.add(1);
-                Err(refused.response())
+                Err(refused)
             }
         };
         of_cluster(result.unwrap_or_else(|refused| refused), self.shared.config.cluster)
@@ -189,7 +189,7 @@ impl Transport {
     ) -> Option<Result<Bytes, String>> {
         let began = Instant::now();
         match chunk(body, self.shared.config.timing.stalled).await {
-            Some(Ok(bytes)) if !rate.record(began, bytes.len()) => {
+            Some(Ok(bytes)) if !rate.add(began.elapsed(), bytes.len()) => {
                 Some(Err("read: too slow".to_owned()))
             }
             next => next,
@@ -212,14 +212,11 @@ impl Transport {
         let mut early = input.into_chunks();
         loop {
             let next = match early.next() {
-                Some(bytes) => Part::Bytes(bytes),
-                None => match self.rate_checked_chunk(&mut body, &mut rate).await {
-                    Some(Ok(bytes)) => Part::Bytes(bytes),
-                    Some(Err(error)) => Part::Broken(io::Error::other(error)),
-                    None => Part::End,
-                },
+                Some(bytes) => Some(Ok(bytes)),
+                None => self.rate_checked_chunk(&mut body, &mut rate).await,
             };
-            let is_last = !matches!(next, Part::Bytes(_));
+            let next = next.transpose().map_err(io::Error::other);
+            let is_last = !matches!(next, Ok(Some(_)));
             // Sending fails if the writer has failed. Its error is returned below.
             if sender.send(next).await.is_err() || is_last {
                 break;
@@ -236,13 +233,10 @@ fn index_of(message: &Message) -> Option<RaftIndex> {
     (metadata.index > 0).then_some(RaftIndex(metadata.index))
 }
 
-enum Part {
-    Bytes(Bytes),
-    Broken(io::Error),
-    End,
-}
+/// The next chunk of a database, or `None` at its end.
+type Part = io::Result<Option<Bytes>>;
 
-/// Writes the parts as they arrive. The file is kept only if the last part is [`Part::End`].
+/// Writes the parts as they arrive. The file is kept only if its end arrives.
 async fn write(
     sink: Arc<dyn Sink>,
     from: MemberId,
@@ -251,20 +245,12 @@ async fn write(
 ) -> io::Result<u64> {
     let mut file = sink.receive_snapshot(from, index)?;
     let mut size = 0;
-    loop {
-        match parts.recv().await {
-            Some(Part::Bytes(bytes)) => {
-                size += bytes.len() as u64;
-                file.write(bytes)?;
-            }
-            Some(Part::End) => {
-                file.finish()?;
-                return Ok(size);
-            }
-            Some(Part::Broken(error)) => return Err(error),
-            None => return Err(io::ErrorKind::UnexpectedEof.into()),
-        }
+    while let Some(bytes) = parts.recv().await.ok_or(io::ErrorKind::UnexpectedEof)?? {
+        size += bytes.len() as u64;
+        file.write(bytes)?;
     }
+    file.finish()?;
+    Ok(size)
 }
 
 /// Counts a transfer for as long as it lasts, also when its connection is dropped.

@@ -26,7 +26,7 @@ impl Transport {
     }
 
     fn open_stream(&self, path: &str, request: &HeaderMap) -> Result<Response, Response> {
-        check_compatible(&self.shared, request).map_err(super::Refused::response)?;
+        check_compatible(&self.shared, request)?;
         let (kind, from) = parse_path(path)?;
         let member = self.shared.config.member;
         if self.shared.inbound.sink.is_removed(from) {

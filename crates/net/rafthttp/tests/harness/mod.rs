@@ -14,10 +14,11 @@ use api::{
     raftpb::{Entry, Message, MessageType},
 };
 use bytes::Bytes;
+use http_stack::base::Io;
 use parking_lot::Mutex;
 use rafthttp::{
     Body, Config, Dial, Served, Sink, SnapshotBody, SnapshotReceiver, Timing, Transport, Versions,
-    dial::Io, serve_connection,
+    serve_connection,
 };
 use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle};
 
@@ -149,7 +150,7 @@ pub fn nowhere() -> Vec<String> {
 }
 
 /// Serves the peer routes of `transport` on one connection.
-pub async fn serve(transport: Transport, stream: impl Io + 'static, stalled: Duration) {
+pub async fn serve(transport: Transport, stream: impl Io, stalled: Duration) {
     let response = move |request| {
         let transport = transport.clone();
         async move {
@@ -257,7 +258,6 @@ pub async fn pair() -> (Member, Member) {
     (a, b)
 }
 
-/// Waits for a condition.
 pub async fn until(what: &str, condition: impl Fn() -> bool) {
     for _ in 0..TIMEOUT.as_millis() / 10 {
         if condition() {

@@ -110,7 +110,7 @@ fn the_path_length_of_a_root_is_enforced() {
 fn unknown_critical_extensions_are_rejected() {
     let root = Ca::new("root");
     let with = |critical| {
-        let mut params = Ca::params(&Leaf::named("strange"));
+        let mut params = Leaf::named("strange").params();
         let mut extension = CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0]);
         extension.set_criticality(critical);
         params.custom_extensions.push(extension);
@@ -124,7 +124,7 @@ fn unknown_critical_extensions_are_rejected() {
 #[test]
 fn name_constraints_are_enforced() {
     let root = Ca::new("root");
-    let mut params = Ca::params(&Leaf { is_ca: true, ..Leaf::named("constrained") });
+    let mut params = Leaf { is_ca: true, ..Leaf::named("constrained") }.params();
     params.name_constraints = Some(NameConstraints {
         permitted_subtrees: vec![GeneralSubtree::DnsName("good.example".to_owned())],
         excluded_subtrees: Vec::new(),

@@ -146,7 +146,7 @@ async fn a_server_name_with_a_port_is_refused_with_the_remedy() {
     near.write_all(&hello).await.unwrap();
     near.shutdown().await.unwrap();
     let ca = Ca::new("ca");
-    let acceptor = crate::Acceptor::tls(super::pair::server(&ca.issue(&Leaf::default()))).unwrap();
+    let acceptor = crate::Acceptor::tls(super::pair::server_of(&ca)).unwrap();
     let refusal = acceptor.accept(far).await.unwrap_err().to_string();
     assert!(refusal.contains("send a host name without a port"), "{refusal}");
 }

@@ -58,7 +58,7 @@ impl Leaf {
         Leaf { common_name, names: &[], ..Leaf::default() }
     }
 
-    fn params(&self) -> CertificateParams {
+    pub(crate) fn params(&self) -> CertificateParams {
         let mut params = CertificateParams::default();
         params.not_before = date_time_ymd(self.years.0, 1, 1);
         params.not_after = date_time_ymd(self.years.1, 1, 1);
@@ -130,10 +130,6 @@ impl Ca {
         fs::write(&pair.cert, pem).unwrap();
         fs::write(&pair.key, key.serialize_pem()).unwrap();
         pair
-    }
-
-    pub(crate) fn params(leaf: &Leaf) -> CertificateParams {
-        leaf.params()
     }
 
     /// Writes this CA's certificate to a file.

@@ -30,8 +30,7 @@ fn replace(old: &Pair, new: &Pair) {
 async fn certificates_are_reloaded_without_closing_connections() {
     let (first, second) = (Ca::new("first"), Ca::new("second"));
     let pair = first.issue(&Leaf::default());
-    let listening = listen(Acceptor::tls(server(&pair)).unwrap()).await;
-    let port = listening.address.port();
+    let port = listen(Acceptor::tls(server(&pair)).unwrap()).await;
     let mut old = open(client(&first, None), port).await.unwrap();
     assert!(open(client(&second, None), port).await.is_err());
 
@@ -57,8 +56,7 @@ async fn cas_are_reloaded_without_closing_connections() {
     let (first, second) = (Ca::new("first"), Ca::new("second"));
     let options = strict_server(&first);
     let file = options.trusted_ca_file.clone().unwrap();
-    let listening = listen(Acceptor::tls(options).unwrap()).await;
-    let port = listening.address.port();
+    let port = listen(Acceptor::tls(options).unwrap()).await;
     let (one, two) = (first.issue(&Leaf::named("one")), second.issue(&Leaf::named("two")));
     let (one, two) = (client(&first, Some(&one)), client(&first, Some(&two)));
     // The clients need their own copy of the CA file, because the server's is about to change.
@@ -87,8 +85,7 @@ async fn revocations_are_reloaded_without_closing_connections() {
     let ca = Ca::new("ca");
     let crl_file = ca.revocations(&[]);
     let options = ServerOptions { crl_file: Some(crl_file.clone()), ..strict_server(&ca) };
-    let listening = listen(Acceptor::tls(options).unwrap()).await;
-    let port = listening.address.port();
+    let port = listen(Acceptor::tls(options).unwrap()).await;
     let pair = ca.issue(&Leaf { serial: 99, ..Leaf::named("bob") });
     let options = client(&ca, Some(&pair));
     let connector = Connector::new(options).unwrap();
@@ -105,8 +102,7 @@ async fn revocations_are_reloaded_without_closing_connections() {
 #[tokio::test]
 async fn clients_reload_their_files() {
     let (first, second) = (Ca::new("first"), Ca::new("second"));
-    let listening = listen(Acceptor::tls(strict_server(&first)).unwrap()).await;
-    let port = listening.address.port();
+    let port = listen(Acceptor::tls(strict_server(&first)).unwrap()).await;
     let pair = second.issue(&Leaf::named("alice"));
     let trusted = second.write("trusted.crt", second.pem.as_bytes());
     let trusted_ca_file = Some(trusted.clone());
@@ -125,38 +121,23 @@ fn invalid_files_are_rejected_at_startup() {
     let (one, two) = (ca.issue(&Leaf::default()), ca.issue(&Leaf::default()));
     let error = |options: ServerOptions| Acceptor::tls(options).err().unwrap().to_string();
     let missing = std::path::PathBuf::from("/nowhere/x");
-    assert_eq!(
-        error(ServerOptions { cert_file: missing.clone(), ..server(&one) }),
-        "open /nowhere/x: no such file or directory"
-    );
     let text = ca.write("text", b"no certificate");
-    assert_eq!(
-        error(ServerOptions { cert_file: text.clone(), ..server(&one) }),
-        "tls: failed to find any PEM data in certificate input"
-    );
-    assert_eq!(
-        error(ServerOptions { key_file: text.clone(), ..server(&one) }),
-        "tls: failed to find any PEM data in key input"
-    );
-    assert_eq!(
-        error(ServerOptions { cert_file: one.key.clone(), ..server(&one) }),
-        "tls: failed to find certificate PEM data in certificate input, but did find a private \
-         key; PEM inputs may have been switched"
-    );
-    assert_eq!(
-        error(ServerOptions { key_file: one.cert.clone(), ..server(&one) }),
-        "tls: found a certificate rather than a key in the PEM for the private key"
-    );
-    assert_eq!(
-        error(ServerOptions { key_file: two.key.clone(), ..server(&one) }),
-        "tls: private key does not match public key"
-    );
     let garbage = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
     let garbage = ca.write("garbage.key", garbage.as_bytes());
-    assert_eq!(
-        error(ServerOptions { key_file: garbage, ..server(&one) }),
-        "tls: failed to parse private key"
-    );
+    let switched = "tls: failed to find certificate PEM data in certificate input, but did find a \
+                    private key; PEM inputs may have been switched";
+    let not_a_key = "tls: found a certificate rather than a key in the PEM for the private key";
+    for (cert, key, expected) in [
+        (&missing, &one.key, "open /nowhere/x: no such file or directory"),
+        (&text, &one.key, "tls: failed to find any PEM data in certificate input"),
+        (&one.cert, &text, "tls: failed to find any PEM data in key input"),
+        (&one.key, &one.key, switched),
+        (&one.cert, &one.cert, not_a_key),
+        (&one.cert, &two.key, "tls: private key does not match public key"),
+        (&one.cert, &garbage, "tls: failed to parse private key"),
+    ] {
+        assert_eq!(error(ServerOptions::new(cert, key)), expected);
+    }
     // Both formats of a password-protected key.
     for (label, header) in [
         ("ENCRYPTED PRIVATE KEY", ""),
@@ -199,8 +180,7 @@ async fn self_signed_certificates_are_made_once() {
     self_signed::open(&dir.path().join("long"), &hosts, u64::MAX).unwrap();
 
     let pair = Pair { cert: files.cert.clone(), key: files.key };
-    let listening = listen(Acceptor::tls(server(&pair)).unwrap()).await;
-    let port = listening.address.port();
+    let port = listen(Acceptor::tls(server(&pair)).unwrap()).await;
     let insecure = ClientOptions { insecure_skip_verify: true, ..ClientOptions::default() };
     open(insecure, port).await.unwrap();
     // As in etcd, the certificate can serve as its own CA.

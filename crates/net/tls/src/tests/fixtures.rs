@@ -2,20 +2,16 @@
 
 use super::{
     ca::{Ca, Leaf, Pair, testdata, testdata_pair},
-    pair::{connect, connect_to, server},
+    pair::{connect, connect_to, mutual, server},
 };
 use crate::{ClientOptions, Policy, ServerOptions};
 
 fn presenting(pair: &Pair) -> ClientOptions {
-    ClientOptions {
-        trusted_ca_file: Some(testdata("bundle.crt")),
-        key_pair: Some((pair.cert.clone(), pair.key.clone())),
-        ..ClientOptions::default()
-    }
+    mutual(pair, testdata("bundle.crt")).1
 }
 
 fn verifying(pair: &Pair) -> ServerOptions {
-    ServerOptions { trusted_ca_file: Some(testdata("bundle.crt")), ..server(pair) }
+    mutual(pair, testdata("bundle.crt")).0
 }
 
 #[tokio::test]

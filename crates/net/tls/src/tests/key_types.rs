@@ -4,20 +4,10 @@
 use std::fs;
 
 use super::{
-    ca::{Ca, Pair, testdata, testdata_pair},
-    pair::{connect, server},
+    ca::{Ca, testdata, testdata_pair},
+    pair::{connect, mutual, server},
 };
-use crate::{ClientOptions, ServerOptions, check_key_pair};
-
-/// Both sides present `pair` and trust the certificates in `ca`.
-fn mutual(pair: &Pair, ca: std::path::PathBuf) -> (ServerOptions, ClientOptions) {
-    let client = ClientOptions {
-        trusted_ca_file: Some(ca.clone()),
-        key_pair: Some((pair.cert.clone(), pair.key.clone())),
-        ..ClientOptions::default()
-    };
-    (ServerOptions { trusted_ca_file: Some(ca), ..server(pair) }, client)
-}
+use crate::check_key_pair;
 
 #[tokio::test]
 async fn unusual_keys_work_for_servers_and_clients() {

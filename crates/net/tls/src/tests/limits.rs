@@ -8,24 +8,23 @@ use tokio::{
 };
 
 use super::{
-    ca::{Ca, Leaf},
-    pair::{client, exchange, listen, server},
+    ca::Ca,
+    pair::{client, exchange, listen, server_of},
 };
 use crate::{Acceptor, ClientOptions, Connector, Error, Scheme, ServerOptions};
 
 #[tokio::test]
 async fn silent_connections_do_not_block_other_handshakes() {
     let ca = Ca::new("ca");
-    let pair = ca.issue(&Leaf::default());
-    let options = ServerOptions { handshakes_max: 8, ..server(&pair) };
-    let listening = listen(Acceptor::tls(options).unwrap()).await;
+    let options = ServerOptions { handshakes_max: 8, ..server_of(&ca) };
+    let port = listen(Acceptor::tls(options).unwrap()).await;
     let mut silent = Vec::new();
     for _ in 0..20 {
-        silent.push(TcpStream::connect(listening.address).await.unwrap());
+        silent.push(TcpStream::connect(("127.0.0.1", port)).await.unwrap());
     }
     let connector = Connector::new(client(&ca, None)).unwrap();
     for _ in 0..3 {
-        let opened = connector.connect(Scheme::Tls, "localhost", listening.address.port());
+        let opened = connector.connect(Scheme::Tls, "localhost", port);
         exchange(&mut opened.await.unwrap()).await.unwrap();
     }
 }
@@ -33,9 +32,8 @@ async fn silent_connections_do_not_block_other_handshakes() {
 #[tokio::test]
 async fn a_handshake_has_a_deadline() {
     let ca = Ca::new("ca");
-    let pair = ca.issue(&Leaf::default());
     let handshake_timeout = Duration::from_millis(20);
-    let acceptor = Acceptor::tls(ServerOptions { handshake_timeout, ..server(&pair) }).unwrap();
+    let acceptor = Acceptor::tls(ServerOptions { handshake_timeout, ..server_of(&ca) }).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (socket, _) = listener.accept().await.unwrap();
@@ -46,8 +44,7 @@ async fn a_handshake_has_a_deadline() {
 #[tokio::test]
 async fn the_wrong_protocol_is_detected() {
     let ca = Ca::new("ca");
-    let pair = ca.issue(&Leaf::default());
-    let tls = Acceptor::tls(server(&pair)).unwrap();
+    let tls = Acceptor::tls(server_of(&ca)).unwrap();
     let connector = Connector::new(client(&ca, None)).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -77,8 +74,7 @@ async fn the_wrong_protocol_is_detected() {
     assert!(tls.accept(socket).await.err().unwrap().error.is_closed());
 
     // Both on one port.
-    let listening = listen(tls.or_plain()).await;
-    let port = listening.address.port();
+    let port = listen(tls.or_plain()).await;
     for scheme in [Scheme::Tls, Scheme::Plain] {
         let mut stream = connector.connect(scheme, "localhost", port).await.unwrap();
         assert_eq!(stream.is_tls(), scheme == Scheme::Tls);
@@ -89,9 +85,7 @@ async fn the_wrong_protocol_is_detected() {
 #[tokio::test]
 async fn protocols_are_negotiated() {
     let ca = Ca::new("ca");
-    let pair = ca.issue(&Leaf::default());
-    let listening = listen(Acceptor::tls(server(&pair)).unwrap()).await;
-    let port = listening.address.port();
+    let port = listen(Acceptor::tls(server_of(&ca)).unwrap()).await;
     for (asked, agreed) in [
         (vec![crate::HTTP2], Some(&b"h2"[..])),
         (vec![crate::HTTP1], Some(b"http/1.1")),
@@ -107,8 +101,7 @@ async fn protocols_are_negotiated() {
 #[tokio::test]
 async fn unix_sockets_work_with_and_without_tls() {
     let ca = Ca::new("ca");
-    let pair = ca.issue(&Leaf::default());
-    let acceptor = Acceptor::tls(server(&pair)).unwrap().or_plain();
+    let acceptor = Acceptor::tls(server_of(&ca)).unwrap().or_plain();
     let dir = tempfile::TempDir::new().unwrap();
     let path = dir.path().join("socket");
     let listener = UnixListener::bind(&path).unwrap();
@@ -144,8 +137,7 @@ async fn a_host_that_is_left_out_is_this_machine_over_ipv6() {
 
 async fn connect_without_a_host(address: &str) {
     let ca = Ca::new("ca");
-    let pair = ca.issue(&Leaf::default());
-    let acceptor = Acceptor::tls(server(&pair)).unwrap().or_plain();
+    let acceptor = Acceptor::tls(server_of(&ca)).unwrap().or_plain();
     let connector = Connector::new(client(&ca, None)).unwrap();
     let listener = TcpListener::bind(address).await.unwrap();
     let port = listener.local_addr().unwrap().port();

@@ -1,11 +1,10 @@
 //! Helpers that run a listener and a client in one process.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
-    task::JoinHandle,
 };
 
 use super::ca::{Ca, Leaf, Pair};
@@ -18,11 +17,14 @@ pub(crate) fn server(pair: &Pair) -> ServerOptions {
     ServerOptions { reload_interval: Duration::ZERO, ..ServerOptions::new(&pair.cert, &pair.key) }
 }
 
+/// Returns options for a server with a new certificate from `ca`.
+pub(crate) fn server_of(ca: &Ca) -> ServerOptions {
+    server(&ca.issue(&Leaf::default()))
+}
+
 /// Returns options for a server that requires client certificates from `ca`.
 pub(crate) fn strict_server(ca: &Ca) -> ServerOptions {
-    let trusted_ca_file = Some(ca.file());
-    let pair = ca.issue(&Leaf::default());
-    ServerOptions { trusted_ca_file, client_cert_auth: true, ..server(&pair) }
+    ServerOptions { trusted_ca_file: Some(ca.file()), client_cert_auth: true, ..server_of(ca) }
 }
 
 /// Returns options for a client that trusts `ca` and presents `pair`.
@@ -35,22 +37,21 @@ pub(crate) fn client(ca: &Ca, pair: Option<&Pair>) -> ClientOptions {
     }
 }
 
-/// A running echo server.
-pub(crate) struct Listening {
-    pub(crate) address: SocketAddr,
-    task: JoinHandle<()>,
+/// Both sides present `pair` and trust the certificates in `ca`.
+pub(crate) fn mutual(pair: &Pair, ca: PathBuf) -> (ServerOptions, ClientOptions) {
+    let client = ClientOptions {
+        trusted_ca_file: Some(ca.clone()),
+        key_pair: Some((pair.cert.clone(), pair.key.clone())),
+        ..ClientOptions::default()
+    };
+    (ServerOptions { trusted_ca_file: Some(ca), ..server(pair) }, client)
 }
 
-impl Drop for Listening {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-pub(crate) async fn listen(acceptor: Acceptor) -> Listening {
+/// Runs an echo server on 127.0.0.1 until the test ends, and returns its port.
+pub(crate) async fn listen(acceptor: Acceptor) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let task = tokio::spawn(async move {
+    let port = listener.local_addr().unwrap().port();
+    tokio::spawn(async move {
         loop {
             let (socket, _) = listener.accept().await.unwrap();
             let acceptor = acceptor.clone();
@@ -61,7 +62,7 @@ pub(crate) async fn listen(acceptor: Acceptor) -> Listening {
             });
         }
     });
-    Listening { address, task }
+    port
 }
 
 async fn echo(stream: Stream) {

@@ -5,18 +5,18 @@ use rustls::NamedGroup;
 
 use super::{
     ca::{Ca, Leaf, Pair, ca_params},
-    pair::{client, connect, listen, server},
+    pair::{client, connect, listen, mutual, server_of},
 };
-use crate::{Acceptor, ClientOptions, Connector, Policy, Scheme, ServerOptions, Stream};
+use crate::{Acceptor, ClientOptions, Connector, Policy, Scheme, Stream};
 
 #[tokio::test]
 async fn the_default_key_exchange_is_post_quantum_and_tls_1_2_still_works() {
     let ca = Ca::new("ca");
-    let listening = listen(Acceptor::tls(server(&ca.issue(&Leaf::default()))).unwrap()).await;
+    let port = listen(Acceptor::tls(server_of(&ca)).unwrap()).await;
     for (version, group) in [("", NamedGroup::X25519MLKEM768), ("TLS1.2", NamedGroup::X25519)] {
         let policy = Policy::new(&[], "", version).unwrap();
         let connector = Connector::new(ClientOptions { policy, ..client(&ca, None) }).unwrap();
-        let stream = connector.connect(Scheme::Tls, "127.0.0.1", listening.address.port()).await;
+        let stream = connector.connect(Scheme::Tls, "127.0.0.1", port).await;
         let Ok(Stream::Opened(stream)) = stream else { panic!("no TLS connection") };
         assert_eq!(stream.get_ref().1.negotiated_key_exchange_group().unwrap().name(), group);
     }
@@ -30,14 +30,12 @@ async fn a_ca_and_certificates_with_ml_dsa_keys_authenticate_both_sides() {
         let ca = directory.write("ca.crt", params.self_signed(&key).unwrap().pem().as_bytes());
         let issuer = Issuer::new(params, key);
         let key = KeyPair::generate_for(algorithm).unwrap();
-        let cert = Ca::params(&Leaf::default()).signed_by(&key, &issuer).unwrap();
+        let cert = Leaf::default().params().signed_by(&key, &issuer).unwrap();
         let pair = Pair {
             cert: directory.write("leaf.crt", cert.pem().as_bytes()),
             key: directory.write("leaf.key", key.serialize_pem().as_bytes()),
         };
-        let server = ServerOptions { trusted_ca_file: Some(ca.clone()), ..server(&pair) };
-        let key_pair = Some((pair.cert, pair.key));
-        let client = ClientOptions { trusted_ca_file: Some(ca), key_pair, ..Default::default() };
+        let (server, client) = mutual(&pair, ca);
         assert_eq!(connect(server, client).await.identity().common_name(), Some("leaf"));
     }
 }

@@ -6,7 +6,6 @@
 
 mod amazon;
 mod azure;
-mod external_account;
 mod google;
 mod profile;
 

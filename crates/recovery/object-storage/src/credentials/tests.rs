@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use object_store::CredentialProvider;
+use object_store::{CredentialProvider, azure::AzureCredential};
 
 use super::*;
 use crate::{
@@ -88,7 +88,7 @@ async fn a_web_identity_is_exchanged() {
     let options = Options::default()
         .with("AWS_WEB_IDENTITY_TOKEN_FILE", &token)
         .with("AWS_ROLE_ARN", "arn:aws:iam::1:role/r")
-        .with("AWS_ENDPOINT_URL_STS", &format!("http://{}", server.address()));
+        .with("AWS_ENDPOINT_URL_STS", &format!("http://{}", server.address));
     let refusal = keys("", &options).await.unwrap_err();
     assert!(refusal.contains("check AWS_ROLE_ARN") && !refusal.contains("a.b-c"), "{refusal}");
     server.page("POST /?Action=AssumeRoleWithWebIdentity", OF_STS);
@@ -107,7 +107,7 @@ async fn a_profile_with_a_byte_order_mark_can_name_a_web_identity() {
     let text = format!("\u{feff}[default]\nrole_arn=r\nweb_identity_token_file={token}\n");
     let options = Options::default()
         .with("AWS_SHARED_CREDENTIALS_FILE", &file(&directory, "credentials", &text))
-        .with("AWS_ENDPOINT_URL_STS", &format!("http://{}", server.address()));
+        .with("AWS_ENDPOINT_URL_STS", &format!("http://{}", server.address));
     let keys = amazon("", &options).unwrap();
     for _ in 0..2 {
         assert_eq!(keys.get_credential().await.unwrap().key_id, "id");
@@ -120,7 +120,7 @@ async fn a_profile_with_a_byte_order_mark_can_name_a_web_identity() {
 #[tokio::test]
 async fn temporary_credentials_are_renewed_and_outlast_a_failed_renewal() {
     let server = Server::start().await;
-    let url = format!("http://{}/v1/keys", server.address());
+    let url = format!("http://{}/v1/keys", server.address);
     let keys = amazon("", &Options::default().with("AWS_CONTAINER_CREDENTIALS_FULL_URI", &url));
     let keys = keys.unwrap();
     // The library asks again each time for credentials that have expired.
@@ -142,7 +142,7 @@ async fn the_container_endpoint_and_token_come_from_variables() {
     let server = Server::start().await;
     let directory = tempfile::tempdir().unwrap();
     let options = Options::default()
-        .with("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("http://{}/v1/keys", server.address()))
+        .with("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("http://{}/v1/keys", server.address))
         .with("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &file(&directory, "token", "hush\n"));
     server.page("GET /v1/keys", OF_MACHINE);
     assert_eq!(keys("", &options).await, Ok(three("id", "secret", Some("t"))));
@@ -159,7 +159,7 @@ async fn the_container_endpoint_and_token_come_from_variables() {
 #[tokio::test]
 async fn the_metadata_service_is_queried_only_by_an_operation() {
     let server = Server::start().await;
-    let address = format!("http://{}", server.address());
+    let address = format!("http://{}", server.address);
     let options = Options::default().with("AWS_EC2_METADATA_SERVICE_ENDPOINT", &address);
     let found = amazon("", &options).unwrap();
     assert_eq!(server.seen().0, Vec::<String>::new());
@@ -205,7 +205,7 @@ async fn credentials_that_are_invalid_in_a_header_are_rejected() {
 #[tokio::test]
 async fn google_and_azure_tokens_come_from_the_metadata_service() {
     let server = Server::start().await;
-    let address = server.address().to_string();
+    let address = server.address.to_string();
     let client = Client::new(&Trust::default(), false).unwrap();
     let token = "{\"access_token\":\"t\",\"expires_in\":\"3599\"}";
     server.page("GET /computeMetadata/v1/instance/service-accounts/default/token", token);
@@ -218,14 +218,13 @@ async fn google_and_azure_tokens_come_from_the_metadata_service() {
     assert_eq!(google.get_credential().await.unwrap().bearer, "t");
     let place = Place::parse("az://b").unwrap();
     let azure = AzureKeys::find(&place, &options.with("AZURE_CLIENT_ID", "second")).unwrap();
-    let token = object_store::azure::AzureCredential::BearerToken("t".to_owned());
+    let token = AzureCredential::BearerToken("t".to_owned());
     assert_eq!(*azure.get_credential().await.unwrap(), token);
     assert!(server.seen().0.pop().unwrap().ends_with("&client_id=second"));
 }
 
 #[tokio::test]
 async fn azure_connection_strings_name_the_account_and_its_secret() {
-    use object_store::azure::AzureCredential;
     let find = |text| {
         let options = Options::default().with("AZURE_STORAGE_CONNECTION_STRING", text);
         AzureKeys::find(&Place::parse("az://b").unwrap(), &options).unwrap()
@@ -252,7 +251,7 @@ async fn a_connection_string_for_another_account_is_refused() {
 #[tokio::test]
 async fn a_google_external_account_is_exchanged_for_a_token() {
     let server = Server::start().await;
-    let url = format!("http://{}", server.address());
+    let url = format!("http://{}", server.address);
     server.page("GET /subject", r#"{"value":"a.b-c"}"#);
     server.page("POST /token", r#"{"access_token":"federated","expires_in":3600}"#);
     server.page("POST /sa", r#"{"accessToken":"sa","expireTime":"2100-01-01T00:00:00Z"}"#);
@@ -290,7 +289,6 @@ async fn a_google_external_account_is_exchanged_for_a_token() {
 
 #[tokio::test]
 async fn an_azure_key_that_ends_with_sig_is_not_a_sas_token() {
-    use object_store::azure::AzureCredential;
     let parse = async |text: &str| {
         let options = Options::default().with("AZURE_STORAGE_KEY", text);
         let keys = AzureKeys::find(&Place::parse("az://b").unwrap(), &options).unwrap();
@@ -311,7 +309,7 @@ async fn every_source_retries_transient_failures_only() {
     const ROLES: &str = "GET /latest/meta-data/iam/security-credentials/";
     let check = async |url: &str, variables: &[(&str, &str)], request: &'static str, response| {
         let (server, directory) = (Server::start().await, tempfile::tempdir().unwrap());
-        let host = server.address().to_string();
+        let host = server.address.to_string();
         let token = file(&directory, "token", "a.b-c");
         let account = serde_json::json!({
             "type": "external_account",

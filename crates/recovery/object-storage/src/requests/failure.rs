@@ -4,46 +4,39 @@ use std::{borrow::Cow, error::Error as _};
 
 use http::{HeaderMap, StatusCode, response::Parts};
 use http_body_util::BodyExt as _;
-use hyper::body::Body;
 use object_store::client::{HttpError, HttpErrorKind};
 
-use super::clock::ServerClock;
+use super::{clock::ServerClock, pool::ResponseBody};
 
 /// How much of an error response is read.
 const TEXT_MAX_BYTES: usize = 64 << 10;
 
 /// Why a request failed. It is the innermost source of the library's error.
 #[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) enum Failure {
     /// The server responded with an error.
-    #[error("{0}")]
     Refused(Refusal),
     /// There was no connection.
-    #[error("{0}")]
     Unreached(String),
     /// The TLS handshake failed.
-    #[error("{0}")]
     Certificate(String),
     /// The connection ended too early.
-    #[error("{0}")]
     Cut(String),
     /// The server reported success, but its response cannot be used.
-    #[error("{0}")]
     Invalid(String),
     /// Credentials are not available. The text includes advice.
-    #[error("{0}")]
     Keys(String),
 }
 
-impl Failure {
-    pub(super) fn cut(error: &hyper::Error) -> Failure {
-        let reason = match error.source() {
-            Some(source) => source.to_string(),
-            None => error.to_string(),
-        };
+impl From<hyper::Error> for Failure {
+    fn from(error: hyper::Error) -> Failure {
+        let reason = error.source().unwrap_or(&error);
         Failure::Cut(format!("the connection was interrupted: {reason}"))
     }
+}
 
+impl Failure {
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Failure::Refused(refusal) => is_transient(refusal.status),
@@ -84,11 +77,7 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    pub(super) async fn read<B>(head: &Parts, body: B) -> Refusal
-    where
-        B: Body<Data = bytes::Bytes> + Unpin,
-    {
-        let mut body = body;
+    pub(super) async fn read(head: &Parts, mut body: ResponseBody) -> Refusal {
         let mut text = Vec::new();
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(data) = frame.into_data() else { continue };

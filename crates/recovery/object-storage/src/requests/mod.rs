@@ -4,7 +4,6 @@
 //! Every error response becomes a [`Failure`] here, so that errors are explained in one place. All
 //! responses other than objects have a size limit.
 
-mod body;
 mod clock;
 mod failure;
 mod page;
@@ -149,7 +148,7 @@ impl Client {
         if let Some(clock) = ServerClock::of(&head.headers) {
             *self.inner.clock.lock() = Some(clock);
         }
-        let body = body::ResponseBody::new(body, connection);
+        let body = pool::ResponseBody::new(body, connection);
         if !head.status.is_success() {
             return Err(Failure::Refused(Refusal::read(&head, body).await));
         }

@@ -11,7 +11,7 @@ use http::{HeaderValue, Response, Uri, uri::Scheme};
 use http_body_util::BodyExt as _;
 use http_stack::base::{Connection, Sender};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use object_store::client::HttpRequestBody;
+use object_store::client::{HttpError, HttpErrorKind, HttpRequestBody};
 
 use crate::{progress::Progress, requests::Failure};
 
@@ -49,12 +49,6 @@ pub(super) struct Pool {
 
 /// A connection whose response is still being read.
 pub(super) type Busy = http_stack::base::Busy<Origin>;
-
-impl From<hyper::Error> for Failure {
-    fn from(error: hyper::Error) -> Failure {
-        Failure::cut(&error)
-    }
-}
 
 impl Pool {
     pub(super) fn new(connector: tls::Connector, proxy: Option<tls::Proxy>) -> Pool {
@@ -121,5 +115,52 @@ impl Body for Pieces {
         unread.map_or_else(SizeHint::new, |bytes| {
             SizeHint::with_exact(bytes + self.rest.len() as u64)
         })
+    }
+}
+
+/// The body of a response. It reports progress, and returns its connection to the pool at its end.
+pub(super) struct ResponseBody {
+    body: Incoming,
+    connection: Option<Busy>,
+}
+
+impl ResponseBody {
+    pub(super) fn new(body: Incoming, connection: Busy) -> ResponseBody {
+        let mut response = ResponseBody { body, connection: Some(connection) };
+        response.release_at_end(false);
+        response
+    }
+
+    fn release_at_end(&mut self, has_ended: bool) {
+        if (has_ended || self.body.is_end_stream())
+            && let Some(connection) = self.connection.take()
+        {
+            connection.release();
+        }
+    }
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = HttpError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
+        let failed = |error| HttpError::new(HttpErrorKind::Interrupted, Failure::from(error));
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx)).transpose().map_err(failed)?;
+        Progress::current().report();
+        self.release_at_end(frame.is_none());
+        Poll::Ready(frame.map(Ok))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    /// Hides the announced size, because readers would allocate whatever a server claims.
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::default()
     }
 }

@@ -59,9 +59,7 @@ async fn large_objects_appear_only_when_complete() {
     assert_eq!(writer.finish().await.unwrap(), Put::Created);
     assert_eq!(bucket.get("v1/db").await.unwrap(), data);
 
-    let mut second = bucket.write("v1/db").await;
-    second.write(&data[1..]).await.unwrap();
-    assert_eq!(second.finish().await.unwrap(), Put::Exists);
+    assert_eq!(upload(&bucket, "v1/db", &data[1..]).await, Put::Exists);
     assert_eq!(bucket.get("v1/db").await.unwrap(), data);
 
     let mut dropped = bucket.write("v1/other").await;
@@ -113,9 +111,7 @@ async fn invalid_names_and_unusable_directories_are_errors() {
 async fn files_and_directories_are_private_to_their_owner() {
     let (directory, bucket) = directory();
     bucket.put("v1/small", Bytes::from("a")).await.unwrap();
-    let mut writer = bucket.write("v1/base/large").await;
-    writer.write(&pattern(6 << 20)).await.unwrap();
-    writer.finish().await.unwrap();
+    upload(&bucket, "v1/base/large", &pattern(6 << 20)).await;
     let mode =
         |name| fs::metadata(directory.path().join("in/side").join(name)).unwrap().mode() & 0o777;
     assert_eq!(["", "v1", "v1/base"].map(mode), [0o700; 3]);

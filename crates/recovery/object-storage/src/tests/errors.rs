@@ -5,51 +5,33 @@ use crate::Kind;
 
 #[tokio::test]
 async fn errors_name_the_operation_the_object_and_a_remedy() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
-    let error_response = Fault::Error;
+    let (server, bucket) = served_bucket().await;
     let cases = [
         (
-            error_response(403, "InvalidAccessKeyId", "no"),
+            403,
+            "InvalidAccessKeyId",
+            "no",
             Kind::Keys,
             "check the access key ID and secret access key",
         ),
+        (403, "SignatureDoesNotMatch", "no", Kind::Keys, "the credentials are invalid"),
+        (400, "ExpiredToken", "old", Kind::Keys, "the credentials have expired"),
+        (403, "AccessDenied", "no", Kind::Denied, "grant the credentials permission to read"),
+        (404, "NoSuchBucket", "none", Kind::NoBucket, "bucket b does not exist; create it"),
+        (404, "NoSuchKey", "none", Kind::NotFound, "the object does not exist"),
+        (403, "RequestTimeTooSkewed", "no", Kind::Clock, "keep it synchronized with NTP"),
+        (301, "PermanentRedirect", "no", Kind::Settings, "check region= and endpoint="),
+        (507, "QuotaExceeded", "full", Kind::Full, "the object storage is full"),
         (
-            error_response(403, "SignatureDoesNotMatch", "no"),
-            Kind::Keys,
-            "the credentials are invalid",
-        ),
-        (error_response(400, "ExpiredToken", "old"), Kind::Keys, "the credentials have expired"),
-        (
-            error_response(403, "AccessDenied", "no"),
-            Kind::Denied,
-            "grant the credentials permission to read",
-        ),
-        (
-            error_response(404, "NoSuchBucket", "none"),
-            Kind::NoBucket,
-            "bucket b does not exist; create it",
-        ),
-        (error_response(404, "NoSuchKey", "none"), Kind::NotFound, "the object does not exist"),
-        (
-            error_response(403, "RequestTimeTooSkewed", "no"),
-            Kind::Clock,
-            "keep it synchronized with NTP",
-        ),
-        (
-            error_response(301, "PermanentRedirect", "no"),
-            Kind::Settings,
-            "check region= and endpoint=",
-        ),
-        (error_response(507, "QuotaExceeded", "full"), Kind::Full, "the object storage is full"),
-        (
-            error_response(418, "Teapot", "tea"),
+            418,
+            "Teapot",
+            "tea",
             Kind::Other,
             "the server rejected the request (418 I'm a teapot, Teapot",
         ),
     ];
-    for (fault, kind, text) in cases {
-        server.fail("GET", fault);
+    for (status, code, message, kind, text) in cases {
+        server.fail("GET", Fault::Error(status, code, message));
         let error = bucket.get("v1/x").await.unwrap_err();
         assert_eq!(error.kind, kind, "{error}");
         let error = error.to_string();
@@ -60,8 +42,7 @@ async fn errors_name_the_operation_the_object_and_a_remedy() {
 
 #[tokio::test]
 async fn a_busy_server_is_retried_and_then_reported() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     for _ in 0..5 {
         server.fail("GET", Fault::Error(503, "SlowDown", "Please reduce your request rate."));
     }
@@ -102,7 +83,7 @@ async fn a_refused_connection_is_reported() {
 #[tokio::test]
 async fn a_server_without_tls_is_reported() {
     let server = Server::start().await;
-    let url = format!("s3://b?endpoint=https://{}", server.address());
+    let url = format!("s3://b?endpoint=https://{}", server.address);
     let bucket = Bucket::open(&url, &options()).unwrap();
     let error = bucket.list("").await.unwrap_err();
     assert!(error.to_string().contains("set endpoint=http://"), "{error}");
@@ -110,8 +91,7 @@ async fn a_server_without_tls_is_reported() {
 
 #[tokio::test]
 async fn repeatedly_interrupted_connections_are_reported() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     for _ in 0..5 {
         server.fail("GET", Fault::CutBefore);
     }
@@ -123,8 +103,7 @@ async fn repeatedly_interrupted_connections_are_reported() {
 
 #[tokio::test]
 async fn malformed_responses_are_errors() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     for page in ["", "<html>", "<html></html>", "\u{0}"] {
         server.page("GET /b", page);
         assert!(bucket.list("").await.is_err(), "{page}");
@@ -133,8 +112,7 @@ async fn malformed_responses_are_errors() {
 
 #[tokio::test]
 async fn a_listing_that_is_not_found_is_not_empty() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     for _ in 0..2 {
         server.fail("GET", Fault::Error(404, "NoSuchKey", "none"));
     }
@@ -148,7 +126,7 @@ async fn a_listing_that_is_not_found_is_not_empty() {
 async fn errors_inside_an_azure_batch_are_recognized() {
     let server = Server::start().await;
     let connection =
-        format!("AccountName=a;AccountKey=a2V5;BlobEndpoint=http://{}/a", server.address());
+        format!("AccountName=a;AccountKey=a2V5;BlobEndpoint=http://{}/a", server.address);
     let options = Options::default().with("AZURE_STORAGE_CONNECTION_STRING", &connection);
     let bucket = Bucket::open("az://b", &options).unwrap();
     let delete = async |status: &str, code: &str| {

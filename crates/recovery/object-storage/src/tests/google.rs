@@ -9,15 +9,13 @@ async fn all_operations_work_with_a_service_account() {
     let server = Server::start().await;
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/testdata/service_account.json");
     let options = Options::default().with("GOOGLE_APPLICATION_CREDENTIALS", file);
-    let url = format!("gs://b/etcd?endpoint=http://{}", server.address());
+    let url = format!("gs://b/etcd?endpoint=http://{}", server.address);
     let bucket = Bucket::open(&url, &options).unwrap();
     assert_eq!(bucket.put("a", Bytes::from("a")).await.unwrap(), Put::Created);
     assert_eq!(bucket.put("a", Bytes::from("b")).await.unwrap(), Put::Exists);
     assert_eq!(bucket.get("a").await.unwrap(), "a");
     for end in [Put::Created, Put::Exists] {
-        let mut writer = bucket.write("db").await;
-        writer.write(&pattern(6 << 20)).await.unwrap();
-        assert_eq!(writer.finish().await.unwrap(), end);
+        assert_eq!(upload(&bucket, "db", &pattern(6 << 20)).await, end);
     }
     assert_eq!(names(&bucket.list("").await.unwrap()), ["a", "db"]);
     bucket.delete(&["a".to_owned()]).await.unwrap();

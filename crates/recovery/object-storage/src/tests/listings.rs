@@ -8,7 +8,7 @@ const SCHEMES: [&str; 3] = ["s3", "gs", "az"];
 
 fn open(server: &Server, scheme: &str) -> Bucket {
     let account = if scheme == "az" { "&account=a" } else { "" };
-    let address = server.address();
+    let address = server.address;
     let url = format!("{scheme}://b/p?endpoint=http://{address}&credentials=anonymous{account}");
     Bucket::open(&url, &Options::default()).expect("the URL is valid")
 }

@@ -22,8 +22,22 @@ pub(crate) fn options() -> Options {
 
 /// Opens a bucket on the test server. `settings` is appended to the URL.
 fn bucket(server: &Server, settings: &str) -> Bucket {
-    let url = format!("s3://b/etcd?endpoint=http://{}{settings}", server.address());
+    let url = format!("s3://b/etcd?endpoint=http://{}{settings}", server.address);
     Bucket::open(&url, &options()).expect("the URL is valid")
+}
+
+/// Starts a test server, and opens a bucket on it.
+async fn served_bucket() -> (Server, Bucket) {
+    let server = Server::start().await;
+    let bucket = bucket(&server, "");
+    (server, bucket)
+}
+
+/// Writes a large object through a [`crate::Writer`].
+async fn upload(bucket: &Bucket, name: &str, data: &[u8]) -> crate::Put {
+    let mut writer = bucket.write(name).await;
+    writer.write(data).await.unwrap();
+    writer.finish().await.unwrap()
 }
 
 fn names(objects: &[crate::Object]) -> Vec<&str> {

@@ -5,8 +5,7 @@ use crate::{Deleted, Kind, Put};
 
 #[tokio::test]
 async fn objects_are_written_once_and_read_listed_deleted() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (_server, bucket) = served_bucket().await;
     for name in ["v1/b/2", "v1/a", "v1/b/1", "v1/c/1", "v1/c/2"] {
         assert_eq!(bucket.put(name, Bytes::from(name)).await.unwrap(), Put::Created);
     }
@@ -22,8 +21,7 @@ async fn objects_are_written_once_and_read_listed_deleted() {
 
 #[tokio::test]
 async fn a_retry_after_a_lost_response_counts_as_created() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     for fault in [Fault::CutAfter, Fault::CutBefore, Fault::Error(503, "SlowDown", "slower")] {
         server.fail("PUT", fault.clone());
         let name = format!("{fault:?}").replace(['(', ')', '"', ',', ' '], "");
@@ -34,8 +32,7 @@ async fn a_retry_after_a_lost_response_counts_as_created() {
 
 #[tokio::test]
 async fn a_conflict_without_an_existing_object_is_retried() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     server.fail("PUT", Fault::Error(409, "ConditionalRequestConflict", "others write"));
     assert_eq!(bucket.put("a", Bytes::from("a")).await.unwrap(), Put::Created);
     server.fail("PUT", Fault::Error(409, "ConditionalRequestConflict", "others write"));
@@ -44,22 +41,18 @@ async fn a_conflict_without_an_existing_object_is_retried() {
 
 #[tokio::test]
 async fn a_server_without_conditional_writes_works() {
-    let server = Server::start().await;
-    server.forget_conditions();
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
+    server.state.lock().rejects_conditions = true;
     assert_eq!(bucket.put("a", Bytes::from("a")).await.unwrap(), Put::Created);
     assert_eq!(bucket.put("a", Bytes::from("b")).await.unwrap(), Put::Exists);
-    let mut writer = bucket.write("large").await;
-    writer.write(&pattern(6 << 20)).await.unwrap();
-    assert_eq!(writer.finish().await.unwrap(), Put::Created);
+    assert_eq!(upload(&bucket, "large", &pattern(6 << 20)).await, Put::Created);
     assert_eq!(bucket.get("a").await.unwrap(), "a");
 }
 
 #[tokio::test]
 async fn a_server_that_ignores_conditions_is_detected() {
-    let server = Server::start().await;
-    server.ignore_conditions();
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
+    server.state.lock().ignores_conditions = true;
     assert_eq!(bucket.put("a", Bytes::from("a")).await.unwrap(), Put::Created);
     assert_eq!(bucket.put("a", Bytes::from("b")).await.unwrap(), Put::Exists);
     assert_eq!(bucket.put("a", Bytes::from("a")).await.unwrap(), Put::Created);
@@ -68,8 +61,7 @@ async fn a_server_that_ignores_conditions_is_detected() {
 
 #[tokio::test]
 async fn large_objects_are_uploaded_in_parts_and_appear_atomically() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     let data = pattern((11 << 20) + 7);
     server.fail("PUT", Fault::Error(500, "InternalError", "sorry"));
     server.fail("POST /b/etcd/db?uploadId", Fault::CutAfter);
@@ -81,9 +73,7 @@ async fn large_objects_are_uploaded_in_parts_and_appear_atomically() {
     assert_eq!(writer.finish().await.unwrap(), Put::Created);
     assert!(bucket.get("db").await.unwrap() == data);
 
-    let mut second = bucket.write("db").await;
-    second.write(&data[1..]).await.unwrap();
-    assert_eq!(second.finish().await.unwrap(), Put::Exists);
+    assert_eq!(upload(&bucket, "db", &data[1..]).await, Put::Exists);
     assert!(bucket.get("db").await.unwrap() == data);
     // The parts of the rejected upload are deleted.
     while server.seen().1 > 0 {
@@ -93,8 +83,7 @@ async fn large_objects_are_uploaded_in_parts_and_appear_atomically() {
 
 #[tokio::test]
 async fn an_interrupted_download_is_resumed() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     server.put("etcd/a", pattern(1 << 20));
     server.fail("GET", Fault::CutBody(700_000));
     let mut all = Vec::new();
@@ -107,8 +96,7 @@ async fn an_interrupted_download_is_resumed() {
 
 #[tokio::test]
 async fn locked_objects_are_reported_separately() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     let text = "Access Denied because object protected by object lock.";
     server.fail("DELETE /b/etcd/a", Fault::Error(403, "AccessDenied", text));
     let names = ["a".to_owned(), "b".to_owned()];
@@ -120,11 +108,10 @@ async fn locked_objects_are_reported_separately() {
 
 #[tokio::test]
 async fn uploads_carry_checksums_once_object_lock_demands_them() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     // Until now, the server rejects checksums.
     assert_eq!(bucket.put("a", Bytes::from("a")).await.unwrap(), Put::Created);
-    server.require_checksums();
+    server.state.lock().requires_checksums = true;
     assert_eq!(bucket.put("b", Bytes::from("b")).await.unwrap(), Put::Created);
     assert_eq!(bucket.put("b", Bytes::from("other")).await.unwrap(), Put::Exists);
     let before = server.seen().0.len();
@@ -134,13 +121,10 @@ async fn uploads_carry_checksums_once_object_lock_demands_them() {
 
 #[tokio::test]
 async fn a_first_upload_in_parts_starts_again_with_checksums() {
-    let server = Server::start().await;
-    server.require_checksums();
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
+    server.state.lock().requires_checksums = true;
     let data = pattern(6 << 20);
-    let mut writer = bucket.write("db").await;
-    writer.write(&data).await.unwrap();
-    assert_eq!(writer.finish().await.unwrap(), Put::Created);
+    assert_eq!(upload(&bucket, "db", &data).await, Put::Created);
     assert!(bucket.get("db").await.unwrap() == data);
     // The upload without checksums is aborted.
     while server.seen().1 > 0 {
@@ -150,8 +134,7 @@ async fn a_first_upload_in_parts_starts_again_with_checksums() {
 
 #[tokio::test]
 async fn an_unrelated_rejection_does_not_turn_checksums_on() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     server.fail("PUT", Fault::Error(400, "InvalidRequest", "the real reason"));
     let error = bucket.put("a", Bytes::from("a")).await.unwrap_err();
     assert!(error.to_string().contains("the real reason"), "{error}");
@@ -160,8 +143,7 @@ async fn an_unrelated_rejection_does_not_turn_checksums_on() {
 
 #[tokio::test]
 async fn an_upload_with_a_failed_part_cannot_be_finished() {
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     server.fail("PUT", Fault::Error(403, "AccessDenied", "no"));
     let mut writer = bucket.write("db").await;
     assert_eq!(writer.write(&pattern(6 << 20)).await.unwrap_err().kind, Kind::Denied);
@@ -172,8 +154,7 @@ async fn an_upload_with_a_failed_part_cannot_be_finished() {
 #[tokio::test]
 async fn the_servers_clock_is_read_from_its_responses() {
     const DATE_MS: u64 = 1_000_000_000_000;
-    let server = Server::start().await;
-    let bucket = bucket(&server, "");
+    let (server, bucket) = served_bucket().await;
     assert_eq!((bucket.server_time_ms(), bucket.clock_ahead_ms()), (None, None));
     server.fail("GET", Fault::Date("Sun, 09 Sep 2001 01:46:40 GMT"));
     let local = || chrono::Utc::now().timestamp_millis() - DATE_MS as i64 - 500;

@@ -52,17 +52,18 @@ pub(crate) enum Fault {
 }
 
 #[derive(Default)]
-struct State {
+pub(crate) struct State {
     objects: BTreeMap<String, Stored>,
     uploads: HashMap<String, Upload>,
     faults: VecDeque<(&'static str, Fault)>,
     requests: Vec<String>,
-    knows_no_conditions: bool,
-    ignores_conditions: bool,
-    omits_etags: bool,
+    /// Whether conditional writes are rejected with status 501.
+    pub(crate) rejects_conditions: bool,
+    pub(crate) ignores_conditions: bool,
+    pub(crate) omits_etags: bool,
     /// Whether uploads need checksums, as on Amazon S3 with a default Object Lock retention. Otherwise they
     /// are rejected, as by some compatible servers.
-    requires_checksums: bool,
+    pub(crate) requires_checksums: bool,
     last: Option<(http::request::Parts, Bytes)>,
     /// Fixed responses, by the prefix of the request line.
     pages: HashMap<String, String>,
@@ -84,8 +85,8 @@ struct Upload {
 
 /// The server, which stops when it is dropped.
 pub(crate) struct Server {
-    address: SocketAddr,
-    state: Arc<Mutex<State>>,
+    pub(crate) address: SocketAddr,
+    pub(crate) state: Arc<Mutex<State>>,
     _tasks: JoinSet<()>,
 }
 
@@ -110,31 +111,9 @@ impl Server {
         Server { address, state, _tasks: tasks }
     }
 
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.address
-    }
-
     /// Injects a fault into the next request whose line starts with `begin`, such as `PUT /b/x`.
     pub(crate) fn fail(&self, begin: &'static str, fault: Fault) {
         self.state.lock().faults.push_back((begin, fault));
-    }
-
-    /// Makes the server reject conditional writes with status 501.
-    pub(crate) fn forget_conditions(&self) {
-        self.state.lock().knows_no_conditions = true;
-    }
-
-    pub(crate) fn ignore_conditions(&self) {
-        self.state.lock().ignores_conditions = true;
-    }
-
-    pub(crate) fn omit_etags(&self) {
-        self.state.lock().omits_etags = true;
-    }
-
-    /// Gives the bucket a default Object Lock retention.
-    pub(crate) fn require_checksums(&self) {
-        self.state.lock().requires_checksums = true;
     }
 
     pub(crate) fn last_header(&self, name: &str) -> Option<String> {
@@ -162,9 +141,9 @@ impl Server {
     }
 }
 
-type Served = Result<Response<BoxBody<Bytes, Infallible>>, io::Error>;
+type Reply = Response<BoxBody<Bytes, Infallible>>;
 
-async fn respond(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Served {
+async fn respond(state: Arc<Mutex<State>>, request: Request<Incoming>) -> io::Result<Reply> {
     let (head, mut incoming) = request.into_parts();
     let line = format!("{} {}", head.method, head.uri);
     let fault = {
@@ -185,10 +164,8 @@ async fn respond(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Served
     state.lock().last = Some((head.clone(), body.clone()));
     let cut = || io::Error::other("cut");
     match fault {
-        Some(Fault::Error(status, code, message)) => {
-            return Ok(refuse(status, code, message).map(BoxBody::new));
-        }
-        Some(Fault::Text(text)) => return Ok(reply(200, text).map(BoxBody::new)),
+        Some(Fault::Error(status, code, message)) => return Ok(refuse(status, code, message)),
+        Some(Fault::Text(text)) => return Ok(reply(200, text)),
         Some(Fault::Hang) => std::future::pending().await,
         Some(Fault::CutBefore) => return Err(cut()),
         Some(Fault::CutLate(time)) => {
@@ -197,61 +174,50 @@ async fn respond(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Served
         }
         Some(Fault::SlowText(time, text)) => {
             skip(time).await;
-            return Ok(reply(200, text).map(BoxBody::new));
+            return Ok(reply(200, text));
         }
         Some(Fault::WebPage) => {
-            let mut page = reply(200, "<html><body>Sign in</body></html>");
-            page.headers_mut().insert("content-type", http::HeaderValue::from_static("text/html"));
-            return Ok(page.map(BoxBody::new));
+            let page = reply(200, "<html><body>Sign in</body></html>");
+            return Ok(with_header(page, "content-type", "text/html"));
         }
         _ => {}
     }
     let response = state.lock().serve(&line, &head, body);
     match fault {
         Some(Fault::CutAfter) => Err(cut()),
-        Some(Fault::Date(date)) => {
-            let (mut head, body) = response.into_parts();
-            head.headers.insert("date", http::HeaderValue::from_static(date));
-            Ok(Response::from_parts(head, body.boxed()))
-        }
-        Some(Fault::CutBody(bytes)) => {
+        Some(Fault::Date(date)) => Ok(with_header(response, "date", date)),
+        Some(Fault::CutBody(bytes) | Fault::StallBody(bytes)) => {
             let (mut head, body) = response.into_parts();
             let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
             head.headers.insert("content-length", body.len().into());
-            // The mapping hides the body's length, which hyper would otherwise compare with the header.
-            let short = Full::new(body.slice(..bytes)).map_frame(|frame| frame);
-            Ok(Response::from_parts(head, short.boxed()))
+            let start = body.slice(..bytes);
+            let body = if let Some(Fault::CutBody(_)) = fault {
+                // The mapping hides the body's length, which hyper would otherwise compare with the header.
+                Full::new(start).map_frame(|frame| frame).boxed()
+            } else {
+                BoxBody::new(StreamBody::new(
+                    stream::iter([Ok(Frame::data(start))]).chain(stream::pending()),
+                ))
+            };
+            Ok(Response::from_parts(head, body))
         }
-        Some(Fault::StallBody(bytes)) => {
-            let (mut head, body) = response.into_parts();
-            let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
-            head.headers.insert("content-length", body.len().into());
-            let frames =
-                stream::iter([Ok(Frame::data(body.slice(..bytes)))]).chain(stream::pending());
-            Ok(Response::from_parts(head, BoxBody::new(StreamBody::new(frames))))
-        }
-        _ => Ok(response.map(BoxBody::new)),
+        _ => Ok(response),
     }
 }
 
-fn refuse(status: u16, code: &str, message: &str) -> Response<Full<Bytes>> {
+fn refuse(status: u16, code: &str, message: &str) -> Reply {
     let text = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
     reply(status, text)
 }
 
-fn reply(status: u16, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(body.into()));
+fn reply(status: u16, body: impl Into<Bytes>) -> Reply {
+    let mut response = Response::new(Full::new(body.into()).boxed());
     *response.status_mut() = StatusCode::from_u16(status).expect("a status");
     response
 }
 
 impl State {
-    fn serve(
-        &mut self,
-        line: &str,
-        head: &http::request::Parts,
-        body: Bytes,
-    ) -> Response<Full<Bytes>> {
+    fn serve(&mut self, line: &str, head: &http::request::Parts, body: Bytes) -> Reply {
         if let Some(page) = self.pages.iter().find(|(begin, _)| line.starts_with(begin.as_str())) {
             return reply(200, page.1.clone());
         }
@@ -270,7 +236,7 @@ impl State {
             query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
         let of_google = header("x-goog-if-generation-match") == Some("0");
         let only_new = of_google || header("if-none-match").is_some();
-        if only_new && self.knows_no_conditions {
+        if only_new && self.rejects_conditions {
             return refuse(501, "NotImplemented", "A header you provided is not implemented");
         }
         let checksum = header("x-amz-checksum-sha256");
@@ -314,7 +280,7 @@ impl State {
             (&Method::PUT, Some(id)) => {
                 let number = query["partNumber"].parse().expect("a number");
                 self.uploads.get_mut(*id).expect("it is there").parts.insert(number, body);
-                etag(reply(200, ""))
+                with_header(reply(200, ""), "etag", "\"e\"")
             }
             (&Method::DELETE, Some(id)) => {
                 self.uploads.remove(*id);
@@ -332,7 +298,7 @@ impl State {
             (&Method::PUT, None) if taken => refuse(412, "PreconditionFailed", "it exists"),
             (&Method::PUT, None) => {
                 self.objects.insert(name.to_owned(), Stored { data: body, mark });
-                etag(reply(200, ""))
+                with_header(reply(200, ""), "etag", "\"e\"")
             }
             (&Method::DELETE, None) => {
                 self.objects.remove(name);
@@ -343,7 +309,7 @@ impl State {
     }
 
     /// Lists two names per page.
-    fn list(&self, query: &HashMap<&str, &str>) -> Response<Full<Bytes>> {
+    fn list(&self, query: &HashMap<&str, &str>) -> Reply {
         let prefix = query.get("prefix").copied().unwrap_or_default().replace("%2F", "/");
         let after = query.get("continuation-token").or(query.get("start-after"));
         let after = after.copied().unwrap_or_default().replace("%2F", "/");
@@ -368,33 +334,28 @@ impl State {
     }
 }
 
-fn etag(mut response: Response<Full<Bytes>>) -> Response<Full<Bytes>> {
-    response.headers_mut().insert("etag", http::HeaderValue::from_static("\"e\""));
+fn with_header(mut response: Reply, name: &'static str, value: &str) -> Reply {
+    response.headers_mut().insert(name, value.parse().expect("a value of a header"));
     response
 }
 
-fn serve_object(stored: &Stored, range: Option<&str>, has_etag: bool) -> Response<Full<Bytes>> {
+fn serve_object(stored: &Stored, range: Option<&str>, has_etag: bool) -> Reply {
     let all = stored.data.len();
     let from: Option<usize> =
         range.and_then(|range| range.strip_prefix("bytes=")?.split('-').next()?.parse().ok());
     let mut response = match from {
         None => reply(200, stored.data.clone()),
         Some(from) => {
-            let mut response = reply(206, stored.data.slice(from..));
             let range = format!("bytes {from}-{}/{all}", all - 1);
-            let range = range.parse().expect("a value of a header");
-            response.headers_mut().insert("content-range", range);
-            response
+            with_header(reply(206, stored.data.slice(from..)), "content-range", &range)
         }
     };
-    let mark: http::HeaderValue = stored.mark.parse().expect("a value of a header");
-    response.headers_mut().insert("x-amz-meta-oxetcdupload", mark.clone());
-    response.headers_mut().insert("x-goog-meta-oxetcdupload", mark);
-    let modified = http::HeaderValue::from_static("Wed, 23 Dec 2026 10:00:00 GMT");
-    response.headers_mut().insert("last-modified", modified);
+    response = with_header(response, "x-amz-meta-oxetcdupload", &stored.mark);
+    response = with_header(response, "x-goog-meta-oxetcdupload", &stored.mark);
+    response = with_header(response, "last-modified", "Wed, 23 Dec 2026 10:00:00 GMT");
     if has_etag {
         let etag = format!("\"{}\"", BASE64.encode(digest(&SHA256, &stored.data)));
-        response.headers_mut().insert("etag", etag.parse().expect("a value of a header"));
+        response = with_header(response, "etag", &etag);
     }
     response
 }

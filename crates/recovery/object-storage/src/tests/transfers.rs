@@ -98,7 +98,7 @@ async fn two_versions_of_an_object_are_never_joined() {
 #[tokio::test]
 async fn a_download_without_an_etag_is_not_resumed() {
     let server = Server::start().await;
-    server.omit_etags();
+    server.state.lock().omits_etags = true;
     let (mut reader, _) = download(&server, Fault::CutBody(1000)).await;
     assert_eq!(reader.chunk().await.unwrap_err().kind, Kind::Unreachable);
     assert_eq!(server.seen().0.len(), 1);

@@ -1,6 +1,6 @@
 //! The options of the subcommands that start their own servers.
 
-use super::{load::ValueArgs, value::duration};
+use super::{duration, load::ValueArgs};
 use clap::Args;
 use std::{path::PathBuf, time::Duration};
 

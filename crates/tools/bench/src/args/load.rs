@@ -1,9 +1,9 @@
 //! The options of the load commands.
 
-use super::value::{User, duration, positive, size, user};
+use super::{User, duration, positive, size, user};
 use crate::{
     grpc::Endpoint,
-    load::{KeyPicker, KeySpace, Limit, Order, Pods, Values},
+    load::{KeyPicker, KeySpace, Limit, Order, Pods, Source, Values},
 };
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
@@ -215,12 +215,9 @@ pub(crate) struct PutArgs {
 }
 
 impl PutArgs {
-    pub(crate) fn picker(&self) -> KeyPicker {
-        self.keys.picker(self.load.seed)
-    }
-
-    pub(crate) fn values(&self) -> Values {
-        self.values.values(self.load.seed)
+    pub(crate) fn source(&self) -> Result<Source> {
+        let (space, seed) = (self.keys.space()?, self.load.seed);
+        Ok(Source { space, picker: self.keys.picker(seed), values: self.values.values(seed) })
     }
 }
 
@@ -378,4 +375,23 @@ pub(crate) struct LeaseArgs {
     /// Lease TTL in seconds.
     #[arg(long, default_value_t = 60)]
     pub(crate) ttl: i64,
+}
+
+/// Options of `kubernetes`, which is always an open loop.
+#[derive(Args, Clone, Debug)]
+#[command(
+    mut_arg("rate", |arg| arg.default_value("500")),
+    mut_arg("clients", |arg| arg.default_value("300")),
+    mut_arg("connections", |arg| arg.default_value("3"))
+)]
+pub(crate) struct KubernetesArgs {
+    #[command(flatten)]
+    pub(crate) load: LoadArgs,
+    /// Number of pods to create before measuring; the other objects are created in proportion.
+    #[arg(long, default_value_t = 3000)]
+    pub(crate) initial_pods: u64,
+    /// How often to compact the history of all keys in the cluster, which cannot be undone. The
+    /// default is never.
+    #[arg(long, default_value = "0", value_parser = duration)]
+    pub(crate) compact_interval: Duration,
 }

@@ -3,13 +3,11 @@
 //! Flags follow etcd's `benchmark` tool. Where a name differs, that tool's spelling is an alias.
 
 pub(crate) mod compare;
-pub(crate) mod kubernetes;
 pub(crate) mod load;
-pub(crate) mod mvcc;
-pub(crate) mod page;
-mod value;
 
-use clap::{Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
+use load::{KeyArgs, ValueArgs};
+use std::{path::PathBuf, time::Duration};
 
 /// Benchmark etcd and oxetcd.
 #[derive(Debug, Parser)]
@@ -28,7 +26,7 @@ pub(crate) enum Command {
     Verb(Box<Verb>),
     /// Benchmark the storage engine in this process, without the network or the WAL.
     #[command(subcommand)]
-    Mvcc(mvcc::MvccCommand),
+    Mvcc(MvccCommand),
     /// Start a server and measure its memory usage while it is idle.
     Idle(compare::IdleArgs),
     /// Fill a server with keys, kill it, and measure the time from restart to the first
@@ -45,10 +43,10 @@ pub(crate) enum Command {
     Isolation(compare::IsolationArgs),
     /// Draw SVG charts from JSON reports and comparisons.
     #[command(hide = true)]
-    Plot(page::PlotArgs),
+    Plot(PlotArgs),
     /// Generate the tables of the performance page from JSON comparisons.
     #[command(hide = true)]
-    Page(page::PageArgs),
+    Page(PageArgs),
 }
 
 /// A load on a running server.
@@ -56,7 +54,7 @@ pub(crate) enum Command {
 pub(crate) enum Verb {
     /// Benchmark the requests and watchers of a Kubernetes control plane, at a fixed rate. This
     /// replaces all keys under /oxetcd-bench/kubernetes/, and leaves its own keys there.
-    Kubernetes(kubernetes::KubernetesArgs),
+    Kubernetes(load::KubernetesArgs),
     /// Benchmark puts.
     Put(load::PutArgs),
     /// Benchmark reads of a single key or a range of keys.
@@ -132,6 +130,107 @@ impl Verb {
             Self::LeaseGrant(args) | Self::LeaseKeepalive(args) => &mut args.load,
         }
     }
+}
+
+/// Parses a duration such as `10s`, `500ms` or `1h30m`, or a number of seconds.
+fn duration(text: &str) -> Result<Duration, String> {
+    match text.parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string()),
+        Err(_) => go_text::duration::parse(text),
+    }
+}
+
+/// Parses a size such as `256` or `4KiB`.
+fn size(text: &str) -> Result<usize, String> {
+    usize::try_from(go_text::size::parse(text)?).map_err(|error| error.to_string())
+}
+
+/// Parses `name:password`.
+fn user(text: &str) -> Result<User, String> {
+    match text.split_once(':') {
+        Some((name, password)) if !name.is_empty() => {
+            Ok(User { name: name.to_owned(), password: password.to_owned() })
+        }
+        _ => Err("expected name:password".into()),
+    }
+}
+
+/// The credentials of `--user`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct User {
+    pub(crate) name: String,
+    pub(crate) password: String,
+}
+
+fn positive(text: &str) -> Result<f64, String> {
+    match text.parse::<f64>() {
+        Ok(number) if number > 0.0 && number.is_finite() => Ok(number),
+        _ => Err(format!("{text:?} is not a positive number")),
+    }
+}
+
+/// Options of `plot`.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct PlotArgs {
+    /// JSON files written by a benchmark or by `compare`.
+    #[arg(required = true)]
+    pub(crate) files: Vec<PathBuf>,
+    /// Output directory for the charts.
+    #[arg(long, default_value = ".")]
+    pub(crate) dir: PathBuf,
+}
+
+/// Options of `page`.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct PageArgs {
+    /// JSON files written by `compare`; their workloads are combined on one page.
+    #[arg(required = true)]
+    pub(crate) files: Vec<PathBuf>,
+    /// Markdown file to update; text outside its generated section is preserved. With -, the tables
+    /// are printed instead.
+    #[arg(long, default_value = "docs/reference/performance.md")]
+    pub(crate) out: PathBuf,
+    /// File for the bar chart [default: next to the Markdown file].
+    #[arg(long)]
+    pub(crate) chart: Option<PathBuf>,
+}
+
+/// The operation to benchmark.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum MvccCommand {
+    /// Benchmark puts.
+    Put(MvccArgs),
+    /// Write keys, then benchmark deleting them.
+    Delete(MvccArgs),
+    /// Write keys, then benchmark reading them.
+    Range(MvccArgs),
+}
+
+/// Options of all `mvcc` subcommands.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct MvccArgs {
+    #[command(flatten)]
+    pub(crate) keys: KeyArgs,
+    #[command(flatten)]
+    pub(crate) values: ValueArgs,
+    /// Total number of operations.
+    #[arg(long, default_value_t = 100_000)]
+    pub(crate) total: u64,
+    /// Number of operations per transaction.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) txn_ops: u64,
+    /// Number of operations between backend commits.
+    #[arg(long, default_value_t = 10_000)]
+    pub(crate) batch_limit: u64,
+    /// Directory for the backend; commit times are meaningful only on a real disk.
+    #[arg(long, default_value = "/var/tmp")]
+    pub(crate) dir: PathBuf,
+    /// Random seed for keys and values.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) seed: u64,
+    /// Write the results as JSON to this file; - prints JSON to standard output instead of text.
+    #[arg(long)]
+    pub(crate) json: Option<PathBuf>,
 }
 
 #[cfg(test)]

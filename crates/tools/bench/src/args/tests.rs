@@ -1,6 +1,6 @@
 //! Tests the parsing of the command line.
 
-use super::{value::duration, *};
+use super::*;
 use crate::{
     args::load::{Background, Consistency},
     load::Limit,

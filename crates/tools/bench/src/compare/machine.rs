@@ -1,6 +1,17 @@
-//! Describes the machine that a comparison ran on.
+//! Describes the machine that a comparison runs on, and waits for it to become idle. Other processes
+//! are the largest source of error in a comparison.
 
-use std::{fs, path::Path};
+use crate::probe::procfs;
+use std::{
+    fs,
+    path::Path,
+    time::{Duration, Instant},
+};
+use tokio::time::sleep;
+
+/// The machine counts as idle if fewer cores than this are busy during one sample.
+const QUIET_CORES: f64 = 0.15;
+const SAMPLE: Duration = Duration::from_millis(500);
 
 /// Returns the CPU, the memory, the kernel and the file system of `dir`, omitting any that cannot
 /// be read.
@@ -31,6 +42,28 @@ fn file_system(dir: &Path) -> Option<String> {
     mounts.max_by_key(|(len, _)| *len).map(|(_, kind)| kind)
 }
 
+/// Waits until the machine is idle. Returns `false` if it is still busy after `max_wait`.
+pub(crate) async fn await_quiet(max_wait: Duration) -> bool {
+    wait_for(is_quiet, max_wait).await
+}
+
+async fn wait_for(condition: impl AsyncFn() -> bool, max_wait: Duration) -> bool {
+    let begun = Instant::now();
+    while begun.elapsed() < max_wait {
+        if condition().await {
+            return true;
+        }
+    }
+    max_wait.is_zero()
+}
+
+async fn is_quiet() -> bool {
+    let Some(before) = procfs::machine_time() else { return true };
+    sleep(SAMPLE).await;
+    let Some(after) = procfs::machine_time() else { return true };
+    after.saturating_sub(before).as_secs_f64() < QUIET_CORES * SAMPLE.as_secs_f64()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -40,5 +73,16 @@ mod tests {
         assert!(describe(Path::new("/")).contains("Linux"));
         assert_eq!(file_system(Path::new("/proc")).as_deref(), Some("proc"));
         assert_eq!(file_system(Path::new("/nowhere/at/all")), None);
+    }
+
+    #[tokio::test]
+    async fn a_zero_wait_succeeds_immediately() {
+        assert!(await_quiet(Duration::ZERO).await);
+    }
+
+    #[tokio::test]
+    async fn the_wait_stops_when_the_machine_is_idle_or_on_timeout() {
+        assert!(wait_for(async || true, Duration::MAX).await);
+        assert!(!wait_for(async || false, Duration::from_millis(10)).await);
     }
 }

@@ -4,7 +4,6 @@
 //! goes first, so that a slow drift in the machine's speed affects both equally.
 
 mod machine;
-mod quiet;
 pub(crate) mod workloads;
 
 use crate::{
@@ -48,7 +47,7 @@ pub(crate) async fn run(args: &CompareArgs) -> Result<bool> {
     for round in 0..args.rounds {
         for workload in &workloads {
             for server in in_turn(&servers, round) {
-                let quiet = quiet::wait(args.await_quiet).await;
+                let quiet = machine::await_quiet(args.await_quiet).await;
                 let noise = if quiet { "" } else { " (other processes are using the CPU)" };
                 eprintln!("round {}: {} on {}{noise}", round + 1, workload.name, server.name);
                 runs.push(run_once(args, workload, server, round).await);
@@ -99,10 +98,8 @@ async fn run_once(
             figures
         }),
         Kind::FirstWrite => single::first_write(server, &args.host).await,
-        Kind::Reconnect => {
-            single::reconnect::measure(server, &args.host, args.reconnect_clients).await
-        }
-        Kind::Idle => single::idle::measure(server, &args.host, REST).await,
+        Kind::Reconnect => single::reconnect(server, &args.host, args.reconnect_clients).await,
+        Kind::Idle => single::idle(server, &args.host, REST).await,
         Kind::Restart { revisions, cold } => {
             let fill = FillArgs {
                 revisions: *revisions,
@@ -112,7 +109,7 @@ async fn run_once(
                 txn_ops: 1,
                 rest: REST,
             };
-            single::restart::measure(server, &args.host, &fill).await
+            single::restart(server, &args.host, &fill).await
         }
     };
     match outcome {

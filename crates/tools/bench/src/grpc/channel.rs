@@ -1,14 +1,10 @@
-//! A connection to a server, and unary calls on it.
+//! A connection to a server, and unary and streaming calls on it.
 
-use crate::grpc::{
-    Endpoint, Failure, Method, Target, framed,
-    method::Heads,
-    status::{self},
-};
+use crate::grpc::{Endpoint, Failure, Method, Target, framed, method::Heads, status};
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use h2::{
-    RecvStream,
+    RecvStream, SendStream,
     client::{ResponseFuture, SendRequest},
 };
 use http_stack::framing::Decoder;
@@ -18,7 +14,6 @@ use tokio::time::timeout;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The receive window of a stream. A response up to this size needs no window update.
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// The receive window of a connection.
 const CONNECTION_WINDOW_BYTES: u32 = 64 * 1024 * 1024;
 
 /// What to do with the message of a response.
@@ -101,18 +96,15 @@ impl Channel {
     }
 
     /// Starts a call of `method` without sending a message.
-    pub(crate) async fn open(
-        &mut self,
-        method: Method,
-    ) -> Result<(h2::SendStream<Bytes>, ResponseFuture), Failure> {
+    pub(crate) async fn open(&mut self, method: Method) -> Result<(Sender, Receiver), Failure> {
         poll_fn(|cx| self.sender.poll_ready(cx)).await?;
         let (response, body) = self.sender.send_request(self.heads.of(method), false)?;
-        Ok((body, response))
+        Ok((Sender(body), Receiver { state: State::Head(response), decoder: Decoder::default() }))
     }
 }
 
 /// Returns the body of a response, or the failure that its headers report.
-pub(crate) fn body_of(response: http::Response<RecvStream>) -> Result<RecvStream, Failure> {
+fn body_of(response: http::Response<RecvStream>) -> Result<RecvStream, Failure> {
     let (head, body) = response.into_parts();
     if head.status != http::StatusCode::OK {
         return Err(Failure::Transport(format!("HTTP status {}", head.status)));
@@ -147,4 +139,69 @@ async fn read_reply(response: ResponseFuture, keep: Keep) -> Result<Reply, Failu
         decoder.finish()?;
     }
     Ok(reply)
+}
+
+/// The sending side of a streaming call. Dropping it before [`Sender::close`] resets the stream.
+#[derive(Debug)]
+pub(crate) struct Sender(SendStream<Bytes>);
+
+impl Sender {
+    pub(crate) fn send(&mut self, framed: Bytes) -> Result<(), Failure> {
+        Ok(self.0.send_data(framed, false)?)
+    }
+
+    /// Closes the sending side of the stream.
+    pub(crate) fn close(&mut self) -> Result<(), Failure> {
+        Ok(self.0.send_data(Bytes::new(), true)?)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Receiver {
+    state: State,
+    decoder: Decoder,
+}
+
+#[derive(Debug)]
+enum State {
+    /// etcd sends its headers with its first message, which may wait for a request.
+    Head(ResponseFuture),
+    Body(RecvStream),
+    Ended,
+}
+
+impl Receiver {
+    /// Returns the next message. The end of the stream is a failure with the text `if_closed`.
+    pub(crate) async fn require(&mut self, if_closed: &str) -> Result<Bytes, Failure> {
+        self.next().await?.ok_or_else(|| Failure::Transport(if_closed.to_owned()))
+    }
+
+    /// Returns the next message, or `None` if the server closed the stream with status OK.
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+        loop {
+            if let Some(message) = self.decoder.next_message()? {
+                return Ok(Some(message));
+            }
+            match &mut self.state {
+                State::Head(response) => {
+                    let response = response.await?;
+                    self.state = State::Body(body_of(response)?);
+                }
+                State::Body(body) => match body.data().await {
+                    Some(chunk) => {
+                        let chunk = chunk?;
+                        body.flow_control().release_capacity(chunk.len())?;
+                        self.decoder.push(chunk);
+                    }
+                    None => {
+                        let trailers = body.trailers().await?;
+                        self.state = State::Ended;
+                        self.decoder.finish()?;
+                        trailers.as_ref().and_then(status::of_headers).unwrap_or(Ok(()))?;
+                    }
+                },
+                State::Ended => return Ok(None),
+            }
+        }
+    }
 }

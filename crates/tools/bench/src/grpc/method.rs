@@ -42,39 +42,25 @@ pub(crate) enum Method {
 }
 
 impl Method {
-    /// All methods, in the order of their discriminants.
-    const ALL: [Self; 13] = [
-        Self::Put,
-        Self::Range,
-        Self::RangeStream,
-        Self::Compact,
-        Self::Authenticate,
-        Self::Snapshot,
-        Self::Defragment,
-        Self::Txn,
-        Self::Watch,
-        Self::LeaseGrant,
-        Self::LeaseKeepAlive,
-        Self::LeaseTimeToLive,
-        Self::Status,
+    /// All methods with their paths, in the order of their discriminants.
+    const ALL: [(Self, &str); 13] = [
+        (Self::Put, "/etcdserverpb.KV/Put"),
+        (Self::Range, "/etcdserverpb.KV/Range"),
+        (Self::RangeStream, "/etcdserverpb.KV/RangeStream"),
+        (Self::Compact, "/etcdserverpb.KV/Compact"),
+        (Self::Authenticate, "/etcdserverpb.Auth/Authenticate"),
+        (Self::Snapshot, "/etcdserverpb.Maintenance/Snapshot"),
+        (Self::Defragment, "/etcdserverpb.Maintenance/Defragment"),
+        (Self::Txn, "/etcdserverpb.KV/Txn"),
+        (Self::Watch, "/etcdserverpb.Watch/Watch"),
+        (Self::LeaseGrant, "/etcdserverpb.Lease/LeaseGrant"),
+        (Self::LeaseKeepAlive, "/etcdserverpb.Lease/LeaseKeepAlive"),
+        (Self::LeaseTimeToLive, "/etcdserverpb.Lease/LeaseTimeToLive"),
+        (Self::Status, "/etcdserverpb.Maintenance/Status"),
     ];
 
     pub(crate) fn path(self) -> &'static str {
-        match self {
-            Self::Put => "/etcdserverpb.KV/Put",
-            Self::Range => "/etcdserverpb.KV/Range",
-            Self::RangeStream => "/etcdserverpb.KV/RangeStream",
-            Self::Compact => "/etcdserverpb.KV/Compact",
-            Self::Authenticate => "/etcdserverpb.Auth/Authenticate",
-            Self::Snapshot => "/etcdserverpb.Maintenance/Snapshot",
-            Self::Defragment => "/etcdserverpb.Maintenance/Defragment",
-            Self::Txn => "/etcdserverpb.KV/Txn",
-            Self::Watch => "/etcdserverpb.Watch/Watch",
-            Self::LeaseGrant => "/etcdserverpb.Lease/LeaseGrant",
-            Self::LeaseKeepAlive => "/etcdserverpb.Lease/LeaseKeepAlive",
-            Self::LeaseTimeToLive => "/etcdserverpb.Lease/LeaseTimeToLive",
-            Self::Status => "/etcdserverpb.Maintenance/Status",
-        }
+        Self::ALL[self as usize].1
     }
 }
 
@@ -92,23 +78,15 @@ impl Heads {
     ) -> Result<Self, http::Error> {
         // After this check, building the URIs cannot fail.
         http::uri::Authority::try_from(authority).map_err(http::Error::from)?;
-        Ok(Self(Method::ALL.map(|method| {
-            let mut head = Request::new(());
-            *head.method_mut() = http::Method::POST;
-            *head.version_mut() = Version::HTTP_2;
-            *head.uri_mut() = http::Uri::builder()
-                .scheme(scheme)
-                .authority(authority)
-                .path_and_query(method.path())
-                .build()
-                .expect("the authority parsed and the path is a constant");
-            let headers = head.headers_mut();
-            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-            headers.insert(header::TE, HeaderValue::from_static("trailers"));
+        Ok(Self(Method::ALL.map(|(_, path)| {
+            let mut head = Request::post(format!("{scheme}://{authority}{path}"))
+                .version(Version::HTTP_2)
+                .header(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"))
+                .header(header::TE, HeaderValue::from_static("trailers"));
             if let Some(token) = token {
-                headers.insert("token", token.clone());
+                head = head.header("token", token);
             }
-            head
+            head.body(()).expect("the authority parsed and the path is a constant")
         })))
     }
 
@@ -125,9 +103,9 @@ mod tests {
     fn heads_match_their_methods() {
         let token = HeaderValue::from_static("t.1");
         let heads = Heads::new("http", "127.0.0.1:2379", Some(&token)).expect("an authority");
-        for method in Method::ALL {
+        for (method, path) in Method::ALL {
             let head = heads.of(method);
-            assert_eq!(head.uri().path(), method.path());
+            assert_eq!(head.uri().path(), path);
             assert_eq!(head.headers()["token"], "t.1");
             assert_eq!(head.uri().authority().expect("set").as_str(), "127.0.0.1:2379");
         }

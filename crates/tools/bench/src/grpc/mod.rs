@@ -6,10 +6,9 @@
 mod channel;
 mod method;
 mod status;
-pub(crate) mod stream;
 mod target;
 
-pub(crate) use channel::{Channel, Keep};
+pub(crate) use channel::{Channel, Keep, Receiver, Sender};
 pub(crate) use method::{Method, frame_into, framed, watch_request};
 pub(crate) use status::{Failure, TRANSPORT};
 pub(crate) use target::{Endpoint, Target, open_targets};

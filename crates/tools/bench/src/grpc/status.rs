@@ -7,7 +7,8 @@ use http_stack::framing::FrameError;
 /// The code under which transport errors are counted.
 pub(crate) const TRANSPORT: &str = "Transport";
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[error("{}: {}", self.code_name(), self.text())]
 pub(crate) enum Failure {
     /// The server responded with a status other than OK.
     Status {
@@ -38,14 +39,6 @@ impl Failure {
         }
     }
 }
-
-impl std::fmt::Display for Failure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}: {}", self.code_name(), self.text())
-    }
-}
-
-impl std::error::Error for Failure {}
 
 impl From<h2::Error> for Failure {
     fn from(error: h2::Error) -> Self {

@@ -113,10 +113,9 @@ pub(crate) async fn open_targets(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::block_on;
 
-    #[test]
-    fn tls_options_enable_tls_for_endpoints_without_a_scheme() {
+    #[tokio::test]
+    async fn tls_options_enable_tls_for_endpoints_without_a_scheme() {
         let endpoints = ["127.0.0.1:1", ":1", "http://127.0.0.1:1", "https://127.0.0.1:1"];
         let endpoints = endpoints.map(|text| Endpoint::parse(text).expect("an endpoint"));
         for (has_tls_options, encrypted) in [(false, [false, false]), (true, [true, true])] {
@@ -124,8 +123,7 @@ mod tests {
                 insecure_skip_tls_verify: has_tls_options,
                 ..SecurityArgs::default()
             };
-            let targets =
-                block_on(open_targets(&endpoints, &security)).expect("runtime").expect("no files");
+            let targets = open_targets(&endpoints, &security).await.expect("no files");
             let found: Vec<_> = targets.iter().map(|target| target.scheme == Scheme::Tls).collect();
             assert_eq!(found, [&encrypted[..], &[false, true]].concat());
         }

@@ -1,9 +1,6 @@
 //! Tests calls against a server that sends scripted responses.
 
-use crate::{
-    grpc::{Channel, Endpoint, Failure, Keep, Method, Target, stream},
-    runtime::block_on,
-};
+use crate::grpc::{Channel, Endpoint, Failure, Keep, Method};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response};
 use tokio::net::TcpListener;
@@ -17,8 +14,8 @@ struct Script {
     text: &'static str,
 }
 
-fn target(endpoint: &str) -> Target {
-    Target::plain(Endpoint::parse(endpoint).expect("host:port"))
+async fn connect(endpoint: &str) -> anyhow::Result<Channel> {
+    Channel::plain(Endpoint::parse(endpoint).expect("host:port")).await
 }
 
 fn framed(body: &[u8]) -> Vec<u8> {
@@ -60,74 +57,66 @@ async fn send_response(script: Script, mut respond: h2::server::SendResponse<Byt
     body.send_trailers(status).expect("open");
 }
 
-fn call(script: Script, keep: Keep) -> Result<(usize, Bytes), Failure> {
-    block_on(async {
-        let endpoint = serve(script).await;
-        let mut channel = Channel::connect(&target(&endpoint)).await.expect("connects");
-        let reply = channel.unary(Method::Put, framed(b"ask").into(), keep).await?;
-        Ok((reply.bytes, reply.message))
-    })
-    .expect("runtime")
+async fn call(script: Script, keep: Keep) -> Result<(usize, Bytes), Failure> {
+    let mut channel = connect(&serve(script).await).await.expect("connects");
+    let reply = channel.unary(Method::Put, framed(b"ask").into(), keep).await?;
+    Ok((reply.bytes, reply.message))
 }
 
-#[test]
-fn a_response_is_counted_or_kept() {
+#[tokio::test(flavor = "local")]
+async fn a_response_is_counted_or_kept() {
     let whole = framed(b"some message");
     let cut = vec![whole[..3].to_vec(), whole[3..9].to_vec(), whole[9..].to_vec()];
     for chunks in [vec![whole.clone()], cut] {
         let script = Script { chunks, status: "0", text: "" };
-        assert_eq!(call(script.clone(), Keep::Nothing), Ok((17, Bytes::new())));
-        assert_eq!(call(script, Keep::Message), Ok((17, Bytes::from_static(b"some message"))));
+        assert_eq!(call(script.clone(), Keep::Nothing).await, Ok((17, Bytes::new())));
+        assert_eq!(
+            call(script, Keep::Message).await,
+            Ok((17, Bytes::from_static(b"some message")))
+        );
     }
 }
 
-#[test]
-fn a_response_larger_than_the_window_arrives_complete() {
+#[tokio::test(flavor = "local")]
+async fn a_response_larger_than_the_window_arrives_complete() {
     let script = Script { chunks: vec![framed(&vec![7; 6 << 20])], status: "0", text: "" };
-    assert_eq!(call(script, Keep::Message).map(|(_, message)| message.len()), Ok(6 << 20));
+    assert_eq!(call(script, Keep::Message).await.map(|(_, message)| message.len()), Ok(6 << 20));
 }
 
-#[test]
-fn a_status_is_read_from_trailers_and_from_the_head() {
+#[tokio::test(flavor = "local")]
+async fn a_status_is_read_from_trailers_and_from_the_head() {
     let failure = Err(Failure::Status { code: 11, text: "etcdserver: past %".into() });
     let text = "etcdserver: past %25";
     let alone = Script { chunks: vec![], status: "11", text };
-    assert_eq!(call(alone, Keep::Nothing), failure);
+    assert_eq!(call(alone, Keep::Nothing).await, failure);
     let trailing = Script { chunks: vec![framed(b"x")], status: "11", text };
-    assert_eq!(call(trailing, Keep::Message), failure);
+    assert_eq!(call(trailing, Keep::Message).await, failure);
 }
 
-#[test]
-fn a_missing_message_fails_only_if_the_caller_keeps_it() {
+#[tokio::test(flavor = "local")]
+async fn a_missing_message_fails_only_if_the_caller_keeps_it() {
     let empty = Script { chunks: vec![vec![]], status: "0", text: "" };
-    assert_eq!(call(empty.clone(), Keep::Nothing), Ok((0, Bytes::new())));
-    assert!(matches!(call(empty, Keep::Message), Err(Failure::Transport(_))));
+    assert_eq!(call(empty.clone(), Keep::Nothing).await, Ok((0, Bytes::new())));
+    assert!(matches!(call(empty, Keep::Message).await, Err(Failure::Transport(_))));
 }
 
-#[test]
-fn a_stream_returns_its_messages_and_then_none() {
-    block_on(async {
-        let both = [framed(b"one"), framed(b"two")].concat();
-        let chunks = vec![both[..4].to_vec(), both[4..].to_vec()];
-        let endpoint = serve(Script { chunks, status: "0", text: "" }).await;
-        let mut channel = Channel::connect(&target(&endpoint)).await.expect("connects");
-        let (mut sender, mut receiver) =
-            stream::open(&mut channel, Method::Watch).await.expect("opens");
-        sender.send(framed(b"ask").into()).expect("open");
-        assert_eq!(receiver.next().await, Ok(Some(Bytes::from_static(b"one"))));
-        assert_eq!(receiver.next().await, Ok(Some(Bytes::from_static(b"two"))));
-        assert_eq!(receiver.next().await, Ok(None));
-        assert_eq!(receiver.next().await, Ok(None));
-        assert!(sender.close().is_err(), "the server has ended the call");
-    })
-    .expect("runtime");
+#[tokio::test(flavor = "local")]
+async fn a_stream_returns_its_messages_and_then_none() {
+    let both = [framed(b"one"), framed(b"two")].concat();
+    let chunks = vec![both[..4].to_vec(), both[4..].to_vec()];
+    let endpoint = serve(Script { chunks, status: "0", text: "" }).await;
+    let mut channel = connect(&endpoint).await.expect("connects");
+    let (mut sender, mut receiver) = channel.open(Method::Watch).await.expect("opens");
+    sender.send(framed(b"ask").into()).expect("open");
+    assert_eq!(receiver.next().await, Ok(Some(Bytes::from_static(b"one"))));
+    assert_eq!(receiver.next().await, Ok(Some(Bytes::from_static(b"two"))));
+    assert_eq!(receiver.next().await, Ok(None));
+    assert_eq!(receiver.next().await, Ok(None));
+    assert!(sender.close().is_err(), "the server has ended the call");
 }
 
-#[test]
-fn a_refused_connection_is_an_error() {
-    let outcome = block_on(async {
-        let endpoint = test_ports::reserve().expect("a port").to_string();
-        Channel::connect(&target(&endpoint)).await.map(|_| ())
-    });
-    assert!(outcome.expect("runtime").is_err());
+#[tokio::test(flavor = "local")]
+async fn a_refused_connection_is_an_error() {
+    let endpoint = test_ports::reserve().expect("a port").to_string();
+    assert!(connect(&endpoint).await.is_err());
 }

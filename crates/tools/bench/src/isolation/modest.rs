@@ -2,10 +2,7 @@
 //! keeps up. It has its own thread, because a greedy client saturates the generator's.
 
 use super::greedy::{Counts, put};
-use crate::{
-    grpc::{Channel, Endpoint, Keep, Method, framed},
-    runtime,
-};
+use crate::grpc::{Channel, Endpoint, Keep, Method, framed};
 use anyhow::{Context as _, Result};
 use api::etcdserverpb::RangeRequest;
 use std::{
@@ -45,7 +42,7 @@ pub(super) fn start(
 ) -> impl Future<Output = Result<Seen>> {
     let (sender, seen) = oneshot::channel();
     std::thread::spawn(move || {
-        sender.send(runtime::block_on(run(endpoint, duration, greedy))).is_ok()
+        sender.send(crate::block_on(run(endpoint, duration, greedy))).is_ok()
     });
     async { seen.await.context("the modest client panicked")?? }
 }

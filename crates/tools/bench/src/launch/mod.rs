@@ -6,7 +6,6 @@
 
 mod dir;
 pub(crate) mod members;
-pub(crate) mod mutual_tls;
 
 use crate::{
     args::compare::HostArgs,
@@ -340,8 +339,8 @@ mod tests {
         assert_ne!(ports.client, ports.peer);
     }
 
-    #[test]
-    fn a_server_that_exits_is_reported_with_its_log() {
+    #[tokio::test(flavor = "local")]
+    async fn a_server_that_exits_is_reported_with_its_log() {
         let host = HostArgs {
             dir: std::env::temp_dir(),
             wal_dir: None,
@@ -349,11 +348,8 @@ mod tests {
             server_args: vec![],
         };
         let program = Program::new("false", Path::new("/bin/false"), &host).expect("exists");
-        let error = crate::runtime::block_on(async {
-            let mut server = Server::spawn(&program, &host).expect("starts");
-            server.ready().await.expect_err("the server exits")
-        })
-        .expect("runtime");
+        let mut server = Server::spawn(&program, &host).expect("starts");
+        let error = server.ready().await.expect_err("the server exits");
         assert!(error.to_string().contains("exited with exit status: 1"), "{error}");
     }
 }

@@ -1,8 +1,6 @@
 //! Runs a load: [`pace`] schedules its requests, [`payload`] generates keys and values, [`run`] and
 //! [`unary`] drive its clients, and [`record`] collects the results.
 
-mod fill;
-mod fleet;
 mod pace;
 mod payload;
 mod pod;
@@ -11,12 +9,10 @@ mod run;
 mod timer;
 mod unary;
 
-pub(crate) use fill::Filling;
-pub(crate) use fleet::Fleet;
 pub(crate) use pace::Limit;
-pub(crate) use payload::{KeyPicker, KeySpace, Order, STAMP_BYTES, Values, stamp_of};
+pub(crate) use payload::{KeyPicker, KeySpace, Order, STAMP_BYTES, Source, Values, stamp_of};
 pub(crate) use pod::Pods;
 pub(crate) use record::{ErrorCount, Outcome, Recorder, Second, Summary, ratio};
-pub(crate) use run::{Load, Run, drive};
+pub(crate) use run::{Fleet, Load, Run, drive};
 pub(crate) use timer::Timer;
-pub(crate) use unary::{Call, Requests, UnaryLoad};
+pub(crate) use unary::{Call, Filling, Requests, UnaryLoad};

@@ -42,7 +42,8 @@ impl Limit {
 pub(crate) struct Pacer {
     pub(crate) begun: Instant,
     limit: Limit,
-    open: Option<(Schedule, Timer)>,
+    /// The nanoseconds per request of an open loop, and its timer.
+    open: Option<(f64, Timer)>,
     issued: Cell<u64>,
 }
 
@@ -50,10 +51,7 @@ impl Pacer {
     /// Starts the clock. With a `rate` in requests per second, the load is an open loop.
     pub(crate) fn begin(limit: Limit, rate: Option<f64>) -> Result<Self> {
         let open = match rate {
-            Some(rate) => {
-                let timer = Timer::start().context("failed to create a timer")?;
-                Some((Schedule { nanos_per_request: 1e9 / rate }, timer))
-            }
+            Some(rate) => Some((1e9 / rate, Timer::start().context("failed to create a timer")?)),
             None => None,
         };
         Ok(Self { begun: Instant::now(), limit, open, issued: Cell::new(0) })
@@ -67,8 +65,8 @@ impl Pacer {
                 let now = Instant::now();
                 self.claim(now).map(|_slot| now)
             }
-            Some((schedule, timer)) => {
-                let at = self.begun + schedule.offset(self.issued.get());
+            Some((nanos_per_request, timer)) => {
+                let at = self.begun + offset(self.issued.get(), *nanos_per_request);
                 self.claim(at)?;
                 timer.wait_until(at).await;
                 Some(at)
@@ -93,31 +91,21 @@ impl Pacer {
     }
 }
 
-/// The start times of an open loop.
-#[derive(Clone, Copy, Debug)]
-struct Schedule {
-    nanos_per_request: f64,
-}
-
-impl Schedule {
-    /// Returns the time from the beginning of the load to the start of request `slot`.
-    fn offset(self, slot: u64) -> Duration {
-        // An `f64` holds nanoseconds exactly for 104 days.
-        Duration::from_nanos((slot as f64 * self.nanos_per_request) as u64)
-    }
+/// Returns the time from the beginning of an open loop to the start of request `slot`.
+fn offset(slot: u64, nanos_per_request: f64) -> Duration {
+    // An `f64` holds nanoseconds exactly for 104 days.
+    Duration::from_nanos((slot as f64 * nanos_per_request) as u64)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::block_on;
 
     #[test]
     fn schedule_is_even() {
-        let schedule = Schedule { nanos_per_request: 1e9 / 3.0 };
-        assert_eq!(schedule.offset(0), Duration::ZERO);
-        assert_eq!(schedule.offset(3), Duration::from_secs(1));
-        assert_eq!(schedule.offset(3_000_000), Duration::from_secs(1_000_000));
+        assert_eq!(offset(0, 1e9 / 3.0), Duration::ZERO);
+        assert_eq!(offset(3, 1e9 / 3.0), Duration::from_secs(1));
+        assert_eq!(offset(3_000_000, 1e9 / 3.0), Duration::from_secs(1_000_000));
     }
 
     #[test]
@@ -126,34 +114,28 @@ mod tests {
         assert!(Limit::new(Some(1), None).is_some());
     }
 
-    #[test]
-    fn a_closed_loop_ends_by_count() {
-        block_on(async {
-            let pacer = Pacer::begin(Limit::of_total(3), None).expect("no timer needed");
-            for _ in 0..3 {
-                assert!(pacer.next_start().await.is_some());
-            }
-            assert_eq!(pacer.next_start().await, None);
-        })
-        .expect("runtime");
+    #[tokio::test(flavor = "local")]
+    async fn a_closed_loop_ends_by_count() {
+        let pacer = Pacer::begin(Limit::of_total(3), None).expect("no timer needed");
+        for _ in 0..3 {
+            assert!(pacer.next_start().await.is_some());
+        }
+        assert_eq!(pacer.next_start().await, None);
     }
 
-    #[test]
-    fn an_open_loop_ends_by_time_and_keeps_intended_starts() {
-        block_on(async {
-            let limit = Limit::of_duration(Duration::from_millis(50));
-            let pacer = Pacer::begin(limit, Some(1000.0)).expect("timer");
-            // The load is behind schedule. The start times are in the past, but still 1 ms apart.
-            std::thread::sleep(Duration::from_millis(60));
-            let mut starts = Vec::new();
-            while let Some(start) = pacer.next_start().await {
-                starts.push(start);
-            }
-            assert_eq!(starts.len(), 50);
-            for (slot, start) in starts.iter().enumerate() {
-                assert_eq!(*start - pacer.begun, Duration::from_millis(slot as u64));
-            }
-        })
-        .expect("runtime");
+    #[tokio::test(flavor = "local")]
+    async fn an_open_loop_ends_by_time_and_keeps_intended_starts() {
+        let limit = Limit::of_duration(Duration::from_millis(50));
+        let pacer = Pacer::begin(limit, Some(1000.0)).expect("timer");
+        // The load is behind schedule. The start times are in the past, but still 1 ms apart.
+        std::thread::sleep(Duration::from_millis(60));
+        let mut starts = Vec::new();
+        while let Some(start) = pacer.next_start().await {
+            starts.push(start);
+        }
+        assert_eq!(starts.len(), 50);
+        for (slot, start) in starts.iter().enumerate() {
+            assert_eq!(*start - pacer.begun, Duration::from_millis(slot as u64));
+        }
     }
 }

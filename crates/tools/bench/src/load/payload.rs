@@ -63,8 +63,10 @@ pub(crate) struct KeyPicker {
     order: Order,
     keys: u64,
     next: u64,
+    /// Every number is multiplied by this.
     step: u64,
-    first: u64,
+    /// This is added to every number.
+    pub(crate) first: u64,
     rng: SmallRng,
 }
 
@@ -73,16 +75,6 @@ impl KeyPicker {
     pub(crate) fn new(order: Order, keys: u64, seed: u64) -> Self {
         assert!(keys > 0, "a picker needs a key to pick");
         Self { order, keys, next: 0, step: 1, first: 0, rng: SmallRng::seed_from_u64(seed) }
-    }
-
-    /// Multiplies every number by `step`.
-    pub(crate) fn spaced(self, step: u64) -> Self {
-        Self { step, ..self }
-    }
-
-    /// Adds `first` to every number.
-    pub(crate) fn starting_at(self, first: u64) -> Self {
-        Self { first, ..self }
     }
 
     pub(crate) fn pick(&mut self) -> u64 {
@@ -133,6 +125,22 @@ impl Values {
         value.put_u64(stamp);
         value.extend_from_slice(&plain[STAMP_BYTES..]);
         value.freeze()
+    }
+}
+
+/// The keys and values that a load writes.
+#[derive(Debug)]
+pub(crate) struct Source {
+    pub(crate) space: KeySpace,
+    pub(crate) picker: KeyPicker,
+    pub(crate) values: Values,
+}
+
+impl Source {
+    /// Returns a source that goes through `space` in order, `step` keys at a time.
+    pub(crate) fn filling(space: KeySpace, values: Values, step: u64) -> Self {
+        let groups = KeyPicker::new(Order::Sequential, space.len().div_ceil(step), 0);
+        Self { space, picker: KeyPicker { step, ..groups }, values }
     }
 }
 

@@ -36,7 +36,6 @@ const PARTS: [(&[u8], &[u8], u64); 13] = [
     (b"\xa5\xb6\xc7", VARINT, 1),
 ];
 
-/// A series of pods.
 #[derive(Clone, Debug)]
 pub(crate) struct Pods {
     pod: Vec<u8>,

@@ -36,7 +36,6 @@ impl Latencies {
         self.0.len()
     }
 
-    /// Returns the number of latencies above `limit`.
     pub(crate) fn count_above(&self, limit: Duration) -> u64 {
         self.count() - self.0.count_between(0, limit.as_nanos() as u64)
     }
@@ -61,7 +60,7 @@ fn nanos_to_us(nanos: u64) -> f64 {
 }
 
 /// The percentiles of a histogram.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub(crate) count: u64,
     pub(crate) mean_us: f64,
@@ -161,15 +160,13 @@ impl Recorder {
         })
     }
 
-    pub(crate) fn failed(&mut self, failure: Failure) {
+    pub(crate) fn failed(&mut self, mut failure: Failure) {
         self.finished += 1;
         self.last = Instant::now();
         if self.errors.len() >= ERROR_KINDS_MAX && !self.errors.contains_key(&failure) {
-            let rest = Failure::Transport("(other errors)".into());
-            *self.errors.entry(rest).or_default() += 1;
-        } else {
-            *self.errors.entry(failure).or_default() += 1;
+            failure = Failure::Transport("(other errors)".into());
         }
+        *self.errors.entry(failure).or_default() += 1;
     }
 
     /// Adds a latency to the series `name`, which is kept separately from the operations.
@@ -235,7 +232,7 @@ impl Outcome {
 }
 
 /// The summary of a load.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Outcome {
     /// The time from the beginning of the load until the last operation completed.
     pub(crate) seconds: f64,

@@ -1,11 +1,11 @@
 //! Runs the clients of a load, shows its progress, and detects stalls.
 
 use crate::{
-    grpc::Failure,
-    load::{Fleet, Limit, Outcome, Recorder, Summary, pace::Pacer},
+    grpc::{Channel, Failure, Target},
+    load::{Limit, Outcome, Recorder, Summary, pace::Pacer},
     report::text::micros,
 };
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use std::{
     cell::RefCell,
     io::{IsTerminal as _, stderr},
@@ -50,7 +50,6 @@ impl Run {
     }
 }
 
-/// A kind of load.
 pub(crate) trait Load {
     /// Sets up the load, once, before it is measured. No single step may take longer than `stall`.
     async fn prepare(&mut self, _fleet: &Fleet, _stall: Duration) -> Result<()> {
@@ -116,4 +115,32 @@ fn print_progress(label: &str, run: &Run, shown: u64) -> u64 {
         run.recorder.borrow().error_count(),
     );
     latency.count
+}
+
+/// The connections of a load, which its clients share.
+#[derive(Clone, Debug)]
+pub(crate) struct Fleet {
+    channels: Vec<Channel>,
+}
+
+impl Fleet {
+    /// Opens `connections` connections, distributed round-robin over `targets`.
+    pub(crate) async fn connect(targets: &[Target], connections: usize) -> Result<Self> {
+        ensure!(connections > 0, "at least one connection is required");
+        ensure!(!targets.is_empty(), "at least one endpoint is required");
+        let mut channels = Vec::with_capacity(connections);
+        for target in targets.iter().cycle().take(connections) {
+            channels.push(Channel::connect(target).await?);
+        }
+        Ok(Self { channels })
+    }
+
+    /// Returns the connection of client `index`. Clients are assigned round-robin.
+    pub(crate) fn channel(&self, index: usize) -> Channel {
+        self.channels[index % self.channels.len()].clone()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.channels.len()
+    }
 }

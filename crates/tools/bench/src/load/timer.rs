@@ -129,34 +129,30 @@ mod tests {
     use std::{future::poll_fn, pin::pin, task::Poll};
 
     use super::*;
-    use crate::runtime::block_on;
 
-    #[test]
-    fn wakes_in_order_and_not_early() {
-        block_on(async {
-            let timer = Rc::new(Timer::start().expect("timerfd"));
-            let base = Instant::now() + Duration::from_millis(20);
-            let woken = Rc::new(RefCell::new(Vec::new()));
-            let tasks: Vec<_> = (0..20u32)
-                .map(|i| {
-                    let (timer, woken) = (Rc::clone(&timer), Rc::clone(&woken));
-                    tokio::task::spawn_local(async move {
-                        let at = base + Duration::from_micros(300) * i;
-                        // A task that starts after its time does not queue, and overtakes the others.
-                        let mut wait = pin!(timer.wait_until(at));
-                        if poll_fn(|cx| Poll::Ready(wait.as_mut().poll(cx))).await.is_pending() {
-                            wait.await;
-                            woken.borrow_mut().push(i);
-                        }
-                        assert!(Instant::now() >= at);
-                    })
+    #[tokio::test(flavor = "local")]
+    async fn wakes_in_order_and_not_early() {
+        let timer = Rc::new(Timer::start().expect("timerfd"));
+        let base = Instant::now() + Duration::from_millis(20);
+        let woken = Rc::new(RefCell::new(Vec::new()));
+        let tasks: Vec<_> = (0..20u32)
+            .map(|i| {
+                let (timer, woken) = (Rc::clone(&timer), Rc::clone(&woken));
+                tokio::task::spawn_local(async move {
+                    let at = base + Duration::from_micros(300) * i;
+                    // A task that starts after its time does not queue, and overtakes the others.
+                    let mut wait = pin!(timer.wait_until(at));
+                    if poll_fn(|cx| Poll::Ready(wait.as_mut().poll(cx))).await.is_pending() {
+                        wait.await;
+                        woken.borrow_mut().push(i);
+                    }
+                    assert!(Instant::now() >= at);
                 })
-                .collect();
-            for task in tasks {
-                task.await.expect("no panic");
-            }
-            assert!(woken.borrow().is_sorted(), "{woken:?}");
-        })
-        .expect("runtime");
+            })
+            .collect();
+        for task in tasks {
+            task.await.expect("no panic");
+        }
+        assert!(woken.borrow().is_sorted(), "{woken:?}");
     }
 }

@@ -1,9 +1,10 @@
 //! A load of unary calls by many clients.
 
 use crate::{
-    grpc::{Channel, Failure, Keep, Method},
-    load::{Fleet, Load, Recorder, Run},
+    grpc::{Channel, Failure, Keep, Method, Target},
+    load::{Fleet, Limit, Load, Recorder, Run, drive},
 };
+use anyhow::{Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use std::{cell::RefCell, rc::Rc, time::Duration};
 use tokio::task::JoinSet;
@@ -96,14 +97,39 @@ async fn client(
         });
         match outcome {
             Ok(bytes) => run.done(start, bytes),
+            Err(failure @ Failure::Transport(_)) => return run.failed(failure),
             Err(failure) => {
-                let broken = matches!(failure, Failure::Transport(_));
                 run.failed(failure);
-                if broken {
-                    return;
-                }
                 tokio::time::sleep(PAUSE_AFTER_REFUSAL).await;
             }
         }
+    }
+}
+
+/// Writes the keys or leases that a measurement needs.
+#[derive(Clone, Copy)]
+pub(crate) struct Filling<'a> {
+    pub(crate) targets: &'a [Target],
+    pub(crate) connections: usize,
+    /// The fill fails if no request completes for this long.
+    pub(crate) stall: Duration,
+}
+
+impl Filling<'_> {
+    /// Sends `total` requests from `clients` concurrent clients. Fails if any request fails.
+    pub(crate) async fn run(
+        self,
+        requests: impl Requests + 'static,
+        clients: usize,
+        total: u64,
+    ) -> Result<()> {
+        ensure!(total > 0, "there are no keys to write");
+        let fleet = Fleet::connect(self.targets, self.connections).await?;
+        let run = Run::begin(Limit::of_total(total), None)?;
+        drive(&mut UnaryLoad::new(requests, clients), &fleet, &run, self.stall, "fill").await;
+        if let Some(error) = run.outcome().errors.first() {
+            bail!("failed to write the initial keys: {error}");
+        }
+        Ok(())
     }
 }

@@ -170,7 +170,7 @@ pub(super) fn charts(steps: &[Step]) -> Vec<(&'static str, Chart)> {
 mod tests {
     use super::*;
     use crate::{
-        load::Recorder,
+        load::{Outcome, Recorder},
         report::{
             Report,
             comparison::{RunResult, medians},
@@ -182,16 +182,9 @@ mod tests {
     fn run(server: &str, rate: f64, ops_per_second: f64, write_ms: u64) -> RunResult {
         let mut recorder = Recorder::new(Instant::now());
         recorder.record_in("write", Duration::from_millis(write_ms));
-        let mut report = Report {
-            verb: KUBERNETES.into(),
-            endpoint: String::new(),
-            clients: 1,
-            connections: 1,
-            rate: Some(rate),
-            outcome: recorder.outcome(),
-            costs: Default::default(),
-        };
-        report.outcome.ops_per_second = ops_per_second;
+        let outcome = Outcome { ops_per_second, ..recorder.outcome() };
+        let report =
+            Report { verb: KUBERNETES.into(), rate: Some(rate), outcome, ..Report::default() };
         let figures = Figures::of_report(&report);
         RunResult {
             figures,
@@ -209,16 +202,8 @@ mod tests {
             run("a", 50.0, 50.0, 2),
             run("b", 50.0, 50.0, 4),
         ];
-        let comparisons = [Comparison {
-            medians: medians(&servers, &runs),
-            servers,
-            cores: 1,
-            machine: String::new(),
-            versions: Vec::new(),
-            rounds: 1,
-            seconds: 1.0,
-            runs,
-        }];
+        let medians = medians(&servers, &runs);
+        let comparisons = [Comparison { medians, servers, runs, ..Comparison::default() }];
         let steps = steps(&comparisons);
         let text = section(&steps);
         assert!(text.contains("| Requests/s offered | 50 | 5,000 |"), "{text}");

@@ -6,7 +6,7 @@ pub(crate) mod page;
 mod svg;
 
 use crate::{
-    args::page::PlotArgs,
+    args::PlotArgs,
     load::Second,
     report::{Report, comparison::Comparison},
 };

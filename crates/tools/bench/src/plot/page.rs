@@ -2,7 +2,7 @@
 
 use super::kubernetes;
 use crate::{
-    args::page::PageArgs,
+    args::PageArgs,
     report::{
         comparison::{Comparison, workloads},
         table::{self, cell},

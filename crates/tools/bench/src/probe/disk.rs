@@ -22,7 +22,8 @@ struct Device {
 pub(crate) struct Disks {
     /// Each device with the root of its file system.
     devices: Vec<(Device, PathBuf)>,
-    shared: bool,
+    /// Whether a device holds other files too, so that other processes may write to it.
+    pub(crate) shared: bool,
 }
 
 impl Disks {
@@ -48,11 +49,6 @@ impl Disks {
             disks.devices.push((device, root.to_owned()));
         }
         (!files.is_empty()).then_some(disks)
-    }
-
-    /// Returns whether a device holds other files too, so that other processes may write to it.
-    pub(crate) fn is_shared(&self) -> bool {
-        self.shared
     }
 
     /// Returns the bytes written since the machine started, or `None` if a file system has no block

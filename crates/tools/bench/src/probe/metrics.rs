@@ -22,15 +22,13 @@ pub(crate) struct DiskMetrics {
 impl DiskMetrics {
     /// Returns the increase since an earlier reading.
     pub(crate) fn since(self, earlier: Self) -> Self {
+        let increase = |now: Option<f64>, then: Option<f64>| Some(now? - then?);
         Self {
             wal_syncs: self.wal_syncs - earlier.wal_syncs,
             wal_sync_seconds: self.wal_sync_seconds - earlier.wal_sync_seconds,
             backend_commits: self.backend_commits - earlier.backend_commits,
-            compactions: self.compactions.zip(earlier.compactions).map(|(now, then)| now - then),
-            raft_snapshots: self
-                .raft_snapshots
-                .zip(earlier.raft_snapshots)
-                .map(|(now, then)| now - then),
+            compactions: increase(self.compactions, earlier.compactions),
+            raft_snapshots: increase(self.raft_snapshots, earlier.raft_snapshots),
         }
     }
 }

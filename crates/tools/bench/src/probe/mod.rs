@@ -138,7 +138,7 @@ impl Probe {
             client_cpu: procfs::cpu_time(std::process::id()),
             machine: procfs::machine_time(),
             write_bytes: self.sum(procfs::write_bytes),
-            disk_shared: self.disks.as_ref().is_some_and(Disks::is_shared),
+            disk_shared: self.disks.as_ref().is_some_and(|disks| disks.shared),
             wal_sequence: self.pids.first().copied().and_then(disk::wal_sequence),
             threads: threads.unwrap_or_default(),
             ..Reading::default()
@@ -146,7 +146,6 @@ impl Probe {
     }
 }
 
-/// The costs of a load.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Costs {
     pub(crate) server_cpu_ms_per_1000_ops: Option<f64>,
@@ -241,8 +240,9 @@ pub(crate) fn costs(
     let client = before.client_cpu.zip(after.client_cpu).map(|(a, b)| b.saturating_sub(a));
     let machine = before.machine.zip(after.machine).map(|(a, b)| b.saturating_sub(a));
     let ours = server.unwrap_or_default() + client.unwrap_or_default();
-    let written = before.write_bytes.zip(after.write_bytes).map(|(a, b)| b.saturating_sub(a));
-    let on_disk = before.disk_bytes.zip(after.disk_bytes).map(|(a, b)| b.saturating_sub(a));
+    let increase = |a: Option<u64>, b: Option<u64>| Some(b?.saturating_sub(a?) as f64);
+    let written = increase(before.write_bytes, after.write_bytes);
+    let on_disk = increase(before.disk_bytes, after.disk_bytes);
     let disk = before.metrics.zip(after.metrics).map(|(a, b)| b.since(a));
     let syncs = disk.map(|d| d.wal_syncs);
     let members = before.threads.iter().zip(&after.threads).enumerate().map(|(at, (a, b))| {
@@ -256,8 +256,8 @@ pub(crate) fn costs(
         server_cores: server.map(|cpu| ratio(cpu.as_secs_f64(), seconds)),
         client_cpu_ms_per_1000_ops: client.map(|cpu| ratio(cpu.as_secs_f64() * 1e6, ops)),
         other_cores: machine.map(|busy| ratio(busy.saturating_sub(ours).as_secs_f64(), seconds)),
-        disk_bytes_per_op: on_disk.map(|bytes| ratio(bytes as f64, ops)),
-        write_bytes_per_op: written.map(|bytes| ratio(bytes as f64, ops)),
+        disk_bytes_per_op: on_disk.map(|bytes| ratio(bytes, ops)),
+        write_bytes_per_op: written.map(|bytes| ratio(bytes, ops)),
         wal_syncs: syncs,
         ops_per_wal_sync: syncs.filter(|count| *count > 0.0).map(|count| ratio(ops, count)),
         wal_sync_ms: disk
@@ -266,10 +266,7 @@ pub(crate) fn costs(
         backend_commits: disk.map(|d| d.backend_commits),
         compactions: disk.and_then(|d| d.compactions),
         raft_snapshots: disk.and_then(|d| d.raft_snapshots),
-        wal_rotations: before
-            .wal_sequence
-            .zip(after.wal_sequence)
-            .map(|(a, b)| b.saturating_sub(a) as f64),
+        wal_rotations: increase(before.wal_sequence, after.wal_sequence),
         mean_private_kib: None,
         memory,
         peak_rise_kib: before

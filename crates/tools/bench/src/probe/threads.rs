@@ -81,7 +81,6 @@ impl MemberCosts {
 }
 
 impl Threads {
-    /// Reads the threads of process `pid`.
     pub(crate) fn read(pid: u32) -> Option<Self> {
         let tasks = fs::read_dir(format!("/proc/{pid}/task")).ok()?;
         let by_id: BTreeMap<_, _> = tasks

@@ -47,7 +47,7 @@ impl RunResult {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Comparison {
     /// The names of the servers. A ratio is the first server's figure divided by the last one's.
     pub(crate) servers: Vec<String>,
@@ -64,7 +64,6 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
-    /// Returns the medians of one figure of one workload.
     pub(crate) fn row(&self, workload: &str, figure: &str) -> Option<&Row> {
         self.medians.iter().find(|row| row.workload == workload && row.figure == figure)
     }
@@ -105,12 +104,7 @@ impl Cell {
     fn of(mut values: Vec<f64>) -> Option<Self> {
         values.sort_by(f64::total_cmp);
         let (min, max) = (*values.first()?, *values.last()?);
-        let middle = values.len() / 2;
-        let median = if values.len() % 2 == 1 {
-            values[middle]
-        } else {
-            (values[middle - 1] + values[middle]) / 2.0
-        };
+        let median = values[(values.len() - 1) / 2].midpoint(values[values.len() / 2]);
         Some(Self { median, min, max })
     }
 

@@ -25,7 +25,7 @@ pub(crate) fn reached(ops_per_second: f64, rate: f64) -> bool {
     ops_per_second >= rate * REACHED_SHARE
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(crate) verb: String,
     pub(crate) endpoint: String,
@@ -92,16 +92,13 @@ pub(crate) fn emit(value: &impl Serialize, text: &str, json: Option<&Path>) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::load::Recorder;
 
     #[test]
     fn a_round_that_is_short_or_lacks_periodic_work_has_a_warning() {
         let warning = |seconds, rotations| {
-            let outcome = Outcome { seconds, ..Recorder::new(std::time::Instant::now()).outcome() };
+            let outcome = Outcome { seconds, ..Outcome::default() };
             let costs = Costs { wal_rotations: Some(rotations), ..Costs::default() };
-            let (verb, endpoint) = Default::default();
-            Report { verb, endpoint, clients: 1, connections: 1, rate: None, outcome, costs }
-                .unsteady()
+            Report { outcome, costs, ..Report::default() }.unsteady()
         };
         assert_eq!(warning(119.99, 1.0), None);
         assert!(warning(30.0, 1.0).is_some_and(|text| text.contains("lasted 30.0 s")));

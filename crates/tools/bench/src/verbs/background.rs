@@ -5,19 +5,16 @@
 //! server. In case there are too few cores, the measuring thread runs with
 //! `executor::priority::ShortSlice`, both with and without the activity.
 
-mod catch_up;
-
 use crate::{
     args::load::{Background, LoadArgs},
-    grpc::{Channel, Keep, Method, Target, framed},
+    grpc::{Channel, Keep, Method, Target, framed, watch_request},
     load::{Filling, KeySpace, Values},
-    runtime,
-    verbs::{lease::Grants, range::bounds, txn},
+    verbs::{kv::bounds, lease::Grants, txn},
 };
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use api::etcdserverpb::{
     CompactionRequest, DefragmentRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
-    RangeRequest, RangeResponse, SnapshotRequest,
+    RangeRequest, RangeResponse, SnapshotRequest, WatchCreateRequest, WatchResponse,
 };
 use executor::priority;
 use prost::Message;
@@ -29,6 +26,7 @@ use std::{
     thread::JoinHandle,
     time::{Duration, Instant},
 };
+use tokio::time::timeout;
 
 /// The prefix of the keys that the activities use.
 const PREFIX: &str = "beside/";
@@ -44,6 +42,10 @@ const GRANT_CLIENTS: usize = 256;
 const REVISIONS: u64 = 10;
 /// The interval between checks whether a lease has expired.
 const LEASE_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of watch streams that the watchers of a catch-up share.
+const STREAMS: u64 = 10;
+/// The interval between checks of the stop flag in a catch-up.
+const STOP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A background activity that is ready to start.
 pub(crate) struct Activity {
@@ -65,7 +67,6 @@ pub(crate) struct Done {
     pub(crate) took: Duration,
 }
 
-/// A running background activity.
 pub(crate) struct RunningActivity {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Result<Done>>,
@@ -107,7 +108,7 @@ impl Activity {
         }
         let targets = &self.targets;
         let filling = Filling { targets, connections: FILL_CONNECTIONS, stall: FILL_STALL };
-        filling.run(Grants::numbered(self.ttl), GRANT_CLIENTS, self.leases).await
+        filling.run(Grants { ttl: self.ttl, last_id: Some(0) }, GRANT_CLIENTS, self.leases).await
     }
 
     pub(crate) fn begin(self) -> Result<RunningActivity> {
@@ -116,7 +117,7 @@ impl Activity {
         let work = move || {
             priority::set_normal_slice();
             let begun = Instant::now();
-            let count = runtime::block_on(self.run(&seen)).and_then(|done| done)?;
+            let count = crate::block_on(self.run(&seen)).and_then(|done| done)?;
             Ok(Done { count, took: begun.elapsed() })
         };
         let thread = std::thread::Builder::new().name("beside".to_owned());
@@ -132,7 +133,7 @@ impl Activity {
         match self.kind {
             Background::Lists => self.list(stop).await,
             Background::CatchUp => {
-                catch_up::run(target, &self.space, self.from, self.watchers, stop).await
+                catch_up(target, &self.space, self.from, self.watchers, stop).await
             }
             Background::Leases => self.await_expiry(stop).await,
             Background::Compaction => {
@@ -254,4 +255,53 @@ async fn query<M: Message + Default>(
     let reply =
         channel.unary(method, framed(request), Keep::Message).await.context(method.path())?;
     M::decode(reply.message).context("failed to decode a response")
+}
+
+/// Starts `watchers` watchers that each watch one key from revision `from`, until they have received
+/// all its events. They are then replaced by new ones, until `stop` is set. Returns how many have
+/// caught up.
+async fn catch_up(
+    target: &Target,
+    space: &KeySpace,
+    from: i64,
+    watchers: u64,
+    stop: &AtomicBool,
+) -> Result<u64> {
+    let mut done = 0;
+    while !stop.load(Ordering::Relaxed) {
+        let mut streams = Vec::new();
+        for number in 0..STREAMS {
+            let mut channel = Channel::connect(target).await?;
+            let (mut sender, receiver) = channel.open(Method::Watch).await?;
+            let own = (number..watchers).step_by(STREAMS as usize);
+            let mut wanted = 0;
+            for watcher in own {
+                let key = space.key(watcher % space.len());
+                let create = WatchCreateRequest { key, start_revision: from, ..Default::default() };
+                sender.send(watch_request(create))?;
+                wanted += REVISIONS;
+            }
+            streams.push((sender, receiver, wanted));
+        }
+        for (_sender, receiver, wanted) in &mut streams {
+            let mut seen = 0;
+            while seen < *wanted {
+                let Ok(message) = timeout(STOP_INTERVAL, receiver.next()).await else {
+                    if stop.load(Ordering::Relaxed) {
+                        return Ok(done + seen / REVISIONS);
+                    }
+                    continue;
+                };
+                let message = message?.context("a watch stream was closed")?;
+                let response =
+                    WatchResponse::decode(message).context("failed to decode a watch response")?;
+                if response.canceled {
+                    bail!("a watcher was canceled: {}", response.cancel_reason);
+                }
+                seen += response.events.len() as u64;
+            }
+            done += *wanted / REVISIONS;
+        }
+    }
+    Ok(done)
 }

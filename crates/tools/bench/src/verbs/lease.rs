@@ -2,7 +2,7 @@
 
 use crate::{
     args::load::LeaseArgs,
-    grpc::{Channel, Failure, Keep, Method, frame_into, framed, stream},
+    grpc::{Channel, Failure, Keep, Method, frame_into, framed},
     load::{Call, Fleet, Load, Requests, Run},
 };
 use anyhow::{Context as _, Result};
@@ -14,23 +14,11 @@ use prost::Message as _;
 use std::{rc::Rc, time::Duration};
 use tokio::{task::JoinSet, time::timeout};
 
-/// Lease grants.
 #[derive(Debug)]
 pub(crate) struct Grants {
-    ttl: i64,
-    /// The last lease ID, or `None` if the server chooses the IDs.
-    last_id: Option<i64>,
-}
-
-impl Grants {
-    pub(crate) fn new(ttl: i64) -> Self {
-        Self { ttl, last_id: None }
-    }
-
-    /// Returns grants with the IDs 1, 2, 3 and so on.
-    pub(crate) fn numbered(ttl: i64) -> Self {
-        Self { ttl, last_id: Some(0) }
-    }
+    pub(crate) ttl: i64,
+    /// The last lease ID, from which the next ones count up, or `None` if the server chooses the IDs.
+    pub(crate) last_id: Option<i64>,
 }
 
 impl Requests for Grants {
@@ -83,12 +71,10 @@ impl Load for KeepAliveLoad {
 /// Renews `lease` until the load is over.
 async fn keep_alive(mut channel: Channel, lease: i64, run: &Run) -> Result<(), Failure> {
     let framed = framed(&LeaseKeepAliveRequest { id: lease });
-    let (mut sender, mut receiver) = stream::open(&mut channel, Method::LeaseKeepAlive).await?;
+    let (mut sender, mut receiver) = channel.open(Method::LeaseKeepAlive).await?;
     while let Some(start) = run.pacer.next_start().await {
         sender.send(framed.clone())?;
-        let Some(message) = receiver.next().await? else {
-            return Err(Failure::Transport("the keep-alive stream was closed".into()));
-        };
+        let message = receiver.require("the keep-alive stream was closed").await?;
         let bytes = message.len() + http_stack::grpc::PREFIX_BYTES;
         let response = LeaseKeepAliveResponse::decode(message)
             .map_err(|error| Failure::Transport(format!("invalid keep-alive response: {error}")))?;

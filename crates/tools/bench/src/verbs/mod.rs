@@ -2,10 +2,9 @@
 
 pub(crate) mod background;
 pub(crate) mod kubernetes;
+pub(crate) mod kv;
 pub(crate) mod lease;
 pub(crate) mod mvcc;
-pub(crate) mod put;
-pub(crate) mod range;
 pub(crate) mod stm;
 pub(crate) mod txn;
 pub(crate) mod watch;
@@ -17,7 +16,10 @@ use crate::{
         load::{LoadArgs, PutArgs},
     },
     grpc::{Endpoint, Method, open_targets},
-    load::{Filling, Fleet, KeySpace, Limit, Load, Requests, Run, UnaryLoad, Values, drive, ratio},
+    load::{
+        Filling, Fleet, KeySpace, Limit, Load, Requests, Run, Source, UnaryLoad, Values, drive,
+        ratio,
+    },
     probe::{Probe, costs},
     report::Report,
 };
@@ -31,7 +33,6 @@ const PRELOAD_PREFIX: &str = "/oxetcd-bench/preload/";
 const PRELOAD_KEY_BYTES: usize = 48;
 const PRELOAD_VALUE_BYTES: usize = 3000;
 
-/// Runs a load and returns its report.
 pub(crate) async fn run(verb: &Verb) -> Result<Report> {
     let load = verb.load();
     load.check()?;
@@ -43,11 +44,11 @@ pub(crate) async fn run(verb: &Verb) -> Result<Report> {
         Verb::Kubernetes(args) => {
             measure(name, load, kubernetes::ControlPlane::new(args).await?).await
         }
-        Verb::Put(args) => measure(name, load, unary(put::Puts::new(args)?, load)).await,
+        Verb::Put(args) => measure(name, load, unary(kv::Puts(args.source()?), load)).await,
         Verb::Range(args) | Verb::RangeStream(args) => {
             let method =
                 if let Verb::Range(_) = verb { Method::Range } else { Method::RangeStream };
-            let ranges = range::Ranges::new(args, method)?;
+            let ranges = kv::Ranges::new(args, method)?;
             if args.fill {
                 fill(&args.put).await?;
             }
@@ -71,7 +72,7 @@ pub(crate) async fn run(verb: &Verb) -> Result<Report> {
         Verb::WatchGet(args) => measure(name, load, watch_get::CatchUps::new(args)?).await,
         Verb::Stm(args) => measure(name, load, stm::StmLoad::new(args)?).await,
         Verb::LeaseGrant(args) => {
-            measure(name, load, unary(lease::Grants::new(args.ttl), load)).await
+            measure(name, load, unary(lease::Grants { ttl: args.ttl, last_id: None }, load)).await
         }
         Verb::LeaseKeepalive(args) => measure(name, load, lease::KeepAliveLoad::new(args)).await,
     }
@@ -166,19 +167,19 @@ fn names(endpoints: &[Endpoint]) -> String {
 
 /// Writes every key of the key space once.
 async fn fill(args: &PutArgs) -> Result<()> {
-    put_all(put::Puts::filling(args.keys.space()?, args.values()), &args.load).await
+    put_all(args.keys.space()?, args.values.values(args.load.seed), &args.load).await
 }
 
 /// Writes the keys of `--preload`.
 async fn preload(args: &LoadArgs) -> Result<()> {
     let space = KeySpace::new(PRELOAD_PREFIX, PRELOAD_KEY_BYTES, args.preload)?;
-    put_all(put::Puts::filling(space, Values::new(PRELOAD_VALUE_BYTES, args.seed)), args).await
+    put_all(space, Values::new(PRELOAD_VALUE_BYTES, args.seed), args).await
 }
 
-async fn put_all(puts: put::Puts, args: &LoadArgs) -> Result<()> {
-    let total = puts.len();
+async fn put_all(space: KeySpace, values: Values, args: &LoadArgs) -> Result<()> {
+    let total = space.len();
     let targets = open_targets(&args.endpoints, &args.security).await?;
     let filling =
         Filling { targets: &targets, connections: args.connections, stall: args.stall_timeout };
-    filling.run(puts, FILL_CLIENTS, total).await
+    filling.run(kv::Puts(Source::filling(space, values, 1)), FILL_CLIENTS, total).await
 }

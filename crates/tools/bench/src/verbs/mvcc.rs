@@ -2,7 +2,7 @@
 //! Raft, so the difference from the cost of a real put is theirs.
 
 use crate::{
-    args::mvcc::{MvccArgs, MvccCommand},
+    args::{MvccArgs, MvccCommand},
     load::{KeySpace, Recorder},
     probe::procfs,
     report::{

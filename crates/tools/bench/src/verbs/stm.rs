@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 pub(crate) struct StmLoad {
     clients: usize,
     plan: Rc<Plan>,
-    source: Rc<RefCell<Source>>,
+    choices: Rc<RefCell<Choices>>,
 }
 
 /// The parameters that all transactions share.
@@ -34,7 +34,7 @@ struct Plan {
 }
 
 /// The random choices of keys, values and writes.
-struct Source {
+struct Choices {
     picker: KeyPicker,
     values: Values,
     rng: SmallRng,
@@ -53,14 +53,14 @@ impl StmLoad {
             keys_per_txn: args.keys_per_txn,
             isolation: args.isolation,
         };
-        let source = Source {
+        let choices = Choices {
             picker: KeyPicker::new(Order::Random, args.keys, seed),
             values: args.values.values(seed),
             rng: SmallRng::seed_from_u64(seed),
             writes: args.txn_wr_ratio,
         };
-        let (plan, source) = (Rc::new(plan), Rc::new(RefCell::new(source)));
-        Ok(Self { clients: args.load.clients, plan, source })
+        let (plan, choices) = (Rc::new(plan), Rc::new(RefCell::new(choices)));
+        Ok(Self { clients: args.load.clients, plan, choices })
     }
 }
 
@@ -68,18 +68,13 @@ impl Load for StmLoad {
     fn spawn(&mut self, fleet: &Fleet, run: &Rc<Run>, clients: &mut JoinSet<()>) {
         for index in 0..self.clients {
             let (mut channel, run) = (fleet.channel(index), Rc::clone(run));
-            let (plan, source) = (Rc::clone(&self.plan), Rc::clone(&self.source));
+            let (plan, choices) = (Rc::clone(&self.plan), Rc::clone(&self.choices));
             clients.spawn_local(async move {
                 while let Some(start) = run.pacer.next_start().await {
-                    match transact(&mut channel, &plan, &source, &run).await {
+                    match transact(&mut channel, &plan, &choices, &run).await {
                         Ok(bytes) => run.done(start, bytes),
-                        Err(failure) => {
-                            let broken = matches!(failure, Failure::Transport(_));
-                            run.failed(failure);
-                            if broken {
-                                return;
-                            }
-                        }
+                        Err(failure @ Failure::Transport(_)) => return run.failed(failure),
+                        Err(failure) => run.failed(failure),
                     }
                 }
             });
@@ -91,16 +86,16 @@ impl Load for StmLoad {
 async fn transact(
     channel: &mut Channel,
     plan: &Plan,
-    source: &RefCell<Source>,
+    choices: &RefCell<Choices>,
     run: &Run,
 ) -> Result<usize, Failure> {
     let (keys, value) = {
-        let source = &mut *source.borrow_mut();
-        let first = source.picker.pick();
+        let choices = &mut *choices.borrow_mut();
+        let first = choices.picker.pick();
         let numbers = (first..first + plan.keys_per_txn).map(|number| number % plan.space.len());
         let keys: Vec<Bytes> = numbers.map(|number| plan.space.key(number)).collect();
-        let writes = source.rng.random_bool(source.writes);
-        (keys, writes.then(|| source.values.next()))
+        let writes = choices.rng.random_bool(choices.writes);
+        (keys, writes.then(|| choices.values.next()))
     };
     let mut bytes = 0;
     loop {

@@ -3,8 +3,8 @@
 use crate::{
     args::load::{PutArgs, TxnMixedArgs, TxnPutArgs},
     grpc::{Failure, Keep, Method, frame_into},
-    load::{Call, KeyPicker, KeySpace, Order, Recorder, Requests, Values},
-    verbs::range::bounds,
+    load::{Call, KeySpace, Recorder, Requests, Source, Values},
+    verbs::kv::bounds,
 };
 use anyhow::{Result, ensure};
 use api::etcdserverpb::{
@@ -53,9 +53,7 @@ pub(super) fn range(key: Bytes, range_end: Bytes) -> RequestOp {
 /// Transactions of several puts. They use consecutive keys, because etcd rejects duplicate keys.
 #[derive(Debug)]
 pub(crate) struct Puts {
-    space: KeySpace,
-    picker: KeyPicker,
-    values: Values,
+    source: Source,
     ops: u64,
 }
 
@@ -64,35 +62,31 @@ impl Puts {
         let ops = args.txn_ops as u64;
         ensure!(ops > 0, "--txn-ops must be greater than zero");
         ensure!(ops <= args.put.keys.key_space_size, "--txn-ops must not exceed --key-space-size");
-        let (space, values) = (args.put.keys.space()?, args.put.values());
+        let source = args.put.source()?;
         if args.put.keys.sequential {
-            return Ok(Self::filling(space, values, ops));
+            return Ok(Self::filling(source.space, source.values, ops));
         }
-        Ok(Self { space, picker: args.put.picker(), values, ops })
+        Ok(Self { source, ops })
     }
 
     /// Returns transactions that write every key of `space` in order, `ops` at a time.
     pub(crate) fn filling(space: KeySpace, values: Values, ops: u64) -> Self {
-        let groups = space.len().div_ceil(ops);
-        Self {
-            picker: KeyPicker::new(Order::Sequential, groups, 0).spaced(ops),
-            space,
-            values,
-            ops,
-        }
+        Self { source: Source::filling(space, values, ops), ops }
     }
 
     /// Begins a fill at key `first`.
-    pub(crate) fn starting_at(self, first: u64) -> Self {
-        Self { picker: self.picker.starting_at(first), ..self }
+    pub(crate) fn starting_at(mut self, first: u64) -> Self {
+        self.source.picker.first = first;
+        self
     }
 }
 
 impl Requests for Puts {
     fn next(&mut self, message: &mut BytesMut) -> Call {
-        let ticket = self.picker.pick();
-        let keys = (0..self.ops).map(|i| (ticket + i) % self.space.len());
-        let success = keys.map(|number| put(self.space.key(number), self.values.next())).collect();
+        let Source { space, picker, values } = &mut self.source;
+        let ticket = picker.pick();
+        let keys = (0..self.ops).map(|i| (ticket + i) % space.len());
+        let success = keys.map(|number| put(space.key(number), values.next())).collect();
         frame_into(&TxnRequest { success, ..TxnRequest::default() }, message);
         Call { method: Method::Txn, ticket }
     }
@@ -102,32 +96,26 @@ impl Requests for Puts {
 /// otherwise. A key that has not been seen is assumed to be absent, as in a create.
 #[derive(Debug)]
 pub(crate) struct Updates {
-    space: KeySpace,
-    picker: KeyPicker,
-    values: Values,
+    source: Source,
     /// The last seen revision of each key.
     seen: Vec<i64>,
 }
 
 impl Updates {
     pub(crate) fn new(args: &PutArgs) -> Result<Self> {
-        let space = args.keys.space()?;
-        Ok(Self {
-            picker: args.picker(),
-            values: args.values(),
-            seen: vec![0; usize::try_from(space.len())?],
-            space,
-        })
+        let source = args.source()?;
+        Ok(Self { seen: vec![0; usize::try_from(source.space.len())?], source })
     }
 }
 
 impl Requests for Updates {
     fn next(&mut self, message: &mut BytesMut) -> Call {
-        let ticket = self.picker.pick();
-        let key = self.space.key(ticket);
+        let Source { space, picker, values } = &mut self.source;
+        let ticket = picker.pick();
+        let key = space.key(ticket);
         let txn = TxnRequest {
             compare: vec![unchanged(key.clone(), self.seen[ticket as usize])],
-            success: vec![put(key.clone(), self.values.next())],
+            success: vec![put(key.clone(), values.next())],
             failure: vec![range(key, Bytes::new())],
         };
         frame_into(&txn, message);
@@ -170,9 +158,7 @@ impl Requests for Updates {
 /// A random mix of read and write transactions.
 #[derive(Debug)]
 pub(crate) struct Mixed {
-    space: KeySpace,
-    picker: KeyPicker,
-    values: Values,
+    source: Source,
     span: u64,
     read_share: f64,
     rng: SmallRng,
@@ -182,9 +168,7 @@ impl Mixed {
     pub(crate) fn new(args: &TxnMixedArgs) -> Result<Self> {
         ensure!(args.span > 0, "--span must be greater than zero");
         Ok(Self {
-            space: args.put.keys.space()?,
-            picker: args.put.picker(),
-            values: args.put.values(),
+            source: args.put.source()?,
             span: args.span,
             read_share: args.rw_ratio / (1.0 + args.rw_ratio),
             rng: SmallRng::seed_from_u64(args.put.load.seed),
@@ -194,12 +178,13 @@ impl Mixed {
 
 impl Requests for Mixed {
     fn next(&mut self, message: &mut BytesMut) -> Call {
-        let ticket = self.picker.pick();
+        let Source { space, picker, values } = &mut self.source;
+        let ticket = picker.pick();
         let op = if self.rng.random_bool(self.read_share) {
-            let (key, end) = bounds(&self.space, ticket, self.span);
+            let (key, end) = bounds(space, ticket, self.span);
             range(key, end)
         } else {
-            put(self.space.key(ticket), self.values.next())
+            put(space.key(ticket), values.next())
         };
         frame_into(&TxnRequest { success: vec![op], ..TxnRequest::default() }, message);
         Call { method: Method::Txn, ticket }

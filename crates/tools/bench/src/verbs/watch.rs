@@ -8,12 +8,8 @@
 
 use crate::{
     args::load::WatchArgs,
-    grpc::{
-        Channel, Failure, Keep, Method, framed,
-        stream::{self, Receiver, Sender},
-        watch_request,
-    },
-    load::{Fleet, KeyPicker, KeySpace, Load, Order, Run, STAMP_BYTES, Values, stamp_of},
+    grpc::{Channel, Failure, Keep, Method, Receiver, Sender, framed, watch_request},
+    load::{Fleet, KeyPicker, KeySpace, Load, Order, Run, STAMP_BYTES, Source, stamp_of},
 };
 use anyhow::{Context as _, Result, ensure};
 use api::etcdserverpb::{PutRequest, WatchCreateRequest, WatchResponse};
@@ -42,18 +38,10 @@ pub(crate) struct WatchLoad {
     streams: usize,
     putters: usize,
     lockstep: bool,
-    space: KeySpace,
-    feed: Rc<RefCell<Feed>>,
+    source: Rc<RefCell<Source>>,
     deliveries: Rc<Deliveries>,
     /// One task for each stream. They are aborted when the load is dropped.
     readers: JoinSet<()>,
-}
-
-/// The keys and values of the puts.
-#[derive(Debug)]
-struct Feed {
-    picker: KeyPicker,
-    values: Values,
 }
 
 impl WatchLoad {
@@ -67,7 +55,8 @@ impl WatchLoad {
             Spread::OwnKeys => args.watchers as u64,
         };
         let seed = args.load.seed;
-        let feed = Feed {
+        let source = Source {
+            space: KeySpace::new("", args.key_size, keys)?,
             picker: KeyPicker::new(Order::Random, keys, seed),
             values: args.values.values(seed),
         };
@@ -77,8 +66,7 @@ impl WatchLoad {
             streams,
             putters: args.load.clients,
             lockstep: args.load.rate.is_none(),
-            space: KeySpace::new("", args.key_size, keys)?,
-            feed: Rc::new(RefCell::new(feed)),
+            source: Rc::new(RefCell::new(source)),
             deliveries: Rc::new(Deliveries::new()),
             readers: JoinSet::new(),
         })
@@ -97,12 +85,11 @@ impl Load for WatchLoad {
     async fn prepare(&mut self, fleet: &Fleet, stall: Duration) -> Result<()> {
         for index in 0..self.streams {
             let mut channel = fleet.channel(index);
-            let (mut sender, mut receiver) = stream::open(&mut channel, Method::Watch)
-                .await
-                .context("failed to open a watch stream")?;
+            let (mut sender, mut receiver) =
+                channel.open(Method::Watch).await.context("failed to open a watch stream")?;
             for watcher in (index..self.watchers).step_by(self.streams) {
                 let number = if self.spread == Spread::OneKey { 0 } else { watcher as u64 };
-                let key = self.space.key(number);
+                let key = self.source.borrow().space.key(number);
                 let create = WatchCreateRequest { key, ..WatchCreateRequest::default() };
                 let created = watch(&mut sender, &mut receiver, create);
                 timeout(stall, created).await.context("timed out creating a watcher")??;
@@ -118,8 +105,7 @@ impl Load for WatchLoad {
         for index in 0..self.putters {
             let putter = Putter {
                 channel: fleet.channel(index),
-                space: self.space.clone(),
-                feed: Rc::clone(&self.feed),
+                source: Rc::clone(&self.source),
                 deliveries: Rc::clone(&self.deliveries),
                 run: Rc::clone(run),
                 fan_out: self.fan_out(),
@@ -155,14 +141,9 @@ pub(super) fn decode(message: Bytes) -> Result<WatchResponse, Failure> {
 /// Reads the events of one stream until it fails. Holding `_sender` keeps the stream open.
 async fn read(_sender: Sender, mut receiver: Receiver, deliveries: &Deliveries) {
     loop {
-        let outcome = match receiver.next().await {
-            Ok(Some(message)) => deliveries.take(message),
-            Ok(None) => Err(Failure::Transport("the watch stream was closed".into())),
-            Err(failure) => Err(failure),
-        };
-        if let Err(failure) = outcome {
-            deliveries.broke(failure);
-            return;
+        let message = receiver.require("the watch stream was closed").await;
+        if let Err(failure) = message.and_then(|message| deliveries.take(message)) {
+            return deliveries.broke(failure);
         }
     }
 }
@@ -249,8 +230,7 @@ impl Deliveries {
 
 struct Putter {
     channel: Channel,
-    space: KeySpace,
-    feed: Rc<RefCell<Feed>>,
+    source: Rc<RefCell<Source>>,
     deliveries: Rc<Deliveries>,
     run: Rc<Run>,
     fan_out: u64,
@@ -267,13 +247,8 @@ impl Putter {
                     let expected = &self.deliveries.expected;
                     expected.set(expected.get() + self.fan_out);
                 }
-                Err(failure) => {
-                    let broken = matches!(failure, Failure::Transport(_));
-                    self.run.failed(failure);
-                    if broken {
-                        return;
-                    }
-                }
+                Err(failure @ Failure::Transport(_)) => return self.run.failed(failure),
+                Err(failure) => self.run.failed(failure),
             }
             if self.lockstep && !self.deliveries.complete().await {
                 return;
@@ -283,20 +258,16 @@ impl Putter {
     }
 
     fn put(&self, start: Instant) -> Bytes {
-        let mut feed = self.feed.borrow_mut();
-        let put = PutRequest {
-            key: self.space.key(feed.picker.pick()),
-            value: feed.values.stamped(self.deliveries.stamp(start)),
-            ..PutRequest::default()
-        };
-        framed(&put)
+        let Source { space, picker, values } = &mut *self.source.borrow_mut();
+        let (key, value) = (space.key(picker.pick()), values.stamped(self.deliveries.stamp(start)));
+        framed(&PutRequest { key, value, ..PutRequest::default() })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{load::Limit, runtime::block_on};
+    use crate::load::{Limit, Values};
     use api::{kv::KeyValue, mvccpb};
 
     fn event(value: Bytes) -> mvccpb::Event {
@@ -304,44 +275,38 @@ mod tests {
         mvccpb::Event { kv: Some(kv.to_raw()), ..mvccpb::Event::default() }
     }
 
-    #[test]
-    fn events_are_timed_by_their_stamps() {
-        block_on(async {
-            let deliveries = Deliveries::new();
-            let run = Run::begin(Limit::of_total(1), None).expect("a closed loop needs no timer");
-            deliveries.attach(Rc::clone(&run));
-            let stamp = deliveries.stamp(Instant::now());
-            let value = Values::new(16, 1).stamped(stamp);
-            let response = WatchResponse {
-                events: vec![event(value.clone()), event(value)],
-                ..WatchResponse::default()
-            };
-            deliveries.expected.set(2);
-            std::thread::sleep(Duration::from_millis(5));
-            deliveries.take(response.encode_to_vec().into()).expect("read");
-            assert!(deliveries.complete().await);
-            let outcome = run.outcome();
-            assert_eq!(outcome.ops, 2);
-            assert!(outcome.latency.min_us >= 4_900.0, "{:?}", outcome.latency);
-        })
-        .expect("runtime");
+    #[tokio::test(flavor = "local")]
+    async fn events_are_timed_by_their_stamps() {
+        let deliveries = Deliveries::new();
+        let run = Run::begin(Limit::of_total(1), None).expect("a closed loop needs no timer");
+        deliveries.attach(Rc::clone(&run));
+        let stamp = deliveries.stamp(Instant::now());
+        let value = Values::new(16, 1).stamped(stamp);
+        let response = WatchResponse {
+            events: vec![event(value.clone()), event(value)],
+            ..WatchResponse::default()
+        };
+        deliveries.expected.set(2);
+        std::thread::sleep(Duration::from_millis(5));
+        deliveries.take(response.encode_to_vec().into()).expect("read");
+        assert!(deliveries.complete().await);
+        let outcome = run.outcome();
+        assert_eq!(outcome.ops, 2);
+        assert!(outcome.latency.min_us >= 4_900.0, "{:?}", outcome.latency);
     }
 
-    #[test]
-    fn a_cancelled_watch_breaks_the_load() {
-        block_on(async {
-            let deliveries = Deliveries::new();
-            let response = WatchResponse {
-                canceled: true,
-                cancel_reason: "compacted".into(),
-                ..WatchResponse::default()
-            };
-            let failure = deliveries.take(response.encode_to_vec().into()).expect_err("cancelled");
-            assert!(failure.text().contains("compacted"));
-            deliveries.expected.set(1);
-            deliveries.broke(failure);
-            assert!(!deliveries.complete().await);
-        })
-        .expect("runtime");
+    #[tokio::test(flavor = "local")]
+    async fn a_cancelled_watch_breaks_the_load() {
+        let deliveries = Deliveries::new();
+        let response = WatchResponse {
+            canceled: true,
+            cancel_reason: "compacted".into(),
+            ..WatchResponse::default()
+        };
+        let failure = deliveries.take(response.encode_to_vec().into()).expect_err("cancelled");
+        assert!(failure.text().contains("compacted"));
+        deliveries.expected.set(1);
+        deliveries.broke(failure);
+        assert!(!deliveries.complete().await);
     }
 }

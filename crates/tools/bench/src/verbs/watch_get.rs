@@ -6,7 +6,7 @@
 
 use crate::{
     args::load::WatchGetArgs,
-    grpc::{Channel, Failure, Keep, Method, framed, stream, watch_request},
+    grpc::{Channel, Failure, Keep, Method, framed, watch_request},
     load::{Fleet, Load, Run, Values},
 };
 use anyhow::{Context as _, Result, ensure};
@@ -90,13 +90,11 @@ async fn watch(mut channel: Channel, from: i64, events: u64, run: &Run) -> Resul
     };
     let message = watch_request(create);
     while let Some(start) = run.pacer.next_start().await {
-        let (mut sender, mut receiver) = stream::open(&mut channel, Method::Watch).await?;
+        let (mut sender, mut receiver) = channel.open(Method::Watch).await?;
         sender.send(message.clone())?;
         let (mut seen, mut bytes) = (0, 0);
         while seen < events {
-            let Some(message) = receiver.next().await? else {
-                return Err(Failure::watch("the stream was closed"));
-            };
+            let message = receiver.require("watch: the stream was closed").await?;
             bytes += message.len() + http_stack::grpc::PREFIX_BYTES;
             seen += super::watch::decode(message)?.events.len() as u64;
         }

@@ -8,11 +8,8 @@ mod mix;
 pub(crate) mod trials;
 
 use crate::{
-    args::kubernetes::KubernetesArgs,
-    grpc::{
-        Channel, Failure, Keep, Method, Target, framed, open_targets,
-        stream::{self, Receiver, Sender},
-    },
+    args::load::KubernetesArgs,
+    grpc::{Channel, Failure, Keep, Method, Receiver, Sender, Target, framed, open_targets},
     load::{Fleet, Load, Run},
     verbs::{txn, watch},
 };
@@ -25,6 +22,7 @@ use deliveries::Deliveries;
 use mix::{Action, Mix, Request};
 use std::{
     cell::{Cell, RefCell},
+    convert::Infallible,
     rc::Rc,
     time::{Duration, Instant},
 };
@@ -58,6 +56,17 @@ struct State {
 }
 
 impl State {
+    fn new(mix: Mix, deliveries: Deliveries) -> Self {
+        Self {
+            mix,
+            deliveries,
+            streams: Vec::new(),
+            progress_requests: 0,
+            run: None,
+            failure: None,
+        }
+    }
+
     fn fail(&mut self, failure: Failure) {
         self.failure.get_or_insert(failure);
     }
@@ -89,14 +98,7 @@ impl ControlPlane {
     pub(crate) async fn new(args: &KubernetesArgs) -> Result<Self> {
         ensure!(args.initial_pods > 0, "--initial-pods must be greater than zero");
         let targets = open_targets(&args.load.endpoints, &args.load.security).await?;
-        let state = State {
-            mix: Mix::new(args.load.seed),
-            deliveries: Deliveries::new(targets.len()),
-            streams: Vec::new(),
-            progress_requests: 0,
-            run: None,
-            failure: None,
-        };
+        let state = State::new(Mix::new(args.load.seed), Deliveries::new(targets.len()));
         let state = Rc::new(RefCell::new(state));
         Ok(Self { args: args.clone(), targets, state, background: JoinSet::new() })
     }
@@ -141,7 +143,7 @@ impl ControlPlane {
     /// Starts a watcher on a connection of its own.
     async fn watch(&mut self, target: &Target, directory: &str) -> Result<()> {
         let mut channel = Channel::connect(target).await?;
-        let (mut sender, mut receiver) = stream::open(&mut channel, Method::Watch).await?;
+        let (mut sender, mut receiver) = channel.open(Method::Watch).await?;
         let (key, range_end) = mix::bounds(directory);
         let create = WatchCreateRequest {
             key,
@@ -157,7 +159,7 @@ impl ControlPlane {
         let state = Rc::clone(&self.state);
         self.background.spawn_local(async move {
             let _connection = channel;
-            let failure = receive(receiver, &state).await;
+            let Err(failure) = receive(receiver, &state).await;
             state.borrow_mut().fail(failure);
         });
         Ok(())
@@ -235,19 +237,12 @@ async fn drain(state: &RefCell<State>, max_wait: Duration) -> Result<(), Failure
 }
 
 /// Receives the events of one watcher until it fails.
-async fn receive(mut receiver: Receiver, state: &RefCell<State>) -> Failure {
+async fn receive(mut receiver: Receiver, state: &RefCell<State>) -> Result<Infallible, Failure> {
     let mut last = 0;
     loop {
-        let message = match receiver.next().await {
-            Ok(Some(message)) => message,
-            Ok(None) => return Failure::Transport("the watch stream was closed".into()),
-            Err(failure) => return failure,
-        };
+        let message = receiver.require("the watch stream was closed").await?;
         let now = Instant::now();
-        let revisions = match deliveries::revisions(message, &mut last) {
-            Ok(revisions) => revisions,
-            Err(failure) => return failure,
-        };
+        let revisions = deliveries::revisions(message, &mut last)?;
         let mut state = state.borrow_mut();
         for revision in revisions {
             let latencies = state.deliveries.arrived(revision, now);

@@ -1,7 +1,6 @@
 //! Tests that the mix has the measured shares, and that lost or incomplete events are detected.
 
 use super::*;
-use crate::runtime::block_on;
 use api::{
     etcdserverpb::{
         LeaseGrantResponse, ResponseHeader, TxnResponse, WatchResponse, compare::TargetUnion,
@@ -76,20 +75,13 @@ fn an_event_is_timed_from_its_write_even_if_it_arrives_before_the_response() {
     assert_eq!((deliveries.missing(), deliveries.oldest()), (0, None));
 }
 
-#[test]
-fn a_missing_event_fails_the_run() {
+#[tokio::test]
+async fn a_missing_event_fails_the_run() {
     let mut deliveries = Deliveries::new(3);
     deliveries.written(5, Instant::now());
     deliveries.arrived(5, Instant::now());
-    let state = RefCell::new(State {
-        mix: Mix::new(1),
-        deliveries,
-        streams: Vec::new(),
-        progress_requests: 0,
-        run: None,
-        failure: None,
-    });
-    let failure = block_on(drain(&state, Duration::ZERO)).expect("runtime").expect_err("missing");
+    let state = RefCell::new(State::new(Mix::new(1), deliveries));
+    let failure = drain(&state, Duration::ZERO).await.expect_err("missing");
     assert!(failure.text().starts_with("2 watch events did not arrive"), "{failure}");
 }
 

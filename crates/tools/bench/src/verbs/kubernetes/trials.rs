@@ -6,7 +6,7 @@ use super::{
     mix::{LEASES, Mix, PODS},
 };
 use crate::{
-    args::kubernetes::KubernetesArgs,
+    args::load::KubernetesArgs,
     grpc::{Channel, Failure, Keep, Method},
     load::{Fleet, Limit, Outcome, Run, drive},
     probe::{Costs, Probe, costs},

@@ -1,7 +1,11 @@
 //! Tests the generated transactions and the handling of their responses.
 
 use super::*;
-use crate::{args::Verb, compare::workloads::verb};
+use crate::{
+    args::Verb,
+    compare::workloads::verb,
+    load::{KeyPicker, Order},
+};
 use api::{
     etcdserverpb::{RangeResponse, ResponseHeader, ResponseOp},
     kv::KeyValue,
@@ -73,12 +77,9 @@ fn keys_put(txn: &TxnRequest) -> Vec<String> {
 
 #[test]
 fn a_transaction_never_puts_a_key_twice() {
-    let mut puts = Puts {
-        space: KeySpace::new("", 2, 5).expect("fits"),
-        picker: KeyPicker::new(Order::Random, 5, 3),
-        values: Values::new(1, 1),
-        ops: 5,
-    };
+    let space = KeySpace::new("", 2, 5).expect("fits");
+    let (picker, values) = (KeyPicker::new(Order::Random, 5, 3), Values::new(1, 1));
+    let mut puts = Puts { source: Source { space, picker, values }, ops: 5 };
     for _ in 0..20 {
         let mut keys = keys_put(&sent(&mut puts).1);
         keys.sort();

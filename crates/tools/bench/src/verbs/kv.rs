@@ -1,14 +1,30 @@
-//! `range`: reads of one key or of consecutive keys.
+//! `put`, `range` and `range-stream`.
 
 use crate::{
     args::load::RangeArgs,
     grpc::{Method, frame_into},
-    load::{Call, KeyPicker, KeySpace, Requests},
+    load::{Call, KeyPicker, KeySpace, Requests, Source},
 };
 use anyhow::{Result, ensure};
-use api::etcdserverpb::RangeRequest;
+use api::etcdserverpb::{PutRequest, RangeRequest};
 use bytes::{Bytes, BytesMut};
 
+/// Puts of one key each.
+#[derive(Debug)]
+pub(crate) struct Puts(pub(crate) Source);
+
+impl Requests for Puts {
+    fn next(&mut self, message: &mut BytesMut) -> Call {
+        let Source { space, picker, values } = &mut self.0;
+        let ticket = picker.pick();
+        let put =
+            PutRequest { key: space.key(ticket), value: values.next(), ..PutRequest::default() };
+        frame_into(&put, message);
+        Call { method: Method::Put, ticket }
+    }
+}
+
+/// Reads of one key or of consecutive keys.
 #[derive(Debug)]
 pub(crate) struct Ranges {
     space: KeySpace,
@@ -23,7 +39,7 @@ impl Ranges {
         ensure!(args.span > 0, "--span must be greater than zero");
         Ok(Self {
             space: args.put.keys.space()?,
-            picker: args.put.picker(),
+            picker: args.put.keys.picker(args.put.load.seed),
             span: args.span,
             method,
             template: RangeRequest {

@@ -1,12 +1,17 @@
-//! One server of `scale`, and the measurements that are taken at each size.
+//! `scale`: measures the costs of one server as its key space grows from one size to the next.
 
 use crate::{
     args::compare::ScaleArgs,
     compare::workloads,
-    grpc::{Method, framed, stream},
+    grpc::{Method, framed},
     launch::{Program, Server},
     load::{Filling, KeySpace, Outcome},
-    report::figures::{Better, Figures},
+    report::{
+        comparison::RunResult,
+        emit,
+        figures::{Better, Figures},
+        table,
+    },
     verbs::{self, background, txn},
 };
 use anyhow::{Context as _, Result, bail, ensure};
@@ -39,8 +44,34 @@ const TURNS: u32 = 6;
 const SETTLE: Duration = Duration::from_millis(200);
 const MIB: f64 = 1024.0 * 1024.0;
 
+/// Runs the command. Returns `false` if a server failed, after printing the figures up to that
+/// point.
+pub(crate) async fn run(args: &ScaleArgs) -> Result<bool> {
+    let rises = args.keys.first() > Some(&0) && args.keys.is_sorted_by(|a, b| a < b);
+    ensure!(rises, "--keys must be positive numbers in ascending order");
+    let servers = Program::both(args.oxetcd.as_deref(), args.etcd.as_deref(), &args.host)?;
+    let mut runs = Vec::new();
+    for program in &servers {
+        let most = args.etcd_max_keys.filter(|_| program.name == "etcd").unwrap_or(u64::MAX);
+        let mut store = Store::start(program, args).await?;
+        for &keys in args.keys.iter().filter(|&&keys| keys <= most) {
+            eprintln!("{keys} keys on {}", program.name);
+            let mut run = RunResult::new(&keys.to_string(), &program.name, 0);
+            let outcome = store.measure(keys, &mut run.figures).await;
+            run.error = outcome.as_ref().err().map(|error| format!("{error:#}"));
+            runs.push(run);
+            if outcome.is_err() {
+                break;
+            }
+        }
+    }
+    let names: Vec<_> = servers.iter().map(|server| server.name.clone()).collect();
+    emit(&runs, &table::scale(&names, &args.keys, &runs), args.json.as_deref())?;
+    Ok(runs.iter().all(|run| run.error.is_none()))
+}
+
 /// A server and the keys that it has so far.
-pub(super) struct Store<'a> {
+struct Store<'a> {
     args: &'a ScaleArgs,
     program: Program,
     server: Server,
@@ -52,7 +83,7 @@ pub(super) struct Store<'a> {
 }
 
 impl<'a> Store<'a> {
-    pub(super) async fn start(program: &Program, args: &'a ScaleArgs) -> Result<Self> {
+    async fn start(program: &Program, args: &'a ScaleArgs) -> Result<Self> {
         let space = KeySpace::new(PREFIX, KEY_BYTES, args.keys.last().copied().unwrap_or(0))?;
         let program = program.with(&FLAGS);
         let server = Server::start(&program, &args.host).await?;
@@ -61,7 +92,7 @@ impl<'a> Store<'a> {
     }
 
     /// Adds keys until there are `keys`, and appends the figures for that size.
-    pub(super) async fn measure(&mut self, keys: u64, figures: &mut Figures) -> Result<()> {
+    async fn measure(&mut self, keys: u64, figures: &mut Figures) -> Result<()> {
         let has_loads = !self.args.duration.is_zero();
         if has_loads && self.keys > 0 {
             self.compact().await.context("failed to compact the writes of the previous size")?;
@@ -135,7 +166,7 @@ impl<'a> Store<'a> {
         let idle = private(&self.server)?;
         let mut channel = self.server.connect().await?;
         let begun = Instant::now();
-        let (mut sender, mut receiver) = stream::open(&mut channel, Method::RangeStream).await?;
+        let (mut sender, mut receiver) = channel.open(Method::RangeStream).await?;
         sender.send(request)?;
         sender.close()?;
         let (mut first, mut last, mut peak, mut bytes) = (None, begun, idle, 0);
