@@ -7,48 +7,14 @@ use std::{
         ffi::{OsStrExt, OsStringExt},
         process::ExitStatusExt,
     },
-    process::{ExitStatus, Stdio},
+    process::Stdio,
 };
 
+use go_flags::exit::{Failure, Outcome};
 use tokio::{
     process::Command,
     signal::unix::{SignalKind, signal},
 };
-
-/// Why a program did not succeed.
-#[derive(Debug)]
-pub(crate) enum Failed {
-    /// It could not be started.
-    Start(String),
-    /// It exited with a nonzero code, or was killed by a signal.
-    Status(ExitStatus),
-}
-
-impl Failed {
-    /// Returns the exit code for etcdctl.
-    pub(crate) fn code(&self) -> u8 {
-        match self {
-            Failed::Start(_) => 1,
-            Failed::Status(status) => {
-                // Go reports -1 for a process that a signal killed, which a shell sees as 255.
-                status.code().map_or(255, |code| code.to_le_bytes()[0])
-            }
-        }
-    }
-}
-
-impl std::fmt::Display for Failed {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Failed::Start(why) => f.write_str(why),
-            Failed::Status(status) => match (status.code(), status.signal()) {
-                (Some(code), _) => write!(f, "exit status {code}"),
-                (None, Some(number)) => write!(f, "signal: {}", signal_name(number)),
-                (None, None) => write!(f, "{status}"),
-            },
-        }
-    }
-}
 
 /// Returns the description of a signal, as Go prints it.
 fn signal_name(number: i32) -> String {
@@ -66,18 +32,24 @@ fn signal_name(number: i32) -> String {
     name.to_owned()
 }
 
-/// Runs a program with additional environment variables and no standard input, and waits for it.
-pub(crate) async fn run(words: &[Vec<u8>], environment: &[(&str, OsString)]) -> Result<(), Failed> {
+/// Runs a program with additional environment variables and no standard input, and waits for it. A
+/// failure has the exit code of the program.
+pub(crate) async fn run(words: &[Vec<u8>], environment: &[(&str, OsString)]) -> Outcome {
     let (program, arguments) = words.split_first().expect("callers pass a program");
     let program = OsStr::from_bytes(program);
     let mut command = Command::new(program);
     command.args(arguments.iter().map(|word| OsStr::from_bytes(word))).stdin(Stdio::null());
     command.envs(environment.iter().map(|(name, value)| (name, value)));
-    match command.status().await {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(Failed::Status(status)),
-        Err(error) => Err(Failed::Start(go_text::error::start(program, &error))),
-    }
+    let status = command.status().await;
+    let status = status.map_err(|error| Failure::error(go_text::error::start(program, &error)))?;
+    let (text, code) = match (status.code(), status.signal()) {
+        (Some(0), _) => return Ok(()),
+        (Some(code), _) => (format!("exit status {code}"), code.to_le_bytes()[0]),
+        // Go reports -1 for a process that a signal killed, which a shell sees as 255.
+        (None, Some(number)) => (format!("signal: {}", signal_name(number)), 255),
+        (None, None) => (status.to_string(), 255),
+    };
+    Err(Failure::error(text).with_code(code))
 }
 
 pub(crate) fn os(bytes: &[u8]) -> OsString {
@@ -90,7 +62,6 @@ pub(crate) struct Interrupt {
 }
 
 impl Interrupt {
-    /// Installs the signal handlers.
     pub(crate) fn catch() -> io::Result<Interrupt> {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;

@@ -60,12 +60,10 @@ impl Session {
         Ok(Session { flags, spec, format, runtime })
     }
 
-    /// Creates a client for the configured endpoints.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         self.client_of(&self.spec)
     }
 
-    /// Creates a client for one endpoint.
     pub(crate) fn client_at(&self, endpoint: &str) -> Result<Client, Failure> {
         self.client_of(&self.spec.at(endpoint))
     }
@@ -110,7 +108,6 @@ impl Session {
     }
 }
 
-/// Prints a line to standard output.
 pub(crate) fn print_line(line: impl std::fmt::Display) -> Outcome {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}")?;

@@ -9,7 +9,6 @@
 use std::{
     collections::BTreeMap,
     fs,
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -20,9 +19,9 @@ use api::{
     walpb,
 };
 use aws_lc_rs::rand::{SecureRandom, SystemRandom};
-use backend::bbolt::{Db, Source};
 use backend::{
     Backend, Bucket, Op,
+    bbolt::{Db, Source},
     engine::{LmdbBackend, LmdbOptions, Share, open_db},
     image::Image,
     schema::meta,
@@ -35,14 +34,13 @@ use wal::{Keep, Wal};
 use crate::{
     copy::{Copy, Edit},
     defrag::sync_dir,
-    exit::io,
+    exit::{io, make_dir},
     open::{self, Database},
 };
 
 /// The size of the entries that are written to the new WAL with one sync.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// The flags of the command.
 #[derive(Clone, Debug)]
 struct Backup {
     data_dir: PathBuf,
@@ -103,8 +101,7 @@ fn backup(config: &Backup, report: &mut dyn FnMut(&str)) -> Result<(), Failure> 
 }
 
 fn make_empty_dir(dir: &Path) -> Result<(), Failure> {
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    made.map_err(|error| io("mkdir", dir, &error))?;
+    make_dir(dir)?;
     let mut entries = fs::read_dir(dir).map_err(|error| io("open", dir, &error))?;
     let name = dir.display();
     match entries.next() {
@@ -230,8 +227,7 @@ fn write_image(store: &dyn Backend, path: &Path) -> Result<(), Failure> {
     let file = fs::File::create_new(path).map_err(|error| io("open", path, &error))?;
     let mut file = std::io::BufWriter::new(file);
     let image = Image::plan(&*view)?;
-    let written = image.write(&mut |chunk| std::io::Write::write_all(&mut file, &chunk));
-    written?;
+    image.write(&mut |chunk| std::io::Write::write_all(&mut file, &chunk))?;
     std::io::Write::flush(&mut file).map_err(|error| io("write", path, &error))
 }
 
@@ -264,8 +260,7 @@ fn write_log(
 ) -> Result<(), Failure> {
     let metadata = walpb::Metadata { node_id: random_id()?, cluster_id: random_id()? };
     let options = wal::Options { zero_fill: false, ..wal::Options::default() };
-    let made = Wal::create(Arc::new(OsFs), dir, &metadata, options);
-    let mut log = made?;
+    let mut log = Wal::create(Arc::new(OsFs), dir, &metadata, options)?;
     if at.index > 0 {
         log.save_snapshot(at)?;
     }

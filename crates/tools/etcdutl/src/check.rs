@@ -48,13 +48,6 @@ impl Findings {
     }
 }
 
-/// The range of Raft indexes that the WAL covers.
-struct WalRange {
-    /// The index of the newest valid snapshot record.
-    first: u64,
-    last: u64,
-}
-
 /// Checks a data directory, and returns the report. If there are faults, prints the report and
 /// fails.
 pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
@@ -73,7 +66,7 @@ pub(crate) fn check(dir: &DataDir) -> Result<String, Failure> {
         if are_pages_intact(&store_dir, &mut findings)? {
             let _explained = engine::explain_signals(dir.root(), &dir.rebuild_advice());
             match LmdbBackend::open(&store_dir, LmdbOptions::default()) {
-                Ok(store) => check_backend(&store, range.as_ref(), &mut findings)?,
+                Ok(store) => check_backend(&store, range, &mut findings)?,
                 Err(error @ backend::Error::Locked(_)) => return Err(Failure::error(error)),
                 Err(error) => findings.fault(&format!("backend: {error}")),
             }
@@ -113,7 +106,8 @@ fn are_pages_intact(store_dir: &Path, findings: &mut Findings) -> Result<bool, F
     Ok(findings.faults == before)
 }
 
-fn log(wal_dir: &Path, findings: &mut Findings) -> Option<WalRange> {
+/// Returns the index of the newest valid snapshot record, and that of the last entry.
+fn log(wal_dir: &Path, findings: &mut Findings) -> Option<(u64, u64)> {
     let read = || {
         let records = Wal::valid_snapshots(&OsFs, wal_dir)?;
         let at = records.into_iter().max_by_key(|record| record.index).unwrap_or_default();
@@ -133,7 +127,7 @@ fn log(wal_dir: &Path, findings: &mut Findings) -> Option<WalRange> {
                 state.vote,
                 state.commit
             ));
-            Some(WalRange { first: at.index, last })
+            Some((at.index, last))
         }
         Err(error) => {
             findings.fault(&format!("WAL: {error}"));
@@ -149,17 +143,9 @@ fn snapshots(snap_dir: &Path, findings: &mut Findings) -> Result<(), Failure> {
     for name in names {
         let path = snap_dir.join(&name);
         let outcome = if name.ends_with(".snap") {
-            let content = OsFs.read(&path).map_err(|error| error.to_string());
-            content.and_then(|content| {
-                wal::snap::decode(&content).map(drop).map_err(|error| error.to_string())
-            })
+            check_snap(&path)
         } else if name.ends_with(".snap.db") {
-            let whole = backend::DbSum::verify(&OsFs, &path).map_err(|error| error.to_string());
-            let db = whole.and_then(|()| engine::open_db(&path).map_err(|error| error.to_string()));
-            db.and_then(|db| {
-                let mut ops = backend::image::import(&db);
-                ops.try_for_each(|op| op.map(drop)).map_err(|error| error.to_string())
-            })
+            check_snap_db(&path)
         } else {
             continue;
         };
@@ -172,9 +158,19 @@ fn snapshots(snap_dir: &Path, findings: &mut Findings) -> Result<(), Failure> {
     Ok(())
 }
 
+fn check_snap(path: &Path) -> anyhow::Result<()> {
+    Ok(wal::snap::decode(&OsFs.read(path)?).map(drop)?)
+}
+
+fn check_snap_db(path: &Path) -> anyhow::Result<()> {
+    backend::DbSum::verify(&OsFs, path)?;
+    let db = engine::open_db(path)?;
+    Ok(backend::image::import(&db).try_for_each(|op| op.map(drop))?)
+}
+
 fn check_backend(
     store: &LmdbBackend,
-    range: Option<&WalRange>,
+    range: Option<(u64, u64)>,
     findings: &mut Findings,
 ) -> Result<(), Failure> {
     let view = store.read()?;
@@ -191,12 +187,12 @@ fn check_backend(
         }
     };
     findings.note(&format!("backend: applied index {index}"));
-    let Some(WalRange { first, last }) = range else { return Ok(()) };
-    if index > *last {
+    let Some((first, last)) = range else { return Ok(()) };
+    if index > last {
         findings.fault(&format!("the backend is at index {index}, but the WAL ends at {last}"));
         findings.is_wal_lost = true;
     }
-    if index < *first {
+    if index < first {
         findings
             .fault(&format!("the backend is at index {index}, but the WAL begins after {first}"));
     }
@@ -222,9 +218,9 @@ fn check_bucket(
         });
         match scanned {
             Ok(()) => return Ok(rows),
-            Err(backend::Error::CorruptRow(damage)) if damage.key > from => {
-                findings.fault(&format!("backend: {damage}: the checksum does not match"));
-                from = damage.key;
+            Err(backend::Error::CorruptRow(row)) if row.key > from => {
+                findings.fault(&format!("backend: {row}: the checksum does not match"));
+                from = row.key;
                 from.push(0);
             }
             Err(error) if error.is_corruption() => {

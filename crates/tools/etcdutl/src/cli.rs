@@ -43,7 +43,6 @@ pub fn main(args: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// The error of a command.
 #[derive(Debug)]
 pub(crate) enum CommandError {
     Failed(Failure),
@@ -73,7 +72,6 @@ fn output(words: &[Vec<u8>]) -> Result<String, CommandError> {
     }
 }
 
-/// Returns an error that is printed with the command's usage.
 pub(crate) fn usage_error(path: &[&'static Command], message: String) -> CommandError {
     CommandError::Usage(Misused::new(path, message))
 }

@@ -5,15 +5,17 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{File, OpenOptions},
-    io::Write,
+    fs::OpenOptions,
+    io::{BufWriter, Write},
     ops::ControlFlow,
     os::unix::fs::OpenOptionsExt,
     path::Path,
 };
 
-use backend::bbolt::{Db, Plan, Source, Writer};
-use backend::{Backend, Bucket};
+use backend::{
+    Backend, Bucket,
+    bbolt::{Db, Plan, Source, Writer},
+};
 use go_flags::{exit::Failure, progress::Progress};
 
 use crate::exit::io;
@@ -30,7 +32,6 @@ pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), Failure> + 'a;
 
 /// The source of a copy.
 pub(crate) trait Rows {
-    /// Returns the names of its buckets.
     fn buckets(&self) -> Result<BTreeSet<Vec<u8>>, Failure>;
 
     /// Visits the entries of a bucket in order. A missing bucket has none.
@@ -118,7 +119,6 @@ impl Edit {
 
 /// A copy whose source has been read once, and whose layout is known.
 pub(crate) struct Copy<'d> {
-    /// The source, if there is one.
     db: Option<&'d dyn Rows>,
     edits: BTreeMap<Vec<u8>, Edit>,
     plan: Plan,
@@ -136,7 +136,6 @@ impl<'d> Copy<'d> {
         Ok(Copy { db, edits, plan })
     }
 
-    /// Returns the size of the file.
     pub(crate) fn bytes(&self) -> u64 {
         self.plan.bytes()
     }
@@ -146,26 +145,19 @@ impl<'d> Copy<'d> {
         let failed = |error: std::io::Error| io("write", path, &error);
         let mut options = OpenOptions::new();
         let open = options.write(true).create_new(true).mode(0o600).open(path);
-        let mut file = open.map_err(|error| io("open", path, &error))?;
+        let file = open.map_err(|error| io("open", path, &error))?;
         let mut progress = Progress::new("writing the database", self.bytes());
-        let mut buffer = Vec::with_capacity(2 * BUFFER_BYTES);
+        let mut buffer = BufWriter::with_capacity(BUFFER_BYTES, &file);
         let mut sink = |piece: &[u8]| {
             progress.add(piece.len() as u64);
-            buffer.extend_from_slice(piece);
-            if buffer.len() >= BUFFER_BYTES { drain(&mut file, &mut buffer) } else { Ok(()) }
+            buffer.write_all(piece)
         };
         let mut writer = Writer::stream(&self.plan, &mut sink)?;
         feed(self.db, &self.edits, &mut writer)?;
         writer.finish()?;
-        drain(&mut file, &mut buffer).map_err(failed)?;
+        buffer.flush().map_err(failed)?;
         file.sync_all().map_err(failed)
     }
-}
-
-fn drain(file: &mut File, buffer: &mut Vec<u8>) -> std::io::Result<()> {
-    file.write_all(buffer)?;
-    buffer.clear();
-    Ok(())
 }
 
 /// Makes one pass: writes the buckets of the source and of the edits in name order.

@@ -2,16 +2,18 @@
 
 use std::{collections::BTreeMap, fs, path::Path, time::Instant};
 
-use backend::bbolt::Db;
-use backend::engine::{self, DbFile, Share};
-use go_flags::exit::Failure;
+use backend::{
+    bbolt::Db,
+    engine::{self, DbFile, Share},
+};
+use go_flags::exit::{Failure, Outcome};
 use go_text::size;
 use serde_json::Value;
 
 use crate::{
     console,
     copy::{Copy, Edit},
-    exit::io,
+    exit::{io, remove_if_present},
     open::{self, Database, Timeout},
 };
 
@@ -25,32 +27,14 @@ pub(crate) fn defrag(data_dir: &Path, timeout: Timeout) -> Result<(), Failure> {
     match open::find(data_dir).map_err(in_dir)? {
         Database::File(path) => {
             let db = open::open_db(&path, Share::Nobody, timeout).map_err(in_dir)?;
-            defrag_file(&path, db).map_err(in_dir)
+            logged(&path, &path, || rewrite(&path, &db, BTreeMap::new())).map_err(in_dir)
         }
-        Database::Store(path) => defrag_store(&path).map_err(in_dir),
+        Database::Store(path) => {
+            // This fails if a member holds the lock.
+            logged(&path, &path.join("data.mdb"), || Ok(engine::compact(&path).map(drop)?))
+                .map_err(in_dir)
+        }
     }
-}
-
-fn defrag_file(path: &Path, db: Db<DbFile>) -> Result<(), Failure> {
-    let began = Instant::now();
-    let before = fs::metadata(path).map_err(|error| io("stat", path, &error))?.len();
-    log_start(path, before);
-    rewrite(path, &db, BTreeMap::new())?;
-    let after = fs::metadata(path).map_err(|error| io("stat", path, &error))?.len();
-    log_finish(path, before, after, began);
-    Ok(())
-}
-
-/// Defragments an oxetcd backend. Fails if a member holds its lock.
-fn defrag_store(path: &Path) -> Result<(), Failure> {
-    let began = Instant::now();
-    let data = path.join("data.mdb");
-    let size = || fs::metadata(&data).map_err(|error| io("stat", &data, &error));
-    let before = size()?.len();
-    log_start(path, before);
-    engine::compact(path)?;
-    log_finish(path, before, size()?.len(), began);
-    Ok(())
 }
 
 /// Atomically replaces a database file with an edited copy.
@@ -63,12 +47,7 @@ pub(crate) fn rewrite(
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
     let temporary = Path::new(&name);
-    match fs::remove_file(temporary) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            return Err(io("remove", temporary, &error));
-        }
-        _ => {}
-    }
+    remove_if_present(temporary)?;
     let written = copy.write(temporary).and_then(|()| {
         fs::rename(temporary, path).map_err(|error| io("rename", temporary, &error))
     });
@@ -87,16 +66,19 @@ pub(crate) fn sync_dir(dir: &Path) -> Result<(), Failure> {
     opened.sync_all().map_err(|error| io("sync", dir, &error))
 }
 
-fn log_start(path: &Path, bytes: u64) {
+/// Defragments the database at `path` with `work`, and logs the size of its `file` before and after.
+fn logged(path: &Path, file: &Path, work: impl FnOnce() -> Outcome) -> Outcome {
+    let began = Instant::now();
+    let metadata = || fs::metadata(file).map_err(|error| io("stat", file, &error));
+    let before = metadata()?.len();
     let fields = [
         ("path", Value::from(path.display().to_string())),
-        ("current-db-size-bytes", bytes.into()),
-        ("current-db-size", size::bytes(bytes).into()),
+        ("current-db-size-bytes", before.into()),
+        ("current-db-size", size::bytes(before).into()),
     ];
     console::info(PLACE, "defragmenting", &fields);
-}
-
-fn log_finish(path: &Path, before: u64, after: u64, began: Instant) {
+    work()?;
+    let after = metadata()?.len();
     let fields = [
         ("path", Value::from(path.display().to_string())),
         ("current-db-size-bytes-diff", (after as i64 - before as i64).into()),
@@ -105,4 +87,5 @@ fn log_finish(path: &Path, before: u64, after: u64, began: Instant) {
         ("took", format!("{:?}", began.elapsed()).into()),
     ];
     console::info(PLACE, "finished defragmenting directory", &fields);
+    Ok(())
 }

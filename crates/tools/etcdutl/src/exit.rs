@@ -1,6 +1,6 @@
-//! Converts errors to the failures that etcdutl exits with.
+//! Converts errors, such as those of file operations, to the failures that etcdutl exits with.
 
-use std::{io, path::Path};
+use std::{fs, io, os::unix::fs::DirBuilderExt, path::Path};
 
 use ::go_flags::exit::Failure;
 
@@ -19,6 +19,19 @@ pub(crate) fn printed(error: io::Error) -> Failure {
 /// Describes a failed file operation as Go does.
 pub(crate) fn io(action: &str, path: &Path, error: &io::Error) -> Failure {
     Failure::error(go_text::error::file(action, path, error))
+}
+
+/// Creates a directory and its parents, which only their owner may read.
+pub(crate) fn make_dir(dir: &Path) -> Result<(), Failure> {
+    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    made.map_err(|error| io("mkdir", dir, &error))
+}
+
+pub(crate) fn remove_if_present(path: &Path) -> Result<(), Failure> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io("remove", path, &error)),
+        _ => Ok(()),
+    }
 }
 
 /// Converts an error, and includes its chain of causes in the message.

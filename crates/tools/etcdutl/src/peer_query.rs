@@ -17,7 +17,6 @@ const DIAL_LIMIT: Duration = Duration::from_secs(3);
 /// The timeout for a response. A member tries for three election timeouts to reach a quorum.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(20);
 
-/// The outcome of a query to one URL.
 pub(crate) enum Reply {
     Reported(Box<MemberReport>),
     /// The connection was refused, or the machine cannot be reached.

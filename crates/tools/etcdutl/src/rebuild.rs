@@ -48,20 +48,13 @@ pub(crate) use replace::{has_pending_snapshot, replace};
 /// The name that the corrupt backend is renamed to.
 const CORRUPT_NAME: &str = "oxetcd.damaged";
 
-/// The flags that say where the other members are, and how to connect to them.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Peers {
+pub(crate) struct Rebuild {
+    pub(crate) dir: DataDir,
     /// Client URLs, which are tried in order. If there are none, the members are asked for theirs.
     pub(crate) endpoints: Vec<Endpoint>,
     pub(crate) certificates: Certificates,
     /// The name and password of a user with the root role.
     pub(crate) user: Option<(String, String)>,
-}
-
-/// The flags of the command.
-pub(crate) struct Rebuild {
-    pub(crate) dir: DataDir,
-    pub(crate) peers: Peers,
     /// The peer URLs of a member that has been removed; empty for those that its data dir knows.
     pub(crate) peer_urls: Vec<String>,
     /// Allows replacing a member that has writes which the recovered cluster lacks.
@@ -69,7 +62,6 @@ pub(crate) struct Rebuild {
     pub(crate) timeout: Timeout,
 }
 
-/// Rebuilds the backend, and returns the output.
 pub(crate) fn rebuild(config: &Rebuild) -> Result<String> {
     let (dir, snap) = (&config.dir, config.dir.snap());
     let dialer = Dialer::new(config, "rebuild")?;

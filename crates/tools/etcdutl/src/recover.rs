@@ -28,19 +28,24 @@ use self::{collect::Found, proposal::Proposal};
 use crate::{
     certificates::Certificates,
     member_dir::MemberDir,
+    open::Timeout,
     peer_query::{PeerQuery, Reply},
 };
-
-pub(crate) use collect::Sources;
 
 /// The time for a running survivor to serve once its data dir is ready: a start with 8 GB on a slow disk.
 const VERIFY_LIMIT: Duration = Duration::from_secs(120);
 /// The pause between two checks of a running survivor.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The flags of the command.
 pub(crate) struct Recover {
-    pub(crate) members: Sources,
+    pub(crate) dirs: Vec<DataDir>,
+    /// Peer URLs to query in addition to those that the data dirs know.
+    pub(crate) peers: Vec<String>,
+    /// Accepts a data dir that is marked as superseded, if the cluster that replaced it does not respond.
+    pub(crate) force: bool,
+    /// A recovered cluster that is to be replaced, even if it responds.
+    pub(crate) overrule: Option<u64>,
+    pub(crate) timeout: Timeout,
     pub(crate) certificates: Certificates,
     /// The name or ID of the survivor; empty for the best one.
     pub(crate) from: String,
@@ -62,8 +67,7 @@ impl Recover {
 
 /// Runs the command, and returns the end of its output.
 pub(crate) fn recover(config: &Recover) -> Result<String> {
-    let sources = &config.members;
-    let peers = PeerQuery::new(&config.certificates, sources.dirs.first())?;
+    let peers = PeerQuery::new(&config.certificates, config.dirs.first())?;
     let found = collect::collect(config, &peers)?;
     print!("{}", report::table(&found));
     if let Some(done) = nothing_to_do(&found, config) {
@@ -154,12 +158,10 @@ fn nothing_to_do(found: &Found, config: &Recover) -> Option<String> {
         Err(Refusal::HasQuorum) => {
             Some(format!("Cluster {cluster} has quorum: nothing to recover.\n"))
         }
-        Err(Refusal::QuorumFound { voters: 1, .. }) if config.members.overrule.is_none() => {
-            Some(format!(
-                "The only voter of cluster {cluster} has intact data: nothing to recover. Start it \
+        Err(Refusal::QuorumFound { voters: 1, .. }) if config.overrule.is_none() => Some(format!(
+            "The only voter of cluster {cluster} has intact data: nothing to recover. Start it \
              if it is stopped.\n"
-            ))
-        }
+        )),
         _ => None,
     }
 }
@@ -172,7 +174,7 @@ fn check_responses(found: &Found, config: &Recover) -> Result<()> {
         false => "",
     };
     ensure!(
-        config.assume_down || config.members.force,
+        config.assume_down || config.force,
         "the member at {url} did not report its Raft state, so the cluster may still have quorum \
          ({why}): {certificates}stop that member, or add --assume-down"
     );
@@ -188,7 +190,7 @@ fn fence_all(
 ) -> Result<String> {
     let mut text = String::new();
     for (dir, own) in old {
-        let (member, root) = (MemberDir::hold(dir, config.members.timeout)?, dir.root().display());
+        let (member, root) = (MemberDir::hold(dir, config.timeout)?, dir.root().display());
         // A member with --self-heal may have rejoined since its data dir was read.
         if member.ids()?.cluster_id != own.cluster {
             continue;
@@ -224,7 +226,7 @@ fn apply(
     peers: &PeerQuery,
     config: &Recover,
 ) -> Result<(MemberReport, String)> {
-    let member = MemberDir::hold(dir, config.members.timeout)?;
+    let member = MemberDir::hold(dir, config.timeout)?;
     if !matches!(member.held.lock_backend(), Err(backend::Error::Locked(_))) {
         dir.remove::<Order>()?;
         let step = Step::begin("Copying and verifying the backend");

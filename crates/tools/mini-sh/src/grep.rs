@@ -10,8 +10,7 @@ use go_flags::{
 use regex_lite::{Regex, RegexBuilder};
 
 use crate::{
-    input::each_line,
-    tools::{Parsed, job, operands},
+    tools::{Parsed, each_line, job, operands},
     variables::shown,
 };
 

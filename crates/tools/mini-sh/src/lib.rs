@@ -5,12 +5,10 @@
 //! `tools` provides a few utilities that the image lacks. It is not a POSIX shell, so it never lets a
 //! script continue past something that it does not support.
 
-mod call;
 mod condition;
 mod date;
 mod fields;
 mod grep;
-mod input;
 mod precheck;
 mod programs;
 mod shell;

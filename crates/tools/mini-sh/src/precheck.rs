@@ -5,8 +5,7 @@
 use std::path::Path;
 
 use crate::{
-    call::{Call, check_built_in},
-    programs,
+    programs::{self, Call, check_built_in},
     syntax::{Part, Pipeline, Simple, Word},
 };
 

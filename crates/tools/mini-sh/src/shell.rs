@@ -17,9 +17,9 @@ use std::{
 use go_text::error::system;
 
 use crate::{
-    call::{Call, NOT_FOUND, check_built_in},
     fields::Fields,
-    precheck, programs,
+    precheck,
+    programs::{self, Call, NOT_FOUND, check_built_in},
     streams::Streams,
     syntax::{self, Part, Pipeline, Simple, When, Word},
     variables::{Variables, os, shown},
@@ -97,7 +97,6 @@ struct Options {
     pipefail: bool,
 }
 
-/// The state of a shell.
 #[derive(Clone, Debug)]
 pub struct Shell {
     variables: Variables,
@@ -135,7 +134,7 @@ impl Shell {
                 eprintln!();
                 stop.code()
             }
-            join_subshell => join_subshell.unwrap_or_else(Stop::code),
+            result => result.unwrap_or_else(Stop::code),
         };
         Ok(())
     }
@@ -506,6 +505,6 @@ fn start(name: &[u8], mut command: Command, streams: &Streams, replace: bool) ->
 fn join_subshell(subshell: thread::ScopedJoinHandle<'_, Result<u8, Stop>>) -> Result<u8, Stop> {
     match subshell.join().expect("a subshell does not panic") {
         Err(stop @ (Stop::Interrupted | Stop::Aborted(_))) => Err(stop),
-        join_subshell => Ok(join_subshell.unwrap_or_else(Stop::code)),
+        result => Ok(result.unwrap_or_else(Stop::code)),
     }
 }

@@ -49,7 +49,6 @@ impl Streams {
         }
     }
 
-    /// Writes a line to standard error.
     pub(crate) fn print_error(&self, line: &str) {
         // A failure to write to standard error cannot be reported.
         let _ = writeln!(&self.0[2], "{line}");

@@ -1,7 +1,5 @@
 //! Parses a script: pipelines of simple commands, joined by `;`, `&&` and `||`.
 
-use std::fmt;
-
 /// The maximum nesting of `$(...)` and `${...}`. Parsing and running are recursive.
 const DEPTH_MAX: usize = 32;
 /// Words that begin a compound command in a POSIX shell.
@@ -50,25 +48,16 @@ pub(crate) enum Part {
     Output { script: Vec<Pipeline>, quoted: bool },
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SyntaxError {
     /// The script is incomplete, and more lines could complete it.
+    #[error("syntax error: unterminated quote or command")]
     Unfinished,
+    #[error("syntax error at '{}'", .0.escape_ascii())]
     Unexpected(u8),
     /// The script uses POSIX syntax that this shell does not support.
+    #[error("this shell does not support {0}; nothing was run (see sh --help)")]
     Unsupported(String),
-}
-
-impl fmt::Display for SyntaxError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            SyntaxError::Unfinished => f.write_str("syntax error: unterminated quote or command"),
-            SyntaxError::Unexpected(byte) => write!(f, "syntax error at '{}'", byte.escape_ascii()),
-            SyntaxError::Unsupported(what) => {
-                write!(f, "this shell does not support {what}; nothing was run (see sh --help)")
-            }
-        }
-    }
 }
 
 fn unsupported<T>(what: &str) -> Result<T, SyntaxError> {

@@ -6,8 +6,8 @@
 
 use std::{
     collections::VecDeque,
-    fs,
-    io::{self, Write, stdout},
+    fs::{self, File},
+    io::{self, BufRead, BufReader, Write, stdout},
     os::unix::fs::MetadataExt,
     path::Path,
     process::ExitCode,
@@ -21,9 +21,8 @@ use go_flags::{
 };
 
 use crate::{
-    call::NOT_FOUND,
     condition, date, grep,
-    input::{each_line, failed},
+    programs::NOT_FOUND,
     variables::{os, shown},
 };
 
@@ -234,7 +233,7 @@ fn tail(invocation: &Invocation<Parsed>) -> Parsed {
 
 fn wc(invocation: &Invocation<Parsed>) -> Parsed {
     let file = one_file(&operands(invocation)?)?;
-    let asked = ["lines", "words", "bytes"].map(|name| invocation.flags.bool(name));
+    let selected = ["lines", "words", "bytes"].map(|name| invocation.flags.bool(name));
     job(move || {
         let mut counts = [0; 3];
         each_line(&file, |line| {
@@ -244,7 +243,7 @@ fn wc(invocation: &Invocation<Parsed>) -> Parsed {
             counts[2] += line.len();
             Ok(true)
         })?;
-        let columns = (0..3).filter(|at| asked[*at] || asked == [false; 3]);
+        let columns = (0..3).filter(|at| selected[*at] || selected == [false; 3]);
         let mut columns: Vec<_> = columns.map(|at| counts[at].to_string()).collect();
         columns.extend(file.iter().map(|file| shown(file).into_owned()));
         Ok(writeln!(stdout(), "{}", columns.join(" "))?)
@@ -286,4 +285,32 @@ fn listing(path: &Path, all: bool, long: bool) -> io::Result<Vec<String>> {
         format!("{mode:04o} {:5} {:5} {:12} {name}{slash}", file.uid(), file.gid(), file.len())
     };
     Ok(files.into_iter().map(line).collect())
+}
+
+/// Returns the failure for an I/O error on a file.
+pub(crate) fn failed(file: &[u8], error: &io::Error) -> Failure {
+    Failure::error(format!("{}: {}", shown(file), go_text::error::system(error)))
+}
+
+/// Calls `visit` for each line, including its newline, until it returns false.
+pub(crate) fn each_line(
+    files: &[Vec<u8>],
+    mut visit: impl FnMut(&[u8]) -> io::Result<bool>,
+) -> Outcome {
+    let standard = [b"-".to_vec()];
+    for file in if files.is_empty() { &standard } else { files } {
+        let failed = |error| failed(file, &error);
+        let mut input: Box<dyn BufRead> = match &file[..] {
+            b"-" => Box::new(io::stdin().lock()),
+            path => Box::new(BufReader::new(File::open(os(path)).map_err(failed)?)),
+        };
+        let mut line = Vec::new();
+        while input.read_until(b'\n', &mut line).map_err(failed)? > 0 {
+            if !visit(&line)? {
+                return Ok(());
+            }
+            line.clear();
+        }
+    }
+    Ok(())
 }

@@ -1,42 +1,36 @@
 //! Discovers members through DNS SRV records (`--discovery-srv`).
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use client::{
     discovery::{Found, endpoints},
     dns::Resolver,
 };
+use go_flags::flag::Flags;
 
-use crate::report::Failure;
+use crate::{flags::non_empty, report::Failure};
 
 /// How long an endpoint may take to accept a connection.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-#[derive(Debug)]
-pub(crate) struct Discovery {
-    pub(crate) domain: String,
-    pub(crate) service: String,
-    pub(crate) insecure: bool,
-    pub(crate) trusted_ca_file: Option<PathBuf>,
-}
-
-/// Returns the members that the domain lists, or none if there is no domain.
-pub(crate) async fn discover(discovery: &Discovery) -> Result<Vec<Found>, Failure> {
-    if discovery.domain.is_empty() {
+/// Returns the members that `--discovery-srv` lists, if it is set. `ca_flag` names the CA file.
+pub(crate) async fn discover(flags: &Flags, ca_flag: &str) -> Result<Vec<Found>, Failure> {
+    let domain = flags.text("discovery-srv");
+    if domain.is_empty() {
         return Ok(Vec::new());
     }
     let resolver = Resolver::of_system().map_err(Failure::of)?;
-    let found = endpoints(&resolver, &discovery.domain, &discovery.service).await;
+    let found = endpoints(&resolver, domain, flags.text("discovery-srv-name")).await;
     let found = found.map_err(Failure::of)?;
-    let domain = discovery.domain.as_str();
+
     tracing::info!("srv-server" = domain, endpoints = %listed(&found), "discovered cluster from SRV");
-    if discovery.insecure {
+    if flags.bool("insecure-discovery") {
         return Ok(found);
     }
-    if let Some(file) = &discovery.trusted_ca_file {
+    if let Some(file) = non_empty(flags.text(ca_flag)) {
         let options = tls::ClientOptions {
-            trusted_ca_file: Some(file.clone()),
-            server_name: Some(discovery.domain.clone()),
+            trusted_ca_file: Some(file),
+            server_name: Some(domain.to_owned()),
             ..tls::ClientOptions::default()
         };
         tls::Connector::new(options).map_err(Failure::of)?;

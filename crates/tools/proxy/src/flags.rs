@@ -4,7 +4,7 @@
 //! A value that etcd rejects is accepted if its meaning is unambiguous, by the same rules as the
 //! server's flags ([`config::meant`]).
 
-use config::{GoDuration, meant};
+use config::meant;
 use go_flags::{
     flag::{Flag, Flags, Kind},
     usage::flag_usages,
@@ -36,22 +36,13 @@ fn read(flag: &Flag, written: &str) -> Result<String, String> {
     }
 }
 
-#[derive(Debug)]
-pub(crate) struct Values {
-    flags: Flags,
-    /// Lines to log before the program starts.
-    pub(crate) notices: Vec<Notice>,
-}
-
-#[derive(Debug)]
-pub(crate) enum Parsed {
-    Help,
-    Run(Values),
-}
-
-/// Parses arguments. Errors have the texts of etcd's flag library.
-pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Parsed, String> {
-    let mut values = Values { flags: Flags::of(&[flags]), notices: Vec::new() };
+/// Parses arguments, and returns the flags and the lines to log about them, or `None` for `--help`.
+/// Errors have the texts of etcd's flag library.
+pub(crate) fn parse(
+    table: &'static [Flag],
+    args: &[String],
+) -> Result<Option<(Flags, Vec<Notice>)>, String> {
+    let (mut flags, mut notices) = (Flags::of(&[table]), Vec::new());
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         if arg == "--" {
@@ -60,7 +51,7 @@ pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Parsed, S
         let Some(long) = arg.strip_prefix("--") else {
             match arg.strip_prefix('-').and_then(|rest| rest.chars().next()) {
                 None => continue,
-                Some('h') => return Ok(Parsed::Help),
+                Some('h') => return Ok(None),
                 Some(letter) => {
                     return Err(format!("unknown shorthand flag: {letter:?} in {arg}"));
                 }
@@ -73,9 +64,9 @@ pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Parsed, S
         if name.is_empty() || name.starts_with('-') {
             return Err(format!("bad flag syntax: {arg}"));
         }
-        let Some(flag) = values.flags.find(name) else {
+        let Some(flag) = flags.find(name) else {
             match name {
-                "help" => return Ok(Parsed::Help),
+                "help" => return Ok(None),
                 _ => return Err(format!("unknown flag: --{name}")),
             }
         };
@@ -86,7 +77,7 @@ pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Parsed, S
                 if args.clone().next().is_some_and(|word| word.eq_ignore_ascii_case("false")) {
                     let text = "the value after a boolean flag is ignored; use \
                                 --flag=false to disable the flag";
-                    values.notices.push(Notice::new(Severity::Warn, text).text("flag", name));
+                    notices.push(Notice::new(Severity::Warn, text).text("flag", name));
                 }
                 "true".to_owned()
             }
@@ -98,42 +89,16 @@ pub(crate) fn parse(flags: &'static [Flag], args: &[String]) -> Result<Parsed, S
         // An invalid value is passed on unchanged, so that `set` reports the error.
         let meant = read(flag, &value).unwrap_or_else(|_| value.clone());
         if meant != value {
-            values.notices.push(meant::notice("flag", name, &value, &meant));
+            notices.push(meant::notice("flag", name, &value, &meant));
         }
-        values.flags.set(flag, &meant)?;
+        flags.set(flag, &meant)?;
     }
-    Ok(Parsed::Run(values))
+    Ok(Some((flags, notices)))
 }
 
-impl Values {
-    pub(crate) fn text(&self, name: &str) -> String {
-        self.flags.text(name).to_owned()
-    }
-
-    /// Returns the value of a flag, unless it is empty.
-    pub(crate) fn some(&self, name: &str) -> Option<String> {
-        Some(self.text(name)).filter(|text| !text.is_empty())
-    }
-
-    pub(crate) fn list(&self, name: &str) -> Vec<String> {
-        self.flags.list(name).to_vec()
-    }
-
-    pub(crate) fn on(&self, name: &str) -> bool {
-        self.flags.bool(name)
-    }
-
-    pub(crate) fn duration(&self, name: &str) -> GoDuration {
-        self.flags.signed_duration(name)
-    }
-
-    /// Returns an integer flag, saturating at `i64::MAX`.
-    pub(crate) fn number(&self, name: &str) -> i64 {
-        match self.flags.find(name).map(|flag| flag.kind) {
-            Some(Kind::Int) => self.flags.int(name),
-            _ => i64::try_from(self.flags.uint(name)).unwrap_or(i64::MAX),
-        }
-    }
+/// Converts the value of a text flag, unless it is empty.
+pub(crate) fn non_empty<T: for<'a> From<&'a str>>(text: &str) -> Option<T> {
+    (!text.is_empty()).then(|| text.into())
 }
 
 /// Formats the flags for `--help`, sorted by name.
@@ -143,6 +108,8 @@ pub(crate) fn usage(flags: &[Flag]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use config::GoDuration;
+
     use super::*;
 
     const FLAGS: &[Flag] = &[
@@ -153,42 +120,39 @@ mod tests {
         Flag::new("count", Kind::Uint32, "how many"),
     ];
 
-    fn read(args: &[&str]) -> Result<Values, String> {
+    fn read(args: &[&str]) -> Result<(Flags, Vec<Notice>), String> {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-        match parse(FLAGS, &args)? {
-            Parsed::Run(values) => Ok(values),
-            Parsed::Help => Err("help".to_owned()),
-        }
+        parse(FLAGS, &args)?.ok_or_else(|| "help".to_owned())
     }
 
     #[test]
     fn values_are_given_in_every_form() {
-        let values =
+        let (flags, _) =
             read(&["--list", "b:1,c:1", "--list=d:1", "--on", "rest", "--wait=5s"]).unwrap();
-        assert_eq!(values.list("list"), ["b:1", "c:1", "d:1"]);
-        assert!(values.on("on"));
-        assert_eq!(values.duration("wait"), GoDuration::from_secs(5));
-        assert_eq!(values.number("size"), 7);
-        assert_eq!(read(&["--list="]).unwrap().list("list"), [""; 0]);
-        assert_eq!(read(&[]).unwrap().list("list"), ["a:1"]);
-        assert!(!read(&["--on=false"]).unwrap().on("on"));
-        assert!(!read(&["--", "--on"]).unwrap().on("on"));
+        assert_eq!(flags.list("list"), ["b:1", "c:1", "d:1"]);
+        assert!(flags.bool("on"));
+        assert_eq!(flags.signed_duration("wait"), GoDuration::from_secs(5));
+        assert_eq!(flags.int("size"), 7);
+        assert_eq!(read(&["--list="]).unwrap().0.list("list"), [""; 0]);
+        assert_eq!(read(&[]).unwrap().0.list("list"), ["a:1"]);
+        assert!(!read(&["--on=false"]).unwrap().0.bool("on"));
+        assert!(!read(&["--", "--on"]).unwrap().0.bool("on"));
     }
 
     #[test]
     fn unambiguous_values_are_normalized() {
-        for (args, notices) in [
+        for (args, count) in [
             (&["--list", "b:1, c:1,", "--wait=5s", "--on"][..], 1),
             (&["--list='b:1,c:1'", "--wait=5 seconds", "--on=yes"], 3),
             (&["--list=b:1,c:1", "--wait", "\"5s\"\r", "--on=\"true\""], 2),
         ] {
-            let values = read(args).unwrap();
-            assert_eq!(values.list("list"), ["b:1", "c:1"], "{args:?}");
-            assert_eq!(values.duration("wait"), GoDuration::from_secs(5), "{args:?}");
-            assert_eq!((values.on("on"), values.notices.len()), (true, notices), "{args:?}");
+            let (flags, notices) = read(args).unwrap();
+            assert_eq!(flags.list("list"), ["b:1", "c:1"], "{args:?}");
+            assert_eq!(flags.signed_duration("wait"), GoDuration::from_secs(5), "{args:?}");
+            assert_eq!((flags.bool("on"), notices.len()), (true, count), "{args:?}");
         }
-        let values = read(&["--on", "false"]).unwrap();
-        assert_eq!((values.on("on"), values.notices.len()), (true, 1));
+        let (flags, notices) = read(&["--on", "false"]).unwrap();
+        assert_eq!((flags.bool("on"), notices.len()), (true, 1));
     }
 
     #[test]

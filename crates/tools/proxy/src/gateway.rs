@@ -5,19 +5,18 @@
 
 mod pick;
 
-use std::{io, sync::Arc, time::Duration};
+use std::{convert::Infallible, io, sync::Arc, time::Duration};
 
-use go_flags::flag::{Flag, Kind};
+use go_flags::flag::{Flag, Flags, Kind};
+use pick::{Remote, Remotes};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::{
-    discover::{Discovery, discover},
-    flags::Values,
+    discover::discover,
     hosts,
     report::{Failure, notify_ready},
 };
-use pick::{Remote, Remotes};
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Idle time after which a connection is probed, and between probes.
@@ -53,47 +52,35 @@ pub(crate) const FLAGS: &[Flag] = &[
 ];
 
 /// Runs the gateway. Returns only if it fails.
-pub(crate) fn start(values: &Values) -> Failure {
+pub(crate) fn start(flags: &Flags) -> Result<Infallible, Failure> {
     logging::Logger::stderr().install();
     let args: Vec<String> =
         std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
     tracing::info!(args = %logging::strings(&args), "Running: ");
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return Failure::of(error),
-    };
-    match runtime.block_on(run(values)) {
-        Ok(never) => match never {},
-        Err(failure) => failure,
-    }
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    runtime.map_err(Failure::of)?.block_on(run(flags))
 }
 
-async fn run(values: &Values) -> Result<std::convert::Infallible, Failure> {
-    let discovery = Discovery {
-        domain: values.text("discovery-srv"),
-        service: values.text("discovery-srv-name"),
-        insecure: values.on("insecure-discovery"),
-        trusted_ca_file: values.some("trusted-ca-file").map(Into::into),
-    };
-    let found = discover(&discovery).await?;
+async fn run(flags: &Flags) -> Result<Infallible, Failure> {
+    let found = discover(flags, "trusted-ca-file").await?;
     let remotes = match found.is_empty() {
-        true => parse_endpoints(&values.list("endpoints"))?,
+        true => parse_endpoints(flags.list("endpoints"))?,
         false => found.into_iter().map(|member| Remote::new(member.record)).collect(),
     };
-    let address = values.text("listen-addr");
-    check(&address, &remotes).await?;
+    let address = flags.text("listen-addr");
+    check(address, &remotes).await?;
     if remotes.is_empty() {
         return Err(Failure::Out("no endpoints found\n".to_owned()));
     }
     let listener =
-        tls::listen(&address, tls::ListenOptions::default()).await.map_err(Failure::of)?;
+        tls::listen(address, tls::ListenOptions::default()).await.map_err(Failure::of)?;
     let addresses: Vec<&str> = remotes.iter().map(|remote| remote.address.as_str()).collect();
     notify_ready();
     tracing::info!(
         endpoints = %logging::strings(&addresses),
         "ready to proxy client requests"
     );
-    let retry = match values.duration("retry-delay") {
+    let retry = match flags.signed_duration("retry-delay") {
         zero if zero.is_zero() => DEFAULT_RETRY,
         delay => delay.to_std().max(MIN_RETRY),
     };

@@ -8,7 +8,6 @@
 mod broadcast;
 mod cache;
 mod caller;
-mod cluster;
 mod forward;
 mod http_paths;
 mod kv;
@@ -30,42 +29,31 @@ mod watch;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use client::{client::Client, endpoint::Endpoint};
-
-use crate::{
-    discover::discover,
-    flags::Values,
-    report::{Failure, notify_ready},
-};
+use go_flags::flag::Flags;
 use listener::Listener;
-pub(crate) use options::FLAGS;
 use options::Options;
 use proxy::{Proxy, Surface};
 use upstream::Upstream;
+
+use crate::{
+    discover::discover,
+    report::{Failure, notify_ready},
+};
+
+pub(crate) use options::FLAGS;
 
 /// The timeout for the first connection and for fetching a token.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs the proxy. Returns only if it fails.
-pub(crate) fn start(values: &Values) -> Failure {
-    let options = match Options::read(values) {
-        Ok(options) => options,
-        Err(failure) => return failure,
-    };
-    match logging::Logger::open(&options.log()) {
-        Ok(logger) => logger.install(),
-        Err(error) => return Failure::of(error),
-    }
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return Failure::of(error),
-    };
-    match runtime.block_on(run(&options)) {
-        Ok(never) => match never {},
-        Err(failure) => failure,
-    }
+pub(crate) fn start(flags: &Flags) -> Result<Infallible, Failure> {
+    let options = Options::read(flags)?;
+    logging::Logger::open(&options.log()).map_err(Failure::of)?.install();
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    runtime.map_err(Failure::of)?.block_on(run(flags, &options))
 }
 
-async fn run(options: &Options) -> Result<Infallible, Failure> {
+async fn run(flags: &Flags, options: &Options) -> Result<Infallible, Failure> {
     let server_tls = security::ServerTls::open(options)?;
     let listener = Listener::bind(&options.listen_addr, server_tls.acceptor.clone()).await?;
     tracing::info!(address = options.listen_addr, "listening for gRPC proxy client requests");
@@ -73,7 +61,7 @@ async fn run(options: &Options) -> Result<Infallible, Failure> {
         Some(url) => Some(Listener::bind_url(url, &server_tls).await?),
         None => None,
     };
-    let client = connect(options).await?;
+    let client = connect(flags, options).await?;
     if let Some(interval) = options.auto_sync {
         tokio::spawn(register::synchronise(client.clone(), interval));
     }
@@ -81,7 +69,7 @@ async fn run(options: &Options) -> Result<Infallible, Failure> {
     if options.ordering {
         recover_order(&upstream).await;
     }
-    let proxy = Proxy::new(upstream, options, &server_tls)?;
+    let proxy = Arc::new(Proxy::new(upstream, options, &server_tls)?);
     tracing::info!(address = options.listen_addr, "started gRPC proxy");
     notify_ready();
     if let Some(listener) = metrics_listener {
@@ -92,9 +80,8 @@ async fn run(options: &Options) -> Result<Infallible, Failure> {
     Err(Failure::of(error))
 }
 
-/// Connects to the cluster.
-async fn connect(options: &Options) -> Result<Client, Failure> {
-    let found = discover(&options.discovery).await?;
+async fn connect(flags: &Flags, options: &Options) -> Result<Client, Failure> {
+    let found = discover(flags, "cacert").await?;
     let endpoints: Vec<String> = match found.is_empty() {
         true => options.endpoints.clone(),
         false => found.into_iter().map(|member| member.endpoint).collect(),

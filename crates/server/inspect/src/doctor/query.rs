@@ -50,14 +50,10 @@ pub struct Access<'a> {
 /// The connections to the members.
 pub(super) struct Querier<'a> {
     pub(super) access: Access<'a>,
-    clients: BTreeMap<String, Client>,
+    pub(super) clients: BTreeMap<String, Client>,
 }
 
 impl Querier<'_> {
-    pub(super) fn new(access: Access<'_>) -> Querier<'_> {
-        Querier { access, clients: BTreeMap::new() }
-    }
-
     /// Returns the client through which a member was visited. Its calls have the command's timeout.
     pub(super) fn client(&self, visit: &Visit) -> Client {
         self.clients[&visit.endpoint].with_timeout(self.access.timeout)
@@ -206,9 +202,9 @@ async fn visit(endpoint: String, client: &Client, limit: Duration) -> Result<Vis
 
 async fn describe(endpoint: &str, client: &Client, limit: Duration) -> Result<Visit, Error> {
     let call = || client.with_timeout(limit);
-    let asked_ms = unix_ms();
+    let sent_ms = unix_ms();
     let (inspection, round_trip) = match call().inspect().await {
-        Ok(inspection) => (inspection, Some((asked_ms, unix_ms()))),
+        Ok(inspection) => (inspection, Some((sent_ms, unix_ms()))),
         Err(error) if error.is_unimplemented() || error.is(Etcd::NotSupportedForLearner) => {
             let status = call().status(StatusRequest {}).await?;
             let members = match status.is_learner {
@@ -222,7 +218,6 @@ async fn describe(endpoint: &str, client: &Client, limit: Duration) -> Result<Vi
     Ok(Visit::new(endpoint.to_owned(), inspection, round_trip))
 }
 
-/// Returns the time in Unix milliseconds.
 pub fn unix_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }

@@ -39,7 +39,7 @@ impl Visit {
         round_trip: Option<(i64, i64)>,
     ) -> Visit {
         let ahead = |own_ms| inspection.unix_ms.cast_signed().saturating_sub(own_ms);
-        let clock_ahead_ms = round_trip.map(|(asked, received)| (ahead(received), ahead(asked)));
+        let clock_ahead_ms = round_trip.map(|(sent, received)| (ahead(received), ahead(sent)));
         let status = inspection.status.take().unwrap_or_default();
         let header = status.header.unwrap_or_default();
         let (id, cluster) = (header.member_id, header.cluster_id);
@@ -51,7 +51,6 @@ impl Visit {
         self.clock_ahead_ms.is_some()
     }
 
-    /// Returns the member's current revision.
     pub fn revision(&self) -> i64 {
         self.status.header.unwrap_or_default().revision
     }
@@ -149,7 +148,6 @@ pub struct Visits {
 }
 
 impl Visits {
-    /// Returns the responses of a member.
     pub fn of(&self, id: u64) -> Option<&Visit> {
         self.responded.iter().find(|visit| visit.id == id)
     }
@@ -229,7 +227,6 @@ impl Visits {
         }
     }
 
-    /// Returns the names and IDs of several members.
     pub fn names(&self, ids: impl IntoIterator<Item = u64>) -> String {
         list(ids.into_iter().map(|id| self.name(id)))
     }

@@ -29,7 +29,6 @@ pub struct Keyspace {
 }
 
 impl Keyspace {
-    /// Returns a client for one call, with the timeout applied.
     pub fn call(&self) -> Client {
         self.client.with_timeout(self.timeout)
     }
@@ -131,7 +130,6 @@ impl<'a, R: Read> Pages<'a, R> {
     }
 }
 
-/// Decodes the key-value pairs of a response.
 pub fn decoded(response: &RangeResponse) -> Result<Vec<KeyValue>, Error> {
     let kvs = response.kvs.iter().map(|kv| kv.decode());
     kvs.collect::<Result<_, _>>().map_err(|_| Error::Recipe("the server sent a malformed key"))

@@ -13,7 +13,6 @@ mod quotas;
 mod restore_keys;
 mod restore_namespace;
 mod source;
-mod spans;
 
 use go_flags::{
     Command, Group,

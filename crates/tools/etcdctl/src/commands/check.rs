@@ -2,7 +2,6 @@
 
 mod datascale;
 mod load;
-mod memory;
 mod perf;
 
 use api::{
@@ -30,6 +29,12 @@ pub(crate) static COMMAND: Command = Command::parent(
 .long("Runs load tests that check the performance and memory usage of a cluster")
 .group(Group::Utility);
 
+const LOAD: Flag = Flag::new(
+    "load",
+    Kind::Text,
+    "size of the workload: s (small), m (medium), l (large) or xl (xLarge)",
+)
+.default("s");
 const COMPACT: Flag = Flag::new(
     "auto-compact",
     Kind::Bool,
@@ -95,12 +100,11 @@ fn defragment(session: &Session) -> Outcome {
 }
 
 fn report_errors(report: &load::Report) -> Outcome {
-    if report.errors.is_empty() {
-        return Ok(());
+    if !report.errors.is_empty() {
+        print_line("FAIL: too many errors")?;
     }
-    print_line("FAIL: too many errors")?;
-    report
-        .errors
-        .iter()
-        .try_for_each(|(error, count)| print_line(format_args!("FAIL: ERROR({error}) -> {count}")))
+    for (error, count) in &report.errors {
+        print_line(format_args!("FAIL: ERROR({error}) -> {count}"))?;
+    }
+    Ok(())
 }

@@ -1,6 +1,9 @@
 //! `downgrade`: prepares a cluster for members of an older version.
 
-use api::etcdserverpb::{DowngradeRequest, downgrade_request::DowngradeAction};
+use api::etcdserverpb::{
+    DowngradeRequest,
+    downgrade_request::DowngradeAction::{self, Cancel, Enable, Validate},
+};
 use go_flags::{
     Command, Group, Invocation,
     exit::{Failure, Outcome},
@@ -15,32 +18,21 @@ pub(crate) static COMMAND: Command = Command::parent(
         &Command::new(
             "validate <TARGET_VERSION>",
             "Checks whether the cluster can be downgraded to the target version",
-            validate,
+            |it| act(it, Validate),
         ),
         &Command::new(
             "enable <TARGET_VERSION>",
             "Starts a downgrade to the target version",
-            enable,
+            |it| act(it, Enable),
         ),
-        &Command::new("cancel", "Cancels the downgrade in progress", cancel),
+        &Command::new("cancel", "Cancels the downgrade in progress", |it| act(it, Cancel)),
     ],
 )
 .long("Downgrades the cluster to an older version")
 .group(Group::Maintenance);
 
-fn validate(invocation: &Invocation) -> Outcome {
-    act(invocation, DowngradeAction::Validate, version(invocation)?)
-}
-
-fn enable(invocation: &Invocation) -> Outcome {
-    act(invocation, DowngradeAction::Enable, version(invocation)?)
-}
-
-fn cancel(invocation: &Invocation) -> Outcome {
-    act(invocation, DowngradeAction::Cancel, String::new())
-}
-
-fn act(invocation: &Invocation, action: DowngradeAction, version: String) -> Outcome {
+fn act(invocation: &Invocation, action: DowngradeAction) -> Outcome {
+    let version = if action == Cancel { String::new() } else { version(invocation)? };
     let session = Session::open(invocation)?;
     let request = DowngradeRequest { action: action.into(), version };
     let response = session.run(session.timed_client()?.downgrade(request))?;

@@ -1,20 +1,21 @@
 //! `endpoint`: shows the health, status or hash of each endpoint.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use api::etcdserverpb::{AlarmType, HashKvRequest, MemberListRequest, StatusRequest};
-use client::{client::Client, kv};
+use client::{client::Client, config::Config, error::Error, kv};
 use go_flags::{
     Command, Group, Invocation,
     exit::{Code, Failure, Outcome},
     flag::{Flag, Kind},
 };
 use go_text::duration::GoDuration;
+use tokio::task::JoinHandle;
 
 use super::{alarm, replication};
 use crate::{
     global,
-    printer::{Hash, Health, Output, Status},
+    printer::{Health, Output, Reply},
     session::Session,
 };
 
@@ -56,36 +57,13 @@ pub(super) const CLUSTER: &[Flag] = &[Flag::new(
 
 fn health(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let endpoints = endpoints(&session)?;
-    let configs: Result<Vec<_>, _> =
-        endpoints.iter().map(|it| session.spec.at(it).config()).collect();
-    let configs = configs?;
-    let timeout = session.timeout();
-    let list: Vec<_> = session.run(async {
-        let checks: Vec<_> = configs
-            .into_iter()
-            .zip(&endpoints)
-            .map(|(config, endpoint)| {
-                let endpoint = endpoint.clone();
-                tokio::spawn(async move {
-                    match Client::new(config).await {
-                        Ok(client) => check(&client.with_timeout(timeout), endpoint).await,
-                        Err(error) => Health {
-                            endpoint,
-                            healthy: false,
-                            took: String::new(),
-                            error: error.to_string(),
-                        },
-                    }
-                })
-            })
-            .collect();
-        let mut list = Vec::new();
-        for check in checks {
-            list.push(check.await.expect("a check does not panic"));
-        }
-        list
-    });
+    let mut checks = Vec::new();
+    for endpoint in endpoints(&session)? {
+        let config = session.spec.at(&endpoint).config()?;
+        checks.push(session.runtime.spawn(check(endpoint, config, session.timeout())));
+    }
+    let finish = |check: JoinHandle<Health>| session.run(check).expect("a check does not panic");
+    let list: Vec<_> = checks.into_iter().map(finish).collect();
     session.print(&Output::EndpointHealth(&list))?;
     if list.iter().any(|health| !health.error.is_empty()) {
         return Err(Failure::error("unhealthy cluster"));
@@ -95,11 +73,15 @@ fn health(invocation: &Invocation) -> Outcome {
 
 /// Makes a linearizable read, and then lists the alarms. A member that denies permission for the
 /// read is healthy, because that error is returned only after consensus has confirmed the read.
-async fn check(client: &Client, endpoint: String) -> Health {
+async fn check(endpoint: String, config: Config, timeout: Duration) -> Health {
+    let client = match Client::new(config).await {
+        Ok(client) => client.with_timeout(timeout),
+        Err(error) => return Health { endpoint, took: String::new(), error: error.to_string() },
+    };
     let start = Instant::now();
     let read = client.range(kv::get("health")).await;
     let took = GoDuration::from(start.elapsed()).to_string();
-    let mut health = Health { endpoint, healthy: true, took, error: String::new() };
+    let mut health = Health { endpoint, took, error: String::new() };
     match read {
         Err(error) if !error.is(api::error::Error::PermissionDenied) => {
             health.error = error.to_string();
@@ -119,48 +101,49 @@ async fn check(client: &Client, endpoint: String) -> Health {
             Ok(_) => {}
         },
     }
-    health.healthy = health.error.is_empty();
+
     health
 }
 
 fn status(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
-    let mut list = Vec::new();
-    let mut failed = false;
-    for endpoint in endpoints(&session)? {
-        let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
-        match session.run(client.status(StatusRequest {})) {
-            Ok(response) => list.push(Status { endpoint, response }),
-            Err(error) => {
-                eprintln!("Failed to get the status of endpoint {endpoint} ({error})");
-                failed = true;
-            }
-        }
-    }
+    let (list, failure) =
+        query_each(&session, "status", async |client| client.status(StatusRequest {}).await)?;
     match session.flags.bool("replication") {
         true => replication::of_endpoints(&session, &list)?,
         false => session.print(&Output::EndpointStatus(&list))?,
     }
-    if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
+    if failure.is_some() { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
 }
 
 fn hash_kv(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let revision = session.flags.int("rev");
-    let mut list = Vec::new();
-    let mut failure = None;
-    for endpoint in endpoints(&session)? {
+    let (list, failure) = query_each(&session, "hash", async |client| {
+        client.hash_kv(HashKvRequest { revision }).await
+    })?;
+    session.print(&Output::EndpointHashKv(&list))?;
+    failure.map_or(Ok(()), |error| Err(error.into()))
+}
+
+/// Queries the endpoints in turn, and prints each failure. Returns the responses and the last error.
+fn query_each<T>(
+    session: &Session,
+    what: &str,
+    query: impl AsyncFn(Client) -> Result<T, Error>,
+) -> Result<(Vec<Reply<T>>, Option<Error>), Failure> {
+    let (mut list, mut failure) = (Vec::new(), None);
+    for endpoint in endpoints(session)? {
         let client = session.client_at(&endpoint)?.with_timeout(session.timeout());
-        match session.run(client.hash_kv(HashKvRequest { revision })) {
-            Ok(response) => list.push(Hash { endpoint, response }),
+        match session.run(query(client)) {
+            Ok(response) => list.push(Reply { endpoint, response }),
             Err(error) => {
-                eprintln!("Failed to get the hash of endpoint {endpoint} ({error})");
+                eprintln!("Failed to get the {what} of endpoint {endpoint} ({error})");
                 failure = Some(error);
             }
         }
     }
-    session.print(&Output::EndpointHashKv(&list))?;
-    failure.map_or(Ok(()), |error| Err(error.into()))
+    Ok((list, failure))
 }
 
 /// Returns the configured endpoints or, with `--cluster`, the client URLs of all members.

@@ -1,10 +1,10 @@
 //! `get`: reads keys.
 
-mod revisions;
+use std::io::Write;
 
 use api::{
     etcdserverpb::{
-        RangeRequest,
+        RangeRequest, RangeResponse,
         range_request::{SortOrder, SortTarget},
     },
     range::prefix_end,
@@ -12,16 +12,24 @@ use api::{
 use bytes::Bytes;
 use go_flags::{
     Command, Group, Invocation,
-    exit::{Failure, Outcome},
+    exit::{Code, Failure, Outcome},
     flag::{Flag, Flags, Kind},
     format::Format,
 };
 use go_text::quote::quote;
-use inspect::key_view::decode::print::{DECODE, MANAGED_FIELDS, REVEAL};
+use inspect::key_view::{
+    decode::{
+        Show,
+        paint::Screen,
+        print::{DECODE, MANAGED_FIELDS, Printer, REVEAL, style},
+    },
+    keyspace::decoded,
+};
 
 use crate::{
+    browser::history::revision,
     printer::{Display, Output},
-    session::Session,
+    session::{Session, print_line},
 };
 
 pub(crate) static COMMAND: Command =
@@ -84,7 +92,7 @@ pub(crate) static COMMAND: Command =
             DECODE,
             REVEAL,
             MANAGED_FIELDS,
-            revisions::AT_REV,
+            AT_REV,
         ]);
 
 pub(crate) const CONSISTENCY: Flag = Flag::new(
@@ -98,8 +106,8 @@ pub(crate) const CONSISTENCY: Flag = Flag::new(
 fn run(invocation: &Invocation) -> Outcome {
     let request = request(&invocation.flags, &invocation.args)?;
     let session = Session::open(invocation)?;
-    if revisions::is_requested(&session.flags) {
-        return revisions::run(&session, request);
+    if is_extended(&session.flags) {
+        return run_extended(&session, request);
     }
     let client = session.timed_client()?;
     let response = match session.flags.bool("stream") {
@@ -198,7 +206,6 @@ pub(crate) fn refuse_both(flags: &Flags, one: &str, other: &str) -> Outcome {
     Ok(())
 }
 
-/// Returns whether `--consistency` selects serializable reads.
 pub(crate) fn serializable(flags: &Flags) -> Result<bool, Failure> {
     match flags.text("consistency") {
         "s" => Ok(true),
@@ -225,4 +232,83 @@ fn target(text: &str) -> Result<SortTarget, Failure> {
         "VERSION" => SortTarget::Version,
         _ => return Err(Failure::bad_feature(format!("bad sort target {text}"))),
     })
+}
+
+const AT_REV: Flag = Flag::new(
+    "at-rev",
+    Kind::List,
+    "comma-separated list of revisions; the read is repeated at each of them",
+);
+
+/// Returns whether a flag is set that etcd lacks: for decoded values, or reads at several revisions.
+fn is_extended(flags: &Flags) -> bool {
+    [&DECODE, &REVEAL, &MANAGED_FIELDS, &AT_REV].iter().any(|flag| flags.changed(flag.name))
+}
+
+fn run_extended(session: &Session, request: RangeRequest) -> Outcome {
+    let flags = &session.flags;
+    let value_only = flags.bool("print-value-only");
+    let style = style(flags)?;
+    if style.is_some() && session.format != Format::Simple {
+        return Err(Failure::bad_args(
+            "--decode requires `--write-out=simple`; for JSON output, use --decode=json",
+        ));
+    }
+    let revisions = revisions(flags, request.revision)?;
+    let several = flags.changed(AT_REV.name);
+    let client = session.client()?;
+    let screen = Screen::stdout();
+    let mut decoder = style.map(|style| Printer {
+        style,
+        show: Show::from_flags(flags),
+        value_only,
+        screen,
+        has_printed: false,
+    });
+    let display = Display { value_only, ..session.display() };
+    let mut failed = false;
+    for revision in revisions {
+        let client = client.with_timeout(session.timeout());
+        let request = RangeRequest { revision, ..request.clone() };
+        let response = match session.run(client.range(request)) {
+            Ok(response) => response,
+            Err(error) if several => {
+                eprintln!("revision {revision}: {error}");
+                failed = true;
+                continue;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let note = if several { format!(" at revision {revision}") } else { String::new() };
+        match &mut decoder {
+            Some(decoder) => print_decoded(decoder, &response, &note)?,
+            None => {
+                if several && display.format == Format::Simple && !value_only {
+                    print_line(screen.paint.faint(&format!("revision {revision}")))?;
+                }
+                display.print(&Output::Get(&response))?;
+            }
+        }
+    }
+    if failed { Err(Failure::silent(Code::Error as u8)) } else { Ok(()) }
+}
+
+fn print_decoded(decoder: &mut Printer, response: &RangeResponse, note: &str) -> Outcome {
+    let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+    for kv in decoded(response)? {
+        decoder.print(&kv, note, &mut out)?;
+    }
+    Ok(out.flush()?)
+}
+
+/// Returns the revisions of `--at-rev`, or else that of `--rev`.
+fn revisions(flags: &Flags, rev: i64) -> Result<Vec<i64>, Failure> {
+    if !flags.changed(AT_REV.name) {
+        return Ok(vec![rev]);
+    }
+    if flags.changed("rev") {
+        let text = "`--rev` and `--at-rev` cannot be set at the same time, choose one";
+        return Err(Failure::bad_args(text));
+    }
+    flags.list(AT_REV.name).iter().map(|text| revision(text)).collect()
 }

@@ -76,9 +76,7 @@ async fn hold(
         ];
         let result = process::run(command, &environment).await;
         let unlocked = mutex.unlock().await;
-        if let Err(failed) = result {
-            return Err(Failure::error(&failed).with_code(failed.code()));
-        }
+        result?;
         return Ok(unlocked?);
     }
     let found = client.range(kv::get(mutex.key().to_owned())).await?;

@@ -1,8 +1,8 @@
 //! `member`: lists and changes the members of the cluster.
 
 use api::etcdserverpb::{
-    Member, MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
-    MemberRemoveRequest, MemberUpdateRequest, ResponseHeader,
+    MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest,
+    MemberRemoveRequest, MemberUpdateRequest,
 };
 use go_flags::{
     Command, Group, Invocation,
@@ -15,7 +15,7 @@ use go_text::quote::quote;
 use super::{
     arguments::{self, only},
     get::{CONSISTENCY, serializable},
-    peer_urls, replication,
+    replication,
 };
 use crate::{
     printer::Output,
@@ -74,7 +74,7 @@ fn add(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let client = session.timed_client()?;
     let is_learner = session.flags.bool("learner");
-    let request = MemberAddRequest { peer_urls: peer_urls::parse(urls)?, is_learner };
+    let request = MemberAddRequest { peer_urls: parse_peer_urls(urls)?, is_learner };
     let response = session.run(client.member_add(request))?;
     session.print(&Output::MemberAdd(&response))?;
     if session.format != Format::Simple {
@@ -97,7 +97,8 @@ fn remove(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let response =
         session.run(session.timed_client()?.member_remove(MemberRemoveRequest { id }))?;
-    changed(&session, id, "removed from", response.header, response.members)
+    let list = MemberListResponse { header: response.header, members: response.members };
+    session.print(&Output::MemberChanged { id, what: "removed from", list })
 }
 
 fn update(invocation: &Invocation) -> Outcome {
@@ -108,9 +109,10 @@ fn update(invocation: &Invocation) -> Outcome {
     }
     let session = Session::open(invocation)?;
     let client = session.timed_client()?;
-    let request = MemberUpdateRequest { id, peer_urls: peer_urls::parse(urls)? };
+    let request = MemberUpdateRequest { id, peer_urls: parse_peer_urls(urls)? };
     let response = session.run(client.member_update(request))?;
-    changed(&session, id, "updated in", response.header, response.members)
+    let list = MemberListResponse { header: response.header, members: response.members };
+    session.print(&Output::MemberChanged { id, what: "updated in", list })
 }
 
 fn list(invocation: &Invocation) -> Outcome {
@@ -129,19 +131,8 @@ fn promote(invocation: &Invocation) -> Outcome {
     let session = Session::open(invocation)?;
     let response =
         session.run(session.timed_client()?.member_promote(MemberPromoteRequest { id }))?;
-    changed(&session, id, "promoted in", response.header, response.members)
-}
-
-/// Prints the result of a membership change.
-fn changed(
-    session: &Session,
-    id: u64,
-    what: &str,
-    header: Option<ResponseHeader>,
-    members: Vec<Member>,
-) -> Outcome {
-    let list = MemberListResponse { header, members };
-    session.print(&Output::MemberChanged { id, what, list })
+    let list = MemberListResponse { header: response.header, members: response.members };
+    session.print(&Output::MemberChanged { id, what: "promoted in", list })
 }
 
 /// Parses the only argument as a member ID in hexadecimal.
@@ -149,4 +140,55 @@ fn id(invocation: &Invocation) -> Result<u64, Failure> {
     let id = only(invocation, "member ID is not provided")?;
     arguments::member(&id)
         .map_err(|why| Failure::bad_args(format!("bad member ID arg ({why}), expecting ID in Hex")))
+}
+
+/// Parses `--peer-urls`. Each URL must be `http(s)://host:port` without a path, or a Unix
+/// socket.
+fn parse_peer_urls(list: &str) -> Result<Vec<String>, Failure> {
+    let urls: Vec<_> = list.split(',').map(str::to_owned).collect();
+    urls.iter().try_for_each(|url| check_peer_url(url.trim()))?;
+    Ok(urls)
+}
+
+fn check_peer_url(url: &str) -> Result<(), Failure> {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    match scheme.to_lowercase().as_str() {
+        "http" | "https" => {}
+        "unix" | "unixs" => return Ok(()),
+        _ => {
+            let text = format!("URL scheme must be http, https, unix, or unixs: {url}");
+            return Err(Failure::error(text));
+        }
+    }
+    let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let has_port =
+        host.rsplit_once(':').is_some_and(|(host, _)| host.ends_with(']') == host.contains(':'));
+    if !has_port {
+        let text = format!("URL address does not have the form \"host:port\": {url}");
+        return Err(Failure::error(text));
+    }
+    if path.starts_with('/') {
+        return Err(Failure::error(format!("URL must not contain a path: {url}")));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_are_checked() {
+        let urls = parse_peer_urls("http://a:1,https://[::1]:2, unix://x").unwrap();
+        assert_eq!(urls, ["http://a:1", "https://[::1]:2", " unix://x"]);
+        for (bad, message) in [
+            ("a:1", "URL scheme must be http, https, unix, or unixs: a:1"),
+            ("ftp://a:1", "URL scheme must be http, https, unix, or unixs: ftp://a:1"),
+            ("http://a", "URL address does not have the form \"host:port\": http://a"),
+            ("http://::1:2", "URL address does not have the form \"host:port\": http://::1:2"),
+            ("http://a:1/", "URL must not contain a path: http://a:1/"),
+        ] {
+            assert_eq!(parse_peer_urls(bad).unwrap_err(), Failure::error(message));
+        }
+    }
 }

@@ -8,7 +8,6 @@ mod autopilot;
 mod backup;
 mod check;
 mod compaction;
-mod completion;
 mod defrag;
 mod del;
 mod doctor;
@@ -23,8 +22,6 @@ mod lock;
 mod make_mirror;
 mod member;
 mod move_leader;
-mod options;
-mod peer_urls;
 pub(crate) mod put;
 mod quota;
 mod replication;
@@ -33,7 +30,6 @@ pub(crate) mod snapshot;
 mod top;
 mod txn;
 mod user;
-mod version;
 mod watch;
 
 use go_flags::Command;
@@ -54,7 +50,7 @@ pub(crate) static ROOT: Command = Command::parent(
         &endpoint::COMMAND,
         &move_leader::COMMAND,
         &watch::COMMAND,
-        &version::COMMAND,
+        &help::VERSION,
         &lease::COMMAND,
         &member::COMMAND,
         &snapshot::COMMAND,
@@ -65,10 +61,10 @@ pub(crate) static ROOT: Command = Command::parent(
         &user::COMMAND,
         &role::COMMAND,
         &check::COMMAND,
-        &completion::COMMAND,
+        &help::COMPLETION,
         &downgrade::COMMAND,
-        &options::COMMAND,
-        &help::COMMAND,
+        &help::OPTIONS,
+        &help::HELP,
         &browser::tree::ls::COMMAND,
         &browser::tree::walk::COMMAND,
         &browser::tree::du::COMMAND,

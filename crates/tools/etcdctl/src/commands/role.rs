@@ -85,11 +85,13 @@ fn list(invocation: &Invocation) -> Outcome {
 }
 
 fn grant(invocation: &Invocation) -> Outcome {
+    let usage =
+        "role grant command requires role name, permission type, and key [endkey] as its argument";
     let [role, kind, keys @ ..] = invocation.args.as_slice() else {
-        return Err(Failure::bad_args(GRANT_USAGE));
+        return Err(Failure::bad_args(usage));
     };
     if keys.is_empty() {
-        return Err(Failure::bad_args(GRANT_USAGE));
+        return Err(Failure::bad_args(usage));
     }
     let kind = String::from_utf8_lossy(kind);
     let perm_type = permission::Type::from_str_name(&kind.to_uppercase())
@@ -104,9 +106,6 @@ fn grant(invocation: &Invocation) -> Outcome {
     let response = session.run(session.client()?.role_grant_permission(request))?;
     session.done(response.header, format!("Role {role} updated"))
 }
-
-const GRANT_USAGE: &str =
-    "role grant command requires role name, permission type, and key [endkey] as its argument";
 
 fn revoke(invocation: &Invocation) -> Outcome {
     let usage =

@@ -1,11 +1,8 @@
 //! `watch`: prints changes as they happen, and optionally runs a command for each.
 
-use std::{io::BufRead, sync::Arc};
+use std::{io::BufRead, os::unix::ffi::OsStringExt};
 
-use api::{
-    etcdserverpb::WatchCreateRequest,
-    mvccpb::{Event, event::EventType},
-};
+use api::{etcdserverpb::WatchCreateRequest, mvccpb::Event};
 use bytes::Bytes;
 use client::{
     client::Client,
@@ -55,18 +52,7 @@ const BAD_ENVIRONMENT: &str = "bad number of arguments (found conflicting enviro
 /// The number of input lines that are buffered.
 const LINES: usize = 16;
 
-/// The range from `ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END`.
-#[derive(Clone, Default)]
-struct Environment {
-    key: Vec<u8>,
-    range_end: Vec<u8>,
-}
-
-/// The arguments before and after `--`.
-struct Arguments {
-    keys: Vec<Vec<u8>>,
-    command: Vec<Vec<u8>>,
-}
+type Words = [Vec<u8>];
 
 /// A watch request, and the command to run for each of its events.
 struct Plan {
@@ -75,29 +61,24 @@ struct Plan {
 }
 
 fn run(invocation: &Invocation) -> Outcome {
-    let variable = |name: &str| {
-        use std::os::unix::ffi::OsStringExt;
-        std::env::var_os(name).unwrap_or_default().into_vec()
-    };
-    let environment = Environment {
-        key: variable("ETCDCTL_WATCH_KEY"),
-        range_end: variable("ETCDCTL_WATCH_RANGE_END"),
-    };
-    if environment.key.is_empty() && !environment.range_end.is_empty() {
-        let end = quote(&environment.range_end);
+    let variable = |name: &str| std::env::var_os(name).unwrap_or_default().into_vec();
+    let (key, range_end) = (variable("ETCDCTL_WATCH_KEY"), variable("ETCDCTL_WATCH_RANGE_END"));
+    if key.is_empty() && !range_end.is_empty() {
+        let end = quote(&range_end);
         return Err(Failure::bad_args(format!(
             "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END={end}"
         )));
     }
+    let preset: Vec<_> = [key, range_end].into_iter().filter(|key| !key.is_empty()).collect();
     if invocation.flags.bool("interactive") {
         let session = Session::open(invocation)?;
         let client = session.client()?.require_leader();
-        return session.run(interactive(session.display(), &client, &environment));
+        return session.run(interactive(session.display(), &client, &preset));
     }
-    let arguments = arguments(invocation, &environment).map_err(Failure::bad_args)?;
+    let (keys, command) = arguments(invocation, &preset).map_err(Failure::bad_args)?;
     let session = Session::open(invocation)?;
     let client = session.client()?.require_leader();
-    let plan = plan(&session.flags, arguments).map_err(Failure::bad_args)?;
+    let plan = plan(&session.flags, keys, command).map_err(Failure::bad_args)?;
     session.run(async {
         let watcher = client.watch(plan.request).await;
         follow(session.display(), watcher, &plan.command).await
@@ -105,36 +86,26 @@ fn run(invocation: &Invocation) -> Outcome {
     Err(Failure::new(Code::Interrupted, "watch is canceled by the server"))
 }
 
-/// Returns the keys to watch, from the arguments or the environment, and the command to run.
-fn arguments(
-    invocation: &Invocation,
-    environment: &Environment,
-) -> Result<Arguments, &'static str> {
+/// Returns the keys to watch and the command to run. `preset` has the keys from the environment.
+fn arguments<'a>(
+    invocation: &'a Invocation,
+    preset: &'a Words,
+) -> Result<(&'a Words, &'a Words), &'static str> {
     let count = invocation.before_dash.unwrap_or(invocation.args.len());
     let (keys, command) = invocation.args.split_at(count);
     if invocation.before_dash.is_some() && command.is_empty() {
         return Err(BAD_SEPARATOR);
     }
-    if environment.key.is_empty() {
-        if keys.is_empty() {
-            return Err(BAD_COUNT);
-        }
-        return Ok(Arguments { keys: keys.to_vec(), command: command.to_vec() });
+    match (keys, preset) {
+        ([], []) => Err(BAD_COUNT),
+        (keys, []) | ([], keys) => Ok((keys, command)),
+        _ => Err(BAD_ENVIRONMENT),
     }
-    if !keys.is_empty() {
-        return Err(BAD_ENVIRONMENT);
-    }
-    let mut keys = vec![environment.key.clone()];
-    if !environment.range_end.is_empty() {
-        keys.push(environment.range_end.clone());
-    }
-    Ok(Arguments { keys, command: command.to_vec() })
 }
 
-fn plan(flags: &Flags, arguments: Arguments) -> Result<Plan, &'static str> {
-    let Arguments { keys, command } = arguments;
+fn plan(flags: &Flags, keys: &Words, command: &Words) -> Result<Plan, &'static str> {
     let prefix = flags.bool("prefix");
-    let (key, range_end) = match &keys[..] {
+    let (key, range_end) = match keys {
         [] => return Err(BAD_COUNT),
         [_, _] if prefix => return Err("`range_end` and `--prefix` are mutually exclusive"),
         [key, end] => (key.clone().into(), end.clone().into()),
@@ -149,7 +120,7 @@ fn plan(flags: &Flags, arguments: Arguments) -> Result<Plan, &'static str> {
         prev_kv: flags.bool("prev-kv"),
         ..WatchCreateRequest::default()
     };
-    Ok(Plan { request, command })
+    Ok(Plan { request, command: command.to_vec() })
 }
 
 /// Prints the responses of a watch until it closes.
@@ -183,20 +154,17 @@ async fn execute(response: &WatchResponse, command: &[Vec<u8>]) -> Outcome {
 
 fn environment(event: &Event, revision: i64) -> [(&'static str, std::ffi::OsString); 4] {
     let kv = event.kv.as_ref().and_then(|kv| kv.decode().ok()).unwrap_or_default();
-    let kind = match event.r#type() {
-        EventType::Put => "PUT",
-        EventType::Delete => "DELETE",
-    };
+
     [
         ("ETCD_WATCH_REVISION", revision.to_string().into()),
-        ("ETCD_WATCH_EVENT_TYPE", os(quote(kind).as_bytes())),
+        ("ETCD_WATCH_EVENT_TYPE", os(quote(event.r#type().as_str_name()).as_bytes())),
         ("ETCD_WATCH_KEY", os(quote(&kv.key).as_bytes())),
         ("ETCD_WATCH_VALUE", os(quote(&kv.value).as_bytes())),
     ]
 }
 
 /// Runs the `watch` and `progress` commands on standard input until it is closed.
-async fn interactive(display: Display, client: &Client, environment: &Environment) -> Outcome {
+async fn interactive(display: Display, client: &Client, preset: &Words) -> Outcome {
     let mut lines = lines();
     let (failed, mut failures) = mpsc::channel(1);
     let mut handles: Vec<ProgressHandle> = Vec::new();
@@ -216,10 +184,10 @@ async fn interactive(display: Display, client: &Client, environment: &Environmen
             .ok_or_else(|| Failure::new(Code::InvalidInput, "invalid syntax"))?;
         match words.first().map(Vec::as_slice) {
             None => eprintln!("Invalid command: {shown} (watch and progress supported)"),
-            Some(b"watch") if words.len() < 2 && environment.key.is_empty() => {
+            Some(b"watch") if words.len() < 2 && preset.is_empty() => {
                 eprintln!("Invalid command {shown} (command type or key is not provided)");
             }
-            Some(b"watch") => match read_watch(&words[1..], environment)? {
+            Some(b"watch") => match read_watch(&words[1..], preset)? {
                 Ok(plan) => {
                     let watcher = client.watch(plan.request).await;
                     handles.push(watcher.progress_handle());
@@ -239,17 +207,13 @@ async fn interactive(display: Display, client: &Client, environment: &Environmen
 
 /// Parses a `watch` line. The outer error, for invalid flags or argument counts, exits etcdctl. The
 /// inner one, for a conflict between them, is only printed.
-fn read_watch(
-    words: &[Vec<u8>],
-    environment: &Environment,
-) -> Result<Result<Plan, &'static str>, Failure> {
+fn read_watch(words: &[Vec<u8>], preset: &Words) -> Result<Result<Plan, &'static str>, Failure> {
     let parsed = go_flags::parse(vec![&COMMAND], words).map_err(Failure::bad_args)?;
-    let arguments = arguments(&parsed, environment).map_err(Failure::bad_args)?;
-    Ok(plan(&parsed.flags, arguments))
+    let (keys, command) = arguments(&parsed, preset).map_err(Failure::bad_args)?;
+    Ok(plan(&parsed.flags, keys, command))
 }
 
 fn spawn(display: Display, watcher: Watcher, command: Vec<Vec<u8>>, failed: mpsc::Sender<Failure>) {
-    let command = Arc::new(command);
     tokio::spawn(async move {
         if let Err(failure) = follow(display, watcher, &command).await {
             // The receiver is gone if another watch has failed first.
@@ -281,8 +245,8 @@ mod tests {
 
     fn read(line: &str, key: &str) -> Result<Plan, String> {
         let words = words::split(line.as_bytes()).unwrap();
-        let environment = Environment { key: key.into(), range_end: Vec::new() };
-        match read_watch(&words, &environment) {
+        let preset = Vec::from_iter((!key.is_empty()).then(|| key.into()));
+        match read_watch(&words, &preset) {
             Ok(plan) => plan.map_err(str::to_owned),
             Err(failure) => Err(failure.to_string()),
         }

@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use api::{
     etcdserverpb::{self as pb, AlarmType, response_op::Response},
     kv::RawKeyValue,
-    mvccpb::event::EventType,
 };
 use go_flags::{exit::Outcome, format::Format};
 use go_text::quote::quote;
@@ -29,11 +28,7 @@ impl Fields {
             Output::Watch(response) => {
                 self.header(&Some(response.header), out)?;
                 for event in &response.events {
-                    let kind = match event.r#type() {
-                        EventType::Put => "PUT",
-                        EventType::Delete => "DELETE",
-                    };
-                    writeln!(out, "\"Type\" : {kind}")?;
+                    writeln!(out, "\"Type\" : {}", event.r#type().as_str_name())?;
                     event.prev_kv.iter().try_for_each(|kv| self.kv("Prev", kv, out))?;
                     self.kv("", event.kv.as_ref().unwrap_or(&RawKeyValue::default()), out)?;
                 }
@@ -53,20 +48,10 @@ impl Fields {
                 let roles = response.roles.iter().map(|role| format!(" {}", quote(role)));
                 writeln!(out, "\"Roles\" :{}", roles.collect::<String>())?;
             }
-            Output::Grant(r) => {
-                self.header(&r.header, out)?;
-                self.lease("ID", r.id, out)?;
-                writeln!(out, "\"TTL\" : {}", r.ttl)?;
-            }
-            Output::KeepAlive(r) => {
-                self.header(&r.header, out)?;
-                self.lease("ID", r.id, out)?;
-                writeln!(out, "\"TTL\" : {}", r.ttl)?;
-            }
+            Output::Grant(r) => self.ttl(&r.header, r.id, r.ttl, out)?,
+            Output::KeepAlive(r) => self.ttl(&r.header, r.id, r.ttl, out)?,
             Output::TimeToLive { response: r, .. } => {
-                self.header(&r.header, out)?;
-                self.lease("ID", r.id, out)?;
-                writeln!(out, "\"TTL\" : {}", r.ttl)?;
+                self.ttl(&r.header, r.id, r.ttl, out)?;
                 writeln!(out, "\"GrantedTTL\" : {}", r.granted_ttl)?;
                 r.keys.iter().try_for_each(|key| writeln!(out, "\"Key\" : {}", quote(key)))?;
             }
@@ -100,6 +85,12 @@ impl Fields {
             true => writeln!(out, "\"{name}\" : {id:016x}"),
             false => writeln!(out, "\"{name}\" : {id}"),
         }
+    }
+
+    fn ttl(&self, header: &Header, id: i64, ttl: i64, out: &mut dyn Write) -> io::Result<()> {
+        self.header(header, out)?;
+        self.lease("ID", id, out)?;
+        writeln!(out, "\"TTL\" : {ttl}")
     }
 
     fn kv(&self, prefix: &str, kv: &RawKeyValue, out: &mut dyn Write) -> io::Result<()> {
@@ -213,7 +204,7 @@ impl Fields {
 fn health(list: &[Health], out: &mut dyn Write) -> io::Result<()> {
     for health in list {
         writeln!(out, "\"Endpoint\" : {}", quote(&health.endpoint))?;
-        writeln!(out, "\"Health\" : {}", health.healthy)?;
+        writeln!(out, "\"Health\" : {}", health.error.is_empty())?;
         writeln!(out, "\"Took\" : {}", health.took)?;
         writeln!(out, "\"Error\" : {}\n", health.error)?;
     }

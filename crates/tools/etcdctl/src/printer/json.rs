@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use api::{
-    etcdserverpb::{self as pb, response_op::Response},
+    etcdserverpb::{self as pb, Member, response_op::Response},
     kv::RawKeyValue,
     mvccpb::Event,
 };
@@ -27,7 +27,7 @@ impl Json {
             Output::EndpointHealth(list) => json::array(&mut text, *list, |out, health| {
                 json::object(out, |o| {
                     o.text_always("endpoint", &health.endpoint);
-                    o.flag_always("health", health.healthy);
+                    o.flag_always("health", health.error.is_empty());
                     o.text_always("took", &health.took);
                     o.text("error", &health.error);
                 });
@@ -144,35 +144,30 @@ impl Json {
         }
     }
 
-    fn members(
-        &self,
-        o: &mut Object<'_>,
-        all: Header,
-        added: Option<&pb::Member>,
-        members: &[pb::Member],
-    ) {
-        if !self.hex {
-            header(o, all);
-            if let Some(added) = added {
-                o.object("member", |o| member(o, added));
-            }
-            o.list("members", members, |out, one| json::object(out, |o| member(o, one)));
-            return;
+    fn members(&self, o: &mut Object<'_>, all: Header, added: Option<&Member>, members: &[Member]) {
+        match self.hex {
+            true => o.object("header", |o| hex_header_members(o, all)),
+            false => header(o, all),
         }
-        let all = all.unwrap_or_default();
-        o.object("header", |o| {
-            o.text_always("cluster_id", &format!("{:x}", all.cluster_id));
-            o.text_always("member_id", &format!("{:x}", all.member_id));
-            o.number("revision", all.revision);
-            o.number("raft_term", all.raft_term);
-            if all.leader_id != 0 {
-                o.text_always("leader_id", &format!("{:x}", all.leader_id));
-            }
-        });
         if let Some(added) = added {
-            o.object("member", |o| hex_member(o, added));
+            o.object("member", |o| self.member(o, added));
         }
-        o.list_always("members", members, |out, one| json::object(out, |o| hex_member(o, one)));
+        if self.hex || !members.is_empty() {
+            o.list_always("members", members, |out, one| {
+                json::object(out, |o| self.member(o, one))
+            });
+        }
+    }
+
+    fn member(&self, o: &mut Object<'_>, member: &Member) {
+        match self.hex {
+            true => o.text_always("ID", &format!("{:x}", member.id)),
+            false => o.number("ID", member.id),
+        }
+        o.text("name", &member.name);
+        o.list("peerURLs", &member.peer_urls, |out, url| json::text(out, url));
+        o.list("clientURLs", &member.client_urls, |out, url| json::text(out, url));
+        o.flag("isLearner", member.is_learner);
     }
 }
 
@@ -190,6 +185,17 @@ fn header_members(o: &mut Object<'_>, header: Header) {
     o.number("revision", header.revision);
     o.number("raft_term", header.raft_term);
     o.number("leader_id", header.leader_id);
+}
+
+fn hex_header_members(o: &mut Object<'_>, header: Header) {
+    let header = header.unwrap_or_default();
+    o.text_always("cluster_id", &format!("{:x}", header.cluster_id));
+    o.text_always("member_id", &format!("{:x}", header.member_id));
+    o.number("revision", header.revision);
+    o.number("raft_term", header.raft_term);
+    if header.leader_id != 0 {
+        o.text_always("leader_id", &format!("{:x}", header.leader_id));
+    }
 }
 
 fn kv(o: &mut Object<'_>, raw: &RawKeyValue) {
@@ -266,23 +272,6 @@ fn event(o: &mut Object<'_>, event: &Event) {
     if let Some(previous) = &event.prev_kv {
         o.object("prev_kv", |o| kv(o, previous));
     }
-}
-
-fn member(o: &mut Object<'_>, member: &pb::Member) {
-    o.number("ID", member.id);
-    member_rest(o, member);
-}
-
-fn hex_member(o: &mut Object<'_>, member: &pb::Member) {
-    o.text_always("ID", &format!("{:x}", member.id));
-    member_rest(o, member);
-}
-
-fn member_rest(o: &mut Object<'_>, member: &pb::Member) {
-    o.text("name", &member.name);
-    o.list("peerURLs", &member.peer_urls, |out, url| json::text(out, url));
-    o.list("clientURLs", &member.client_urls, |out, url| json::text(out, url));
-    o.flag("isLearner", member.is_learner);
 }
 
 fn status(o: &mut Object<'_>, r: &pb::StatusResponse) {

@@ -15,10 +15,9 @@ use std::io::{BufWriter, IsTerminal, Write, stdout};
 
 use go_flags::{exit::Outcome, format::Format};
 
-pub(crate) use output::{Hash, Health, Output, Status};
+pub(crate) use output::{Health, Output, Reply, Status};
 pub(crate) use records::{Record, Records, Value};
 
-/// The output options.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Display {
     pub(crate) format: Format,

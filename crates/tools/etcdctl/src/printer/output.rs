@@ -8,23 +8,21 @@ use client::watch::WatchResponse;
 
 pub(crate) struct Health {
     pub(crate) endpoint: String,
-    /// Whether the endpoint responded and no alarm is active.
-    pub(crate) healthy: bool,
+
     /// The duration of the health check's read.
     pub(crate) took: String,
     /// Why it is unhealthy. Empty if it is healthy.
     pub(crate) error: String,
 }
 
-pub(crate) struct Status {
+/// The response of one endpoint.
+pub(crate) struct Reply<T> {
     pub(crate) endpoint: String,
-    pub(crate) response: pb::StatusResponse,
+    pub(crate) response: T,
 }
 
-pub(crate) struct Hash {
-    pub(crate) endpoint: String,
-    pub(crate) response: pb::HashKvResponse,
-}
+pub(crate) type Status = Reply<pb::StatusResponse>;
+pub(crate) type Hash = Reply<pb::HashKvResponse>;
 
 /// Everything that a command can print with `--write-out`.
 pub(crate) enum Output<'a> {

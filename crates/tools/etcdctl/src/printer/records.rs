@@ -75,16 +75,12 @@ impl Records<'_> {
                 let headings: Vec<&str> = headings.iter().map(String::as_str).collect();
                 table(&headings, &list.iter().map(Record::cells).collect::<Vec<_>>())
             }
-            (Format::Json, Records::One(record, _)) => {
-                let mut text = String::new();
-                json::object(&mut text, |o| record.members(o));
-                text + "\n"
-            }
             (Format::Json, _) => {
                 let mut text = String::new();
-                json::array(&mut text, list, |out, record| {
-                    json::object(out, |o| record.members(o));
-                });
+                match self {
+                    Records::One(record, _) => record.json(&mut text),
+                    _ => json::array(&mut text, list, |out, record| record.json(out)),
+                }
                 text + "\n"
             }
             (Format::Fields, _) => list.iter().map(Record::fields).collect(),
@@ -96,6 +92,10 @@ impl Records<'_> {
 impl Record {
     fn cells(&self) -> Vec<String> {
         self.columns.iter().map(|(_, value)| value.human_readable()).collect()
+    }
+
+    fn json(&self, out: &mut String) {
+        json::object(out, |o| self.members(o));
     }
 
     fn members(&self, o: &mut Object<'_>) {

@@ -11,68 +11,41 @@ use go_text::size;
 
 use super::output::{Hash, Health, Output, Status};
 
-pub(super) struct Rows {
-    pub(super) headings: &'static [&'static str],
-    pub(super) rows: Vec<Vec<String>>,
+pub(super) fn member(member: &pb::Member) -> Vec<String> {
+    vec![
+        format!("{:x}", member.id),
+        if member.name.is_empty() { "unstarted" } else { "started" }.to_owned(),
+        member.name.clone(),
+        member.peer_urls.join(","),
+        member.client_urls.join(","),
+        member.is_learner.to_string(),
+    ]
 }
 
-pub(super) fn members(response: &pb::MemberListResponse) -> Rows {
-    let row = |member: &pb::Member| {
-        vec![
-            format!("{:x}", member.id),
-            if member.name.is_empty() { "unstarted" } else { "started" }.to_owned(),
-            member.name.clone(),
-            member.peer_urls.join(","),
-            member.client_urls.join(","),
-            member.is_learner.to_string(),
-        ]
-    };
-    Rows {
-        headings: &["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"],
-        rows: response.members.iter().map(row).collect(),
-    }
+fn health(Health { endpoint, took, error }: &Health) -> Vec<String> {
+    vec![endpoint.clone(), error.is_empty().to_string(), took.clone(), error.clone()]
 }
 
-pub(super) fn health(list: &[Health]) -> Rows {
-    let row = |health: &Health| {
-        vec![
-            health.endpoint.clone(),
-            health.healthy.to_string(),
-            health.took.clone(),
-            health.error.clone(),
-        ]
-    };
-    Rows {
-        headings: &["ENDPOINT", "HEALTH", "TOOK", "ERROR"],
-        rows: list.iter().map(row).collect(),
-    }
-}
+const STATUS_HEADINGS: [&str; 16] = [
+    "ENDPOINT",
+    "ID",
+    "VERSION",
+    "STORAGE VERSION",
+    "DB SIZE",
+    "IN USE",
+    "PERCENTAGE NOT IN USE",
+    "QUOTA",
+    "IS LEADER",
+    "IS LEARNER",
+    "RAFT TERM",
+    "RAFT INDEX",
+    "RAFT APPLIED INDEX",
+    "ERRORS",
+    "DOWNGRADE TARGET VERSION",
+    "DOWNGRADE ENABLED",
+];
 
-pub(super) fn status(list: &[Status]) -> Rows {
-    Rows {
-        headings: &[
-            "ENDPOINT",
-            "ID",
-            "VERSION",
-            "STORAGE VERSION",
-            "DB SIZE",
-            "IN USE",
-            "PERCENTAGE NOT IN USE",
-            "QUOTA",
-            "IS LEADER",
-            "IS LEARNER",
-            "RAFT TERM",
-            "RAFT INDEX",
-            "RAFT APPLIED INDEX",
-            "ERRORS",
-            "DOWNGRADE TARGET VERSION",
-            "DOWNGRADE ENABLED",
-        ],
-        rows: list.iter().map(status_row).collect(),
-    }
-}
-
-fn status_row(status: &Status) -> Vec<String> {
+pub(super) fn status(status: &Status) -> Vec<String> {
     let response = &status.response;
     let member = response.header.map_or(0, |header| header.member_id);
     let size = |bytes: i64| size::bytes(bytes.cast_unsigned());
@@ -100,25 +73,25 @@ fn status_row(status: &Status) -> Vec<String> {
     ]
 }
 
-pub(super) fn hashes(list: &[Hash]) -> Rows {
-    let row = |hash: &Hash| {
-        vec![
-            hash.endpoint.clone(),
-            hash.response.hash.to_string(),
-            hash.response.hash_revision.to_string(),
-        ]
-    };
-    Rows { headings: &["ENDPOINT", "HASH", "HASH REVISION"], rows: list.iter().map(row).collect() }
+pub(super) fn hash(Hash { endpoint, response }: &Hash) -> Vec<String> {
+    vec![endpoint.clone(), response.hash.to_string(), response.hash_revision.to_string()]
 }
 
 /// Prints the table format. It supports only member lists and endpoints.
 pub(super) fn print_table(output: &Output<'_>, out: &mut dyn Write) -> Outcome {
-    let rows = match output {
-        Output::MemberList(response) => members(response),
-        Output::EndpointHealth(list) => health(list),
-        Output::EndpointStatus(list) => status(list),
-        Output::EndpointHashKv(list) => hashes(list),
+    let (headings, rows): (&[&str], Vec<_>) = match output {
+        Output::MemberList(response) => (
+            &["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"],
+            response.members.iter().map(member).collect(),
+        ),
+        Output::EndpointHealth(list) => {
+            (&["ENDPOINT", "HEALTH", "TOOK", "ERROR"], list.iter().map(health).collect())
+        }
+        Output::EndpointStatus(list) => (&STATUS_HEADINGS, list.iter().map(status).collect()),
+        Output::EndpointHashKv(list) => {
+            (&["ENDPOINT", "HASH", "HASH REVISION"], list.iter().map(hash).collect())
+        }
         _ => return Err(Format::unsupported("table")),
     };
-    Ok(out.write_all(table(rows.headings, &rows.rows).as_bytes())?)
+    Ok(out.write_all(table(headings, &rows).as_bytes())?)
 }

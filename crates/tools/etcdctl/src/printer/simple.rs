@@ -6,7 +6,6 @@ use api::{
     authpb::{Permission, permission},
     etcdserverpb::{self as pb, AlarmType, response_op::Response},
     kv::RawKeyValue,
-    mvccpb::event::EventType,
     range::prefix_end,
 };
 use client::watch::WatchResponse;
@@ -20,7 +19,6 @@ use super::{
 pub(super) struct Simple {
     /// Whether keys and values are printed as `\xNN` escapes.
     pub(super) hex: bool,
-    /// Whether keys are omitted.
     pub(super) value_only: bool,
     /// Whether the output is a terminal, for which control characters in keys are escaped.
     pub(super) terminal: bool,
@@ -48,8 +46,8 @@ impl Simple {
                 writeln!(out, "AuthRevision: {}", response.auth_revision)
             }
             Output::EndpointHealth(list) => health(list, out),
-            Output::EndpointStatus(list) => lines(&rows::status(list), out),
-            Output::EndpointHashKv(list) => lines(&rows::hashes(list), out),
+            Output::EndpointStatus(list) => lines(list, rows::status, out),
+            Output::EndpointHashKv(list) => lines(list, rows::hash, out),
             Output::Grant(r) => writeln!(out, "lease {:016x} granted with TTL({}s)", r.id, r.ttl),
             Output::Revoke { id, .. } => writeln!(out, "lease {id:016x} revoked"),
             Output::KeepAlive(r) => {
@@ -70,7 +68,7 @@ impl Simple {
                 let cluster = cluster(&list.header);
                 writeln!(out, "Member {id:16x} {what} cluster {cluster:16x}")
             }
-            Output::MemberList(response) => lines(&rows::members(response), out),
+            Output::MemberList(response) => lines(&response.members, rows::member, out),
             Output::RoleGet { role, response } => role_get(role, response, out),
             Output::RoleList(r) => r.roles.iter().try_for_each(|role| writeln!(out, "{role}")),
             Output::UserGet { user, response } => {
@@ -139,11 +137,7 @@ impl Simple {
 
     fn watch(&self, response: &WatchResponse, out: &mut dyn Write) -> io::Result<()> {
         for event in &response.events {
-            let kind = match event.r#type() {
-                EventType::Put => "PUT",
-                EventType::Delete => "DELETE",
-            };
-            writeln!(out, "{kind}")?;
+            writeln!(out, "{}", event.r#type().as_str_name())?;
             event.prev_kv.iter().try_for_each(|kv| self.kv(kv, out))?;
             self.kv(event.kv.as_ref().unwrap_or(&RawKeyValue::default()), out)?;
         }
@@ -151,13 +145,13 @@ impl Simple {
     }
 }
 
-fn lines(rows: &rows::Rows, out: &mut dyn Write) -> io::Result<()> {
-    rows.rows.iter().try_for_each(|row| writeln!(out, "{}", row.join(", ")))
+fn lines<T>(items: &[T], row: fn(&T) -> Vec<String>, out: &mut dyn Write) -> io::Result<()> {
+    items.iter().try_for_each(|item| writeln!(out, "{}", row(item).join(", ")))
 }
 
 /// Prints healthy endpoints to `out`, and the others to standard error.
 fn health(list: &[Health], out: &mut dyn Write) -> io::Result<()> {
-    for Health { endpoint, took, error, .. } in list {
+    for Health { endpoint, took, error } in list {
         if error.is_empty() {
             let done = "successfully committed proposal";
             writeln!(out, "{endpoint} is healthy: {done}: took = {took}")?;
@@ -197,14 +191,7 @@ fn time_to_live(
     }
     write!(out, "lease {id:016x} granted with TTL({granted}s), remaining({ttl}s)")?;
     if keys {
-        out.write_all(b", attached keys([")?;
-        for (at, key) in response.keys.iter().enumerate() {
-            if at > 0 {
-                out.write_all(b" ")?;
-            }
-            out.write_all(key)?;
-        }
-        out.write_all(b"])")?;
+        out.write_all(&[b", attached keys([", &response.keys.join(&b' ')[..], b"])"].concat())?;
     }
     out.write_all(b"\n")
 }

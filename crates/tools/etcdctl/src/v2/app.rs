@@ -53,7 +53,6 @@ pub(crate) fn run(words: &[Vec<u8>]) -> Outcome {
     }
 }
 
-/// Runs a command of a group.
 fn run_group(group: &'static Command, global: Flags, words: &[Vec<u8>]) -> Outcome {
     let Parsed { flags, args, error, twice, .. } = go::parse(Flags::of(&[&[HELP_FLAG]]), words);
     let page = || help::subcommands(group);
@@ -71,7 +70,6 @@ fn run_group(group: &'static Command, global: Flags, words: &[Vec<u8>]) -> Outco
     }
 }
 
-/// Runs one command of the root or of a group.
 fn run_command(
     group: &'static Command,
     command: &'static Command,

@@ -9,17 +9,17 @@ use std::{
 
 use go_text::{
     escape::{Part, escape},
-    json,
     path::{canonical, clean},
     quote::quote,
 };
+use inspect::key_view::decode::text::base64;
 use rand::seq::SliceRandom;
 use tokio::time::Instant;
 
 use crate::v2::{
     error::Error,
     members,
-    transport::{HttpRequest, HttpResponse, Timeouts, Transport},
+    transport::{HttpRequest, HttpResponse, Transport},
     url::{self, Url},
 };
 
@@ -37,7 +37,6 @@ pub(crate) struct Options {
     pub(crate) credentials: Option<(String, String)>,
 }
 
-/// The target of a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Target {
     Key(Vec<u8>),
@@ -195,7 +194,7 @@ impl Cluster {
             if self.options.debug {
                 show(&outgoing);
             }
-            let response = self.transport.exchange(&outgoing, Timeouts { header, deadline }, sent);
+            let response = self.transport.exchange(&outgoing, header, deadline, sent);
             let response = response.map_err(|error| match error {
                 Error::HeaderTimeout => {
                     Error::Other(format!("client: endpoint {endpoint} exceeded header timeout"))
@@ -230,9 +229,7 @@ fn server_error(endpoint: &Url, status: u16) -> Error {
 }
 
 fn basic((name, password): &(String, String)) -> String {
-    let mut out = String::from("Basic ");
-    json::base64(&mut out, format!("{name}:{password}").as_bytes());
-    out
+    format!("Basic {}", base64(format!("{name}:{password}").as_bytes()))
 }
 
 /// Prints a request as a curl command.

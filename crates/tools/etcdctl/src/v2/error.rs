@@ -29,7 +29,6 @@ impl Exit {
         Exit { code, message }
     }
 
-    /// Prints the message, and returns the exit code.
     pub(crate) fn exit(self) -> ExitCode {
         // A failure to write to standard error cannot be reported.
         let _ = std::io::stderr().write_all(self.message.as_bytes());
@@ -68,7 +67,6 @@ impl From<std::io::Error> for Exit {
     }
 }
 
-/// The error of a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     /// `--total-timeout` has expired.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use go_text::json::{self, Object};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use crate::v2::{
     cluster::{Cluster, Request, Target},
@@ -17,7 +17,8 @@ const FORM: &str = "application/x-www-form-urlencoded";
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Response {
-    action: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) action: String,
     node: Option<Node>,
     #[serde(rename = "prevNode")]
     pub(crate) prev_node: Option<Node>,
@@ -28,25 +29,32 @@ pub(crate) struct Response {
 
 /// A key or a directory.
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct Node {
-    key: Option<String>,
-    dir: Option<bool>,
-    value: Option<String>,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) key: String,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) dir: bool,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) value: String,
     nodes: Option<Vec<Node>>,
-    #[serde(rename = "createdIndex")]
-    created_index: Option<u64>,
-    #[serde(rename = "modifiedIndex")]
-    modified_index: Option<u64>,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) created_index: u64,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) modified_index: u64,
     expiration: Option<String>,
-    ttl: Option<i64>,
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) ttl: i64,
+}
+
+/// Reads `null` as the zero value, as Go does.
+fn or_default<'a, D: Deserializer<'a>, T: Deserialize<'a> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
 impl Response {
-    pub(crate) fn action(&self) -> &str {
-        self.action.as_deref().unwrap_or_default()
-    }
-
     pub(crate) fn node(&self) -> &Node {
         self.node.as_ref().expect("`read` rejects a response without a node")
     }
@@ -59,7 +67,7 @@ impl Response {
             None => object.null(name),
         };
         json::object(&mut out, |object| {
-            object.text_always("action", self.action());
+            object.text_always("action", &self.action);
             node(object, "node", self.node.as_ref());
             node(object, "prevNode", self.prev_node.as_ref());
         });
@@ -68,50 +76,26 @@ impl Response {
 }
 
 impl Node {
-    pub(crate) fn key(&self) -> &str {
-        self.key.as_deref().unwrap_or_default()
-    }
-
-    pub(crate) fn is_dir(&self) -> bool {
-        self.dir.unwrap_or_default()
-    }
-
-    pub(crate) fn value(&self) -> &str {
-        self.value.as_deref().unwrap_or_default()
-    }
-
     pub(crate) fn nodes(&self) -> &[Node] {
         self.nodes.as_deref().unwrap_or_default()
     }
 
-    pub(crate) fn created_index(&self) -> u64 {
-        self.created_index.unwrap_or_default()
-    }
-
-    pub(crate) fn modified_index(&self) -> u64 {
-        self.modified_index.unwrap_or_default()
-    }
-
-    pub(crate) fn ttl(&self) -> i64 {
-        self.ttl.unwrap_or_default()
-    }
-
     fn fill(&self, object: &mut Object<'_>) {
-        object.text_always("key", self.key());
-        object.flag("dir", self.is_dir());
-        object.text_always("value", self.value());
+        object.text_always("key", &self.key);
+        object.flag("dir", self.dir);
+        object.text_always("value", &self.value);
         match &self.nodes {
             Some(nodes) => object.list_always("nodes", nodes, |out, node| {
                 json::object(out, |object| node.fill(object));
             }),
             None => object.null("nodes"),
         }
-        object.number_always("createdIndex", self.created_index());
-        object.number_always("modifiedIndex", self.modified_index());
+        object.number_always("createdIndex", self.created_index);
+        object.number_always("modifiedIndex", self.modified_index);
         if let Some(expiration) = &self.expiration {
             object.text_always("expiration", &without_trailing_zeros(expiration));
         }
-        object.number("ttl", self.ttl());
+        object.number("ttl", self.ttl);
     }
 }
 
@@ -135,6 +119,15 @@ pub(crate) struct Condition {
     pub(crate) value: String,
     /// `prevIndex`, or 0 for no condition.
     pub(crate) index: u64,
+}
+
+impl Condition {
+    fn query(&self) -> Vec<(&'static str, Vec<u8>)> {
+        let index = if self.index == 0 { String::new() } else { self.index.to_string() };
+        let all = [("prevValue", &*self.value), ("prevIndex", &index), ("prevExist", self.exists)];
+        let given = all.into_iter().filter(|(_, value)| !value.is_empty());
+        given.map(|(name, value)| (name, value.into())).collect()
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -181,19 +174,10 @@ pub(crate) fn set(cluster: &Cluster, key: &[u8], set: &Set) -> Result<Response, 
     let mut request = key_request("PUT", key);
     let mut form = Vec::new();
     let condition = &set.condition;
-    if set.dir {
-        request.query.push(("dir", bool_text(true)));
-    } else {
-        if !condition.value.is_empty() {
-            request.query.push(("prevValue", condition.value.clone().into_bytes()));
-        }
-        form.push(("value", set.value.clone()));
-    }
-    if condition.index != 0 {
-        request.query.push(("prevIndex", condition.index.to_string().into_bytes()));
-    }
-    if !condition.exists.is_empty() {
-        request.query.push(("prevExist", condition.exists.into()));
+    request.query = condition.query();
+    match set.dir {
+        true => request.query.push(("dir", bool_text(true))),
+        false => form.push(("value", set.value.clone())),
     }
     form.extend(ttl_text(set.ttl).map(|ttl| ("ttl", ttl)));
     request.content_type = FORM;
@@ -226,12 +210,7 @@ pub(crate) fn delete(
     condition: &Condition,
 ) -> Result<Response, Error> {
     let mut request = key_request("DELETE", key);
-    if !condition.value.is_empty() {
-        request.query.push(("prevValue", condition.value.clone().into_bytes()));
-    }
-    if condition.index != 0 {
-        request.query.push(("prevIndex", condition.index.to_string().into_bytes()));
-    }
+    request.query = condition.query();
     for (name, _) in [("dir", dir), ("recursive", recursive)].iter().filter(|(_, wanted)| *wanted) {
         request.query.push((name, bool_text(true)));
     }
@@ -240,39 +219,24 @@ pub(crate) fn delete(
     read(&cluster.send(&request, cluster.deadline())?)
 }
 
-/// Waits for successive changes to a key.
-pub(crate) struct Watcher<'c> {
-    cluster: &'c Cluster,
-    key: Vec<u8>,
-    recursive: bool,
-    /// The index to wait for, or 0 for the next change.
+/// Waits for the first change to a key at or after `index`, or for the next change if that is 0.
+pub(crate) fn wait(
+    cluster: &Cluster,
+    key: &[u8],
     index: u64,
-}
-
-impl<'c> Watcher<'c> {
-    /// Starts after the index `after`, or at the next change if that is 0.
-    pub(crate) fn new(cluster: &'c Cluster, key: &[u8], after: u64, recursive: bool) -> Self {
-        let index = if after > 0 { after.wrapping_add(1) } else { 0 };
-        Watcher { cluster, key: key.to_vec(), recursive, index }
-    }
-
-    pub(crate) fn next(&mut self) -> Result<Response, Error> {
-        loop {
-            let mut request = key_request("GET", &self.key);
-            request.query = vec![
-                ("wait", bool_text(true)),
-                ("waitIndex", self.index.to_string().into_bytes()),
-                ("recursive", bool_text(self.recursive)),
-            ];
-            request.waits = true;
-            match read(&self.cluster.send(&request, None)?) {
-                Err(Error::EmptyBody) => {}
-                Err(error) => return Err(error),
-                Ok(response) => {
-                    self.index = response.node().modified_index().wrapping_add(1);
-                    return Ok(response);
-                }
-            }
+    recursive: bool,
+) -> Result<Response, Error> {
+    let mut request = key_request("GET", key);
+    request.query = vec![
+        ("wait", bool_text(true)),
+        ("waitIndex", index.to_string().into_bytes()),
+        ("recursive", bool_text(recursive)),
+    ];
+    request.waits = true;
+    loop {
+        match read(&cluster.send(&request, None)?) {
+            Err(Error::EmptyBody) => {}
+            outcome => return outcome,
         }
     }
 }
@@ -303,7 +267,6 @@ fn read(raw: &HttpResponse) -> Result<Response, Error> {
     Ok(response)
 }
 
-/// The body of an error response.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct ErrorBody {
@@ -328,7 +291,7 @@ mod tests {
     fn responses_are_decoded_and_formatted_as_in_go() {
         let body = r#"{"action":"set","node":{"key":"/a","value":"<1>","expiration":"2026-11-21T11:00:00.120Z","ttl":5,"modifiedIndex":7,"createdIndex":7}}"#;
         let response = read(&http_response(201, body)).unwrap();
-        assert_eq!((response.index, response.node().value()), (7, "<1>"));
+        assert_eq!((response.index, &*response.node().value), (7, "<1>"));
         let expected = r#"{"action":"set","node":{"key":"/a","value":"\u003c1\u003e","nodes":null,"createdIndex":7,"modifiedIndex":7,"expiration":"2026-11-21T11:00:00.12Z","ttl":5},"prevNode":null}"#;
         assert_eq!(response.to_json(), expected);
         let body = r#"{"action":"get","node":{"key":"/","dir":true,"nodes":[{"key":"/a"}]}}"#;

@@ -41,7 +41,6 @@ pub(crate) fn expect(response: &HttpResponse, wanted: &[u16]) -> Result<(), Erro
     Err(Error::Other(format!("unexpected status code {}", response.status)))
 }
 
-/// Returns the error in a response body.
 pub(crate) fn error_of(response: &HttpResponse) -> Error {
     #[derive(Default, Deserialize)]
     #[serde(default)]

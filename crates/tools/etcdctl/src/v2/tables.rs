@@ -2,9 +2,10 @@
 
 use go_flags::flag::{Flag, Kind};
 
+use super::auth::Kind::{Roles, Users};
 use crate::v2::{
     Command, Context, backup,
-    commands::{auth, health, keys, member, role, user, watch},
+    commands::{auth, health, keys, member},
     error::Outcome,
 };
 
@@ -169,13 +170,13 @@ static COMMANDS: &[&Command] = &[
             AFTER_INDEX,
             switch("recursive", "also watch all keys below the key").others(&["r"]),
         ],
-        watch::watch,
+        keys::watch,
     ),
     &command(
         "exec-watch <key> <command> [args...]",
         "watch a key and run a command on each change",
         &[AFTER_INDEX, switch("recursive", "also watch all keys below the key").others(&["r"])],
-        watch::exec_watch,
+        keys::exec_watch,
     ),
     &Command::parent("member [arguments...]", "list, add, update and remove members", MEMBER),
     &Command::parent("user [arguments...]", "manage users and their roles", USER),
@@ -196,13 +197,15 @@ static MEMBER: &[&Command] = &[
 ];
 
 static USER: &[&Command] = &[
-    &command("add <user>", "add a user", &[], user::add),
-    &command("get <user>", "show a user's roles", &[], user::get),
-    &command("list <user>", "list all users", &[], user::list),
-    &command("remove <user>", "remove a user", &[], user::remove),
-    &command("grant <user>", "grant roles to a user", &[ROLES], |it| user::change(it, true)),
-    &command("revoke <user>", "revoke roles from a user", &[ROLES], |it| user::change(it, false)),
-    &command("passwd <user>", "change a user's password", &[], user::passwd),
+    &command("add <user>", "add a user", &[], auth::add_user),
+    &command("get <user>", "show a user's roles", &[], auth::get_user),
+    &command("list <user>", "list all users", &[], |it| auth::list(it, Users)),
+    &command("remove <user>", "remove a user", &[], auth::remove_user),
+    &command("grant <user>", "grant roles to a user", &[ROLES], |it| auth::change_user(it, true)),
+    &command("revoke <user>", "revoke roles from a user", &[ROLES], |it| {
+        auth::change_user(it, false)
+    }),
+    &command("passwd <user>", "change a user's password", &[], auth::passwd),
 ];
 
 const GRANT: &[Flag] = &[
@@ -213,13 +216,15 @@ const GRANT: &[Flag] = &[
 ];
 
 static ROLE: &[&Command] = &[
-    &command("add <role> ", "add a role", &[], role::add),
-    &command("get <role>", "show a role's permissions", &[], role::get),
-    &command("list", "list all roles", &[], role::list),
-    &command("remove <role>", "remove a role", &[], role::remove),
-    &command("grant <role>", "grant a permission to a role", GRANT, |it| role::change(it, true)),
+    &command("add <role> ", "add a role", &[], auth::add_role),
+    &command("get <role>", "show a role's permissions", &[], auth::get_role),
+    &command("list", "list all roles", &[], |it| auth::list(it, Roles)),
+    &command("remove <role>", "remove a role", &[], auth::remove_role),
+    &command("grant <role>", "grant a permission to a role", GRANT, |it| {
+        auth::change_role(it, true)
+    }),
     &command("revoke <role>", "revoke a permission from a role", GRANT, |it| {
-        role::change(it, false)
+        auth::change_role(it, false)
     }),
 ];
 

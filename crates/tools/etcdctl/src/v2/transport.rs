@@ -47,19 +47,10 @@ impl HttpResponse {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
 
-    /// Decodes the body.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(&self.body)
             .map_err(|error| Error::Other(json_error(&self.body, &error)))
     }
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Timeouts {
-    /// The timeout for the response headers.
-    pub(crate) header: Option<Duration>,
-    /// The deadline for the whole response.
-    pub(crate) deadline: Option<Instant>,
 }
 
 pub(crate) struct Transport {
@@ -105,40 +96,34 @@ impl Transport {
     pub(crate) fn exchange(
         &self,
         outgoing: &HttpRequest,
-        timeouts: Timeouts,
+        header_timeout: Option<Duration>,
+        deadline: Option<Instant>,
         sent: &mut bool,
     ) -> Result<HttpResponse, Error> {
         let connector = match outgoing.url.scheme.as_str() {
             "https" | "unixs" => self.secure()?,
             _ => &self.plain,
         };
-        self.runtime.block_on(exchange(connector, outgoing, timeouts, sent))
+        self.runtime.block_on(async {
+            let far = Instant::now() + Duration::from_secs(365 * 24 * 3600);
+            let deadline = deadline.unwrap_or(far);
+            let until_head = header_timeout.map_or(far, |time| Instant::now() + time).min(deadline);
+            let response = match timeout_at(until_head, send(connector, outgoing, sent)).await {
+                // Check the time again, because a timeout can be shorter than the timer's resolution.
+                Ok(response) if Instant::now() < until_head => response?,
+                _ if until_head == deadline => return Err(Error::Deadline),
+                _ => return Err(Error::HeaderTimeout),
+            };
+            let (head, body) = response.into_parts();
+            let body = timeout_at(deadline, http_stack::base::collect(body, BODY_BYTES_MAX));
+            let body = body.await.map_err(|_| Error::Deadline)?;
+            let body = body.map_err(|error| match error {
+                BodyError::Http(_) => Error::other("unexpected EOF"),
+                BodyError::TooLong(_) => Error::other(error.to_string()),
+            })?;
+            Ok(HttpResponse { status: head.status.as_u16(), headers: head.headers, body })
+        })
     }
-}
-
-async fn exchange(
-    connector: &tls::Connector,
-    outgoing: &HttpRequest,
-    timeouts: Timeouts,
-    sent: &mut bool,
-) -> Result<HttpResponse, Error> {
-    let far = Instant::now() + Duration::from_secs(365 * 24 * 3600);
-    let deadline = timeouts.deadline.unwrap_or(far);
-    let until_head = timeouts.header.map_or(far, |time| Instant::now() + time).min(deadline);
-    let response = match timeout_at(until_head, send(connector, outgoing, sent)).await {
-        // Check the time again, because a timeout can be shorter than the timer's resolution.
-        Ok(response) if Instant::now() < until_head => response?,
-        _ if until_head == deadline => return Err(Error::Deadline),
-        _ => return Err(Error::HeaderTimeout),
-    };
-    let (head, body) = response.into_parts();
-    let body = timeout_at(deadline, http_stack::base::collect(body, BODY_BYTES_MAX));
-    let body = body.await.map_err(|_| Error::Deadline)?;
-    let body = body.map_err(|error| match error {
-        BodyError::Http(_) => Error::other("unexpected EOF"),
-        BodyError::TooLong(_) => Error::other(error.to_string()),
-    })?;
-    Ok(HttpResponse { status: head.status.as_u16(), headers: head.headers, body })
 }
 
 /// Connects and sends the request. Returns when the response headers have arrived.

@@ -130,13 +130,11 @@ fn recover(invocation: &Invocation) -> Result<String, CommandError> {
         Failure::bad_args("invalid --overrule: expected a cluster ID in hexadecimal")
     })?;
     let config = recover::Recover {
-        members: recover::Sources {
-            dirs: dirs.map_err(chain)?,
-            peers,
-            force: flags.bool("force"),
-            overrule,
-            timeout: timeout(invocation),
-        },
+        dirs: dirs.map_err(chain)?,
+        peers,
+        force: flags.bool("force"),
+        overrule,
+        timeout: timeout(invocation),
         certificates: certificates(invocation)?,
         from: flags.text("from").to_owned(),
         bump_revision: flags.changed("bump-revision").then_some(bump_revision),
@@ -227,11 +225,9 @@ fn rebuild(invocation: &Invocation) -> Result<String, CommandError> {
     let user = user.map(|user| prompt::name_and_password("Password: ", user));
     let config = rebuild::Rebuild {
         dir: data_dir(invocation)?,
-        peers: rebuild::Peers {
-            endpoints,
-            certificates: certificates(invocation)?,
-            user: user.transpose().map_err(Failure::error)?,
-        },
+        endpoints,
+        certificates: certificates(invocation)?,
+        user: user.transpose().map_err(Failure::error)?,
         peer_urls: peer_urls(invocation)?,
         discard_writes: flags.bool("discard-writes"),
         timeout: timeout(invocation),

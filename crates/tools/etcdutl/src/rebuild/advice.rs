@@ -17,7 +17,7 @@ pub(super) struct Advice<'a> {
 impl<'a> Advice<'a> {
     /// `words` is the subcommand with the flags that select its mode.
     pub(super) fn new(config: &'a Rebuild, words: &str) -> Advice<'a> {
-        let endpoints: Vec<&str> = config.peers.endpoints.iter().map(Endpoint::as_str).collect();
+        let endpoints: Vec<&str> = config.endpoints.iter().map(Endpoint::as_str).collect();
         let lists = [("endpoints", endpoints.join(",")), ("peer-urls", config.peer_urls.join(","))];
         let mut command = config.dir.command(words);
         for (name, urls) in lists.iter().filter(|(_, urls)| !urls.is_empty()) {
@@ -28,15 +28,20 @@ impl<'a> Advice<'a> {
 
     /// Returns the command line with another flag.
     pub(super) fn command_with(&self, flag: &str) -> String {
-        let peers = &self.config.peers;
-        let user = peers.user.as_ref().map(|(name, _)| format!(" --user={}", shell_word(name)));
-        format!("{}{}{} {flag}", self.command, peers.certificates.flags(), user.unwrap_or_default())
+        let config = self.config;
+        let user = config.user.as_ref().map(|(name, _)| format!(" --user={}", shell_word(name)));
+        format!(
+            "{}{}{} {flag}",
+            self.command,
+            config.certificates.flags(),
+            user.unwrap_or_default()
+        )
     }
 
     /// Returns the remedy for a request that was denied. Only root may ask whether a user has a password,
     /// so it covers both ways to authenticate.
     pub(super) fn as_root(&self) -> String {
-        let (command, certificates) = (&self.command, &self.config.peers.certificates);
+        let (command, certificates) = (&self.command, &self.config.certificates);
         format!(
             "authentication is enabled, and this command needs the root role. To authenticate with \
              root's client certificate, set ETCDCTL_CERT and ETCDCTL_KEY to its files, and run \

@@ -12,13 +12,13 @@ use client::{
     config::{Config, Credentials},
     endpoint::{Address, Endpoint, Security},
 };
-use datadir::{DataDir, Superseded, TlsFiles};
+use datadir::{Superseded, TlsFiles};
 use go_flags::progress::{Progress, Step};
 use repair::member_report::State;
 use tokio::io::AsyncReadExt;
 
 use super::{
-    Peers, Rebuild,
+    Rebuild,
     advice::{Advice, Etcdctl, is_denied, is_unavailable},
 };
 use crate::{
@@ -34,8 +34,7 @@ const REJECTION_WAIT: Duration = Duration::from_millis(300);
 /// Connects to the other members. It reads the TLS files, so it is created before the thread acts
 /// as the data dir's owner.
 pub(super) struct Dialer<'a> {
-    flags: &'a Peers,
-    dir: &'a DataDir,
+    config: &'a Rebuild,
     pub(super) peer_ports: PeerQuery,
     /// The choices of TLS files for client ports, best first.
     choices: Vec<(Certificates, Result<tls::Connector>)>,
@@ -54,8 +53,7 @@ pub(super) struct Source<'a> {
 impl<'a> Dialer<'a> {
     /// `words` is the subcommand with its flags, for messages.
     pub(super) fn new(config: &'a Rebuild, words: &str) -> Result<Dialer<'a>> {
-        let (flags, dir) = (&config.peers, &config.dir);
-        let given = &flags.certificates;
+        let (given, dir) = (&config.certificates, &config.dir);
         let mut choices = Vec::new();
         if let Some(record) = dir.record().filter(|record| record.client_tls != TlsFiles::default())
         {
@@ -76,8 +74,7 @@ impl<'a> Dialer<'a> {
         // The flags name client certificates. They serve for peer ports only if nothing is recorded.
         let for_peers = if dir.record().is_some() { &Certificates::default() } else { given };
         Ok(Dialer {
-            flags,
-            dir,
+            config,
             peer_ports: PeerQuery::new(for_peers, Some(dir))?,
             choices: choices.into_iter().map(open).collect(),
             advice: Advice::new(config, words),
@@ -87,17 +84,17 @@ impl<'a> Dialer<'a> {
 
     /// Returns the client URLs from the flags, or else those that the other members report.
     fn endpoints(&self, own: MemberId) -> Result<Vec<Endpoint>> {
-        if !self.flags.endpoints.is_empty() {
-            return Ok(self.flags.endpoints.clone());
+        if !self.config.endpoints.is_empty() {
+            return Ok(self.config.endpoints.clone());
         }
-        let mark = self.dir.read::<Superseded>()?.unwrap_or_default();
-        let others = self.dir.roster().into_iter().filter(|peer| peer.id != own.0);
-        let mut asked: Vec<String> =
+        let mark = self.config.dir.read::<Superseded>()?.unwrap_or_default();
+        let others = self.config.dir.roster().into_iter().filter(|peer| peer.id != own.0);
+        let mut queried: Vec<String> =
             others.flat_map(|peer| peer.urls).chain(mark.peer_urls).collect();
-        asked.sort_unstable();
-        asked.dedup();
+        queried.sort_unstable();
+        queried.dedup();
         let (mut reports, mut failures) = (Vec::new(), Vec::new());
-        for (reply, url) in self.peer_ports.ask(&asked).into_iter().zip(&asked) {
+        for (reply, url) in self.peer_ports.ask(&queried).into_iter().zip(&queried) {
             let why = match reply {
                 Reply::Reported(one) if one.state == State::Stopped => "it has not started".into(),
                 // A learner serves no snapshot.
@@ -123,7 +120,7 @@ impl<'a> Dialer<'a> {
         let mut urls: Vec<&String> = reported.collect();
         let marked: Vec<_> = mark.client_urls.iter().filter(|url| !urls.contains(url)).collect();
         urls.extend(marked);
-        if asked.is_empty() {
+        if queried.is_empty() {
             failures.push("the data directory lists no other member".to_owned());
         }
         ensure!(
@@ -161,7 +158,7 @@ impl<'a> Dialer<'a> {
             config.tls = Some(connector.clone());
             etcdctl.0.extend(certificates.for_etcdctl().settings());
         }
-        if let Some((name, password)) = self.flags.user.clone() {
+        if let Some((name, password)) = self.config.user.clone() {
             etcdctl.0.push(("user", name.clone()));
             config.credentials = Some(Credentials::Password { name, password });
         }
@@ -183,7 +180,7 @@ impl<'a> Dialer<'a> {
         &self,
         endpoint: &Endpoint,
     ) -> Result<Option<(&Certificates, &tls::Connector)>> {
-        let is_configured = !self.flags.certificates.is_empty();
+        let is_configured = !self.config.certificates.is_empty();
         if endpoint.security == Security::Plain
             || (endpoint.security == Security::Optional && !is_configured)
         {

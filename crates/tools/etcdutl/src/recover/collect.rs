@@ -14,24 +14,11 @@ use repair::{
 use super::Recover;
 use crate::{
     member_dir::MemberDir,
-    open::Timeout,
     peer_query::{PeerQuery, Reply},
 };
 
 /// The reason that is shown for a peer that does not respond.
 pub(super) const STALLED: &str = "the peer accepts connections but does not respond";
-
-/// The data dirs and URLs through which members are found.
-pub(crate) struct Sources {
-    pub(crate) dirs: Vec<DataDir>,
-    /// Peer URLs to query in addition to those that the data dirs know.
-    pub(crate) peers: Vec<String>,
-    /// Accepts a data dir that is marked as superseded, if the cluster that replaced it does not respond.
-    pub(crate) force: bool,
-    /// A recovered cluster that is to be replaced, even if it responds.
-    pub(crate) overrule: Option<u64>,
-    pub(crate) timeout: Timeout,
-}
 
 /// The members of one cluster that were found.
 #[derive(Default)]
@@ -83,12 +70,12 @@ impl Found {
     }
 
     /// Queries these URLs and those of all known members, until no response names a new one.
-    fn ask_around(&mut self, peers: &PeerQuery, given: &[String]) {
-        let mut asked = BTreeSet::new();
+    fn query_all(&mut self, peers: &PeerQuery, given: &[String]) {
+        let mut queried = BTreeSet::new();
         loop {
             let urls = given.iter().chain(self.known.iter().flat_map(|peer| &peer.urls));
             let urls: Vec<String> =
-                urls.filter(|url| asked.insert((*url).clone())).cloned().collect();
+                urls.filter(|url| queried.insert((*url).clone())).cloned().collect();
             if urls.is_empty() {
                 return;
             }
@@ -144,10 +131,9 @@ impl Found {
 }
 
 pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
-    let sources = &config.members;
-    let (mut found, mut local, mut urls) = (Found::default(), Vec::new(), sources.peers.clone());
-    for dir in &sources.dirs {
-        let member = MemberDir::hold(dir, sources.timeout)?;
+    let (mut found, mut local, mut urls) = (Found::default(), Vec::new(), config.peers.clone());
+    for dir in &config.dirs {
+        let member = MemberDir::hold(dir, config.timeout)?;
         let (ids, read, mark) = (member.ids()?, found.examine(&member)?, dir.read::<Superseded>()?);
         ensure!(
             read.is_some() || dir.snap().join(STORE_NAME).is_dir(),
@@ -161,10 +147,10 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
         local.push((dir, ids, read.is_none(), mark));
         read.into_iter().for_each(|own| found.add(own));
     }
-    found.ask_around(peers, &urls);
+    found.query_all(peers, &urls);
     let unclear: String =
         found.unclear.iter().map(|(url, why)| format!("; {url}: {why}")).collect();
-    if let Some(overruled) = sources.overrule {
+    if let Some(overruled) = config.overrule {
         let is_marked =
             local.iter().any(|(.., mark)| mark.as_ref().is_some_and(|m| m.by == overruled));
         let is_seen = found.states.iter().any(|one| one.cluster == overruled);
@@ -202,7 +188,7 @@ pub(super) fn collect(config: &Recover, peers: &PeerQuery) -> Result<Found> {
         ensure!(actual == wanted, "{path} belongs to cluster {actual}, not to {wanted}");
         if let Some(mark @ Superseded { by, .. }) = mark {
             ensure!(
-                sources.force || sources.overrule.is_some(),
+                config.force || config.overrule.is_some(),
                 "the cluster of {path} has already been recovered as cluster {0}, which did not \
                  respond: once it is running, join it with `{1}`; or, to continue from this \
                  member's data and stop that cluster for good, run `{2}`",

@@ -22,7 +22,6 @@ use restore::{Fetch, flags::REPORTER};
 
 use super::collect::Found;
 
-/// The result of the comparison.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     verdict: Verdict,

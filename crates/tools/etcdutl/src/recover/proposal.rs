@@ -24,16 +24,15 @@ pub(super) struct Proposal {
 
 impl Proposal {
     pub(super) fn new(found: &Found, config: &Recover, salt: u64) -> Result<Proposal> {
-        let sources = &config.members;
-        let wishes = PlanOptions {
+        let options = PlanOptions {
             from: found.named(&config.from)?,
-            force: sources.force || sources.overrule.is_some(),
+            force: config.force || config.overrule.is_some(),
             salvage: config.drop_corrupt_rows,
-            overrule: sources.overrule.or(found.marks.last().map(|mark| mark.by)),
+            overrule: config.overrule.or(found.marks.last().map(|mark| mark.by)),
             ..PlanOptions::default()
         };
         let plan =
-            plan::plan(&found.states, wishes, salt).map_err(|why| explain(found, config, why))?;
+            plan::plan(&found.states, options, salt).map_err(|why| explain(found, config, why))?;
         let survivor = found.state_of(plan.order.survivor.id).expect("the survivor was found");
         let backup = Comparison::of(found, &plan, survivor.revision);
         let ahead = plan.ahead.iter().map(|(id, _)| id).chain(&plan.order.impostors);
@@ -46,7 +45,7 @@ impl Proposal {
             highest: all.fold(backup.highest, i64::max),
             rivals: found.overruled.iter().flat_map(|one| &one.recoveries).chain(marked).collect(),
             restore: backup.restore,
-            overrules: wishes.overrule.is_some(),
+            overrules: options.overrule.is_some(),
             may_lose: !plan.loses_nothing() || backup.has_more(),
         };
         let now_ms = restore::now_ms();
@@ -67,7 +66,6 @@ impl Proposal {
             && !self.backup.is_worse_than(&confirmed.backup)
     }
 
-    /// Returns the complete order.
     pub(super) fn order(&self) -> Order {
         Order {
             bump_revision: self.start.bump,

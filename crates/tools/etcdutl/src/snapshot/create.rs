@@ -16,7 +16,6 @@
 use std::{
     collections::BTreeMap,
     fs,
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -50,11 +49,10 @@ use super::{
     places::{Places, TERM, nearest_existing},
     scratch::Scratch,
 };
-
 use crate::{
     copy::{Copy, Edit, Rows, etcd_buckets},
     defrag::sync_dir,
-    exit::io,
+    exit::make_dir,
 };
 
 /// What to restore, and as which member of which cluster.
@@ -106,7 +104,6 @@ pub(crate) struct Creation {
     scratch: Scratch,
 }
 
-/// What [`Creation::write`] has written.
 pub(crate) struct Written {
     /// The revision of the source.
     pub(crate) revision: i64,
@@ -289,11 +286,6 @@ fn make(
         sync_dir(dir)?;
     }
     Ok(())
-}
-
-fn make_dir(dir: &Path) -> Result<(), Failure> {
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    made.map_err(|error| io("mkdir", dir, &error))
 }
 
 fn write_wal(

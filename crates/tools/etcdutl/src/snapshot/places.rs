@@ -76,17 +76,13 @@ impl Places {
             }
             false => "",
         };
-        let entries = fs::read_dir(&data_dir);
-        let data_dir_is_new = match &entries {
-            Err(error) => error.kind() == std::io::ErrorKind::NotFound,
-            Ok(_) => false,
-        };
+
         let invalid = |why: String| {
             let dir = data_dir.display().to_string();
             Failure::error(format!("data-dir {dir:?} {why}"))
         };
-        match entries {
-            _ if data_dir_is_new => {}
+        match fs::read_dir(&data_dir) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => {
                 return Err(invalid(format!(
                     "could not be read: {}",

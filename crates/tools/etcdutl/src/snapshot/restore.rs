@@ -15,7 +15,6 @@ use crate::{console, copy::Rows, open};
 
 const PLACE: &str = "snapshot/restore.rs";
 
-/// Creates the data dir.
 pub(crate) fn restore(config: &Restore) -> Result<(), Failure> {
     if (config.bump_revision > 0) != config.mark_compacted {
         let message = "--mark-compacted required if --revision-bump > 0";

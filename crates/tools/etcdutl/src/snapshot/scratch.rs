@@ -4,14 +4,17 @@
 use std::{
     fs::{self, File, TryLockError},
     io::Write,
-    os::unix::{ffi::OsStrExt, fs::DirBuilderExt},
+    os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
 };
 
 use datadir::{DataDir, RESTORE_DIR, RESTORE_MARKER};
 use go_flags::exit::Failure;
 
-use crate::{defrag::sync_dir, exit::io};
+use crate::{
+    defrag::sync_dir,
+    exit::{io, make_dir, remove_if_present},
+};
 
 /// The working directory. Dropping it removes it, unless the data dir must stay marked as unfinished.
 pub(crate) struct Scratch {
@@ -31,8 +34,7 @@ impl Scratch {
         }
         let (is_data_dir_new, was_left) = (!data_dir.exists(), path.exists());
         // The directory holds decrypted data.
-        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&path);
-        created.map_err(|error| io("mkdir", &path, &error))?;
+        make_dir(&path)?;
         let lock = File::open(&path).map_err(|error| io("open", &path, &error))?;
         if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
             let dir = data_dir.display();
@@ -64,13 +66,7 @@ impl Scratch {
     }
 
     pub(super) fn unmark(&self) -> Result<(), Failure> {
-        let path = self.path.join(RESTORE_MARKER);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(io("remove", &path, &error))
-            }
-            _ => Ok(()),
-        }
+        remove_if_present(&self.path.join(RESTORE_MARKER))
     }
 
     /// Lets a member start on the data dir.

@@ -30,14 +30,11 @@ fn config(dir: &Path) -> Restore {
         snapshot: dir.join("snap"),
         name: "default".into(),
         data_dir: dir.join("data"),
-        wal_dir: None,
+
         peer_urls: "http://localhost:2380".into(),
         initial_cluster: "default=http://localhost:2380".into(),
         token: "etcd-cluster".into(),
-        skip_hash_check: false,
-        initial_mmap_bytes: 0,
-        bump_revision: 0,
-        mark_compacted: false,
+        ..Restore::default()
     }
 }
 

@@ -67,6 +67,13 @@ struct Broadcast {
     task: JoinHandle<()>,
 }
 
+/// Identifies an upstream watch to the task that runs it.
+struct Feed {
+    watched: WatchedRange,
+    caller: Caller,
+    number: u64,
+}
+
 /// What an upstream watch does after a response.
 enum Step {
     Continue,
@@ -137,10 +144,8 @@ impl Broadcasts {
             ..WatchCreateRequest::default()
         };
         let next_revision = receiver.next_revision;
-        let (all, owned, caller) = (self.clone(), watched.clone(), caller.clone());
-        let task = tokio::spawn(async move {
-            all.run(&owned, &caller, number, request).await;
-        });
+        let feed = Feed { watched: watched.clone(), caller: caller.clone(), number };
+        let task = tokio::spawn(self.clone().run(feed, request));
         inner.watches.entry(watched.clone()).or_default().push(Broadcast {
             number,
             next_revision,
@@ -173,11 +178,11 @@ impl Broadcasts {
     /// Requests progress on every upstream watch that feeds one of these watchers.
     pub(crate) fn request_progress(&self, stream: u64, watchers: &HashMap<i64, WatchedRange>) {
         let mut inner = self.inner.lock();
-        let mut asked = HashSet::new();
+        let mut requested = HashSet::new();
         for (id, watched) in watchers {
             if let Some((broadcast, _)) = inner.locate(watched, stream, *id)
                 && let Some(progress) = &broadcast.progress
-                && asked.insert(broadcast.number)
+                && requested.insert(broadcast.number)
             {
                 progress.try_request();
             }
@@ -234,36 +239,30 @@ impl Broadcasts {
     }
 
     /// Runs one upstream watch until it is canceled or no longer needed.
-    async fn run(
-        self: Arc<Self>,
-        watched: &WatchedRange,
-        caller: &Caller,
-        number: u64,
-        request: WatchCreateRequest,
-    ) {
+    async fn run(self: Arc<Self>, feed: Feed, request: WatchCreateRequest) {
         // A client's requirement of a leader is enforced on its own stream.
-        let mut watcher = self.upstream.watch(&caller.without_leader(), request).await;
-        if let Some(broadcast) = self.inner.lock().find(watched, number) {
+        let mut watcher = self.upstream.watch(&feed.caller.without_leader(), request).await;
+        if let Some(broadcast) = self.inner.lock().find(&feed.watched, feed.number) {
             broadcast.progress = Some(watcher.progress_handle());
         }
         let header = watcher.header();
         let mut created = header.revision != 0;
         if created {
             let shared = Shared { header, created, ..Shared::default() };
-            if self.deliver(watched, caller, number, shared).await.is_err() {
+            if self.deliver(&feed, shared).await.is_err() {
                 return;
             }
         }
         while let Some(mut shared) = self.next(&mut watcher).await {
             shared.created = shared.canceled && !created;
             created = true;
-            if self.deliver(watched, caller, number, shared).await.is_err() {
+            if self.deliver(&feed, shared).await.is_err() {
                 return;
             }
         }
         let gone = "the watch was canceled by the server".to_owned();
         let end = Shared { header, canceled: true, reason: gone, ..Shared::default() };
-        let _ended = self.deliver(watched, caller, number, end).await;
+        let _ended = self.deliver(&feed, end).await;
     }
 
     /// Returns the next upstream response, with the namespace removed from its keys.
@@ -292,20 +291,14 @@ impl Broadcasts {
     }
 
     /// Passes a response to the watchers. Returns an error if the upstream watch must stop.
-    async fn deliver(
-        self: &Arc<Self>,
-        watched: &WatchedRange,
-        caller: &Caller,
-        number: u64,
-        shared: Shared,
-    ) -> Result<(), ()> {
-        let step = self.share(&mut self.inner.lock(), watched, caller, number, &shared);
+    async fn deliver(self: &Arc<Self>, feed: &Feed, shared: Shared) -> Result<(), ()> {
+        let step = self.share(&mut self.inner.lock(), feed, &shared);
         match step {
             Step::Continue => Ok(()),
             Step::End => Err(()),
             Step::Wait(outlet, response) => {
                 outlet.send(*response).await;
-                match self.inner.lock().find(watched, number) {
+                match self.inner.lock().find(&feed.watched, feed.number) {
                     Some(broadcast) => broadcast.waiting = false,
                     None => return Err(()),
                 }
@@ -314,14 +307,8 @@ impl Broadcasts {
         }
     }
 
-    fn share(
-        self: &Arc<Self>,
-        inner: &mut Inner,
-        watched: &WatchedRange,
-        caller: &Caller,
-        number: u64,
-        shared: &Shared,
-    ) -> Step {
+    fn share(self: &Arc<Self>, inner: &mut Inner, feed: &Feed, shared: &Shared) -> Step {
+        let Feed { ref watched, ref caller, number } = *feed;
         let Some(broadcast) = inner.find(watched, number) else { return Step::End };
         // The header has the cluster's revision, but only the last event shows how far this watch
         // has come.

@@ -1,7 +1,5 @@
 //! Forwards the calls of every service but KV, Watch and Lease without decoding them.
 
-use std::collections::VecDeque;
-
 use bytes::{Buf, Bytes, BytesMut};
 use client::client::Client;
 use http::{HeaderMap, Request, Response, Uri, Version, header};
@@ -48,13 +46,7 @@ pub(crate) async fn forward(
     let mut request = Request::new(Body::new(Full::new(message)));
     *request.version_mut() = Version::HTTP_2;
     *request.method_mut() = http::Method::POST;
-    *request.uri_mut() = Uri::from(
-        parts
-            .uri
-            .path_and_query()
-            .cloned()
-            .unwrap_or_else(|| http::uri::PathAndQuery::from_static("/")),
-    );
+    *request.uri_mut() = parts.uri.path_and_query().cloned().map_or_else(Uri::default, Uri::from);
     for name in HEADERS {
         for value in parts.headers.get_all(name) {
             request.headers_mut().append(name, value.clone());
@@ -84,32 +76,17 @@ pub(crate) async fn forward(
 
 /// Reads the only message of a call, with its prefix.
 async fn read_message(mut body: Body) -> Result<Bytes, Status> {
-    let (mut pieces, mut total) = (VecDeque::<Bytes>::new(), 0);
-    let mut prefix = BytesMut::with_capacity(PREFIX_BYTES);
+    let mut whole = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
-        if prefix.len() < PREFIX_BYTES {
-            prefix.extend_from_slice(&data[..data.len().min(PREFIX_BYTES - prefix.len())]);
-            if prefix.len() == PREFIX_BYTES {
-                let size = (&prefix[1..]).get_u32() as usize;
-                if size > REQUEST_MAX {
-                    return Err(too_large(size));
-                }
-            }
+        whole.extend_from_slice(&data);
+        let stated = whole.get(1..PREFIX_BYTES).map_or(0, |mut length| length.get_u32() as usize);
+        let actual = whole.len().saturating_sub(PREFIX_BYTES);
+        if let Some(size) = [stated, actual].into_iter().find(|size| *size > REQUEST_MAX) {
+            return Err(Status::resource_exhausted(grpc::too_large(size, REQUEST_MAX)));
         }
-        total += data.len();
-        if total > PREFIX_BYTES + REQUEST_MAX {
-            return Err(too_large(total - PREFIX_BYTES));
-        }
-        pieces.push_back(data);
     }
-    let mut whole = BytesMut::with_capacity(total);
-    pieces.iter().for_each(|piece| whole.extend_from_slice(piece));
     Ok(whole.freeze())
-}
-
-fn too_large(size: usize) -> Status {
-    Status::resource_exhausted(grpc::too_large(size, REQUEST_MAX))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use super::{
     cache::{Cache, Found},
     caller::Caller,
     metrics::Metrics,
-    upstream::{Upstream, known, status},
+    upstream::{Reply, Upstream, known, status},
 };
 
 #[derive(Clone)]
@@ -59,10 +59,7 @@ impl Kv for KvProxy {
     type RangeStreamStream =
         Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
-    async fn range(
-        &self,
-        request: Request<RangeRequest>,
-    ) -> Result<Response<RangeResponse>, Status> {
+    async fn range(&self, request: Request<RangeRequest>) -> Reply<RangeResponse> {
         let caller = Caller::of(request.metadata());
         let request = request.into_inner();
         if request.serializable {
@@ -84,14 +81,11 @@ impl Kv for KvProxy {
         Ok(Response::new(response))
     }
 
-    async fn range_stream(
-        &self,
-        _: Request<RangeRequest>,
-    ) -> Result<Response<Self::RangeStreamStream>, Status> {
+    async fn range_stream(&self, _: Request<RangeRequest>) -> Reply<Self::RangeStreamStream> {
         Err(Status::unimplemented("RangeStream is not supported by the gRPC proxy"))
     }
 
-    async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+    async fn put(&self, request: Request<PutRequest>) -> Reply<PutResponse> {
         let caller = Caller::of(request.metadata());
         let request = request.into_inner();
         // This also runs if the call is canceled, because the write may have been applied.
@@ -103,7 +97,7 @@ impl Kv for KvProxy {
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
-    ) -> Result<Response<DeleteRangeResponse>, Status> {
+    ) -> Reply<DeleteRangeResponse> {
         let caller = Caller::of(request.metadata());
         let request = request.into_inner();
         let _after = OnDrop(|| self.cache.invalidate(&request.key, &request.range_end));
@@ -111,7 +105,7 @@ impl Kv for KvProxy {
         Ok(Response::new(response.map_err(status)?))
     }
 
-    async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
+    async fn txn(&self, request: Request<TxnRequest>) -> Reply<TxnResponse> {
         let caller = Caller::of(request.metadata());
         let request = request.into_inner();
         let _after = OnDrop(|| self.invalidate_txn(&request));
@@ -119,13 +113,11 @@ impl Kv for KvProxy {
         Ok(Response::new(response))
     }
 
-    async fn compact(
-        &self,
-        request: Request<CompactionRequest>,
-    ) -> Result<Response<CompactionResponse>, Status> {
+    async fn compact(&self, request: Request<CompactionRequest>) -> Reply<CompactionResponse> {
         let caller = Caller::of(request.metadata());
         let request = request.into_inner();
-        let response = self.upstream.compact(&caller, request).await.map_err(status)?;
+        let response =
+            caller.client(&self.upstream.client).compact(request).await.map_err(status)?;
         self.cache.compact(request.revision);
         Ok(Response::new(response))
     }

@@ -28,7 +28,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     caller::Caller,
     leader::Leader,
-    upstream::{Upstream, known, status},
+    upstream::{Reply, Upstream, known, status},
 };
 
 /// The capacity of the queue of responses for one client.
@@ -42,17 +42,15 @@ pub(crate) struct LeaseProxy {
 }
 
 /// The leases that are being kept alive, by ID and token.
-#[derive(Default)]
-pub(crate) struct Keepers(
-    Mutex<HashMap<(i64, Bytes), broadcast::WeakSender<LeaseKeepAliveResponse>>>,
-);
+pub(crate) type Keepers =
+    Mutex<HashMap<(i64, Bytes), broadcast::WeakSender<LeaseKeepAliveResponse>>>;
 
 impl LeaseProxy {
     /// Subscribes to the cluster's responses to renewals of a lease. The channel closes when the
     /// lease expires.
     fn responses(&self, caller: &Caller, id: i64) -> broadcast::Receiver<LeaseKeepAliveResponse> {
         let key = (id, caller.identity());
-        let mut keepers = self.keepers.0.lock();
+        let mut keepers = self.keepers.lock();
         if let Some(sender) = keepers.get(&key).and_then(broadcast::WeakSender::upgrade) {
             return sender.subscribe();
         }
@@ -65,7 +63,7 @@ impl LeaseProxy {
                 let response = tokio::select! {
                     response = keep_alive.next() => response,
                     () = sender.closed() => {
-                        let mut all = keepers.0.lock();
+                        let mut all = keepers.lock();
                         if sender.receiver_count() > 0 {
                             continue;
                         }
@@ -77,7 +75,7 @@ impl LeaseProxy {
                 // This fails if there is no subscriber at the moment.
                 let _ = sender.send(response);
             }
-            let mut all = keepers.0.lock();
+            let mut all = keepers.lock();
             all.remove(&key);
             drop(sender);
         });
@@ -238,10 +236,7 @@ impl Lease for LeaseProxy {
     type LeaseKeepAliveStream =
         Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
 
-    async fn lease_grant(
-        &self,
-        request: Request<LeaseGrantRequest>,
-    ) -> Result<Response<LeaseGrantResponse>, Status> {
+    async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Reply<LeaseGrantResponse> {
         let client = Caller::of(request.metadata()).client(&self.upstream.client);
         client.lease_grant(request.into_inner()).await.map(Response::new).map_err(status)
     }
@@ -249,7 +244,7 @@ impl Lease for LeaseProxy {
     async fn lease_revoke(
         &self,
         request: Request<LeaseRevokeRequest>,
-    ) -> Result<Response<LeaseRevokeResponse>, Status> {
+    ) -> Reply<LeaseRevokeResponse> {
         let client = Caller::of(request.metadata()).client(&self.upstream.client);
         client.lease_revoke(request.into_inner()).await.map(Response::new).map_err(status)
     }
@@ -257,7 +252,7 @@ impl Lease for LeaseProxy {
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
-    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
+    ) -> Reply<Self::LeaseKeepAliveStream> {
         let caller = Caller::of(request.metadata());
         if caller.requires_leader && !self.leader.is_known().await {
             return Err(status(known(Etcd::NoLeader)));
@@ -277,7 +272,7 @@ impl Lease for LeaseProxy {
     async fn lease_time_to_live(
         &self,
         request: Request<LeaseTimeToLiveRequest>,
-    ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
+    ) -> Reply<LeaseTimeToLiveResponse> {
         let client = Caller::of(request.metadata()).client(&self.upstream.client);
         let mut left = client.lease_time_to_live(request.into_inner()).await.map_err(status)?;
         left.keys = left.keys.iter().filter_map(|key| self.upstream.namespace.strip(key)).collect();
@@ -287,7 +282,7 @@ impl Lease for LeaseProxy {
     async fn lease_leases(
         &self,
         request: Request<LeaseLeasesRequest>,
-    ) -> Result<Response<LeaseLeasesResponse>, Status> {
+    ) -> Reply<LeaseLeasesResponse> {
         let client = Caller::of(request.metadata()).client(&self.upstream.client);
         client.lease_leases(request.into_inner()).await.map(Response::new).map_err(status)
     }

@@ -1,6 +1,6 @@
 //! The proxy's listeners, and the serving of their connections.
 
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use http::Extensions;
 use http_stack::base::limits::SILENCE;
@@ -19,7 +19,6 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Binds `host:port`.
     pub(crate) async fn bind(address: &str, acceptor: Acceptor) -> Result<Listener, Failure> {
         let socket = tls::listen(address, ListenOptions::default()).await.map_err(Failure::of)?;
         Ok(Listener { socket, acceptor })
@@ -48,7 +47,7 @@ impl Listener {
 }
 
 /// Accepts connections until the listener fails permanently.
-pub(crate) async fn serve(listener: Listener, proxy: Proxy, surface: Surface) -> io::Error {
+pub(crate) async fn serve(listener: Listener, proxy: Arc<Proxy>, surface: Surface) -> io::Error {
     let Listener { socket, acceptor } = listener;
     loop {
         let stream = match socket.accept().await {
@@ -63,11 +62,16 @@ pub(crate) async fn serve(listener: Listener, proxy: Proxy, surface: Surface) ->
         // A connection also works if this option cannot be set.
         let _ = stream.set_nodelay(true);
         let (acceptor, proxy) = (acceptor.clone(), proxy.clone());
-        tokio::spawn(async move { serve_connection(stream, acceptor, proxy, surface).await });
+        tokio::spawn(serve_connection(stream, acceptor, proxy, surface));
     }
 }
 
-async fn serve_connection(stream: TcpStream, acceptor: Acceptor, proxy: Proxy, surface: Surface) {
+async fn serve_connection(
+    stream: TcpStream,
+    acceptor: Acceptor,
+    proxy: Arc<Proxy>,
+    surface: Surface,
+) {
     let remote = stream.peer_addr().ok();
     let accepted = tokio::time::timeout(SILENCE, acceptor.accept(stream)).await;
     let (stream, identity) = match accepted {
@@ -81,7 +85,7 @@ async fn serve_connection(stream: TcpStream, acceptor: Acceptor, proxy: Proxy, s
         }
         Err(_) => return,
     };
-    let settings = *proxy.connections();
+    let settings = proxy.connections;
     let connection = ProxyConnection { proxy, surface, encrypted: identity.is_tls };
     if let Err(error) =
         http_stack::serve(stream, remote, connection, Extensions::new(), &settings).await

@@ -2,10 +2,9 @@
 
 use api::{
     etcdserverpb::{
-        DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, ResponseOp, TxnRequest,
-        TxnResponse, request_op::Request, response_op::Response,
+        RequestOp, ResponseOp, TxnRequest, TxnResponse, request_op::Request, response_op::Response,
     },
-    kv::RawKeyValue,
+    kv::{KeyValue, RawKeyValue},
     mvccpb::Event,
     range::prefix_end,
 };
@@ -68,30 +67,16 @@ impl Namespace {
         key.starts_with(&self.0).then(|| key.slice(self.0.len()..))
     }
 
-    fn strip_kv(&self, raw: &mut RawKeyValue) {
-        // The cluster returns only keys in the requested range, so they have the prefix.
-        let Ok(mut kv) = raw.decode() else { return };
-        if let Some(key) = self.strip(&kv.key) {
-            kv.key = key;
-            *raw = kv.to_raw();
+    pub(crate) fn strip_kvs<'a>(&self, kvs: impl IntoIterator<Item = &'a mut RawKeyValue>) {
+        if !self.is_set() {
+            return;
         }
-    }
-
-    pub(crate) fn strip_range(&self, response: &mut RangeResponse) {
-        if self.is_set() {
-            response.kvs.iter_mut().for_each(|kv| self.strip_kv(kv));
-        }
-    }
-
-    pub(crate) fn strip_put(&self, response: &mut PutResponse) {
-        if self.is_set() {
-            response.prev_kv.iter_mut().for_each(|kv| self.strip_kv(kv));
-        }
-    }
-
-    pub(crate) fn strip_delete(&self, response: &mut DeleteRangeResponse) {
-        if self.is_set() {
-            response.prev_kvs.iter_mut().for_each(|kv| self.strip_kv(kv));
+        for raw in kvs {
+            // The cluster returns only keys in the requested range, so they have the prefix.
+            let Ok(kv) = raw.decode() else { continue };
+            if let Some(key) = self.strip(&kv.key) {
+                *raw = KeyValue { key, ..kv }.to_raw();
+            }
         }
     }
 
@@ -103,26 +88,22 @@ impl Namespace {
 
     fn strip_op(&self, op: &mut ResponseOp) {
         match &mut op.response {
-            Some(Response::ResponseRange(r)) => self.strip_range(r),
-            Some(Response::ResponsePut(r)) => self.strip_put(r),
-            Some(Response::ResponseDeleteRange(r)) => self.strip_delete(r),
+            Some(Response::ResponseRange(r)) => self.strip_kvs(&mut r.kvs),
+            Some(Response::ResponsePut(r)) => self.strip_kvs(&mut r.prev_kv),
+            Some(Response::ResponseDeleteRange(r)) => self.strip_kvs(&mut r.prev_kvs),
             Some(Response::ResponseTxn(r)) => self.strip_txn(r),
             None => {}
         }
     }
 
     pub(crate) fn strip_events(&self, events: &mut [Event]) {
-        if self.is_set() {
-            for event in events {
-                event.kv.iter_mut().chain(&mut event.prev_kv).for_each(|kv| self.strip_kv(kv));
-            }
-        }
+        self.strip_kvs(events.iter_mut().flat_map(|it| it.kv.iter_mut().chain(&mut it.prev_kv)));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use api::kv::KeyValue;
+    use api::etcdserverpb::RangeResponse;
     use client::kv::{created_at, get, put_op, range_op, txn};
 
     use super::*;

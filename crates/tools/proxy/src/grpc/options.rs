@@ -3,12 +3,12 @@
 use std::{path::PathBuf, time::Duration};
 
 use go_flags::flag::{
-    Flag,
+    Flag, Flags,
     Kind::{Bool, Duration as Time, Int, List, Text, Uint, Uint32},
 };
 use logging::Severity;
 
-use crate::{discover::Discovery, flags::Values, report::Failure};
+use crate::{flags::non_empty, report::Failure};
 
 pub(crate) const FLAGS: &[Flag] = &[
     Flag::new("advertise-client-url", Text, "address at which clients can reach this proxy")
@@ -109,7 +109,7 @@ pub(crate) struct Options {
     pub(crate) listen_addr: String,
     pub(crate) metrics_addr: Option<String>,
     pub(crate) endpoints: Vec<String>,
-    pub(crate) discovery: Discovery,
+
     pub(crate) auto_sync: Option<Duration>,
     pub(crate) dial_keepalive_time: Option<Duration>,
     pub(crate) dial_keepalive_timeout: Duration,
@@ -151,62 +151,53 @@ impl Files {
 }
 
 impl Options {
-    /// Reads and validates the flags.
-    pub(crate) fn read(values: &Values) -> Result<Options, Failure> {
-        check(values)?;
+    pub(crate) fn read(flags: &Flags) -> Result<Options, Failure> {
+        check(flags)?;
         let files = |cert: &str, key: &str, ca: &str| Files {
-            cert: values.text(cert),
-            key: values.text(key),
-            ca: values.text(ca),
+            cert: flags.text(cert).to_owned(),
+            key: flags.text(key).to_owned(),
+            ca: flags.text(ca).to_owned(),
         };
-        let positive = |name: &str| {
-            Some(values.duration(name).to_std()).filter(|duration| !duration.is_zero())
-        };
-        let bytes = |name: &str, default: usize| match usize::try_from(values.number(name)) {
+        let positive = |name: &str| Some(flags.duration(name)).filter(|time| !time.is_zero());
+        let bytes = |name: &str, default: usize| match usize::try_from(flags.int(name)) {
             Ok(0) | Err(_) => default,
             Ok(bytes) => bytes,
         };
         let policy = tls::Policy::new(
-            &values.list("listen-cipher-suites"),
-            &values.text("tls-min-version"),
-            &values.text("tls-max-version"),
+            flags.list("listen-cipher-suites"),
+            flags.text("tls-min-version"),
+            flags.text("tls-max-version"),
         );
-        let interval = positive("grpc-keepalive-interval");
+
         Ok(Options {
-            listen_addr: values.text("listen-addr"),
-            metrics_addr: values.some("metrics-addr"),
-            endpoints: values.list("endpoints"),
-            discovery: Discovery {
-                domain: values.text("discovery-srv"),
-                service: values.text("discovery-srv-name"),
-                insecure: values.on("insecure-discovery"),
-                trusted_ca_file: values.some("cacert").map(Into::into),
-            },
+            listen_addr: flags.text("listen-addr").to_owned(),
+            metrics_addr: non_empty(flags.text("metrics-addr")),
+            endpoints: flags.list("endpoints").to_vec(),
+
             auto_sync: positive("endpoints-auto-sync-interval"),
             dial_keepalive_time: positive("dial-keepalive-time"),
             dial_keepalive_timeout: positive("dial-keepalive-timeout")
                 .unwrap_or(Duration::from_secs(20)),
             max_send_bytes: bytes("max-send-bytes", client::config::DEFAULT_MAX_REQUEST_BYTES),
             max_recv_bytes: bytes("max-recv-bytes", client::config::DEFAULT_MAX_RECV_BYTES),
-            advertise: values.text("advertise-client-url"),
-            resolver_prefix: values.text("resolver-prefix"),
-            resolver_ttl: values.number("resolver-ttl"),
-            namespace: values.text("namespace"),
-            ordering: values.on("experimental-serializable-ordering"),
-            pprof: values.on("enable-pprof"),
-            log_calls: values.on("experimental-enable-grpc-logging"),
-            debug: values.on("debug"),
-            ping_interval: interval,
+            advertise: flags.text("advertise-client-url").to_owned(),
+            resolver_prefix: flags.text("resolver-prefix").to_owned(),
+            resolver_ttl: flags.int("resolver-ttl"),
+            namespace: flags.text("namespace").to_owned(),
+            ordering: flags.bool("experimental-serializable-ordering"),
+            pprof: flags.bool("enable-pprof"),
+            log_calls: flags.bool("experimental-enable-grpc-logging"),
+            debug: flags.bool("debug"),
+            ping_interval: positive("grpc-keepalive-interval"),
             ping_timeout: positive("grpc-keepalive-timeout").unwrap_or(Duration::from_secs(20)),
-            concurrent_streams_max: u32::try_from(values.number("max-concurrent-streams"))
-                .unwrap_or(u32::MAX),
+            concurrent_streams_max: flags.uint("max-concurrent-streams") as u32,
             to_cluster: files("cert", "key", "cacert"),
-            insecure_skip_verify: values.on("insecure-skip-tls-verify"),
+            insecure_skip_verify: flags.bool("insecure-skip-tls-verify"),
             to_clients: files("cert-file", "key-file", "trusted-ca-file"),
-            crl_file: values.some("client-crl-file").map(Into::into),
-            auto_tls: values.on("auto-tls"),
-            data_dir: values.text("data-dir").into(),
-            validity_years: u64::try_from(values.number("self-signed-cert-validity")).unwrap_or(0),
+            crl_file: non_empty(flags.text("client-crl-file")),
+            auto_tls: flags.bool("auto-tls"),
+            data_dir: flags.text("data-dir").into(),
+            validity_years: flags.uint("self-signed-cert-validity").min(i64::MAX as u64),
             policy: policy.map_err(Failure::of)?,
         })
     }
@@ -222,31 +213,31 @@ impl Options {
 }
 
 /// Rejects invalid combinations of flags, with etcd's error texts.
-fn check(values: &Values) -> Result<(), Failure> {
-    let (prefix, ttl) = (values.text("resolver-prefix"), values.number("resolver-ttl"));
+fn check(flags: &Flags) -> Result<(), Failure> {
+    let (prefix, ttl) = (flags.text("resolver-prefix"), flags.int("resolver-ttl"));
     if !prefix.is_empty() && ttl < 1 {
         return Err(Failure::of(format!("invalid resolver-ttl {ttl}")));
     }
     if prefix.is_empty() && ttl > 0 {
         return Err(Failure::of(format!("invalid resolver-prefix {prefix:?}")));
     }
-    let advertise = values.text("advertise-client-url");
+    let advertise = flags.text("advertise-client-url");
     if !prefix.is_empty() && advertise.is_empty() {
         return Err(Failure::of(format!("invalid advertise-client-url {advertise:?}")));
     }
-    if values.on("auto-tls") && values.number("self-signed-cert-validity") == 0 {
+    if flags.bool("auto-tls") && flags.uint("self-signed-cert-validity") == 0 {
         let text = "selfSignedCertValidity is invalid,it should be greater than 0";
         return Err(Failure::of(text));
     }
     for name in ["tls-min-version", "tls-max-version"] {
-        let version = values.text(name);
-        if !["", "TLS1.2", "TLS1.3"].contains(&version.as_str()) {
+        let version = flags.text(name);
+        if !["", "TLS1.2", "TLS1.3"].contains(&version) {
             return Err(Failure::of(format!(
                 "{name} is invalid: unexpected TLS version {version:?} provided"
             )));
         }
     }
-    if values.some("experimental-leasing-prefix").is_some() {
+    if !flags.text("experimental-leasing-prefix").is_empty() {
         return Err(Failure::of("--experimental-leasing-prefix is not supported"));
     }
     Ok(())
@@ -255,13 +246,13 @@ fn check(values: &Values) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::flags::{Parsed, parse};
+    use crate::flags::parse;
 
     #[track_caller]
     fn refusal(args: &[&str]) -> String {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let Ok(Parsed::Run(values)) = parse(FLAGS, &args) else { panic!("no values") };
-        match Options::read(&values) {
+        let Ok(Some((flags, _))) = parse(FLAGS, &args) else { panic!("no values") };
+        match Options::read(&flags) {
             Err(Failure::Err(text) | Failure::Out(text)) => text,
             Ok(_) => String::new(),
         }

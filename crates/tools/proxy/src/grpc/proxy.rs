@@ -20,7 +20,6 @@ use tower_service::Service as _;
 use super::{
     broadcast::Broadcasts,
     cache::Cache,
-    cluster::ProxyList,
     forward::{self, Limits},
     http_paths as paths,
     kv::KvProxy,
@@ -29,6 +28,7 @@ use super::{
     metrics::Metrics,
     options::Options,
     outcome::{EXPIRED, Outcome, translate},
+    register::ProxyList,
     security::{ServerTls, to_metrics},
     upstream::Upstream,
     watch::WatchProxy,
@@ -46,10 +46,7 @@ pub(crate) enum Surface {
 }
 
 /// The state that all connections share.
-#[derive(Clone)]
-pub(crate) struct Proxy(Arc<Parts>);
-
-struct Parts {
+pub(crate) struct Proxy {
     kv: KvServer<KvProxy>,
     watch: WatchServer<WatchProxy>,
     lease: LeaseServer<LeaseProxy>,
@@ -62,7 +59,7 @@ struct Parts {
     to_metrics: tls::Connector,
     own: Option<client::config::Config>,
     own_client: tokio::sync::OnceCell<Client>,
-    connections: Settings,
+    pub(crate) connections: Settings,
     pprof: bool,
     log_calls: bool,
 }
@@ -102,7 +99,7 @@ impl Proxy {
                     .max_encoding_message_size(i32::MAX as usize)
             };
         }
-        Ok(Proxy(Arc::new(Parts {
+        Ok(Proxy {
             kv: limited!(KvServer, kv),
             watch: limited!(WatchServer, watch),
             lease: limited!(LeaseServer, lease),
@@ -127,15 +124,11 @@ impl Proxy {
             cache,
             broadcasts,
             metrics,
-        })))
-    }
-
-    pub(crate) fn connections(&self) -> &Settings {
-        &self.0.connections
+        })
     }
 
     async fn route(
-        &self,
+        self: &Arc<Self>,
         surface: Surface,
         encrypted: bool,
         request: Request<Incoming>,
@@ -146,28 +139,28 @@ impl Proxy {
                 false => not_grpc(request.headers().get(header::CONTENT_TYPE)),
             };
         }
-        let parts = &self.0;
+
         match request.uri().path() {
             "/metrics" => {
-                let endpoints = parts.upstream.client.endpoints();
-                paths::member_metrics(&parts.to_metrics, &endpoints, encrypted).await
+                let endpoints = self.upstream.client.endpoints();
+                paths::member_metrics(&self.to_metrics, &endpoints, encrypted).await
             }
             "/health" => {
-                let problem = paths::cluster_problem(&parts.upstream).await;
+                let problem = paths::cluster_problem(&self.upstream).await;
                 paths::health(&request, problem)
             }
             "/proxy/metrics" => {
-                let kept = i64::try_from(parts.cache.len()).unwrap_or(i64::MAX);
-                parts.metrics.cache_keys.set(kept);
-                parts.broadcasts.count();
+                let kept = i64::try_from(self.cache.len()).unwrap_or(i64::MAX);
+                self.metrics.cache_keys.set(kept);
+                self.broadcasts.count();
                 let kind = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
-                reply(StatusCode::OK, kind, parts.metrics.text())
+                reply(StatusCode::OK, kind, self.metrics.text())
             }
             "/proxy/health" => {
                 let problem = paths::own_problem(self.own_client().await).await;
                 paths::health(&request, problem)
             }
-            _ if parts.pprof && surface == Surface::Client => paths::profile(&request)
+            _ if self.pprof && surface == Surface::Client => paths::profile(&request)
                 .unwrap_or_else(|| go_error(StatusCode::NOT_FOUND, "404 page not found")),
             _ => go_error(StatusCode::NOT_FOUND, "404 page not found"),
         }
@@ -175,11 +168,11 @@ impl Proxy {
 
     /// Returns a client that connects to this proxy, or `None` if it advertises no address.
     async fn own_client(&self) -> Option<&Client> {
-        let config = self.0.own.clone()?;
-        self.0.own_client.get_or_try_init(|| Client::new(config)).await.ok()
+        let config = self.own.clone()?;
+        self.own_client.get_or_try_init(|| Client::new(config)).await.ok()
     }
 
-    async fn call(&self, request: Request<Body>) -> Response<Body> {
+    async fn call(self: &Arc<Self>, request: Request<Body>) -> Response<Body> {
         let path = request.uri().path().to_owned();
         let method = go_text::protojson::method(&path);
         let is_stream = method.is_some_and(|method| method.server_streams);
@@ -213,13 +206,13 @@ impl Proxy {
     }
 
     /// Counts the start of a call. The result counts and logs its end.
-    fn count(&self, labels: [&'static str; 3]) -> Outcome {
-        self.0.metrics.started.with_label_values(&labels).inc();
-        let parts = self.0.clone();
+    fn count(self: &Arc<Self>, labels: [&'static str; 3]) -> Outcome {
+        self.metrics.started.with_label_values(&labels).inc();
+        let proxy = self.clone();
         Outcome::new(move |code: Code| {
             let ([kind, service, method], code) = (labels, client::error::code_name(code));
-            parts.metrics.handled.with_label_values(&[kind, service, method, code]).inc();
-            if parts.log_calls {
+            proxy.metrics.handled.with_label_values(&[kind, service, method, code]).inc();
+            if proxy.log_calls {
                 tracing::info!(
                     "grpc.service" = service,
                     "grpc.method" = method,
@@ -231,14 +224,13 @@ impl Proxy {
     }
 
     async fn dispatch(&self, path: &str, stream: bool, request: Request<Body>) -> Response<Body> {
-        let parts = &self.0;
         let (service, _) = split_path(path);
-        let called = match service {
-            "etcdserverpb.KV" => parts.kv.clone().call(request).await,
-            "etcdserverpb.Watch" => parts.watch.clone().call(request).await,
-            "etcdserverpb.Lease" => parts.lease.clone().call(request).await,
-            "etcdserverpb.Cluster" if path == MEMBER_LIST && parts.proxy_list.is_some() => {
-                let members = parts.proxy_list.as_ref().map(ProxyList::members).unwrap_or_default();
+        let Ok(response) = match service {
+            "etcdserverpb.KV" => self.kv.clone().call(request).await,
+            "etcdserverpb.Watch" => self.watch.clone().call(request).await,
+            "etcdserverpb.Lease" => self.lease.clone().call(request).await,
+            "etcdserverpb.Cluster" if path == MEMBER_LIST && self.proxy_list.is_some() => {
+                let members = self.proxy_list.as_ref().map(ProxyList::members).unwrap_or_default();
                 Ok(one_message(&members.encode_to_vec()))
             }
             "etcdserverpb.Cluster"
@@ -246,23 +238,20 @@ impl Proxy {
             | "etcdserverpb.Auth"
             | "v3electionpb.Election"
             | "v3lockpb.Lock" => {
-                let client = &parts.upstream.client;
-                let forwarded = forward::forward(client, parts.limits, stream, request).await;
+                let client = &self.upstream.client;
+                let forwarded = forward::forward(client, self.limits, stream, request).await;
                 Ok(forwarded.unwrap_or_else(Status::into_http))
             }
             _ => Ok(Status::unimplemented(unknown_service(path)).into_http()),
         };
-        match called {
-            Ok(response) => response,
-            Err(never) => match never {},
-        }
+        response
     }
 }
 
 /// The proxy as one connection sees it.
 #[derive(Clone)]
 pub(crate) struct ProxyConnection {
-    pub(crate) proxy: Proxy,
+    pub(crate) proxy: Arc<Proxy>,
     pub(crate) surface: Surface,
     /// Whether the connection has TLS.
     pub(crate) encrypted: bool,

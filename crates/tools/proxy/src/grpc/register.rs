@@ -5,7 +5,9 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use api::{
-    etcdserverpb::{MemberListRequest, PutRequest, RangeRequest, WatchCreateRequest},
+    etcdserverpb::{
+        Member, MemberListRequest, MemberListResponse, PutRequest, RangeRequest, WatchCreateRequest,
+    },
     mvccpb::event::EventType,
     range::prefix_end,
 };
@@ -14,7 +16,7 @@ use client::{client::Client, endpoint::Endpoint, kv::put_op, session::Session};
 use parking_lot::RwLock;
 use serde_json::{Value, json};
 
-use super::{caller::Caller, upstream::Upstream};
+use super::{caller::Caller, options::Options, upstream::Upstream};
 
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -79,7 +81,6 @@ async fn session(
     }
 }
 
-/// Parses the value of a registration.
 fn read(value: &[u8]) -> Option<Registered> {
     let value: Value = serde_json::from_slice(value).ok()?;
     let address = value.get("Addr")?.as_str()?.to_owned();
@@ -160,6 +161,47 @@ pub(crate) async fn synchronise(client: Client, interval: Duration) {
             }
             Err(error) => tracing::warn!(%error, "Auto sync endpoints failed."),
         }
+    }
+}
+
+/// The proxies that `MemberList` returns in place of the members, so that clients that discover
+/// endpoints find proxies.
+#[derive(Clone)]
+pub(crate) struct ProxyList {
+    advertise: String,
+    proxies: Proxies,
+}
+
+impl ProxyList {
+    /// Registers this proxy and tracks the others, if `--resolver-prefix` is set. Returns `None` if
+    /// `MemberList` is to be forwarded to the cluster.
+    pub(crate) fn begin(upstream: &Arc<Upstream>, options: &Options) -> Option<ProxyList> {
+        let proxies = Proxies::default();
+        let (prefix, advertise) = (&options.resolver_prefix, &options.advertise);
+        if !prefix.is_empty() {
+            let ttl = options.resolver_ttl;
+            tokio::spawn(register(upstream.clone(), prefix.clone(), advertise.clone(), ttl));
+            tokio::spawn(follow(upstream.clone(), prefix.clone(), proxies.clone()));
+        }
+        (!advertise.is_empty()).then(|| ProxyList { advertise: advertise.clone(), proxies })
+    }
+
+    /// Lists the registered proxies, or this one if there are none.
+    pub(crate) fn members(&self) -> MemberListResponse {
+        let member = |name: String, address: String| Member {
+            name,
+            client_urls: vec![address],
+            ..Member::default()
+        };
+        let proxies = self.proxies.read();
+        let mut members: Vec<Member> = proxies
+            .values()
+            .map(|proxy| member(proxy.name.clone(), proxy.address.clone()))
+            .collect();
+        if members.is_empty() {
+            members.push(member(hostname(), self.advertise.clone()));
+        }
+        MemberListResponse { header: None, members }
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use tls::{Acceptor, ClientOptions, Connector, ServerOptions, self_signed};
 
 use super::options::{Files, Options};
-use crate::{hosts, report::Failure};
+use crate::{flags::non_empty, hosts, report::Failure};
 
 /// The TLS configuration of the proxy's listener.
 pub(crate) struct ServerTls {
@@ -41,14 +41,14 @@ impl ServerTls {
             "gRPC proxy server TLS"
         );
         let acceptor = Acceptor::tls(ServerOptions {
-            trusted_ca_file: some(&files.ca),
+            trusted_ca_file: non_empty(&files.ca),
             crl_file: options.crl_file.clone(),
             policy: options.policy.clone(),
             ..ServerOptions::new(&cert, &key)
         });
         let generated = options.to_clients.is_empty();
         let to_self = client::config::connector(ClientOptions {
-            trusted_ca_file: if generated { Some(cert.clone()) } else { some(&files.ca) },
+            trusted_ca_file: if generated { Some(cert.clone()) } else { non_empty(&files.ca) },
             key_pair: Some((cert, key)),
             insecure_skip_verify: generated,
             ..ClientOptions::default()
@@ -112,7 +112,7 @@ fn client_options(options: &Options) -> Result<ClientOptions, Failure> {
         }
     }
     Ok(ClientOptions {
-        trusted_ca_file: some(&files.ca),
+        trusted_ca_file: non_empty(&files.ca),
         key_pair,
         insecure_skip_verify: options.insecure_skip_verify,
         ..ClientOptions::default()
@@ -129,8 +129,4 @@ fn pair(files: &Files) -> Result<Option<(PathBuf, PathBuf)>, Failure> {
             files.key, files.cert
         ))),
     }
-}
-
-fn some(path: &str) -> Option<PathBuf> {
-    (!path.is_empty()).then(|| path.into())
 }

@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use api::{
     error::Error as Etcd,
     etcdserverpb::{
-        CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-        PutResponse, RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
-        WatchCreateRequest,
+        DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest,
+        RangeResponse, ResponseHeader, TxnRequest, TxnResponse, WatchCreateRequest,
     },
 };
 use client::{client::Client, error::Error, watch::Watcher};
@@ -58,7 +57,7 @@ impl Upstream {
         for _ in 0..=ROUNDS * client.endpoints().len() {
             let mut response = client.range(request.clone()).await?;
             if self.observe(response.header.as_ref()) || !request.serializable {
-                self.namespace.strip_range(&mut response);
+                self.namespace.strip_kvs(&mut response.kvs);
                 return Ok(response);
             }
         }
@@ -75,7 +74,7 @@ impl Upstream {
         self.namespace.add_prefix(&mut request.key, &mut Default::default());
         let mut response = caller.client(&self.client).put(request).await?;
         self.observe(response.header.as_ref());
-        self.namespace.strip_put(&mut response);
+        self.namespace.strip_kvs(&mut response.prev_kv);
         Ok(response)
     }
 
@@ -88,7 +87,7 @@ impl Upstream {
         self.namespace.add_prefix(&mut request.key, &mut request.range_end);
         let mut response = caller.client(&self.client).delete_range(request).await?;
         self.observe(response.header.as_ref());
-        self.namespace.strip_delete(&mut response);
+        self.namespace.strip_kvs(&mut response.prev_kvs);
         Ok(response)
     }
 
@@ -104,20 +103,15 @@ impl Upstream {
         Ok(response)
     }
 
-    pub(crate) async fn compact(
-        &self,
-        caller: &Caller,
-        request: CompactionRequest,
-    ) -> Result<CompactionResponse, Error> {
-        caller.client(&self.client).compact(request).await
-    }
-
     /// Starts a watch. Its events still have the namespace's prefix.
     pub(crate) async fn watch(&self, caller: &Caller, mut request: WatchCreateRequest) -> Watcher {
         self.namespace.add_prefix(&mut request.key, &mut request.range_end);
         caller.client(&self.client).watch(request).await
     }
 }
+
+/// The result of a call that the proxy serves.
+pub(crate) type Reply<T> = Result<tonic::Response<T>, Status>;
 
 /// Converts an error of etcd's table to a client error.
 pub(crate) fn known(error: Etcd) -> Error {

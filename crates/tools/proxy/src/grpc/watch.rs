@@ -28,7 +28,7 @@ use super::{
     leader::Leader,
     progress::{Attempt, Progress},
     receiver::{NO_WATCH, Outlet, Receiver, Waiting},
-    upstream::{Upstream, known, status},
+    upstream::{Reply, Upstream, known, status},
 };
 
 static NEXT_STREAM: AtomicU64 = AtomicU64::new(1);
@@ -46,10 +46,7 @@ pub(crate) struct WatchProxy {
 impl Watch for WatchProxy {
     type WatchStream = Responses;
 
-    async fn watch(
-        &self,
-        request: Request<Streaming<WatchRequest>>,
-    ) -> Result<Response<Responses>, Status> {
+    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Reply<Responses> {
         let caller = Caller::of(request.metadata());
         if caller.requires_leader && !self.leader.is_known().await {
             return Err(status(known(Etcd::NoLeader)));

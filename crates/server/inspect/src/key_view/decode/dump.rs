@@ -14,7 +14,6 @@ use super::{
 /// The maximum nesting depth that is decoded.
 pub(super) const MAX_DEPTH: usize = 48;
 
-/// Returns the name for an unknown field.
 pub(super) fn name(number: u32) -> String {
     format!("field{number}")
 }
@@ -95,7 +94,6 @@ fn guess(bytes: &[u8], depth: usize) -> Node {
     }
 }
 
-/// Returns the placeholder for a message that is nested too deeply.
 pub(super) fn too_deep(bytes: &[u8]) -> Node {
     Node::text(format!("{} bytes, nested too deeply to show", bytes.len()))
 }

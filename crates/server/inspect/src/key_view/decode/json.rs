@@ -25,7 +25,6 @@ pub fn object_line<'a>(members: impl IntoIterator<Item = (&'a str, Node)>) -> St
     write_line(&Node::Map(members.collect()))
 }
 
-/// Formats a value on one line.
 pub(super) fn write_line(node: &Node) -> String {
     let mut out = String::new();
     value(&mut out, node, Paint::OFF, None);
@@ -141,10 +140,6 @@ impl<'de> Visitor<'de> for Reader {
 
     fn visit_str<E>(self, value: &str) -> Result<Node, E> {
         Ok(Node::text(value))
-    }
-
-    fn visit_string<E>(self, value: String) -> Result<Node, E> {
-        Ok(Node::Text(value))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Node, A::Error> {

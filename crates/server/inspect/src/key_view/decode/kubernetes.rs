@@ -8,7 +8,7 @@ use super::{
     dump, json,
     node::{Node, sorted},
     object::{members, nested, part, text},
-    schema::Schema,
+    schema::SCHEMA,
     wire::is_message,
 };
 
@@ -21,15 +21,8 @@ const METADATA: &str = "meta/v1.ObjectMeta";
 /// An annotation that holds a copy of the whole object.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// An object that was decoded from an envelope.
-pub(super) struct Enveloped {
-    pub(super) node: Node,
-    /// Why the object was not decoded completely.
-    pub(super) note: Option<String>,
-}
-
-/// Decodes an object in an envelope. Returns `None` if the value has no envelope.
-pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<Enveloped> {
+/// Decodes an object in an envelope. Also returns the reason if it was not decoded completely.
+pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<(Node, Option<String>)> {
     let message = value.strip_prefix(MAGIC)?;
     let type_meta = part(message, 1).unwrap_or_default();
     let raw = part(message, 2).unwrap_or_default();
@@ -50,20 +43,19 @@ pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<Enveloped> {
         node => node,
     };
     if !is_message(message) {
-        let node = undecoded();
-        return Some(Enveloped { node, note: Some("malformed Kubernetes envelope".to_owned()) });
+        return Some((undecoded(), Some("malformed Kubernetes envelope".to_owned())));
     }
     if !plain {
         if encoding.is_empty()
             && let Some(node) = json::read(raw)
         {
-            return Some(Enveloped { node, note: None });
+            return Some((node, None));
         }
-        let node = undecoded();
+
         let note = format!("content type {content:?}, encoding {encoding:?}: not decoded");
-        return Some(Enveloped { node, note: Some(note) });
+        return Some((undecoded(), Some(note)));
     }
-    let Some(message) = Schema::built_in().object(&api_version, &kind) else {
+    let Some(message) = SCHEMA.object(&api_version, &kind) else {
         if let Node::Map(mut fields) = dump::message(raw, depth) {
             // The first field of every stored kind is its metadata.
             let metadata = part(raw, 1).and_then(|bytes| nested(METADATA, bytes, depth));
@@ -74,16 +66,16 @@ pub(super) fn enveloped(value: &[u8], depth: usize) -> Option<Enveloped> {
             all.extend(fields);
         }
         let note = format!("unknown type {api_version} {kind}: fields are shown by number");
-        return Some(Enveloped { node: Node::Map(all), note: Some(note) });
+        return Some((Node::Map(all), Some(note)));
     };
     all.extend(members(message, raw, depth));
-    Some(Enveloped { node: sorted(all), note: None })
+    Some((sorted(all), None))
 }
 
 /// Decodes an embedded object (a `RawExtension`), which may be in an envelope, JSON or another
 /// format.
 pub(super) fn extension(bytes: &[u8], depth: usize) -> Node {
-    if let Some(Enveloped { node, .. }) = enveloped(bytes, depth) {
+    if let Some((node, _)) = enveloped(bytes, depth) {
         return node;
     }
     match json::read(bytes) {
@@ -159,7 +151,6 @@ fn decoded_length(text: &str) -> usize {
     text.trim_end_matches('=').len() * 3 / 4
 }
 
-/// Removes `metadata.managedFields`.
 pub(super) fn drop_managed_fields(node: &mut Node) {
     if let Some(Node::Map(members)) = node.get_mut("metadata") {
         members.retain(|(name, _)| name != "managedFields");

@@ -20,7 +20,6 @@ mod wire;
 mod yaml;
 
 use api::kv::KeyValue;
-use go_flags::exit::Failure;
 use go_text::quote::quote;
 
 use node::Node;
@@ -31,21 +30,6 @@ use paint::Paint;
 pub enum Style {
     Yaml,
     Json,
-}
-
-impl Style {
-    /// Parses the value of `--decode`.
-    pub fn named(name: &str) -> Result<Style, Failure> {
-        match name {
-            "yaml" => Ok(Style::Yaml),
-            "json" => Ok(Style::Json),
-            other => {
-                let text =
-                    format!("invalid --decode format {}: expected yaml or json", quote(other));
-                Err(Failure::bad_feature(text))
-            }
-        }
-    }
 }
 
 /// The parts of an object that are hidden unless they are requested.
@@ -107,7 +91,7 @@ fn opaque(note: String) -> Decoded {
 
 fn decode_plain(value: &[u8], show: Show) -> Decoded {
     let (mut node, mut note) = if let Some(object) = kubernetes::enveloped(value, 0) {
-        (object.node, object.note)
+        object
     } else if let Some(note) = kubernetes::encrypted(value) {
         return opaque(note);
     } else if value.starts_with(cbor::MAGIC) {
@@ -223,7 +207,6 @@ impl Decoded {
         out
     }
 
-    /// Converts the value to a tree.
     fn node(&self) -> Node {
         match &self.body {
             Body::Tree(node) => node.clone(),
@@ -238,7 +221,6 @@ impl Decoded {
     }
 }
 
-/// Decodes a value to a tree.
 pub fn value_node(value: &[u8], show: Show) -> Node {
     decode(value, show).node()
 }

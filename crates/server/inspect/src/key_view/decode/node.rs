@@ -28,7 +28,6 @@ impl Node {
         }
     }
 
-    /// Returns a member of a map.
     pub fn get(&self, name: &str) -> Option<&Node> {
         let Node::Map(members) = self else { return None };
         members.iter().find(|(member, _)| member == name).map(|(_, node)| node)

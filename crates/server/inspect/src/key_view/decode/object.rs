@@ -10,15 +10,10 @@ use super::{
     json,
     kubernetes::extension,
     node::{Node, sorted},
-    schema::{Alternative, Field, Kind, Message, Schema, Shape},
+    schema::{Alternative, Field, Kind, Message, SCHEMA, Shape},
     text::{base64, time},
     wire::{Wire, fields, packed},
 };
-
-/// Decodes a message, with its members sorted by name.
-pub(super) fn object(message: &Message, bytes: &[u8], depth: usize) -> Node {
-    sorted(members(message, bytes, depth))
-}
 
 /// Decodes the members of a message in wire order.
 pub(super) fn members(message: &Message, bytes: &[u8], depth: usize) -> Vec<(String, Node)> {
@@ -75,7 +70,7 @@ fn insert(members: &mut Vec<(String, Node)>, field: &Field, value: Node) {
             _ => members.push((field.name.to_owned(), Node::Map(entry))),
         },
         (_, value) => match found {
-            Some(insert) => *insert = value,
+            Some(old) => *old = value,
             None => members.push((field.name.to_owned(), value)),
         },
     }
@@ -135,7 +130,7 @@ fn single(kind: &Kind, wire: Wire<'_>, depth: usize) -> Option<Node> {
         Kind::Text => Some(Node::Text(text(bytes))),
         Kind::Bytes => Some(Node::text(base64(bytes))),
         Kind::Time | Kind::MicroTime => timestamp(bytes, *kind == Kind::MicroTime),
-        Kind::Duration => duration(bytes),
+        Kind::Duration => Some(Node::text(GoDuration::from_nanos(integer(bytes, 1)).to_string())),
         Kind::Quantity => Some(Node::Text(part(bytes, 1).map(text).unwrap_or_default())),
         Kind::IntOrString => Some(match integer(bytes, 1) {
             0 => Node::Int(integer(bytes, 2)),
@@ -160,36 +155,25 @@ pub(super) fn nested(name: &str, bytes: &[u8], depth: usize) -> Option<Node> {
     if depth >= MAX_DEPTH {
         return Some(too_deep(bytes));
     }
-    let message = Schema::built_in().message(name)?;
-    Some(object(message, bytes, depth + 1))
+    let message = SCHEMA.message(name)?;
+    Some(sorted(members(message, bytes, depth + 1)))
 }
 
 /// Decodes a union of a JSON schema and an alternative.
 fn schema_or(alternative: Alternative, name: &str, bytes: &[u8], depth: usize) -> Option<Node> {
-    let schemas = |number: u32| -> Option<Node> {
-        let all = fields(bytes).flatten().filter(|(at, _)| *at == number);
-        let all: Option<Vec<_>> = all
-            .map(|(_, wire)| match wire {
-                Wire::Bytes(schema) => nested(name, schema, depth),
-                _ => None,
-            })
-            .collect();
-        Some(Node::List(all?))
-    };
-    match alternative {
-        Alternative::Bool => match part(bytes, 2) {
-            Some(schema) => nested(name, schema, depth),
-            None => Some(Node::Bool(integer(bytes, 1) != 0)),
-        },
-        Alternative::Schemas => match part(bytes, 1) {
-            Some(schema) => nested(name, schema, depth),
-            None => schemas(2),
-        },
-        Alternative::Texts => match part(bytes, 1) {
-            Some(schema) => nested(name, schema, depth),
-            None => Some(Node::List(texts(bytes, 2))),
-        },
+    let number = if alternative == Alternative::Bool { 2 } else { 1 };
+    if let Some(schema) = part(bytes, number) {
+        return nested(name, schema, depth);
     }
+    let schema = |wire| match wire {
+        Wire::Bytes(schema) => nested(name, schema, depth),
+        _ => None,
+    };
+    Some(match alternative {
+        Alternative::Bool => Node::Bool(integer(bytes, 1) != 0),
+        Alternative::Schemas => Node::List(values(bytes, 2).map(schema).collect::<Option<_>>()?),
+        Alternative::Texts => Node::List(texts(bytes, 2)),
+    })
 }
 
 /// Decodes a time. It is null if it is not set, and a number of seconds if it is out of range.
@@ -201,30 +185,29 @@ fn timestamp(bytes: &[u8], micros: bool) -> Option<Node> {
     Some(time(seconds, nanos, micros).map_or(Node::Int(seconds), Node::Text))
 }
 
-fn duration(bytes: &[u8]) -> Option<Node> {
-    Some(Node::text(GoDuration::from_nanos(integer(bytes, 1)).to_string()))
+/// Returns every occurrence of a field.
+fn values(bytes: &[u8], number: u32) -> impl Iterator<Item = Wire<'_>> {
+    fields(bytes).flatten().filter(move |(at, _)| *at == number).map(|(_, wire)| wire)
 }
 
 /// Returns the last value of an integer field, or 0.
 fn integer(bytes: &[u8], number: u32) -> i64 {
-    let found = fields(bytes).flatten().filter(|(at, _)| *at == number).last();
-    match found {
-        Some((_, Wire::Varint(value))) => value.cast_signed(),
+    match values(bytes, number).last() {
+        Some(Wire::Varint(value)) => value.cast_signed(),
         _ => 0,
     }
 }
 
 /// Returns the last value of a length-delimited field.
 pub(super) fn part(bytes: &[u8], number: u32) -> Option<&[u8]> {
-    match fields(bytes).flatten().filter(|(at, _)| *at == number).last() {
-        Some((_, Wire::Bytes(bytes))) => Some(bytes),
+    match values(bytes, number).last() {
+        Some(Wire::Bytes(bytes)) => Some(bytes),
         _ => None,
     }
 }
 
 fn texts(bytes: &[u8], number: u32) -> Vec<Node> {
-    let all = fields(bytes).flatten().filter(|(at, _)| *at == number);
-    let texts = all.filter_map(|(_, wire)| match wire {
+    let texts = values(bytes, number).filter_map(|wire| match wire {
         Wire::Bytes(bytes) => Some(Node::Text(text(bytes))),
         _ => None,
     });

@@ -18,8 +18,12 @@ impl Screen {
     /// A pipe or a file.
     pub const PIPE: Screen = Screen { paint: Paint::OFF, terminal: false };
 
+    /// Enables colours if standard output is a terminal that supports them, and `NO_COLOR` is not set.
     pub fn stdout() -> Screen {
-        Screen { paint: Paint::of_stdout(), terminal: stdout().is_terminal() }
+        let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+        let dumb = std::env::var_os("TERM").is_some_and(|value| value == "dumb");
+        let terminal = stdout().is_terminal();
+        Screen { paint: Paint { on: terminal && !refused && !dumb }, terminal }
     }
 
     /// Formats a key. Unprintable keys are escaped for a terminal, and unchanged otherwise.
@@ -47,14 +51,6 @@ pub struct Paint {
 
 impl Paint {
     pub const OFF: Paint = Paint { on: false };
-
-    /// Enables colours if standard output is a terminal that supports them, and `NO_COLOR` is not
-    /// set.
-    pub fn of_stdout() -> Paint {
-        let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        let dumb = std::env::var_os("TERM").is_some_and(|value| value == "dumb");
-        Paint { on: stdout().is_terminal() && !refused && !dumb }
-    }
 
     /// Colours the name of a field.
     pub fn name(self, text: &str) -> String {

@@ -7,6 +7,7 @@ use go_flags::{
     exit::Failure,
     flag::{Flag, Flags, Kind},
 };
+use go_text::quote::quote;
 
 use super::{Show, Style, decode, json_line, paint::Screen, text};
 
@@ -36,9 +37,14 @@ impl Show {
 
 /// Returns the style that `--decode` selects, if the flag is set.
 pub fn style(flags: &Flags) -> Result<Option<Style>, Failure> {
-    match flags.changed(DECODE.name) {
-        true => Style::named(flags.text(DECODE.name)).map(Some),
-        false => Ok(None),
+    match flags.text(DECODE.name) {
+        _ if !flags.changed(DECODE.name) => Ok(None),
+        "yaml" => Ok(Some(Style::Yaml)),
+        "json" => Ok(Some(Style::Json)),
+        other => {
+            let text = format!("invalid --decode format {}: expected yaml or json", quote(other));
+            Err(Failure::bad_feature(text))
+        }
     }
 }
 

@@ -39,7 +39,7 @@ const TABLES: [&str; 23] = [
     include_str!("tables/storagemigration.txt"),
 ];
 
-static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::read(&TABLES));
+pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(|| Schema::read(&TABLES));
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -120,10 +120,6 @@ pub(super) struct Schema {
 }
 
 impl Schema {
-    pub(super) fn built_in() -> &'static Schema {
-        &SCHEMA
-    }
-
     /// Returns the message for an API version and a kind, such as `apps/v1` and `Deployment`.
     pub(super) fn object(&self, api_version: &str, kind: &str) -> Option<&Message> {
         self.message(&format!("{}.{kind}", table_of(api_version)?))
@@ -227,7 +223,7 @@ mod tests {
 
     #[test]
     fn every_referenced_message_exists() {
-        let schema = Schema::built_in();
+        let schema = &*SCHEMA;
         assert!(schema.messages.len() > 900, "{}", schema.messages.len());
         for (name, message) in &schema.messages {
             let mut numbers: Vec<_> = message.fields.iter().map(|field| field.number).collect();
@@ -247,7 +243,7 @@ mod tests {
 
     #[test]
     fn kinds_by_api_version() {
-        let schema = Schema::built_in();
+        let schema = &*SCHEMA;
         for (version, kind) in [
             ("v1", "Pod"),
             ("v1", "RangeAllocation"),

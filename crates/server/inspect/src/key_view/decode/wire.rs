@@ -39,16 +39,16 @@ impl<'a> Iterator for Fields<'a> {
             return None;
         }
         let left = self.rest.len();
-        let mut reader = Reader { rest: std::mem::take(&mut self.rest) };
-        let Some(field) = reader.field() else { return Some(Err(Malformed { left })) };
-        self.rest = reader.rest;
-        Some(Ok(field))
+        let field = self.field();
+        if field.is_none() {
+            self.rest = &[];
+        }
+        Some(field.ok_or(Malformed { left }))
     }
 }
 
-/// Decodes a packed list of varints.
 pub(super) fn packed(bytes: &[u8]) -> Option<Vec<u64>> {
-    let mut reader = Reader { rest: bytes };
+    let mut reader = fields(bytes);
     let mut numbers = Vec::new();
     while !reader.rest.is_empty() {
         numbers.push(reader.varint()?);
@@ -56,22 +56,18 @@ pub(super) fn packed(bytes: &[u8]) -> Option<Vec<u64>> {
     Some(numbers)
 }
 
-struct Reader<'a> {
-    rest: &'a [u8],
-}
-
-impl<'a> Reader<'a> {
+impl<'a> Fields<'a> {
     fn field(&mut self) -> Option<(u32, Wire<'a>)> {
         let tag = self.varint()?;
         let number = u32::try_from(tag >> 3).ok().filter(|number| (1..1 << 29).contains(number))?;
         let wire = match tag & 7 {
             0 => Wire::Varint(self.varint()?),
-            1 => Wire::Fixed64(u64::from_le_bytes(self.take(8)?.try_into().ok()?)),
+            1 => Wire::Fixed64(u64::from_le_bytes(self.rest.split_off(..8)?.try_into().ok()?)),
             2 => {
                 let length = usize::try_from(self.varint()?).ok()?;
-                Wire::Bytes(self.take(length)?)
+                Wire::Bytes(self.rest.split_off(..length)?)
             }
-            5 => Wire::Fixed32(u32::from_le_bytes(self.take(4)?.try_into().ok()?)),
+            5 => Wire::Fixed32(u32::from_le_bytes(self.rest.split_off(..4)?.try_into().ok()?)),
             _ => return None,
         };
         Some((number, wire))
@@ -80,8 +76,7 @@ impl<'a> Reader<'a> {
     fn varint(&mut self) -> Option<u64> {
         let mut value = 0_u64;
         for shift in (0..64).step_by(7) {
-            let (&byte, rest) = self.rest.split_first()?;
-            self.rest = rest;
+            let byte = *self.rest.split_off_first()?;
             let bits = u64::from(byte & 0x7f);
             // The tenth byte can hold only one more bit.
             if shift == 63 && bits > 1 {
@@ -93,11 +88,5 @@ impl<'a> Reader<'a> {
             }
         }
         None
-    }
-
-    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.rest.split_at_checked(length)?;
-        self.rest = rest;
-        Some(taken)
     }
 }

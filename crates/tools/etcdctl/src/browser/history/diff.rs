@@ -114,13 +114,10 @@ pub(crate) async fn diff<R: Read>(
         let (one, other) = (before.peek().await?.cloned(), after.peek().await?.cloned());
         let change = match (&one, &other) {
             (None, None) => break,
+            (Some(one), Some(other)) if one.key == other.key => Change::Changed,
+            (Some(one), Some(other)) if one.key < other.key => Change::Removed,
             (Some(_), None) => Change::Removed,
-            (None, Some(_)) => Change::Added,
-            (Some(one), Some(other)) => match one.key.cmp(&other.key) {
-                std::cmp::Ordering::Less => Change::Removed,
-                std::cmp::Ordering::Greater => Change::Added,
-                std::cmp::Ordering::Equal => Change::Changed,
-            },
+            (_, Some(_)) => Change::Added,
         };
         if change != Change::Added {
             before.read.pop_front();

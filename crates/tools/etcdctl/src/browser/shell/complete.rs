@@ -10,11 +10,11 @@ use inspect::key_view::{
     decode::text,
     keyspace::Keyspace,
 };
+use rustyline::completion::Pair;
 use tokio::runtime::Runtime;
 
 use super::{
-    path::split,
-    place::Place,
+    place::{Place, split},
     verbs::{ALIASES, VERBS, child, find_verb},
     words::{Token, escaped, tokens},
 };
@@ -25,23 +25,21 @@ const CANDIDATES_MAX: usize = 200;
 /// A short timeout, because the user is waiting for the completion.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The text to display, and the text that replaces the word.
-pub(super) type Candidate = (String, String);
-
 /// Returns the position of the word to replace, and the candidates for it.
-pub(super) fn candidates(runtime: &Runtime, place: &Place, line: &str) -> (usize, Vec<Candidate>) {
+pub(super) fn candidates(runtime: &Runtime, place: &Place, line: &str) -> (usize, Vec<Pair>) {
     let Some(unfinished) = Unfinished::of(line) else { return (line.len(), Vec::new()) };
-    let mut candidates: Vec<Candidate> = match unfinished.names() {
+    let mut candidates: Vec<Pair> = match unfinished.names() {
         Some(names) => {
             let fits = |name: &String| name.as_bytes().starts_with(&unfinished.word);
-            names.into_iter().filter(fits).map(|name| (name.clone(), name)).collect()
+            let pair = |name: String| Pair { display: name.clone(), replacement: name };
+            names.into_iter().filter(fits).map(pair).collect()
         }
         None => runtime.block_on(unfinished.keys(place)),
     };
-    if let [(name, word)] = &mut candidates[..]
-        && !name.ends_with('/')
+    if let [only] = &mut candidates[..]
+        && !only.display.ends_with('/')
     {
-        word.push(' ');
+        only.replacement.push(' ');
     }
     (unfinished.start, candidates)
 }
@@ -125,7 +123,7 @@ impl Unfinished {
     }
 
     /// Returns the keys and prefixes of one level that start with the word.
-    async fn keys(&self, place: &Place) -> Vec<Candidate> {
+    async fn keys(&self, place: &Place) -> Vec<Pair> {
         let (typed, start) = split(&self.word);
         let prefix = place.resolve(typed);
         let keys = Keyspace { timeout: READ_TIMEOUT, ..place.view.keys.clone() };
@@ -133,11 +131,9 @@ impl Unfinished {
         let mut found = Vec::new();
         // A failed read only ends the list of candidates.
         while let (true, Ok(Some(child))) = (found.len() < CANDIDATES_MAX, children.next().await) {
-            let name = match child {
-                Child::Prefix(name) | Child::Key { name, .. } => name,
-            };
-            let whole = [typed, &name].concat();
-            found.push((text::key(&name).into_owned(), escaped(&whole)));
+            let (Child::Prefix(name) | Child::Key { name, .. }) = child;
+            let replacement = escaped(&[typed, &name].concat());
+            found.push(Pair { display: text::key(&name).into_owned(), replacement });
         }
         found
     }

@@ -30,7 +30,6 @@ pub(super) struct Editor<'a> {
     history_file: Option<PathBuf>,
 }
 
-/// The state that tab completion needs.
 struct Completion<'a> {
     runtime: &'a Runtime,
     place: Option<Place>,
@@ -129,12 +128,7 @@ impl Completer for Completion<'_> {
 
     fn complete(&self, line: &str, at: usize, _: &Context<'_>) -> Result<(usize, Vec<Pair>)> {
         let Some(place) = &self.place else { return Ok((at, Vec::new())) };
-        let (start, candidates) = candidates(self.runtime, place, &line[..at]);
-        let pairs = candidates
-            .into_iter()
-            .map(|(display, replacement)| Pair { display, replacement })
-            .collect();
-        Ok((start, pairs))
+        Ok(candidates(self.runtime, place, &line[..at]))
     }
 }
 

@@ -10,9 +10,7 @@ mod complete;
 pub(crate) mod console;
 mod editor;
 mod etcdctl;
-mod help;
 mod output;
-mod path;
 mod place;
 pub(crate) mod read;
 mod verbs;
@@ -131,6 +129,9 @@ async fn beginning(view: &View) -> Result<Vec<u8>, Failure> {
     }
 }
 
+/// Asks the user a yes-or-no question.
+type Confirm<'a> = &'a mut dyn FnMut(&str) -> Result<bool, Failure>;
+
 struct Shell<'a> {
     runtime: &'a Runtime,
     place: Place,
@@ -174,11 +175,7 @@ impl Shell<'_> {
         false
     }
 
-    fn lines(
-        &mut self,
-        text: &str,
-        confirm: &mut dyn FnMut(&str) -> Result<bool, Failure>,
-    ) -> Result<bool, Failure> {
+    fn lines(&mut self, text: &str, confirm: Confirm<'_>) -> Result<bool, Failure> {
         let commands = words::commands(text)
             .map_err(|words::Unfinished| Failure::bad_args("unterminated quote"))?;
         for command in commands {
@@ -190,11 +187,7 @@ impl Shell<'_> {
     }
 
     /// Runs one command. Returns true if it exits the shell.
-    fn command(
-        &mut self,
-        line: CommandLine,
-        confirm: &mut dyn FnMut(&str) -> Result<bool, Failure>,
-    ) -> Result<bool, Failure> {
+    fn command(&mut self, line: CommandLine, confirm: Confirm<'_>) -> Result<bool, Failure> {
         let mut output = Output::open(line.pipe.as_deref())?;
         let outcome = self.run(line.words, &mut output, confirm);
         // A program such as `head` may close the pipe early, which is not a failure.
@@ -208,7 +201,7 @@ impl Shell<'_> {
         &mut self,
         words: Vec<Vec<u8>>,
         output: &mut Output,
-        confirm: &mut dyn FnMut(&str) -> Result<bool, Failure>,
+        confirm: Confirm<'_>,
     ) -> Result<bool, Failure> {
         let words = expand_alias(words);
         let Some((name, rest)) = words.split_first() else {
@@ -232,7 +225,7 @@ impl Shell<'_> {
         let invocation = go_flags::parse(vec![verb], rest).map_err(Failure::bad_args)?;
         if invocation.flags.bool("help") || name == "help" {
             let about = if name == "help" { &invocation.args[..] } else { &[name.into_bytes()] };
-            help::help(about, output)?;
+            verbs::help(about, output)?;
             return Ok(false);
         }
         let screen = output.screen(self.place.view.style.screen);

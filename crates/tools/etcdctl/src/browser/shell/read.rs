@@ -4,8 +4,8 @@ use std::io::Write;
 
 use api::kv::KeyValue;
 use go_flags::{
+    Invocation,
     exit::{Failure, Outcome},
-    flag::Flags,
 };
 use inspect::key_view::{
     children::prefix_of,
@@ -30,12 +30,8 @@ const KEYS_PAGE: i64 = 10_000;
 /// The number of keys in one request with values.
 const VALUES_PAGE: i64 = 64;
 
-pub(super) async fn cat(
-    place: &Place,
-    flags: &Flags,
-    args: &[Vec<u8>],
-    out: &mut dyn Write,
-) -> Outcome {
+pub(super) async fn cat(place: &Place, invocation: &Invocation, out: &mut dyn Write) -> Outcome {
+    let Invocation { flags, args, .. } = invocation;
     if args.is_empty() {
         return Err(Failure::bad_args("cat expects at least one key"));
     }
@@ -76,12 +72,8 @@ async fn value(place: &Place, key: &[u8]) -> Result<KeyValue, Failure> {
 }
 
 /// Runs etcdctl's `get`, with keys given as paths.
-pub(super) async fn get(
-    place: &Place,
-    flags: &Flags,
-    args: &[Vec<u8>],
-    out: &mut dyn Write,
-) -> Outcome {
+pub(super) async fn get(place: &Place, invocation: &Invocation, out: &mut dyn Write) -> Outcome {
+    let Invocation { flags, args, .. } = invocation;
     let args: Vec<_> = args.iter().map(|word| place.resolve(word)).collect();
     let request = get::request(flags, &args)?;
     let response = place.view.keys.range(request).await?;
@@ -98,17 +90,16 @@ pub(super) async fn get(
     Ok(())
 }
 
-/// Lists the keys that match a pattern.
 pub(super) async fn find(place: &Place, args: &[Vec<u8>], out: &mut dyn Write) -> Outcome {
     let (pattern, prefix) = pattern(place, args, "find")?;
-    let pattern = Pattern::new(pattern);
+
     let mut pages = Pages::new(&place.view.keys, &prefix, 0);
     loop {
         let page = pages.next(KEYS_PAGE, Content::Keys).await?;
         if page.is_empty() {
             return Ok(());
         }
-        for kv in page.iter().filter(|kv| pattern.matches(&kv.key)) {
+        for kv in page.iter().filter(|kv| is_match(pattern, &kv.key)) {
             out.write_all(&place.view.style.screen.key(&kv.key))?;
             out.write_all(b"\n")?;
         }
@@ -117,12 +108,8 @@ pub(super) async fn find(place: &Place, args: &[Vec<u8>], out: &mut dyn Write) -
 }
 
 /// Prints the lines of decoded values that contain a text.
-pub(super) async fn grep(
-    place: &Place,
-    flags: &Flags,
-    args: &[Vec<u8>],
-    out: &mut dyn Write,
-) -> Outcome {
+pub(super) async fn grep(place: &Place, invocation: &Invocation, out: &mut dyn Write) -> Outcome {
+    let Invocation { flags, args, .. } = invocation;
     let (wanted, prefix) = pattern(place, args, "grep")?;
     let fold = flags.bool("ignore-case");
     let folded = |text: &str| if fold { text.to_lowercase() } else { text.to_owned() };
@@ -164,35 +151,20 @@ fn pattern<'a>(
     }
 }
 
-/// The pattern of `find`.
-struct Pattern<'a> {
-    text: &'a [u8],
-    /// Whether it has `*` or `?`. It must then match whole trailing segments, instead of any
-    /// substring.
-    glob: bool,
-}
-
-impl<'a> Pattern<'a> {
-    fn new(text: &'a [u8]) -> Pattern<'a> {
-        Pattern { text, glob: text.iter().any(|byte| b"*?".contains(byte)) }
+/// Returns whether a key matches the pattern of `find`. A pattern with `*` or `?` must match whole
+/// trailing segments, and any other matches a substring.
+fn is_match(pattern: &[u8], key: &[u8]) -> bool {
+    if !pattern.iter().any(|byte| b"*?".contains(byte)) {
+        return pattern.is_empty() || key.windows(pattern.len()).any(|window| window == pattern);
     }
-
-    fn matches(&self, key: &[u8]) -> bool {
-        if !self.glob {
-            return self.text.is_empty()
-                || key.windows(self.text.len()).any(|window| window == self.text);
-        }
-        // Match as many trailing segments as the pattern has, or the whole key if the pattern
-        // begins with `/`.
-        let parts = self.text.iter().filter(|byte| **byte == b'/').count();
-        let starts = std::iter::once(0)
-            .chain(key.iter().enumerate().filter(|(_, b)| **b == b'/').map(|(at, _)| at + 1));
-        let tails = starts.map(|at| &key[at..]);
-        let mut tails =
-            tails.filter(|tail| tail.iter().filter(|byte| **byte == b'/').count() == parts);
-        self.text.first() == Some(&b'/') && glob(self.text, key)
-            || tails.any(|tail| glob(self.text, tail))
-    }
+    // Match as many trailing segments as the pattern has, or the whole key if the pattern begins
+    // with `/`.
+    let slashes = |text: &[u8]| text.iter().filter(|byte| **byte == b'/').count();
+    let parts = slashes(pattern);
+    let starts = std::iter::once(0)
+        .chain(key.iter().enumerate().filter(|(_, b)| **b == b'/').map(|(at, _)| at + 1));
+    let mut tails = starts.map(|at| &key[at..]).filter(|tail| slashes(tail) == parts);
+    pattern.first() == Some(&b'/') && glob(pattern, key) || tails.any(|tail| glob(pattern, tail))
 }
 
 /// Returns whether `pattern` matches all of `text`. `*` matches any bytes and `?` matches one, but
@@ -251,11 +223,7 @@ mod tests {
             ("a?c", "abc", true),
             ("a?c", "a/c", false),
         ] {
-            assert_eq!(
-                Pattern::new(pattern.as_bytes()).matches(key.as_bytes()),
-                matches,
-                "{pattern}"
-            );
+            assert_eq!(is_match(pattern.as_bytes(), key.as_bytes()), matches, "{pattern}");
         }
     }
 }

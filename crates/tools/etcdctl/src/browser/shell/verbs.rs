@@ -7,7 +7,9 @@ use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
+    usage::flag_usages,
 };
+use go_text::quote::quote;
 use inspect::key_view::{
     children::{prefix_of, top},
     decode::print::{MANAGED_FIELDS, REVEAL},
@@ -168,15 +170,14 @@ pub(super) async fn run(
         }
         "cd" => cd(place, args).await?,
         "pwd" => writeln!(out, "{}", place.shown())?,
-        "cat" => read::cat(place, flags, args, out).await?,
-        "get" => read::get(place, flags, args, out).await?,
+        "cat" => read::cat(place, invocation, out).await?,
+        "get" => read::get(place, invocation, out).await?,
         "find" => read::find(place, args, out).await?,
-        "grep" => read::grep(place, flags, args, out).await?,
-        "put" => write::put(place, flags, args, out).await?,
-        "cp" => write::copy(place, flags, args, false, out).await?,
-        "mv" => write::copy(place, flags, args, true, out).await?,
-        "rm" => return write::rm(place, flags, args, out).await,
-        "watch" => watching::watch(place, flags, args, out).await?,
+        "grep" => read::grep(place, invocation, out).await?,
+        "put" => write::put(place, invocation, out).await?,
+        "cp" | "mv" => write::copy(place, invocation, out).await?,
+        "rm" => return write::rm(place, invocation, out).await,
+        "watch" => watching::watch(place, invocation, out).await?,
         "rev" => rev(place, args, out).await?,
         "exit" => return Ok(Step::Exit),
         name => unreachable!("the caller handles {name}"),
@@ -224,5 +225,40 @@ async fn rev(place: &mut Place, args: &[Vec<u8>], out: &mut dyn Write) -> Outcom
     // This fails for a compacted or future revision.
     keys.call().range(RangeRequest { revision, ..any_key(&place.at) }).await?;
     keys.revision = revision;
+    Ok(())
+}
+
+/// Prints the help of the command named in `about`, or lists all commands.
+pub(super) fn help(about: &[Vec<u8>], out: &mut dyn Write) -> Outcome {
+    let [name, ..] = about else { return list_commands(out) };
+    let Some(verb) = find_verb(name) else {
+        return Err(Failure::bad_args(format!(
+            "{} is not a shell command; run `help` for a list",
+            quote(name)
+        )));
+    };
+    let text = if verb.long.is_empty() { verb.short } else { verb.long };
+    let mut flags: Vec<_> = verb.flags.iter().collect();
+    flags.push(&go_flags::flag::HELP);
+    write!(out, "{}\n\n{text}\n\n{}", verb.usage, flag_usages(&flags, verb.name()))?;
+    Ok(())
+}
+
+fn list_commands(out: &mut dyn Write) -> Outcome {
+    for verb in VERBS {
+        writeln!(out, "  {:10} {}", verb.name(), verb.short)?;
+    }
+    for (name, command) in ALIASES {
+        let command = command.iter().filter(|word| !word.starts_with('-'));
+        let command = command.copied().collect::<Vec<_>>().join(" ");
+        writeln!(out, "  {name:10} Runs etcdctl {command}")?;
+    }
+    out.write_all(
+        b"\nAll other etcdctl commands also work, but take full keys instead of paths: lease \
+          grant 60.\nIf a shell command has the same name, put etcdctl first: etcdctl watch \
+          --prefix /a.\nA path is absolute if it begins with '/', and otherwise relative to \
+          the current prefix; .. is the parent.\nUse quotes or backslashes for spaces, and \
+          \"\\x00\" for a byte. `| program` pipes the output.\n",
+    )?;
     Ok(())
 }

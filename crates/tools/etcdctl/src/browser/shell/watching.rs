@@ -9,8 +9,8 @@ use api::{
 };
 use bytes::Bytes;
 use go_flags::{
+    Invocation,
     exit::{Failure, Outcome},
-    flag::Flags,
 };
 use go_text::size;
 use inspect::key_view::{
@@ -23,12 +23,8 @@ use super::place::Place;
 use crate::browser::history::lines;
 
 /// Prints the changes to a key or prefix, until `--count` of them have arrived.
-pub(super) async fn watch(
-    place: &Place,
-    flags: &Flags,
-    args: &[Vec<u8>],
-    out: &mut dyn Write,
-) -> Outcome {
+pub(super) async fn watch(place: &Place, invocation: &Invocation, out: &mut dyn Write) -> Outcome {
+    let Invocation { flags, args, .. } = invocation;
     let path = place.argument(args)?;
     let values = flags.bool("values");
     let (key, range_end) = range(place, &path).await?;

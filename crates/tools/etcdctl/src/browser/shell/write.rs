@@ -13,8 +13,8 @@ use api::{
 use bytes::Bytes;
 use client::kv::{created_at, delete_op, put_op, txn, written_at};
 use go_flags::{
+    Invocation,
     exit::{Failure, Outcome},
-    flag::Flags,
 };
 use inspect::key_view::{
     children::{SEPARATOR, prefix_of},
@@ -22,7 +22,10 @@ use inspect::key_view::{
     keyspace::{Content, Keyspace, Pages, Read, count, get as get_key, range_of},
 };
 
-use super::{path::last_part, place::Place, verbs::Step};
+use super::{
+    place::{Place, last_part},
+    verbs::Step,
+};
 use crate::{
     browser::tree::{ls::keys_text, nothing_at},
     commands::put,
@@ -35,12 +38,8 @@ const BATCH: usize = 64;
 /// The maximum size of one transaction, well below etcd's request limit.
 const BATCH_BYTES: usize = 1 << 20;
 
-pub(super) async fn put(
-    place: &Place,
-    flags: &Flags,
-    args: &[Vec<u8>],
-    out: &mut dyn Write,
-) -> Outcome {
+pub(super) async fn put(place: &Place, invocation: &Invocation, out: &mut dyn Write) -> Outcome {
+    let Invocation { flags, args, .. } = invocation;
     place.writable()?;
     let wanted = if flags.bool("ignore-value") { 1 } else { 2 };
     if args.len() != wanted {
@@ -59,17 +58,16 @@ pub(super) struct Deletion {
     /// The revision at which the keys were counted. A range with newer keys is not deleted. 0 with
     /// `--force`.
     revision: i64,
-    /// The confirmation prompt.
     pub(super) question: String,
 }
 
 /// Deletes keys at once with `--force`, and otherwise returns the deletion for confirmation.
 pub(super) async fn rm(
     place: &Place,
-    flags: &Flags,
-    args: &[Vec<u8>],
+    invocation: &Invocation,
     out: &mut dyn Write,
 ) -> Result<Step, Failure> {
+    let Invocation { flags, args, .. } = invocation;
     place.writable()?;
     if args.is_empty() {
         return Err(Failure::bad_args("rm expects at least one key"));
@@ -148,7 +146,6 @@ async fn count_at(keys: &Keyspace, prefix: &[u8]) -> Result<(i64, i64), Failure>
     Ok((response.count, response.header.unwrap_or_default().revision))
 }
 
-/// Returns the number of keys that an operation deleted.
 fn deleted_by(response: &ResponseOp) -> i64 {
     match &response.response {
         Some(Response::ResponseDeleteRange(response)) => response.deleted,
@@ -157,21 +154,14 @@ fn deleted_by(response: &ResponseOp) -> i64 {
 }
 
 /// A key to copy or move, and its destination.
-struct Transfer {
-    kv: KeyValue,
-    to: Vec<u8>,
-}
+type Transfer = (KeyValue, Vec<u8>);
 
-/// Copies keys or, with `remove`, moves them.
-pub(super) async fn copy(
-    place: &Place,
-    flags: &Flags,
-    args: &[Vec<u8>],
-    remove: bool,
-    out: &mut dyn Write,
-) -> Outcome {
+/// Runs `cp` or `mv`.
+pub(super) async fn copy(place: &Place, invocation: &Invocation, out: &mut dyn Write) -> Outcome {
+    let Invocation { flags, args, .. } = invocation;
+    let remove = invocation.command().name() == "mv";
     place.writable()?;
-    let [from, to] = args else {
+    let [from, to] = args.as_slice() else {
         return Err(Failure::bad_args("expected two paths: a source and a destination"));
     };
     let (from, to) = (place.resolve(from), place.resolve(to));
@@ -205,7 +195,7 @@ pub(super) async fn copy(
         if to == from {
             return Err(Failure::bad_args("the source and the destination are the same"));
         }
-        copier.batch(vec![Transfer { kv, to }]).await?;
+        copier.batch(vec![(kv, to)]).await?;
         1
     };
     let verb = if remove { "moved" } else { "copied" };
@@ -256,7 +246,7 @@ impl Copier<'_> {
                     bytes = 0;
                 }
                 bytes += size;
-                batch.push(Transfer { kv, to });
+                batch.push((kv, to));
             }
             if end {
                 break;
@@ -277,7 +267,7 @@ impl Copier<'_> {
     async fn batch(&self, batch: Vec<Transfer>) -> Outcome {
         let mut compare = Vec::new();
         let mut ops = Vec::new();
-        for Transfer { kv, to } in &batch {
+        for (kv, to) in &batch {
             compare.push(written_at(kv.key.clone(), kv.mod_revision));
             if !self.force {
                 compare.push(created_at(to.clone(), 0));
@@ -293,7 +283,7 @@ impl Copier<'_> {
             return Ok(());
         }
         if !self.force {
-            for Transfer { to, .. } in &batch {
+            for (_, to) in &batch {
                 if get_key(&self.place.view.keys, to, 0).await?.is_some() {
                     let text = format!("{} already exists; use -f to overwrite it", text::key(to));
                     return Err(Failure::error(text));

@@ -21,7 +21,6 @@ pub(crate) struct View {
     pub(crate) style: OutputStyle,
 }
 
-/// The style of the output.
 #[derive(Clone, Copy)]
 pub(crate) struct OutputStyle {
     pub(crate) screen: Screen,

@@ -77,9 +77,7 @@ fn names(store: &Store, prefix: &str) -> Vec<String> {
         let mut children = Children::new(store, prefix.as_bytes(), 0);
         let mut names = Vec::new();
         while let Some(child) = children.next().await.unwrap() {
-            let name = match child {
-                Child::Prefix(name) | Child::Key { name, .. } => name,
-            };
+            let (Child::Prefix(name) | Child::Key { name, .. }) = child;
             names.push(String::from_utf8(name).unwrap());
         }
         names

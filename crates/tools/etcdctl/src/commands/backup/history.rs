@@ -37,7 +37,13 @@ use super::{
     source::Source,
 };
 use crate::{
-    browser::{history::diff::difference, tree::OutputStyle},
+    browser::{
+        history::{
+            diff::difference,
+            log::{BRIEF, LIMIT, describe},
+        },
+        tree::OutputStyle,
+    },
     session::Session,
 };
 
@@ -53,9 +59,7 @@ pub(super) static COMMAND: Command = Command::new(
 .example("  etcdctl backup history /shop/prices --since 2h --from s3://backups/prod")
 .flags(&[
     Flag::new("since", Kind::Text, "show only changes after this time, such as 2h for 2 hours ago"),
-    Flag::new("limit", Kind::Uint, "show only this many of the latest versions (0 means all)")
-        .short('n'),
-    Flag::new("brief", Kind::Bool, "show one line for each version").short('b'),
+    LIMIT, BRIEF,
     FROM,
     KEY_FILE,
     TIMELINE,
@@ -89,7 +93,6 @@ impl Version {
         Some(Version { index, revision, time_ms, is_time_exact, is_from_full_backup: false, kv })
     }
 
-    /// Names what happened to the key.
     fn event(&self, previous: Option<&KeyValue>) -> &'static str {
         let is_terminating = |kv: &KeyValue| Object::of(kv).is_terminating();
         match &self.kv {
@@ -128,13 +131,9 @@ impl Versions {
 
     /// Fails if an unread part may have one of the latest `limit` versions, or any version if it is 0.
     fn check(&self, limit: usize) -> Outcome {
-        let mut message = String::new();
-        for (before, why) in &self.unread {
-            if limit == 0 || self.list.len() - *before < limit {
-                message.push_str("\n  ");
-                message.push_str(why);
-            }
-        }
+        let matters = |(before, _): &&(usize, _)| limit == 0 || self.list.len() - before < limit;
+        let message: String =
+            self.unread.iter().filter(matters).map(|(_, why)| format!("\n  {why}")).collect();
         if message.is_empty() {
             return Ok(());
         }
@@ -315,10 +314,7 @@ fn print(
 ) -> Outcome {
     write!(out, "{}  revision {}  {event}", Moment(version.time_ms), version.revision)?;
     if let Some(kv) = &version.kv {
-        write!(out, ", version {}, {}", kv.version, go_text::size::bytes(kv.value.len() as u64))?;
-        if kv.lease != 0 {
-            write!(out, ", lease {:016x}", kv.lease)?;
-        }
+        describe(kv, out)?;
     }
     match (version.is_from_full_backup, version.is_time_exact) {
         (true, _) => writeln!(out, " (in the full backup of that time)")?,

@@ -72,10 +72,6 @@ fn error_text(error: &Error) -> String {
     if message.starts_with("oxetcd: ") { message } else { error.to_string() }
 }
 
-fn failure(error: &Error) -> Failure {
-    Failure::error(error_text(error))
-}
-
 /// Returns the verdict, and the problems in one line.
 fn health(status: &BackupStatusResponse) -> (&'static str, String) {
     match status.healthy {
@@ -167,14 +163,13 @@ pub(super) fn now(invocation: &Invocation) -> Outcome {
     let call = || leader.with_timeout(session.timeout());
     let accept = session.flags.bool("accept-timeline");
     let allow_unencrypted = session.flags.bool("allow-unencrypted");
+    let failure = |error| Failure::error(error_text(&error));
     let request_backup = |accept_timeline| {
         let request = MakeBaseRequest { accept_timeline, allow_unencrypted };
-        let response = session.run(call().backup_make_base(request));
-        response.map_err(|error| failure(&error))
+        session.run(call().backup_make_base(request)).map_err(failure)
     };
     let poll = || {
-        let status = session.run(call().backup_status(BackupStatusRequest {}));
-        let status = status.map_err(|error| failure(&error))?;
+        let status = session.run(call().backup_status(BackupStatusRequest {})).map_err(failure)?;
         match refusal(&status).filter(|_| !allow_unencrypted) {
             Some(refusal) => Err(refusal),
             None => Ok(status),

@@ -41,7 +41,6 @@ impl Object {
         self.text("/metadata/name").is_some()
     }
 
-    /// Returns whether the object is marked for deletion.
     pub(super) fn is_terminating(&self) -> bool {
         self.text("/metadata/deletionTimestamp").is_some()
     }
@@ -65,14 +64,12 @@ impl Object {
         self.fields.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the node ports of a Service.
     pub(super) fn node_ports(&self) -> Vec<i64> {
         let ports = self.list("/spec/ports").iter().map(|port| &port["nodePort"]);
         let ports = ports.chain(self.fields.pointer("/spec/healthCheckNodePort"));
         ports.filter_map(Value::as_i64).filter(|port| *port != 0).collect()
     }
 
-    /// Returns the cluster IPs of a Service.
     pub(super) fn cluster_ips(&self) -> Vec<&str> {
         let ips = self.list("/spec/clusterIPs").iter().filter_map(Value::as_str);
         ips.chain(self.text("/spec/clusterIP")).filter(|ip| !["", "None"].contains(ip)).collect()

@@ -43,7 +43,6 @@ impl Pattern<'_> {
         }
     }
 
-    /// Returns whether the pattern selects a key.
     pub(super) fn matches(&self, key: &[u8]) -> bool {
         match (self.is_glob, self.is_prefix) {
             (false, false) => key == self.text,

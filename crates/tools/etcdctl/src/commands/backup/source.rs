@@ -57,7 +57,6 @@ impl<'a> Source<'a> {
         Source { read: Box::new(read) }
     }
 
-    /// Returns one key, if it exists.
     pub(super) fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Failure> {
         Ok((self.read)(&get(Bytes::copy_from_slice(key.as_ref())))?.0.pop())
     }

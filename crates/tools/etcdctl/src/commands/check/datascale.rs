@@ -1,17 +1,20 @@
-//! `check datascale`: measures how much memory a member needs for a data set.
+//! `check datascale`: measures how much memory a member needs for a data set, as its `/metrics` page
+//! reports it.
 
+use client::endpoint::{Address, Endpoint as Parsed, Security};
 use go_flags::{
     Command, Invocation,
     exit::{Failure, Outcome},
     flag::{Flag, Kind},
 };
+use http::{Request, header::HOST};
 
 use super::{
-    COMPACT, DEFRAG, clients, compact, defragment, delete_keys, load, load_index,
-    memory::{Endpoint, resident_memory},
+    COMPACT, DEFRAG, LOAD, clients, compact, defragment, delete_keys, load, load_index,
     report_errors, require_empty_prefix,
 };
 use crate::{
+    global::Spec,
     process::Interrupt,
     session::{Session, print_line},
 };
@@ -26,12 +29,7 @@ pub(super) static COMMAND: Command = Command::new(
      how much\nthe memory usage of the first endpoint grew.",
 )
 .flags(&[
-    Flag::new(
-        "load",
-        Kind::Text,
-        "size of the workload: s (small), m (medium), l (large) or xl (xLarge)",
-    )
-    .default("s"),
+    LOAD,
     Flag::new("prefix", Kind::Text, "prefix of the keys that the test writes")
         .default("/etcdctl-check-datascale/"),
     COMPACT,
@@ -99,4 +97,64 @@ async fn memory(endpoint: &Endpoint, when: &str) -> Result<f64, Failure> {
             Err(Failure::silent(1))
         }
     }
+}
+
+const SERIES: &str = "process_resident_memory_bytes";
+/// A size limit that no member's metrics page reaches.
+const MAX_PAGE: usize = 64 << 20;
+
+/// The HTTP endpoint of a member's metrics page.
+struct Endpoint {
+    host_port: String,
+    scheme: tls::Scheme,
+    connector: tls::Connector,
+}
+
+impl Endpoint {
+    /// Uses the first endpoint of `spec`.
+    fn new(spec: &Spec) -> Result<Endpoint, Failure> {
+        let parsed = Parsed::parse(spec.endpoints.first().map_or("", String::as_str));
+        let Address::Tcp(host_port) = parsed.address else {
+            return Err(Failure::bad_args("the first endpoint does not serve /metrics"));
+        };
+        let (scheme, connector) = match parsed.security {
+            Security::Required => (tls::Scheme::Tls, spec.secure.http_connector()?),
+            _ => (tls::Scheme::Plain, tls::Connector::plain(&tls::ClientOptions::default())),
+        };
+        Ok(Endpoint { host_port, scheme, connector })
+    }
+}
+
+/// Returns the member's resident memory in bytes.
+async fn resident_memory(endpoint: &Endpoint) -> Result<f64, String> {
+    let page = fetch(endpoint).await.map_err(|why| match why.source() {
+        // hyper reports only "connection error", and keeps the system error as the source.
+        Some(cause) if !why.to_string().contains(&cause.to_string()) => {
+            format!("fetch error: {why}: {cause}")
+        }
+        _ => format!("fetch error: {why}"),
+    })?;
+    let line = page.lines().find_map(|line| line.strip_prefix(SERIES));
+    let value = line.map(str::trim).ok_or_else(|| format!("could not find: {SERIES}"))?;
+    let bytes: f64 = value.parse().map_err(|error| format!("parse error: {error}"))?;
+    if bytes > 0.0 { Ok(bytes) } else { Err(format!("could not find: {SERIES}")) }
+}
+
+async fn fetch(endpoint: &Endpoint) -> Result<String, Box<dyn std::error::Error + Send + Sync>> {
+    let (host, port) = endpoint
+        .host_port
+        .rsplit_once(':')
+        .ok_or("the endpoint has no valid port; expected HOST:PORT")?;
+    let port = port.parse().map_err(|_| "the endpoint has no valid port; expected HOST:PORT")?;
+    let proxy = tls::Proxy::from_environment();
+    let stream =
+        endpoint.connector.connect_via(proxy.as_ref(), endpoint.scheme, host, port).await?;
+    let mut connection = http_stack::base::Connection::over(Box::new(stream)).await?;
+    let request = Request::get("/metrics").header(HOST, &endpoint.host_port);
+    let response = connection.send(request.body(http_stack::base::empty())?).await?;
+    if response.status() != 200 {
+        return Err(format!("HTTP status {}", response.status().as_u16()).into());
+    }
+    let page = connection.collect(response.into_body(), MAX_PAGE).await?;
+    Ok(String::from_utf8_lossy(&page).into_owned())
 }

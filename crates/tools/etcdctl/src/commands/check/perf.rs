@@ -9,8 +9,8 @@ use go_flags::{
 };
 
 use super::{
-    COMPACT, DEFRAG, clients, compact, defragment, delete_keys, load, load_index, report_errors,
-    require_empty_prefix,
+    COMPACT, DEFRAG, LOAD, clients, compact, defragment, delete_keys, load, load_index,
+    report_errors, require_empty_prefix,
 };
 use crate::{
     process::Interrupt,
@@ -26,13 +26,7 @@ pub(super) static COMMAND: Command =
              deviation of the latency is at most 100 ms.",
         )
         .flags(&[
-            Flag::new(
-                "load",
-                Kind::Text,
-                "size of the workload: s (small), m (medium), l (large) or xl (xLarge)",
-            )
-            .default("s")
-            .hints(&["small", "medium", "large", "xLarge"]),
+            LOAD.hints(&["small", "medium", "large", "xLarge"]),
             Flag::new("prefix", Kind::Text, "prefix of the keys that the test writes")
                 .default("/etcdctl-check-perf/"),
             COMPACT,

@@ -10,7 +10,7 @@ use crate::v2::{
     members::{self, Member},
     print_line,
     settings::{cluster_as_given, transport},
-    transport::{HttpRequest, Timeouts, Transport},
+    transport::{HttpRequest, Transport},
     url,
 };
 
@@ -92,7 +92,7 @@ fn health(transport: &Transport, client_url: &str) -> Result<bool, String> {
         authorization: String::new(),
         body: None,
     };
-    let response = transport.exchange(&request, Timeouts::default(), &mut false);
+    let response = transport.exchange(&request, None, None, &mut false);
     let response =
         response.map_err(|error| format!("Get {}: {error}", go_text::quote::quote(&target)))?;
     let body: Value = response.json().map_err(|error| error.to_string())?;

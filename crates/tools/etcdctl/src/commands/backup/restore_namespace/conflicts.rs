@@ -22,7 +22,6 @@ use super::{
 
 type Warnings = Result<Vec<String>, Failure>;
 
-/// Runs all checks.
 pub(super) fn check(
     items: &mut [Item],
     layout: &Layout,

@@ -39,7 +39,6 @@ impl Layout {
         format!("{}{path}", self.root)
     }
 
-    /// Returns the key of the Namespace object.
     pub(super) fn namespace_key(&self) -> String {
         self.key(&format!("namespaces/{}", self.namespace))
     }

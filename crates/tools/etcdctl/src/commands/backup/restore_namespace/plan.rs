@@ -22,7 +22,6 @@ const DEPTH_MAX: usize = 32;
 /// The reason for skipping an object that is marked for deletion.
 pub(super) const TERMINATING: &str = "was already being deleted";
 
-/// What happens to an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Restore,
@@ -190,7 +189,6 @@ impl Plan {
         Ok(())
     }
 
-    /// Resolves the owner references of each item.
     fn owners(&self, now: &Source<'_>, names: &Names) -> Result<Vec<Vec<Owner>>, Failure> {
         let (mut by_uid, mut unreadable) = (HashMap::new(), HashMap::<_, Vec<_>>::new());
         for (at, item) in self.items.iter().enumerate() {
