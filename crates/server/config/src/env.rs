@@ -7,27 +7,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use go_text::quote::quote;
+use logging::{Notice, Severity, redact};
 
-use crate::argv::Argv;
-use crate::flags::{self, Status};
-use crate::meant;
-use crate::settings::Config;
-use crate::similar;
-use logging::redact;
-use logging::{Notice, Severity};
+use crate::{
+    argv::Argv,
+    flags::{self, Status},
+    meant,
+    parse::Failure,
+    settings::Config,
+    similar,
+};
 
 const PREFIX: &str = "ETCD_";
 const VERSION: &str = "ETCD_VERSION";
 const SHADOWED: &str = "conflicting environment variable is shadowed by corresponding \
                         command-line flag (either unset environment variable or disable flag))";
 
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum EnvError {
-    /// A variable has an invalid value.
-    Invalid(String),
-    /// A flag and its variable are both set. The last notice reports it.
-    Shadowed,
-}
+/// A variable conflicts with its flag, which a notice has already reported.
+const CONFLICT: Failure = Failure::Exit(1, String::new());
 
 pub(crate) struct Env(pub(crate) Vec<(String, String)>);
 
@@ -39,7 +36,6 @@ impl Env {
     }
 }
 
-/// Returns the name of a flag's variable.
 pub(crate) fn variable(flag: &str) -> String {
     format!("{PREFIX}{}", flag.replace('-', "_").to_uppercase())
 }
@@ -51,7 +47,7 @@ pub(crate) fn apply(
     argv: &Argv,
     config: &mut Config,
     notices: &mut Vec<Notice>,
-) -> Result<BTreeSet<&'static str>, EnvError> {
+) -> Result<BTreeSet<&'static str>, Failure> {
     let version = env.get(VERSION);
     if !version.is_empty() {
         let notice = Notice::new(Severity::Warn, "cannot set special environment variable").early();
@@ -88,7 +84,7 @@ pub(crate) fn apply(
         used.insert(key);
     }
     report_rest(env, argv, &used, notices)?;
-    invalid.map_or(Ok(given), |error| Err(EnvError::Invalid(error)))
+    invalid.map_or(Ok(given), |error| Err(Failure::Invalid(error)))
 }
 
 /// Reports unknown variables, and fails for a variable that conflicts with a flag.
@@ -97,7 +93,7 @@ fn report_rest(
     argv: &Argv,
     used: &BTreeSet<String>,
     notices: &mut Vec<Notice>,
-) -> Result<(), EnvError> {
+) -> Result<(), Failure> {
     // The variable of an older name also conflicts with the current flag.
     let on_command_line: BTreeMap<String, &str> = flags::all()
         .filter_map(|flag| {
@@ -117,7 +113,7 @@ fn report_rest(
                 _ => format!("unset {key} to use --{flag}, or remove --{flag} to use {key}"),
             };
             notices.push(notice.text("solution", solution));
-            return Err(EnvError::Shadowed);
+            return Err(CONFLICT);
         }
         if let Some(name) = key.strip_prefix(PREFIX) {
             let notice = Notice::new(Severity::Warn, "unrecognized environment variable").early();
@@ -139,7 +135,7 @@ mod tests {
     fn run(
         given: &[&'static str],
         env: &[(&str, &str)],
-    ) -> (Config, Vec<String>, Result<BTreeSet<&'static str>, EnvError>) {
+    ) -> (Config, Vec<String>, Result<BTreeSet<&'static str>, Failure>) {
         let argv = Argv { given: given.iter().copied().collect(), ..Argv::default() };
         let env = Env(env.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect());
         let (mut config, mut notices) = (Config::default(), Vec::new());
@@ -188,7 +184,7 @@ mod tests {
     fn a_shadowed_variable_is_fatal_even_when_empty() {
         for value in ["b", ""] {
             let (_, notices, result) = run(&["name"], &[("ETCD_NAME", value), ("ETCD_X", "1")]);
-            assert_eq!(result, Err(EnvError::Shadowed));
+            assert_eq!(result, Err(CONFLICT));
             assert_eq!(notices.len(), 1);
             assert!(
                 notices[0].starts_with("fatal conflicting environment variable is shadowed by")
@@ -204,7 +200,7 @@ mod tests {
         let (config, notices, result) = run(&[], &env);
         let error =
             "invalid value \"maybe\" for ETCD_PRE_VOTE: parse error (expected true or false)";
-        assert_eq!(result, Err(EnvError::Invalid(error.to_string())));
+        assert_eq!(result, Err(Failure::Invalid(error.to_string())));
         assert_eq!((config.name.as_str(), notices.len()), ("n", 1));
     }
 
@@ -237,6 +233,6 @@ mod tests {
         let (config, _, result) = run(&[], &env);
         assert!(result.expect("accepted").contains("corrupt-check-time"));
         assert_eq!(config.corrupt_check_time.to_string(), "1h0m0s");
-        assert_eq!(run(&["corrupt-check-time"], &env).2, Err(EnvError::Shadowed));
+        assert_eq!(run(&["corrupt-check-time"], &env).2, Err(CONFLICT));
     }
 }

@@ -18,30 +18,27 @@ mod unknown;
 
 use std::collections::BTreeSet;
 
-use crate::flags::Kind;
-use crate::meant;
-use crate::settings::Config;
-use crate::urls::{UrlList, parse_urls};
-use decode::{Decoder, Text};
-pub(crate) use fields::FIELDS;
 use logging::Notice;
+
+use crate::{
+    flags::Kind,
+    meant,
+    parse::Failure,
+    settings::Config,
+    urls::{UrlList, parse_urls},
+};
+use decode::{Decoder, Text};
 use node::{Entry, Node, Value};
 
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum FileError {
-    /// An error that is logged as "failed to verify flags".
-    Invalid(String),
-    /// An exit status, and a message that etcd prints to stderr instead of logging it.
-    Exit(i32, String),
-}
+pub(crate) use fields::FIELDS;
 
 /// Loads a file into the configuration, and returns its top-level keys.
 pub(crate) fn read(
     file: &[u8],
     config: &mut Config,
     notices: &mut Vec<Notice>,
-) -> Result<BTreeSet<String>, FileError> {
-    let yaml = |e: String| FileError::Invalid(format!("error converting YAML to JSON: yaml: {e}"));
+) -> Result<BTreeSet<String>, Failure> {
+    let yaml = |e: String| Failure::Invalid(format!("error converting YAML to JSON: yaml: {e}"));
     let text = text::decode(file).map_err(yaml)?;
     let root = Node::parse(&text, notices).map_err(yaml)?;
     let mut decoder = Decoder::new(config, notices);
@@ -59,7 +56,7 @@ pub(crate) fn read(
     let Decoder { error, urls, gates, .. } = decoder;
     if let Some(error) = error {
         let text = format!("error unmarshaling JSON: while decoding JSON: json: {error}");
-        return Err(FileError::Invalid(text));
+        return Err(Failure::Invalid(text));
     }
     // etcd rejects this section if it is empty. oxetcd allows that, unless the section's keys
     // appear at the top level, because the member would then run without its certificates.
@@ -70,13 +67,13 @@ pub(crate) fn read(
         && let Some(entry) = root.entries().iter().find(misplaced)
     {
         let (key, line) = (&entry.key, entry.line);
-        return Err(FileError::Invalid(format!(
+        return Err(Failure::Invalid(format!(
             "invalid peer-transport-security (the section is empty; indent {key} on line {line} \
              and the section's other keys)"
         )));
     }
     if let Some(gates) = gates.filter(|text| !text.is_empty()) {
-        config.feature_gates.set(&gates).map_err(FileError::Invalid)?;
+        config.feature_gates.set(&gates).map_err(Failure::Invalid)?;
     }
     set_urls(urls, config, notices)?;
     finish(config);
@@ -98,7 +95,7 @@ fn set_urls(
     urls: Vec<Text<UrlList>>,
     config: &mut Config,
     notices: &mut Vec<Notice>,
-) -> Result<(), FileError> {
+) -> Result<(), Failure> {
     let given =
         |key: &'static str| urls.iter().filter(move |url| url.key == key && !url.text.is_empty());
     for (key, name_in_error) in URL_KEYS {
@@ -112,14 +109,14 @@ fn set_urls(
                 let place = format!("line {}, {key}", url.line);
                 let text =
                     format!("unexpected error setting up {name_in_error}: {error} ({place})\n");
-                FileError::Exit(1, text)
+                Failure::Exit(1, text)
             })?;
         }
     }
     for url in given("cors") {
         *(url.field)(config) = UrlList::default();
         take_urls(url, "*", config, notices).map_err(|error| {
-            FileError::Invalid(format!("invalid value of cors in line {}: {error}", url.line))
+            Failure::Invalid(format!("invalid value of cors in line {}: {error}", url.line))
         })?;
     }
     Ok(())

@@ -98,7 +98,7 @@ pub struct FeatureGates {
 impl FeatureGates {
     /// Sets gates from `Name=bool,...`. After an error, nothing has changed.
     pub fn set(&mut self, text: &str) -> Result<(), String> {
-        let mut asked: BTreeMap<&str, bool> = BTreeMap::new();
+        let mut requested: BTreeMap<&str, bool> = BTreeMap::new();
         for item in text.split(',').filter(|item| !item.is_empty()) {
             let Some((name, value)) = item.split_once('=') else {
                 return Err(format!("missing bool value for {}", item.trim()));
@@ -106,15 +106,15 @@ impl FeatureGates {
             let (name, value) = (name.trim(), value.trim());
             let on = parse_bool(value)
                 .map_err(|why| format!("invalid value of {name}={value}, err: {why}"))?;
-            asked.insert(name, on);
+            requested.insert(name, on);
         }
-        self.set_all(&asked)
+        self.set_all(&requested)
     }
 
-    fn set_all(&mut self, asked: &BTreeMap<&str, bool>) -> Result<(), String> {
+    fn set_all(&mut self, requested: &BTreeMap<&str, bool>) -> Result<(), String> {
         let mut set = self.set.clone();
         let mut bulk = Vec::new();
-        for (name, on) in asked {
+        for (name, on) in requested {
             let Some(gate) = GATES.iter().find(|gate| gate.name == *name) else {
                 return Err(format!("unrecognized feature gate: {name}"));
             };

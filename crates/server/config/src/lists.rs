@@ -12,7 +12,6 @@ use logging::{Notice, Severity};
 use crate::meant::{bare, is_separator, split};
 use crate::settings::{AuditConfig, Config};
 
-/// The syntax of the entries of a list.
 struct Syntax<T> {
     /// Returns whether a text looks like an entry, which decides whether a space separates two of them.
     is_entry: fn(&str) -> bool,

@@ -4,23 +4,20 @@
 //! [`parse`] writes nothing, and returns its log lines as notices. [`start`] wraps it for a real
 //! process.
 
-use std::collections::BTreeSet;
-use std::ffi::OsString;
-use std::time::Instant;
+use std::{collections::BTreeSet, ffi::OsString, time::Instant};
 
-use go_text::duration::GoDuration;
-use go_text::error;
-use go_text::quote::quote;
-
-use crate::argv::{self, Argv, ArgvError};
-use crate::env::{self, Env, EnvError};
-use crate::file::{self, FileError};
-use crate::flags::{self, Kind, Status};
-use crate::help;
-use crate::meant;
-use crate::settings::{Config, LogConfig};
-use crate::validate::{self, ADVERTISE_MISSING, LogError};
+use go_text::{duration::GoDuration, error, quote::quote};
 use logging::{Logger, Notice, PATIENCE, Severity};
+
+use crate::{
+    argv::{self, Argv, ArgvError},
+    env::{self, Env},
+    file,
+    flags::{self, Kind, Status},
+    help, meant,
+    settings::{Config, LogConfig},
+    validate::{self, ADVERTISE_MISSING},
+};
 
 mod secrets;
 
@@ -66,9 +63,10 @@ impl Exit {
 }
 
 /// A failure after the command line has been parsed.
-enum Failure {
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
     /// An error that is logged as "failed to verify flags".
-    Verify(String),
+    Invalid(String),
     /// An exit status, with an optional message for stderr.
     Exit(i32, String),
 }
@@ -102,7 +100,7 @@ pub fn parse(
         return Err(Exit::bare(0, help::version(), String::new()));
     }
     let notices = argv.notices.clone();
-    let mut run = Run { config, notices, log: None, log_ready: false };
+    let mut run = Run { config, notices, ..Run::default() };
     let result = run.fill(&argv, &env);
     run.announce(&args);
     match result {
@@ -135,10 +133,9 @@ pub fn start(args: Vec<OsString>) -> Result<(Config, Logger), i32> {
 /// Returns the exit that etcd makes if a log output cannot be opened.
 fn log_open_failure(args: &[OsString], error: String) -> Exit {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
-    let mut run =
-        Run { config: Config::default(), notices: Vec::new(), log: None, log_ready: false };
+    let mut run = Run::default();
     run.announce(&args);
-    run.exit(Failure::Verify(error))
+    run.exit(Failure::Invalid(error))
 }
 
 fn utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Exit> {
@@ -153,6 +150,7 @@ fn utf8(args: impl IntoIterator<Item = OsString>) -> Result<Vec<String>, Exit> {
 }
 
 /// The state while the configuration is being built.
+#[derive(Default)]
 struct Run {
     config: Config,
     notices: Vec<Notice>,
@@ -165,7 +163,7 @@ struct Run {
 impl Run {
     fn fill(&mut self, argv: &Argv, env: &Env) -> Result<(), Failure> {
         if let Some(word) = argv.words.first() {
-            return Err(Failure::Verify(format!("{} is not a valid flag", quote(word))));
+            return Err(Failure::Invalid(format!("{} is not a valid flag", quote(word))));
         }
         let path = match self.config.config_file.as_str() {
             "" => self.file_of_env(env),
@@ -187,11 +185,7 @@ impl Run {
     }
 
     fn fill_from_flags(&mut self, argv: &Argv, env: &Env) -> Result<(), Failure> {
-        let from_env =
-            env::apply(env, argv, &mut self.config, &mut self.notices).map_err(|e| match e {
-                EnvError::Invalid(text) => Failure::Verify(text),
-                EnvError::Shadowed => Failure::Exit(1, String::new()),
-            })?;
+        let from_env = env::apply(env, argv, &mut self.config, &mut self.notices)?;
         let given: BTreeSet<&str> = argv.given.union(&from_env).copied().collect();
         self.raise_raft_timeouts();
         let config = &mut self.config;
@@ -208,7 +202,7 @@ impl Run {
         if config.discovery_fallback == "proxy" {
             let text = "v2 proxy is deprecated, and --discovery-fallback can't be configured as \
                         \"proxy\"";
-            return Err(Failure::Verify(text.to_string()));
+            return Err(Failure::Invalid(text.to_string()));
         }
         let checked = self.check();
         self.warn_of(&given);
@@ -218,15 +212,9 @@ impl Run {
     fn fill_from_file(&mut self, path: String) -> Result<(), Failure> {
         self.config = Config::default();
         let bytes = std::fs::read(&path)
-            .map_err(|error| Failure::Verify(format!("open {path}: {}", error::system(&error))))?;
-        secrets::check_file(&bytes).map_err(Failure::Verify)?;
-        let keys =
-            file::read(&bytes, &mut self.config, &mut self.notices).map_err(
-                |error| match error {
-                    FileError::Invalid(text) => Failure::Verify(text),
-                    FileError::Exit(code, text) => Failure::Exit(code, text),
-                },
-            )?;
+            .map_err(|error| Failure::Invalid(format!("open {path}: {}", error::system(&error))))?;
+        secrets::check_file(&bytes).map_err(Failure::Invalid)?;
+        let keys = file::read(&bytes, &mut self.config, &mut self.notices)?;
         let checked = self.check();
         if checked.is_err() {
             // After an error, etcd discards the file's settings, including its logger.
@@ -244,13 +232,10 @@ impl Run {
         if self.config.log.outputs.is_empty() {
             self.config.log.outputs = LogConfig::default().outputs;
         }
-        validate::check_log(&self.config.log).map_err(|error| match error {
-            LogError::Invalid(text) => Failure::Verify(text),
-            LogError::Level(text) => Failure::Exit(2, format!("panic: {text}\n")),
-        })?;
+        validate::check_log(&self.config.log)?;
         self.log = Some(self.config.log.clone());
         self.log_ready = true;
-        validate::check(&self.config, &mut self.notices).map_err(Failure::Verify)?;
+        validate::check(&self.config, &mut self.notices).map_err(Failure::Invalid)?;
         if self.config.warning_unary_request_duration.is_zero() {
             self.config.warning_unary_request_duration = GoDuration::from_millis(300);
         }
@@ -348,7 +333,7 @@ impl Run {
                 self.notices.pop();
                 (code, stderr)
             }
-            Failure::Verify(error) => {
+            Failure::Invalid(error) => {
                 self.fail("failed to verify flags", &error);
                 if error == ADVERTISE_MISSING {
                     self.fail("advertise client URLs are not set", &error);

@@ -1,14 +1,18 @@
 //! Validates a whole configuration, in etcd's order and with etcd's error texts.
 
-use std::net::IpAddr;
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
-use go_text::duration::GoDuration;
-use go_text::quote::{quote, quote_list};
-
-use crate::Url;
-use crate::settings::{Config, DEFAULT_NAME, LogConfig};
+use go_text::{
+    duration::GoDuration,
+    quote::{quote, quote_list},
+};
 use logging::{JOURNAL, Notice, Severity};
+
+use crate::{
+    Url,
+    parse::Failure,
+    settings::{Config, DEFAULT_NAME, LogConfig},
+};
 
 /// etcd logs this error twice.
 pub(crate) const ADVERTISE_MISSING: &str =
@@ -98,16 +102,9 @@ pub fn check_autopilot_time(name: &str, time: Duration) -> Result<(), String> {
     Ok(())
 }
 
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum LogError {
-    Invalid(String),
-    /// An invalid level, which makes etcd panic.
-    Level(String),
-}
-
 /// Checks the log settings without opening the outputs.
-pub(crate) fn check_log(log: &LogConfig) -> Result<(), LogError> {
-    let invalid = |text: String| Err(LogError::Invalid(text));
+pub(crate) fn check_log(log: &LogConfig) -> Result<(), Failure> {
+    let invalid = |text: String| Err(Failure::Invalid(text));
     match log.logger.as_str() {
         "zap" => {}
         "capnslog" => return invalid("--logger=capnslog is removed in v3.5".to_string()),
@@ -125,7 +122,7 @@ pub(crate) fn check_log(log: &LogConfig) -> Result<(), LogError> {
                         defined";
             return invalid(text.to_string());
         }
-        logging::check_rotation(&log.rotation_json).map_err(LogError::Invalid)?;
+        logging::check_rotation(&log.rotation_json).map_err(Failure::Invalid)?;
     }
     if several && log.outputs.iter().any(|output| output == JOURNAL) {
         let outputs = quote_list(&log.outputs);
@@ -135,7 +132,9 @@ pub(crate) fn check_log(log: &LogConfig) -> Result<(), LogError> {
         ));
     }
     if Severity::parse(&log.level).is_none() {
-        return Err(LogError::Level(format!("unrecognized level: {}", quote(&log.level))));
+        // etcd panics on an invalid level.
+        let text = format!("panic: unrecognized level: {}\n", quote(&log.level));
+        return Err(Failure::Exit(2, text));
     }
     if !["", "json", "console"].contains(&log.format.as_str()) {
         let format = &log.format;

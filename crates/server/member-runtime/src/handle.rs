@@ -2,7 +2,7 @@
 //!
 //! A port is a narrow interface to one part of the member: [`MemberStatus`], [`Admission`],
 //! [`Proposer`], [`Reader`], [`Authenticator`], [`Observers`] or [`StoreHandle`]. No port holds the
-//! handle, so ports can be tested without a running member.
+//! handle.
 
 use std::{
     ops::Deref,
@@ -67,7 +67,6 @@ pub struct HandleParts {
     pub auth: Arc<Authenticator>,
     /// The changes that wait for the watch thread.
     pub(crate) watch_backlog: Backlog,
-    /// The latest statistics of the watch hub.
     pub(crate) watch_stats: Arc<Mutex<Option<watch::hub::Stats>>>,
     /// The HTTP client for requests to other members.
     pub peers: Arc<PeerClient>,

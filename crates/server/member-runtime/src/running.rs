@@ -52,7 +52,6 @@ use crate::{
     },
 };
 
-/// The settings of a running member.
 pub struct Options {
     pub config: Config,
     pub limits: Limits,
@@ -209,7 +208,6 @@ impl Threads {
     }
 }
 
-/// Starts a thread of the member.
 fn spawn(
     name: &str,
     handle: &Handle,
@@ -229,6 +227,14 @@ fn spawn(
 
 /// Creates the handle of a member whose threads and peer connections have not started yet.
 pub fn handle(options: &Options, parts: &mut Parts, peers: PeerClient) -> Result<Handle> {
+    handle_parts(options, parts, peers).map(Handle::new)
+}
+
+pub(crate) fn handle_parts(
+    options: &Options,
+    parts: &mut Parts,
+    peers: PeerClient,
+) -> Result<HandleParts> {
     let reversible = Reversible::new(parts.reversible.take());
     let Parts { member, cluster, machine, recovered, .. } = &*parts;
     let shared = machine.shared().clone();
@@ -255,7 +261,7 @@ pub fn handle(options: &Options, parts: &mut Parts, peers: PeerClient) -> Result
         node_inbox.clone(),
     ));
     let reader = Arc::new(Reader::new(status.clone(), observers.clone(), node_inbox.clone()));
-    Ok(Handle::new(HandleParts {
+    Ok(HandleParts {
         auth: Arc::new(auth::Authenticator::new(config, proposer.clone(), reader.clone())?),
         store: StoreHandle::new(StoreParts {
             status: status.clone(),
@@ -287,7 +293,7 @@ pub fn handle(options: &Options, parts: &mut Parts, peers: PeerClient) -> Result
         clients,
         lists: Arc::new(RangeReaders::new(limits.background_threads(), limits.request_timeout)),
         backup: Arc::default(),
-    }))
+    })
 }
 
 /// Connects to all known members: those in the backend, the other founders of a new cluster, and those
@@ -371,9 +377,9 @@ fn node_loop(
     if members <= 1 {
         node.advance_ticks(election_ticks(options) - 1);
     }
-    let patience_ms = options.limits.election_timeout.as_millis() as u64;
+    let election_ms = options.limits.election_timeout.as_millis() as u64;
     let many = options.limits.one_thread_entries_max;
-    let mut consensus = Consensus::new(node, snapshots, patience_ms, many);
+    let mut consensus = Consensus::new(node, snapshots, election_ms, many);
     consensus.set_priority(options.config.leader_priority().try_into()?);
     if workers.handle.store.reversible.is_holding() {
         consensus.set_recording(Recording::None);

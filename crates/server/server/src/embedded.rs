@@ -9,9 +9,10 @@ use logging::{Severity, Value};
 use tokio::sync::watch;
 
 use crate::{
-    bootstrap, config_warnings,
+    bootstrap,
     member::{Listeners, Member},
     settings::Settings,
+    startup_log,
 };
 
 /// How a member is asked to stop.
@@ -86,7 +87,7 @@ async fn serve(
     let listeners = Listeners::bind(&settings).await?;
     let start = async {
         bootstrap::discover(&mut settings).await?;
-        config_warnings::warn(config);
+        startup_log::warn(config);
         Member::start(&settings, &listeners.peer).await
     };
     let member = tokio::select! {

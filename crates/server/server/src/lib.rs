@@ -7,7 +7,6 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test has one runtime"))]
 
 mod bootstrap;
-mod config_warnings;
 mod console;
 mod discovery;
 pub mod embedded;
@@ -112,10 +111,10 @@ async fn run(config: &Config, give_back: fn()) -> Result<i32> {
     ignore_other_signals()?;
     let listeners = Listeners::bind(&settings).await?;
     bootstrap::discover(&mut settings).await?;
-    config_warnings::warn(config);
+    startup_log::warn(config);
     // Joining waits for other members, so a signal must interrupt it. Every step of a start is safe
     // to interrupt.
-    let dir = datadir::DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
+    let dir = settings.dir();
     let explained = backend::engine::explain_signals(dir.root(), &dir.rebuild_advice());
     let member = tokio::select! {
         started = Member::start(&settings, &listeners.peer) => started?,

@@ -8,14 +8,11 @@ use std::{
 
 use anyhow::{Result, anyhow, bail};
 use config::{Config, Url};
-use rustix::process::Resource;
-use rustix::process::Rlimit;
-use rustix::process::getrlimit;
-use rustix::process::setrlimit;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tls::Acceptor;
 use tokio::net::{TcpListener, UnixListener};
 
-use crate::tls_setup::Security;
+use crate::tls_setup::{Security, acceptor_for};
 
 /// The role of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +79,7 @@ pub(crate) async fn bind_clients(config: &Config, security: &Security) -> Result
     let surface = if http_urls.is_empty() { Surface::Client } else { Surface::Grpc };
     let mut wanted = Vec::new();
     for url in config.listen_client_urls().iter() {
-        want(&mut wanted, url, security.client_acceptor(url), surface);
+        want(&mut wanted, url, acceptor_for(&security.client, url), surface);
     }
     for url in http_urls.iter() {
         let place = place(url);
@@ -92,37 +89,26 @@ pub(crate) async fn bind_clients(config: &Config, security: &Security) -> Result
                  url {url}"
             );
         }
-        want(&mut wanted, url, security.client_acceptor(url), Surface::Http);
+        want(&mut wanted, url, acceptor_for(&security.client, url), Surface::Http);
     }
     let mut bound = bind_wanted(wanted, config, connections_max).await?;
     let mut wanted = Vec::new();
     for url in config.listen_metrics_urls().iter() {
-        want(&mut wanted, url, security.metrics_acceptor(url), Surface::Metrics);
+        want(&mut wanted, url, acceptor_for(&security.metrics, url), Surface::Metrics);
     }
     bound.extend(bind_wanted(wanted, config, connections_max).await?);
     Ok(bound)
 }
 
-/// Binds every peer URL.
-pub(crate) async fn bind_peers(
+/// Binds every URL of a list. `tls` is its field in [`Security`].
+pub(crate) async fn bind_each(
+    urls: &[Url],
     config: &Config,
-    security: &Security,
+    tls: &Option<Acceptor>,
 ) -> Result<Vec<(Listener, Acceptor)>> {
     let mut listeners = Vec::new();
-    for url in config.listen_peer_urls().iter() {
-        listeners.push((bind_url(url, config).await?, security.peer_acceptor(url)));
-    }
-    Ok(listeners)
-}
-
-/// Binds every URL of the web console.
-pub(crate) async fn bind_console(
-    config: &Config,
-    security: &Security,
-) -> Result<Vec<(Listener, Acceptor)>> {
-    let mut listeners = Vec::new();
-    for url in config.listen_console_urls().iter() {
-        listeners.push((bind_url(url, config).await?, security.console_acceptor(url)));
+    for url in urls {
+        listeners.push((bind_url(url, config).await?, acceptor_for(tls, url)));
     }
     Ok(listeners)
 }

@@ -13,7 +13,8 @@ use member_runtime::{
 };
 
 use crate::{
-    bootstrap, http,
+    bootstrap,
+    http::{self, access::Access},
     listen::{self, Bound, Listener},
     peer_listener::{self, PeerServer},
     periodic::{self, cluster_version::export, corruption},
@@ -22,7 +23,6 @@ use crate::{
     startup_log, systemd,
 };
 
-/// A running member.
 pub(crate) struct Member {
     pub(crate) handle: Handle,
     threads: Threads,
@@ -121,21 +121,21 @@ impl Member {
         let expiring = handle.tasks().spawn(executor::guard_task(expiring));
         let mut tasks = tokio::task::JoinSet::new();
         for bound in listeners.clients {
-            let settings = settings.http.clone();
+            let (access, cores) = (Access::new(&settings.config), listeners.cores.clone());
             tasks.spawn(http::connection::serve(
                 bound,
                 handle.clone(),
-                settings,
-                listeners.cores.clone(),
+                settings.http,
+                access,
+                cores,
             ));
         }
         crate::console::spawn(&handle, &settings.config, reporter, listeners.console, &mut tasks);
         tasks.spawn(lease_loop::run(handle.clone()));
-        tasks.spawn(member_runtime::operations::v2::sync((&handle).into()));
+        tasks.spawn(member_runtime::operations::v2::sync(handle.clone()));
         tasks.spawn(auth::sweep(handle.status.clone()));
         tasks.spawn(systemd::run(handle.clone()));
-        let dir = datadir::DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
-        periodic::spawn(&handle, &settings.monitors, &settings.security, &dir, &mut tasks);
+        periodic::spawn(&handle, settings, &mut tasks);
         let repairs = self_heal::Monitor::new(&handle, &local);
         tasks.spawn(repairs.clone().run());
         let publish = publish::run(
@@ -192,11 +192,14 @@ impl Listeners {
     /// Binds every URL in the settings and starts the threads that serve clients.
     pub(crate) async fn bind(settings: &Settings) -> Result<Listeners> {
         let Settings { config, security, .. } = settings;
-        let peer = listen::bind_peers(config, security).await.inspect_err(|error| {
-            tracing::error!(error = %format!("{error:#}"), "creating peer listener failed");
-        })?;
+        let peer = listen::bind_each(config.listen_peer_urls(), config, &security.peer)
+            .await
+            .inspect_err(|error| {
+                tracing::error!(error = %format!("{error:#}"), "creating peer listener failed");
+            })?;
         let clients = listen::bind_clients(config, security).await?;
-        let console = listen::bind_console(config, security).await?;
+        let console =
+            listen::bind_each(config.listen_console_urls(), config, &security.console).await?;
         Ok(Listeners {
             peer,
             clients,
@@ -222,7 +225,7 @@ fn log_bootstrap_failure(error: &anyhow::Error) {
 
 /// Returns the connector for connections to other members.
 fn dialer(settings: &Settings) -> tls::Connector {
-    let connector = settings.security.peer_connector();
+    let connector = settings.security.connector.clone();
     match &settings.peer_server_name {
         Some(name) => connector.with_server_name(name),
         None => connector,

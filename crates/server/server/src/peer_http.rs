@@ -42,29 +42,27 @@ use crate::{http::plain::peer_version_json, periodic::corruption};
 const JSON: &str = "application/json";
 const PROTOBUF: &str = "application/protobuf";
 const PROMOTE: &str = "/members/promote/";
+const READS: [&str; 4] = ["/members", "/members/hashkv", "/downgrade/enabled", "/version"];
 /// The limit on request bodies, which contain only IDs and flags.
 const REQUEST_MAX: usize = 64 * 1024;
 
 /// Responds to a request that is not one of Raft's.
 pub(crate) async fn route(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
     let path = request.uri().path();
+    let is_read = READS.contains(&path) || path.starts_with(IN_SYNC);
+    if is_read && request.method() != Method::GET {
+        return method_not_allowed("GET");
+    }
     match path {
-        "/members" => get(&request).unwrap_or_else(|| list_members(handle)),
-        "/members/hashkv" => match get(&request) {
-            Some(refusal) => refusal,
-            None => hash_kv(handle, request).await,
-        },
+        "/members" => {
+            let json = members_json(handle.shared().membership().members());
+            with_cluster(handle, reply(StatusCode::OK, JSON, json))
+        }
+        "/members/hashkv" => hash_kv(handle, request).await,
         "/leases" | "/leases/internal" | RENEWALS => lease(handle, request).await,
-        "/downgrade/enabled" => match get(&request) {
-            Some(refusal) => refusal,
-            None => downgrade_enabled(handle).await,
-        },
-        "/version" => get(&request)
-            .unwrap_or_else(|| reply(StatusCode::OK, JSON, peer_version_json(&handle.store))),
-        _ if path.starts_with(IN_SYNC) => match get(&request) {
-            Some(refusal) => refusal,
-            None => in_sync(handle, &path[IN_SYNC.len()..]).await,
-        },
+        "/downgrade/enabled" => downgrade_enabled(handle).await,
+        "/version" => reply(StatusCode::OK, JSON, peer_version_json(&handle.store)),
+        _ if path.starts_with(IN_SYNC) => in_sync(handle, &path[IN_SYNC.len()..]).await,
         _ => match path.strip_prefix(PROMOTE) {
             Some(_) if request.method() != Method::POST => method_not_allowed("POST"),
             Some(id) => promote(handle, id, request.headers()).await,
@@ -73,21 +71,10 @@ pub(crate) async fn route(handle: &Handle, request: Request<Incoming>) -> Respon
     }
 }
 
-/// Returns an error response unless the method is GET.
-fn get(request: &Request<Incoming>) -> Option<Response<Body>> {
-    (request.method() != Method::GET).then(|| method_not_allowed("GET"))
-}
-
-/// Adds the cluster ID header.
-fn with_cluster(handle: &Handle, mut response: Response<Body>) -> Response<Body> {
+pub(crate) fn with_cluster(handle: &Handle, mut response: Response<Body>) -> Response<Body> {
     let id = HeaderValue::from_str(&handle.cluster().to_string()).expect("hex digits are a value");
     response.headers_mut().insert(CLUSTER_ID, id);
     response
-}
-
-fn list_members(handle: &Handle) -> Response<Body> {
-    let json = members_json(handle.shared().membership().members());
-    with_cluster(handle, reply(StatusCode::OK, JSON, json))
 }
 
 /// Encodes members as Go's JSON encoder does, with a trailing newline.
@@ -105,7 +92,7 @@ async fn promote(handle: &Handle, id: &str, headers: &HeaderMap) -> Response<Bod
     let token = headers.get(header::AUTHORIZATION);
     let promoted = async {
         handle.auth.require_admin(&caller(token)).await?;
-        members::promote(&handle.into(), id, token).await
+        members::promote(handle, id, token).await
     };
     let response = match promoted.await {
         Ok(members) => reply(StatusCode::OK, JSON, members_json(&members)),
@@ -121,7 +108,7 @@ async fn promote(handle: &Handle, id: &str, headers: &HeaderMap) -> Response<Bod
 /// Reports whether a learner has caught up with this leader.
 async fn in_sync(handle: &Handle, id: &str) -> Response<Body> {
     let id = MemberId(id.parse().unwrap_or(0));
-    let response = match members::check_in_sync(&handle.into(), id).await {
+    let response = match members::check_in_sync(handle, id).await {
         Ok(()) => reply(StatusCode::NO_CONTENT, JSON, ""),
         Err(failure) => refuse_promotion(&failure),
     };
@@ -202,51 +189,34 @@ async fn lease(handle: &Handle, request: Request<Incoming>) -> Response<Body> {
         }
         Err(ReadError::Broken) => return go_error(StatusCode::BAD_REQUEST, "error reading body"),
     };
-    let unreadable = || go_error(StatusCode::BAD_REQUEST, "error unmarshalling request");
-    match &path[..] {
-        "/leases" => match LeaseKeepAliveRequest::decode(body) {
-            Ok(request) => renew(handle, request).await,
-            Err(_) => unreadable(),
-        },
-        RENEWALS => match ManyRenewals::decode(body) {
-            Ok(request) => renew_all(handle, request).await,
-            Err(_) => unreadable(),
-        },
-        _ => match LeaseInternalRequest::decode(body) {
-            Ok(request) => time_to_live(handle, request).await,
-            Err(_) => unreadable(),
-        },
-    }
+    let result = match &path[..] {
+        "/leases" => renew(handle, body).await,
+        RENEWALS => renew_all(handle, body).await,
+        _ => time_to_live(handle, body).await,
+    };
+    result.map_or_else(|error| error, |message| reply(StatusCode::OK, PROTOBUF, message))
 }
 
-/// Waits until the committed entries are applied, or returns the response for a timeout.
-async fn caught_up(handle: &Handle) -> Result<(), Response<Body>> {
+/// Decodes a lease request, and waits until the committed entries are applied.
+async fn accept<M: Message + Default>(handle: &Handle, body: Bytes) -> Result<M, Response<Body>> {
+    let malformed = |_| go_error(StatusCode::BAD_REQUEST, "error unmarshalling request");
+    let request = M::decode(body).map_err(malformed)?;
     let text = "waiting for node to catch up its applied index has timed out";
-    handle.status.catch_up().await.map_err(|_| go_error(StatusCode::REQUEST_TIMEOUT, text))
+    handle.status.catch_up().await.map_err(|_| go_error(StatusCode::REQUEST_TIMEOUT, text))?;
+    Ok(request)
 }
 
-async fn renew(handle: &Handle, request: LeaseKeepAliveRequest) -> Response<Body> {
-    if let Err(refusal) = caught_up(handle).await {
-        return refusal;
-    }
-    match leases::renew_one_here(&handle.into(), LeaseId(request.id)).await {
-        Ok(ttl) => {
-            let response = LeaseKeepAliveResponse { header: None, id: request.id, ttl };
-            reply(StatusCode::OK, PROTOBUF, response.encode_to_vec())
-        }
-        Err(error) => not_renewed(error),
-    }
+async fn renew(handle: &Handle, body: Bytes) -> Result<Vec<u8>, Response<Body>> {
+    let LeaseKeepAliveRequest { id } = accept(handle, body).await?;
+    let ttl = leases::renew_one_here(handle, LeaseId(id)).await.map_err(not_renewed)?;
+    Ok(LeaseKeepAliveResponse { header: None, id, ttl }.encode_to_vec())
 }
 
-async fn renew_all(handle: &Handle, request: ManyRenewals) -> Response<Body> {
-    if let Err(refusal) = caught_up(handle).await {
-        return refusal;
-    }
-    let ids: Vec<LeaseId> = request.ids.into_iter().map(LeaseId).collect();
-    match leases::renew_here(&handle.into(), &ids).await {
-        Ok(renewed) => reply(StatusCode::OK, PROTOBUF, ManyRenewed::new(&renewed).encode_to_vec()),
-        Err(error) => not_renewed(error),
-    }
+async fn renew_all(handle: &Handle, body: Bytes) -> Result<Vec<u8>, Response<Body>> {
+    let ManyRenewals { ids } = accept(handle, body).await?;
+    let ids: Vec<LeaseId> = ids.into_iter().map(LeaseId).collect();
+    let renewed = leases::renew_here(handle, &ids).await.map_err(not_renewed)?;
+    Ok(ManyRenewed::new(&renewed).encode_to_vec())
 }
 
 fn not_renewed(why: LeaseFailure) -> Response<Body> {
@@ -259,21 +229,18 @@ fn not_renewed(why: LeaseFailure) -> Response<Body> {
     }
 }
 
-async fn time_to_live(handle: &Handle, request: LeaseInternalRequest) -> Response<Body> {
-    if let Err(refusal) = caught_up(handle).await {
-        return refusal;
-    }
+async fn time_to_live(handle: &Handle, body: Bytes) -> Result<Vec<u8>, Response<Body>> {
+    let request: LeaseInternalRequest = accept(handle, body).await?;
     let request = request.lease_time_to_live_request.unwrap_or_default();
-    match leases::time_to_live_here(&handle.into(), request).await {
+    match leases::time_to_live_here(handle, request).await {
         Ok(mut found) => {
             // Older members expect a header, even an empty one.
             found.header = Some(Default::default());
-            let response = LeaseInternalResponse { lease_time_to_live_response: Some(found) };
-            reply(StatusCode::OK, PROTOBUF, response.encode_to_vec())
+            Ok(LeaseInternalResponse { lease_time_to_live_response: Some(found) }.encode_to_vec())
         }
-        Err(LeaseFailure::NotFound) => go_error(StatusCode::NOT_FOUND, "lease not found"),
+        Err(LeaseFailure::NotFound) => Err(not_renewed(LeaseFailure::NotFound)),
         Err(LeaseFailure::NotPrimary | LeaseFailure::Failed(_)) => {
-            go_error(StatusCode::INTERNAL_SERVER_ERROR, leases::not_primary().message())
+            Err(go_error(StatusCode::INTERNAL_SERVER_ERROR, leases::not_primary().message()))
         }
     }
 }
@@ -299,9 +266,9 @@ pub(crate) enum ReadError {
 
 /// Reads a request body, with limits on its size and on the time.
 pub(crate) async fn read(request: Request<Incoming>) -> Result<Bytes, ReadError> {
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
     let body = Limited::new(request.into_body(), REQUEST_MAX).collect();
-    match tokio::time::timeout(PATIENCE, body).await {
+    match tokio::time::timeout(TIMEOUT, body).await {
         Ok(Ok(collected)) => Ok(collected.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(ReadError::TooLarge),
         Ok(Err(_)) | Err(_) => Err(ReadError::Broken),

@@ -1,15 +1,13 @@
 //! Records the member's WAL directory, certificate paths and backup in its data dir, where `etcdutl` finds them.
 
-use std::path::PathBuf;
-
 use config::TlsConfig;
-use datadir::{BackupLocation, DataDir, TlsFiles};
+use datadir::{BackupLocation, TlsFiles};
 
-use crate::settings::Settings;
+use crate::{settings::Settings, tls_setup::path};
 
 /// Writes the record. A member can run without it, so a failure is only logged.
 pub(crate) fn write(settings: &Settings) {
-    let dir = DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
+    let dir = settings.dir();
     let (peer, client) = (settings.config.peer_tls(), settings.config.client_tls());
     // An invalid URL may contain credentials.
     let backup = settings.backup.clone().filter(|backup| backup.has_valid_url());
@@ -23,7 +21,6 @@ pub(crate) fn write(settings: &Settings) {
 }
 
 fn files(tls: &TlsConfig) -> TlsFiles {
-    let path = |text: &String| (!text.is_empty()).then(|| PathBuf::from(text));
     let dialing = path(&tls.client_cert_file).zip(path(&tls.client_key_file));
     let serving = path(&tls.cert_file).zip(path(&tls.key_file));
     if tls.auto_tls && serving.is_none() {

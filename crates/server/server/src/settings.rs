@@ -7,15 +7,11 @@ use std::{
 };
 
 use config::Config;
+use datadir::DataDir;
 use http_stack::Versions;
-
 use member_runtime::{admission::limits::Limits, backup::Keep};
 
-use crate::{
-    http::{access::Access, settings::HttpSettings},
-    periodic::MonitorSettings,
-    tls_setup::Security,
-};
+use crate::tls_setup::Security;
 
 pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
@@ -29,9 +25,12 @@ pub(crate) struct Settings {
     /// `--advertise-client-urls`.
     pub(crate) client_urls: Vec<String>,
     pub(crate) learners_max: usize,
-    pub(crate) monitors: MonitorSettings,
+    /// The interval at which the cluster version and the storage version are checked.
+    pub(crate) version_check: Duration,
+    /// `--auto-compaction-retention` and `--auto-compaction-mode`.
+    pub(crate) retention: config::Retention,
     /// HTTP/2 settings of client connections.
-    pub(crate) http: HttpSettings,
+    pub(crate) http: http_stack::Settings,
     pub(crate) limits: Limits,
     /// How long a stream between members may stall (`--raft-read-timeout` and
     /// `--raft-write-timeout`, whichever is longer).
@@ -60,7 +59,8 @@ impl Settings {
             client_urls: config.advertise_client_urls().texts(),
             learners_max: usize::try_from(config.max_learners()).unwrap_or(0),
             backup,
-            monitors: monitor_settings(config)?,
+            version_check: Duration::from_secs(4),
+            retention: config.auto_compaction_retention().map_err(anyhow::Error::msg)?,
             http: http_settings(config),
             limits: Limits::new(config),
             peer_stalled: config.raft_read_timeout().max(config.raft_write_timeout()).to_std(),
@@ -69,19 +69,10 @@ impl Settings {
             config: config.clone(),
         })
     }
-}
 
-fn monitor_settings(config: &Config) -> anyhow::Result<MonitorSettings> {
-    let compactions = config.feature_gates().enabled("CompactHashCheck");
-    Ok(MonitorSettings {
-        version_check: Duration::from_secs(4),
-        downgrade_check: config.downgrade_check_time().to_std(),
-        corrupt_check: config.corrupt_check_time().to_std(),
-        defrag: member_runtime::disk::space::defrag::Automatic::new(config),
-        scrub: config.scrub_interval().to_std(),
-        compaction_check: compactions.then(|| config.compact_hash_check_time().to_std()),
-        retention: config.auto_compaction_retention().map_err(anyhow::Error::msg)?,
-    })
+    pub(crate) fn dir(&self) -> DataDir {
+        DataDir::new(&self.data_dir, Some(&self.wal_dir))
+    }
 }
 
 fn backup(config: &Config, wal_dir: &Path) -> Option<member_runtime::backup::Options> {
@@ -102,7 +93,7 @@ fn backup(config: &Config, wal_dir: &Path) -> Option<member_runtime::backup::Opt
     })
 }
 
-fn http_settings(config: &Config) -> HttpSettings {
+fn http_settings(config: &Config) -> http_stack::Settings {
     let interval = config.grpc_keepalive_interval();
     let timeout = config.grpc_keepalive_timeout();
     let on = !interval.is_zero() && !timeout.is_zero();
@@ -111,12 +102,11 @@ fn http_settings(config: &Config) -> HttpSettings {
         Duration::ZERO => Duration::from_secs(5 * 60),
         time => time,
     };
-    let connections = http_stack::Settings {
+    http_stack::Settings {
         versions: Versions::All,
         concurrent_streams_max: config.max_concurrent_streams(),
         ping_interval: on.then(|| interval.to_std()),
         ping_timeout: timeout.to_std(),
         ping_min: Some(ping_min),
-    };
-    HttpSettings { connections, access: Access::new(config) }
+    }
 }

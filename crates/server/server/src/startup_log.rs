@@ -1,15 +1,17 @@
 //! Logs the settings with which a member starts. The messages and fields are etcd's, because
 //! operators' scripts parse them.
 
-use config::{Config, GoDuration, Retention, UrlsMap};
-use logging::strings;
+use std::time::Duration;
 
+use config::{Config, GoDuration, Retention, UrlsMap};
+use go_text::size;
+use logging::strings;
 use member_runtime::status::MemberStatus;
 
 pub(crate) fn announce(config: &Config, cpus_used: usize, initialized: bool) {
     let discovery = config.discovery();
     let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let milliseconds = |count: u64| GoDuration::from(std::time::Duration::from_millis(count));
+    let milliseconds = |count: u64| GoDuration::from(Duration::from_millis(count));
     // A member with data takes its membership from that data, and not from the flags.
     let is_new = !initialized || config.force_new_cluster();
     let cluster = UrlsMap::parse(config.initial_cluster()).map(|cluster| cluster.joined());
@@ -105,4 +107,42 @@ pub(crate) fn serving(config: &Config, status: &MemberStatus) {
         "listen-metrics-urls" = %strings(&config.listen_metrics_urls().texts()),
         "now serving peer/client/metrics"
     );
+}
+
+/// The largest proposal that is recommended.
+const REQUEST_BYTES: u64 = 10 << 20;
+/// The largest quota that is recommended.
+const QUOTA_BYTES: i64 = 8 << 30;
+/// The minimum interval of watch progress notifications.
+const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+/// Warns of doubtful but valid settings, as etcd does.
+pub(crate) fn warn(config: &Config) {
+    if config.max_request_bytes() > REQUEST_BYTES {
+        tracing::warn!(
+            "max-request-bytes" = config.max_request_bytes(),
+            "max-request-size" = %size::bytes(config.max_request_bytes()),
+            "recommended-request-bytes" = REQUEST_BYTES,
+            "recommended-request-size" = "10 MB",
+            "exceeded recommended request limit"
+        );
+    }
+    if config.quota_backend_bytes() > QUOTA_BYTES {
+        tracing::warn!(
+            "quota-name" = "v3-applier",
+            "quota-size-bytes" = config.quota_backend_bytes(),
+            "quota-size" = %size::bytes(config.quota_backend_bytes().unsigned_abs()),
+            "quota-maximum-size-bytes" = QUOTA_BYTES,
+            "quota-maximum-size" = %size::bytes(QUOTA_BYTES.unsigned_abs()),
+            "quota exceeds the maximum value"
+        );
+    }
+    let interval = config.watch_progress_notify_interval().to_std();
+    if !interval.is_zero() && interval < PROGRESS_INTERVAL_MIN {
+        let least = GoDuration::from(PROGRESS_INTERVAL_MIN);
+        tracing::warn!(
+            "min-watch-progress-notify-interval" = %least,
+            "adjusting watch progress notify interval to minimum period"
+        );
+    }
 }

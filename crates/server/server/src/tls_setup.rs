@@ -18,7 +18,8 @@ use config::{Config, TlsConfig, Url};
 use go_text::quote::quote_list;
 use logging::strings;
 use tls::{
-    Acceptor, Allowed, CertificateNames, ClientOptions, Connector, Policy, Rejected, ServerOptions,
+    Acceptor, Allowed, CertificateNames, ClientOptions, Connector, HTTP1, HTTP2, Policy, Rejected,
+    ServerOptions,
     expiry::{Expiry, Kind},
     self_signed,
 };
@@ -28,11 +29,11 @@ use crate::peer_trust::Trust;
 /// The certificates of one member's listeners and connections.
 #[derive(Clone)]
 pub(crate) struct Security {
-    client: Option<Acceptor>,
-    metrics: Option<Acceptor>,
-    console: Option<Acceptor>,
-    peer: Option<Acceptor>,
-    connector: Connector,
+    pub(crate) client: Option<Acceptor>,
+    pub(crate) metrics: Option<Acceptor>,
+    pub(crate) console: Option<Acceptor>,
+    pub(crate) peer: Option<Acceptor>,
+    pub(crate) connector: Connector,
     self_signed: Vec<SelfSigned>,
 }
 
@@ -65,8 +66,8 @@ impl Security {
                  the peer CA; list the members' names in --peer-cert-allowed-cn"
             );
         }
-        let peer_acceptor =
-            peer.acceptor(&peer_urls, &policy, !peer.tls.skip_client_san_verification);
+        let checks = !peer.tls.skip_client_san_verification;
+        let peer_acceptor = peer.acceptor(&peer_urls, &policy, checks, &[HTTP1]);
 
         let client = Side::client(config)?;
         let client_urls: Vec<&Url> = config
@@ -83,9 +84,9 @@ impl Security {
         // Like peer listeners, metrics listeners check a client's certificate against its address.
         let checks = !client.tls.skip_client_san_verification;
         Ok(Security {
-            client: client.acceptor(&client_urls, &policy, false)?,
-            metrics: client.acceptor(&metrics_urls, &policy, checks)?,
-            console: client.acceptor_of(&console_urls, &policy, false, vec![tls::HTTP1])?,
+            client: client.acceptor(&client_urls, &policy, false, &[HTTP2, HTTP1])?,
+            metrics: client.acceptor(&metrics_urls, &policy, checks, &[HTTP2, HTTP1])?,
+            console: client.acceptor(&console_urls, &policy, false, &[HTTP1])?,
             peer: peer_acceptor?,
             connector: peer.connector(config, policy)?,
             self_signed: peer.self_signed.into_iter().chain(client.self_signed).collect(),
@@ -117,31 +118,12 @@ impl Security {
             self.self_signed.iter().find(|made| made.files.cert.as_os_str() == file)?.clone();
         Some(move || made.files.renew(&made.hosts, made.years))
     }
-
-    pub(crate) fn client_acceptor(&self, url: &Url) -> Acceptor {
-        choose(self.client.as_ref(), url)
-    }
-
-    pub(crate) fn metrics_acceptor(&self, url: &Url) -> Acceptor {
-        choose(self.metrics.as_ref(), url)
-    }
-
-    pub(crate) fn console_acceptor(&self, url: &Url) -> Acceptor {
-        choose(self.console.as_ref(), url)
-    }
-
-    pub(crate) fn peer_acceptor(&self, url: &Url) -> Acceptor {
-        choose(self.peer.as_ref(), url)
-    }
-
-    pub(crate) fn peer_connector(&self) -> Connector {
-        self.connector.clone()
-    }
 }
 
-fn choose(acceptor: Option<&Acceptor>, url: &Url) -> Acceptor {
+/// Returns the acceptor for one URL of a list. `acceptor` is the list's field in [`Security`].
+pub(crate) fn acceptor_for(acceptor: &Option<Acceptor>, url: &Url) -> Acceptor {
     if url.is_tls() {
-        acceptor.expect("there is an acceptor if a URL of the list has TLS").clone()
+        acceptor.clone().expect("there is an acceptor if a URL of the list has TLS")
     } else {
         Acceptor::plain()
     }
@@ -358,17 +340,7 @@ impl Side {
         urls: &[&Url],
         policy: &Policy,
         check_remote_address: bool,
-    ) -> Result<Option<Acceptor>> {
-        let protocols = if self.is_peer { vec![tls::HTTP1] } else { vec![tls::HTTP2, tls::HTTP1] };
-        self.acceptor_of(urls, policy, check_remote_address, protocols)
-    }
-
-    fn acceptor_of(
-        &self,
-        urls: &[&Url],
-        policy: &Policy,
-        check_remote_address: bool,
-        protocols: Vec<&'static str>,
+        protocols: &[&'static str],
     ) -> Result<Option<Acceptor>> {
         let Some(url) = urls.iter().find(|url| url.is_tls()) else { return Ok(None) };
         if self.is_empty() {
@@ -386,7 +358,7 @@ impl Side {
             allowed: self.allowed()?,
             check_remote_address,
             policy: policy.clone(),
-            protocols,
+            protocols: protocols.to_vec(),
             ..ServerOptions::new(&t.cert_file, &t.key_file)
         };
         Ok(Some(Acceptor::tls(options)?))
@@ -455,7 +427,8 @@ fn own_host(url: &Url) -> String {
     if url.is_unix() { String::new() } else { url.hostname().to_owned() }
 }
 
-fn path(text: &str) -> Option<PathBuf> {
+/// Returns the file that a flag names, if it is set.
+pub(crate) fn path(text: &str) -> Option<PathBuf> {
     (!text.is_empty()).then(|| PathBuf::from(text))
 }
 

@@ -11,7 +11,6 @@ pub(crate) struct Field {
     pub(crate) structure: &'static str,
     /// The type and destination of the value, or `None` for a section.
     pub(crate) kind: Option<Kind>,
-    /// The Go type of a section.
     pub(crate) go_type: &'static str,
     /// Whether etcd expects a list as one comma-separated string.
     pub(crate) one_text: bool,

@@ -7,7 +7,6 @@ use crate::{
     flags,
 };
 
-/// Checks a command line.
 pub(super) fn check_arguments(args: &[String]) -> Result<(), String> {
     let is_flag =
         |word: &str| word.starts_with('-') && flags::find(word.trim_start_matches('-')).is_some();

@@ -6,9 +6,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use api::etcdserverpb::{
-    DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestOp, TxnRequest,
-};
+use api::etcdserverpb::{InternalRaftRequest, RequestOp, TxnRequest};
 use config::GoDuration;
 use prometheus::IntCounter;
 use prost::Message;
@@ -72,22 +70,16 @@ fn figures(request: &CallRequest, response: Option<&ResponseSummary>) -> Option<
         CallRequest::Range(range) => of(0, range.encoded_len(), describe::range(range)),
         CallRequest::Reads(txn) => transaction(txn, response),
         CallRequest::Proposal(data) => match InternalRaftRequest::decode(&data[..]).ok()? {
-            InternalRaftRequest { put: Some(put), .. } => of_put(&put),
-            InternalRaftRequest { delete_range: Some(delete), .. } => of_deletion(&delete),
+            InternalRaftRequest { put: Some(put), .. } => {
+                of(1, put.encoded_len(), describe::put(&put))
+            }
+            InternalRaftRequest { delete_range: Some(delete), .. } => {
+                of(0, delete.encoded_len(), describe::deletion(&delete))
+            }
             InternalRaftRequest { txn: Some(txn), .. } => transaction(&txn, response),
             _ => None,
         },
     }
-}
-
-fn of_put(put: &PutRequest) -> Option<Figures> {
-    let bytes = put.encoded_len() as i64;
-    Some(Figures { count: 1, bytes, content: describe::put(put) })
-}
-
-fn of_deletion(delete: &DeleteRangeRequest) -> Option<Figures> {
-    let bytes = delete.encoded_len() as i64;
-    Some(Figures { count: 0, bytes, content: describe::deletion(delete) })
 }
 
 /// Counts the branch that a transaction took, or nothing if it failed.
@@ -127,7 +119,7 @@ pub fn warn_of_apply(
 
 #[cfg(test)]
 mod tests {
-    use api::etcdserverpb::RangeRequest;
+    use api::etcdserverpb::{PutRequest, RangeRequest};
 
     use super::*;
 

@@ -57,7 +57,6 @@ pub(crate) struct Wait<'a, T> {
     receiver: oneshot::Receiver<Option<T>>,
 }
 
-/// The outcome of a wait.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Ended<T> {
     /// The result arrived.

@@ -3,19 +3,13 @@
 //! The state machine checks the permissions of requests that go through Raft. Services use this module
 //! for all other requests. Both apply the same rules (`apply::Permit`).
 
-mod authenticator;
 mod caller;
 mod jwt;
 mod leases;
 mod login;
-mod v2;
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{sync::Arc, time::Duration};
 
-use crate::auth::jwt::Provider;
 use api::{
     error::Error,
     etcdserverpb::{
@@ -26,19 +20,23 @@ use api::{
 use apply::{Permit, Response};
 use auth::Identity;
 use aws_lc_rs::digest;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use config::Config;
 use rand::Rng;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::timeout,
 };
 
-pub use caller::{Caller, CommonName};
-
 use crate::{
-    admission::{Outcome, Proposal, Proposer, Reader, calls},
-    common::Failure,
+    admission::{Outcome, Proposal, Proposer, Reader, calls, limits::LOGINS_AT_ONCE_MAX},
+    auth::jwt::Provider,
+    common::{Failure, clock::since_epoch},
     status::MemberStatus,
 };
+
+pub use caller::{Caller, CommonName};
 
 /// The interval at which expired tokens are removed.
 const SWEEP: Duration = Duration::from_secs(1);
@@ -62,6 +60,31 @@ pub struct Authenticator {
 }
 
 impl Authenticator {
+    pub(crate) fn new(
+        config: &Config,
+        proposer: Arc<Proposer>,
+        reader: Arc<Reader>,
+    ) -> anyhow::Result<Authenticator> {
+        let provider = Provider::new(config.auth_token()).inspect_err(|error| {
+            tracing::warn!(%error, "failed to create token provider");
+        })?;
+        let threads = proposer.status.limits.background_threads();
+        let passwords = login::Passwords::new(checked_cost(config.bcrypt_cost()), threads);
+        let trusts_certificates = config.client_tls().client_cert_auth;
+        let logins = Semaphore::new(LOGINS_AT_ONCE_MAX);
+        let ends_watches = config.watch_requires_permission();
+        Ok(Authenticator {
+            status: proposer.status.clone(),
+            proposer,
+            reader,
+            provider,
+            passwords,
+            logins,
+            trusts_certificates,
+            ends_watches,
+        })
+    }
+
     /// Identifies the caller by its token, or otherwise by its certificate. Returns `None` if it has no
     /// credentials or authentication is disabled. An invalid token is an error.
     pub async fn identify(&self, caller: &Caller) -> Result<Option<Identity>, Failure> {
@@ -171,6 +194,24 @@ impl Authenticator {
         self.passwords.hash(password).await
     }
 
+    /// Returns whether `password` matches `hash`, which is the stored hash of a v2 user. Those are
+    /// separate from v3 users, but share the same concurrency limits.
+    pub async fn v2_matches(
+        &self,
+        user: &str,
+        hash: String,
+        password: String,
+    ) -> Result<bool, Failure> {
+        self.passwords.matches(&format!("v2 {user}"), Bytes::from(hash), password).await
+    }
+
+    /// Hashes a new password in the form that the v2 store keeps.
+    pub async fn v2_hash(&self, password: String) -> Result<String, Failure> {
+        let encoded = self.passwords.hash(password).await?;
+        let hash = STANDARD.decode(encoded).expect("a hash is encoded as requests carry it");
+        Ok(String::from_utf8(hash).expect("a hash of bcrypt is text"))
+    }
+
     /// Logs a user in: it checks the password locally and then replicates the token. If users or roles
     /// changed in between, the password is checked again, because it may have changed too.
     pub async fn authenticate(
@@ -273,13 +314,26 @@ fn random_letters() -> String {
     (0..TOKEN_LETTERS).map(|_| letter(random.random_range(0..52))).collect()
 }
 
-fn since_epoch() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
 /// Removes expired tokens until the member stops.
 pub async fn sweep(status: Arc<MemberStatus>) {
     while status.progress.runs_after(executor::next_tick(SWEEP)).await {
         status.shared.tokens().sweep(status.clock.now_ms());
     }
+}
+
+/// Replaces a cost that bcrypt does not support with the default, as etcd does.
+fn checked_cost(given: u64) -> u32 {
+    let cost = u32::try_from(given).ok().filter(|cost| auth::password::COSTS.contains(cost));
+    cost.unwrap_or_else(|| {
+        let (min, max) = auth::password::COSTS.into_inner();
+        let default = auth::password::DEFAULT_COST;
+        tracing::warn!(
+            "min-cost" = min,
+            "max-cost" = max,
+            "default-cost" = default,
+            "given-cost" = given,
+            "use default bcrypt cost instead of the invalid given cost"
+        );
+        default
+    })
 }

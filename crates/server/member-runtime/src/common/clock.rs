@@ -1,6 +1,6 @@
 //! Reads the clocks for the deterministic crates, which take times as plain numbers.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// A monotonic clock that counts milliseconds from its creation.
 #[derive(Clone, Copy, Debug)]
@@ -23,11 +23,14 @@ impl Clock {
     }
 }
 
+pub fn since_epoch() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
 pub fn unix_ms() -> u64 {
     u64::try_from(unix_ns() / 1_000_000).unwrap_or(0)
 }
 
 pub fn unix_ns() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)
+    i64::try_from(since_epoch().as_nanos()).unwrap_or(i64::MAX)
 }

@@ -10,9 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Inbox;
 
-/// An event for the node thread.
 pub(crate) enum NodeEvent {
-    /// A request is proposed.
     Propose {
         /// The request ID, which is also in the request's header.
         id: u64,
@@ -36,7 +34,6 @@ pub(crate) enum NodeEvent {
         /// The `members_at` of the status on which the decision was based.
         members_at: RaftIndex,
     },
-    /// Leadership is to be transferred.
     TransferLeader {
         /// The transferee, which must be a voter.
         target: MemberId,
@@ -52,11 +49,7 @@ pub(crate) enum NodeEvent {
     /// This member was removed, according to the given peer or to its own state machine.
     Removed(Option<MemberId>),
     /// A snapshot transfer has finished.
-    SnapshotStatus {
-        /// The recipient.
-        to: MemberId,
-        delivered: bool,
-    },
+    SnapshotStatus { to: MemberId, delivered: bool },
     /// The election timer is to be advanced by this many ticks at startup.
     AdvanceTicks(usize),
     /// The apply thread has created a Raft snapshot, which is recorded once the backend has caught up
@@ -73,10 +66,7 @@ pub(crate) enum NodeEvent {
     /// The next WAL segment has been prepared.
     Prepared(wal::Prepared),
     /// The WAL thread has persisted everything up to this ready.
-    Persisted {
-        /// The number of the ready.
-        ready: u64,
-    },
+    Persisted { ready: u64 },
     /// The apply thread has applied or rejected a membership change.
     ConfChange { change: raftpb::ConfChange },
     /// The apply thread has finished a batch.

@@ -4,10 +4,7 @@
 //! Only the leader knows whether a learner has caught up, so a promotion at another member involves the
 //! leader, and is retried until the request times out.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::time::Duration;
 
 use api::{
     error::{Code, Error},
@@ -23,42 +20,18 @@ use membership::{Member, Membership};
 use tokio::time::{Instant as Deadline, sleep};
 
 use crate::{
-    admission::Proposer,
-    common::Failure,
+    common::{Failure, clock},
     handle::Handle,
-    peers::client::{PeerClient, promote::Promotion},
-    status::{MemberStatus, Monitoring, leadership::time_left},
-    telemetry::Observers,
+    peers::client::promote::Promotion,
+    status::leadership::time_left,
 };
-
-#[derive(Clone)]
-pub struct Members {
-    pub(crate) status: Arc<MemberStatus>,
-    pub(crate) observers: Arc<Observers>,
-    pub(crate) monitoring: Arc<Monitoring>,
-    pub(crate) peers: Arc<PeerClient>,
-    pub(crate) proposer: Arc<Proposer>,
-}
-
-impl From<&Handle> for Members {
-    fn from(handle: &Handle) -> Members {
-        Members {
-            status: handle.status.clone(),
-            observers: handle.observers().clone(),
-            monitoring: handle.monitoring.clone(),
-            peers: handle.peers.clone(),
-            proposer: handle.proposer.clone(),
-        }
-    }
-}
 
 /// The pause between two attempts to promote a learner through the leader.
 const RETRY: Duration = Duration::from_millis(50);
 
 /// Returns the member that a client wants to add, with a new ID.
 pub fn new_member(peer_urls: &[String], is_learner: bool) -> Result<Member, Failure> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    new_member_at(now, peer_urls, is_learner)
+    new_member_at(clock::since_epoch(), peer_urls, is_learner)
 }
 
 /// Derives the ID from the Unix time in nanoseconds. With whole seconds, as in etcd, a member that is added,
@@ -76,42 +49,42 @@ pub(crate) fn new_member_at(
 }
 
 /// Adds a member, and returns all members.
-pub async fn add(ports: &Members, new: &Member) -> Result<Vec<Member>, Failure> {
+pub async fn add(handle: &Handle, new: &Member) -> Result<Vec<Member>, Failure> {
     let check = || {
         // Members that ignore the limit in the entry would accept what their own flag permits.
-        if new.is_learner && ports.status.shared.membership().is_at_version_limit() {
+        if new.is_learner && handle.shared().membership().is_at_version_limit() {
             return Err(Error::TooManyLearners.into());
         }
-        check_strictly(ports, "add", new.id, |members, links| {
-            match new.is_learner && ports.monitoring.policy(members).enabled {
+        check_strictly(handle, "add", new.id, |members, links| {
+            match new.is_learner && handle.monitoring.policy(members).enabled {
                 true => reconfig::may_add_successor(members, links),
                 false => reconfig::may_add(members, new, links),
             }
         })
     };
-    let addition = ports.status.shared.membership().addition(new);
-    propose(ports, addition, check).await
+    let addition = handle.shared().membership().addition(new);
+    propose(handle, addition, check).await
 }
 
 /// Removes a member, and returns the remaining ones.
-pub async fn remove(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failure> {
+pub async fn remove(handle: &Handle, id: MemberId) -> Result<Vec<Member>, Failure> {
     let check = || {
-        check_strictly(ports, "remove", id, |members, links| {
+        check_strictly(handle, "remove", id, |members, links| {
             reconfig::may_remove(members, id, links)
         })?;
         // Applying this entry would have no effect here, but etcd members would panic.
-        match ports.status.shared.membership().is_last_voter(id) {
+        match handle.shared().membership().is_last_voter(id) {
             true => Err(Error::NotEnoughStartedMembers.into()),
             false => Ok(()),
         }
     };
     let kind = ConfChangeType::ConfChangeRemoveNode;
-    propose(ports, change(kind, id, Vec::new()), check).await
+    propose(handle, change(kind, id, Vec::new()), check).await
 }
 
 /// Changes a member's peer URLs, and returns all members.
 pub async fn update(
-    ports: &Members,
+    handle: &Handle,
     id: MemberId,
     peer_urls: Vec<String>,
 ) -> Result<Vec<Member>, Failure> {
@@ -121,63 +94,67 @@ pub async fn update(
     }
     let context = membership::member_to_json(&Member { id, peer_urls, ..Member::default() });
     let kind = ConfChangeType::ConfChangeUpdateNode;
-    propose(ports, change(kind, id, context), || Ok(())).await
+    propose(handle, change(kind, id, context), || Ok(())).await
 }
 
 /// Promotes a learner for a caller whose permission was checked, and returns all members. If the caller
 /// sent a `token`, the leader checks it too.
 pub async fn promote(
-    ports: &Members,
+    handle: &Handle,
     id: MemberId,
     token: Option<&HeaderValue>,
 ) -> Result<Vec<Member>, Failure> {
-    let promoted = match check_in_sync(ports, id).await {
-        Ok(()) => propose_promotion(ports, id).await,
+    let promoted = match check_in_sync(handle, id).await {
+        Ok(()) => propose_promotion(handle, id).await,
         Err(failure) if failure.is(Error::NotLeader) => {
-            return promote_with_leader(ports, id, token).await;
+            return promote_with_leader(handle, id, token).await;
         }
         Err(failure) => Err(failure),
     };
-    ports.observers.metrics.promoted(promoted.as_ref().err().map(Failure::message));
-    promoted
+    count_promotion(handle, promoted)
 }
 
 /// Fails unless this member is the leader and the learner has caught up with it.
-pub async fn check_in_sync(ports: &Members, id: MemberId) -> Result<(), Failure> {
-    ports.status.catch_up().await?;
-    let inspection = ports.proposer.inspect().await.ok_or(Error::Stopped)?;
-    Ok(reconfig::learner_in_sync(&inspection.peers, ports.status.member, id)?)
+pub async fn check_in_sync(handle: &Handle, id: MemberId) -> Result<(), Failure> {
+    handle.status.catch_up().await?;
+    let inspection = handle.proposer.inspect().await.ok_or(Error::Stopped)?;
+    Ok(reconfig::learner_in_sync(&inspection.peers, handle.member(), id)?)
 }
 
-async fn propose_promotion(ports: &Members, id: MemberId) -> Result<Vec<Member>, Failure> {
+async fn propose_promotion(handle: &Handle, id: MemberId) -> Result<Vec<Member>, Failure> {
     let check =
-        || check_strictly(ports, "promote", id, |members, _| reconfig::may_promote(members));
-    propose(ports, Step::Promote(id).change(), check).await
+        || check_strictly(handle, "promote", id, |members, _| reconfig::may_promote(members));
+    propose(handle, Step::Promote(id).change(), check).await
+}
+
+fn count_promotion<T>(handle: &Handle, promoted: Result<T, Failure>) -> Result<T, Failure> {
+    handle.observers().metrics.promoted(promoted.as_ref().err().map(Failure::message));
+    promoted
 }
 
 async fn promote_with_leader(
-    ports: &Members,
+    handle: &Handle,
     id: MemberId,
     token: Option<&HeaderValue>,
 ) -> Result<Vec<Member>, Failure> {
-    let deadline = Deadline::now() + ports.status.limits.request_timeout;
+    let deadline = Deadline::now() + handle.limits().request_timeout;
     // A client's certificate cannot be forwarded, so this member then proposes the promotion itself.
-    let has_certificate = token.is_none() && ports.status.shared.auth().is_enabled();
+    let has_certificate = token.is_none() && handle.shared().auth().is_enabled();
     while Deadline::now() < deadline {
-        let leader = ports.status.wait_leader(deadline).await?;
+        let leader = handle.status.wait_leader(deadline).await?;
         for url in &leader.peer_urls {
-            let promotion = if leader.id == ports.status.member {
-                match check_in_sync(ports, id).await {
+            let promotion = if leader.id == handle.member() {
+                match check_in_sync(handle, id).await {
                     Ok(()) => Promotion::InSync,
                     Err(failure) if failure.is(Error::NotLeader) => break,
                     Err(failure) => Promotion::Refused(failure),
                 }
             } else if has_certificate {
-                match ports.peers.check_learner(url, id, time_left(deadline)).await {
+                match handle.peers.check_learner(url, id, time_left(deadline)).await {
                     // Older etcd releases do not authenticate a forwarded promotion.
                     Promotion::Unsupported => {
-                        match ports.peers.promote(url, id, None, time_left(deadline)).await {
-                            Promotion::Retry(_) if ports.status.progress.leader() == leader.id => {
+                        match handle.peers.promote(url, id, None, time_left(deadline)).await {
+                            Promotion::Retry(_) if handle.progress().leader() == leader.id => {
                                 Promotion::Unsupported
                             }
                             promotion => promotion,
@@ -186,14 +163,12 @@ async fn promote_with_leader(
                     promotion => promotion,
                 }
             } else {
-                ports.peers.promote(url, id, token, time_left(deadline)).await
+                handle.peers.promote(url, id, token, time_left(deadline)).await
             };
             match promotion {
                 Promotion::Done(members) => return Ok(members),
                 Promotion::InSync => {
-                    let promoted = propose_promotion(ports, id).await;
-                    ports.observers.metrics.promoted(promoted.as_ref().err().map(Failure::message));
-                    return promoted;
+                    return count_promotion(handle, propose_promotion(handle, id).await);
                 }
                 Promotion::Refused(failure) => return Err(failure),
                 Promotion::Unsupported => {
@@ -217,23 +192,23 @@ async fn promote_with_leader(
 }
 
 async fn propose(
-    ports: &Members,
+    handle: &Handle,
     change: ConfChange,
     check: impl Fn() -> Result<(), Failure>,
 ) -> Result<Vec<Member>, Failure> {
-    ports.proposer.propose_conf_change(change, check, || leader_discards(ports)).await
+    handle.proposer.propose_conf_change(change, check, || leader_discards(handle)).await
 }
 
 /// Returns whether the leader is known to discard a change that another has overtaken. The releases that do
 /// so are those that can report on a learner.
-async fn leader_discards(ports: &Members) -> bool {
-    let deadline = Deadline::now() + ports.status.limits.request_timeout;
-    let Ok(leader) = ports.status.wait_leader(deadline).await else { return false };
-    if leader.id == ports.status.member {
+async fn leader_discards(handle: &Handle) -> bool {
+    let deadline = Deadline::now() + handle.limits().request_timeout;
+    let Ok(leader) = handle.status.wait_leader(deadline).await else { return false };
+    if leader.id == handle.member() {
         return true;
     }
     for url in &leader.peer_urls {
-        match ports.peers.check_learner(url, MemberId(0), time_left(deadline)).await {
+        match handle.peers.check_learner(url, MemberId(0), time_left(deadline)).await {
             Promotion::Unreachable(_) => {}
             response => return !matches!(response, Promotion::Unsupported),
         }
@@ -248,21 +223,21 @@ fn change(kind: ConfChangeType, id: MemberId, context: Vec<u8>) -> ConfChange {
 
 /// Runs a check on the current members and connections, unless `--strict-reconfig-check` is off.
 fn check_strictly(
-    ports: &Members,
+    handle: &Handle,
     what: &str,
     id: MemberId,
     check: impl Fn(&Membership, &Links) -> Result<(), Error>,
 ) -> Result<(), Failure> {
-    if !ports.status.limits.strict_reconfig {
+    if !handle.limits().strict_reconfig {
         return Ok(());
     }
-    let connected_for = |id| ports.status.connected_for(id);
-    let links = Links { own: ports.status.member, connected_for: &connected_for };
-    let checked = check(&ports.status.shared.membership(), &links);
+    let connected_for = |id| handle.status.connected_for(id);
+    let links = Links { own: handle.member(), connected_for: &connected_for };
+    let checked = check(&handle.shared().membership(), &links);
     checked.map_err(|error| {
         let reason = error.message();
         tracing::warn!(
-            "local-member-id" = %ports.status.member,
+            "local-member-id" = %handle.member(),
             "requested-member" = %id,
             error = reason,
             "rejecting member {what} request"

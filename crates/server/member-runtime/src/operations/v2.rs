@@ -11,31 +11,8 @@ use v2store::{Code, Event};
 use crate::{
     admission::{Proposer, checks},
     common::{Failure, clock},
-    disk::StoreHandle,
     handle::Handle,
-    status::MemberStatus,
-    telemetry::Observers,
 };
-
-/// The port that reads and changes the keys of the v2 API.
-#[derive(Clone)]
-pub struct V2Keys {
-    pub(crate) status: Arc<MemberStatus>,
-    pub(crate) observers: Arc<Observers>,
-    pub(crate) proposer: Arc<Proposer>,
-    pub(crate) store: StoreHandle,
-}
-
-impl From<&Handle> for V2Keys {
-    fn from(handle: &Handle) -> V2Keys {
-        V2Keys {
-            status: handle.status.clone(),
-            observers: handle.observers().clone(),
-            proposer: handle.proposer.clone(),
-            store: handle.store.clone(),
-        }
-    }
-}
 
 /// The interval at which the leader expires keys.
 const SYNC: Duration = Duration::from_millis(500);
@@ -64,37 +41,35 @@ impl From<Failure> for V2Failure {
     }
 }
 
-impl V2Keys {
-    /// Reads from this member's v2 store, without Raft.
-    pub fn get(&self, path: &str, recursive: bool) -> Result<Arc<Event>, V2Failure> {
-        let found = self.status.shared.v2().get(path, recursive, clock::unix_ns());
-        found.map_err(V2Failure::Store)
-    }
+/// Reads from this member's v2 store, without Raft.
+pub fn get(handle: &Handle, path: &str, recursive: bool) -> Result<Arc<Event>, V2Failure> {
+    let found = handle.shared().v2().get(path, recursive, clock::unix_ns());
+    found.map_err(V2Failure::Store)
+}
 
-    pub async fn propose(&self, request: V2Request) -> Result<Arc<Event>, V2Failure> {
-        let grows = matches!(&request.method[..], b"PUT" | b"POST");
-        let cost = if grows { request.path.len() + request.val.len() } else { 0 };
-        match checks::propose_v2(&self.store, cost, self.through_raft(request)).await? {
-            Response::V2(result) => result.map_err(V2Failure::Store),
-            other => panic!("a request of the v2 API is answered with an event: {other:?}"),
-        }
+pub async fn propose(handle: &Handle, request: V2Request) -> Result<Arc<Event>, V2Failure> {
+    let grows = matches!(&request.method[..], b"PUT" | b"POST");
+    let cost = if grows { request.path.len() + request.val.len() } else { 0 };
+    match checks::propose_v2(&handle.store, cost, through_raft(handle, request)).await? {
+        Response::V2(result) => result.map_err(V2Failure::Store),
+        other => panic!("a request of the v2 API is answered with an event: {other:?}"),
     }
+}
 
-    async fn through_raft(&self, mut request: V2Request) -> Result<Response, Failure> {
-        let id = self.proposer.next_id();
-        request.id = id;
-        if request.time == 0 {
-            request.time = clock::unix_ns();
-        }
-        let data = Bytes::from(request.to_entry());
-        let sent = self.proposer.send_entry(id, data, None)?;
-        // Until the store has responded, the audit log must assume that a write may take effect.
-        let is_write = &request.method[..] != b"QGET";
-        self.observers.audit.note(|details| details.is_proposed = is_write);
-        let response = self.proposer.outcome(sent).await?;
-        self.observers.audit.note(|details| details.is_proposed = false);
-        Ok(response)
+async fn through_raft(handle: &Handle, mut request: V2Request) -> Result<Response, Failure> {
+    let id = handle.proposer.next_id();
+    request.id = id;
+    if request.time == 0 {
+        request.time = clock::unix_ns();
     }
+    let data = Bytes::from(request.to_entry());
+    let sent = handle.proposer.send_entry(id, data, None)?;
+    // Until the store has responded, the audit log must assume that a write may take effect.
+    let is_write = &request.method[..] != b"QGET";
+    handle.observers().audit.note(|details| details.is_proposed = is_write);
+    let response = handle.proposer.outcome(sent).await?;
+    handle.observers().audit.note(|details| details.is_proposed = false);
+    Ok(response)
 }
 
 /// Proposes a put below `/0`, where etcd 3.4 keeps the cluster's metadata.
@@ -119,19 +94,18 @@ pub fn rows_of(data: &[u8]) -> Vec<Op> {
 
 /// While this member leads and keys have a TTL, proposes SYNC entries with the current time, which
 /// expire those keys. Runs until the member stops.
-pub async fn sync(ports: V2Keys) {
+pub async fn sync(handle: Handle) {
     loop {
-        let is_used = ports.observers.v2_stats.is_enabled() || ports.status.shared.v2().has_ttl();
-        tokio::select! {
-            () = executor::next_tick(if is_used { SYNC } else { 2 * SYNC }) => {}
-            () = ports.status.progress.wait_stopping() => return,
+        let is_used = handle.observers().v2_stats.is_enabled() || handle.shared().v2().has_ttl();
+        let tick = executor::next_tick(if is_used { SYNC } else { 2 * SYNC });
+        if !handle.progress().runs_after(tick).await {
+            return;
         }
-        ports.observers.v2_stats.saw_leader(ports.status.progress.leader());
-        let leads = ports.status.progress.leader() == ports.status.member;
-        if leads && ports.status.shared.v2().has_ttl() {
+        handle.observers().v2_stats.saw_leader(handle.progress().leader());
+        if handle.status.leads() && handle.shared().v2().has_ttl() {
             let method = Bytes::from_static(b"SYNC");
             let request = V2Request { method, ..V2Request::default() };
-            if let Err(failure) = ports.through_raft(request).await {
+            if let Err(failure) = through_raft(&handle, request).await {
                 tracing::debug!(error = %failure.message(), "failed to expire v2 keys");
             }
         }

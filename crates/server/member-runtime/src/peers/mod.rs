@@ -5,19 +5,24 @@
 
 pub mod client;
 
-mod members;
 mod send;
 mod sink;
 pub mod versions;
 
-use api::raftpb::{Message, MessageType};
+use std::path::Path;
+
+use api::{
+    ids::ClusterId,
+    raftpb::{Message, MessageType, Snapshot},
+};
+use backend::{Backend, Op, engine::read_cluster_buckets};
+use membership::Membership;
 use parking_lot::Mutex;
 
-pub use member_core::transfer::received::{self, received_path, remove_temporary};
-pub use members::member_corrections;
-pub(crate) use sink::MemberSink;
-
 use crate::handle::Handle;
+
+pub use member_core::transfer::received::{self, received_path, remove_temporary};
+pub(crate) use sink::MemberSink;
 
 /// Held while a received database and its checksum are replaced or compared. Two leaders can send
 /// different files for one index at the same time.
@@ -37,4 +42,16 @@ pub fn send(handle: &Handle, mut messages: Vec<Message>) {
     }
     handle.observers().v2_stats.sent(&messages, sink::size_of_message);
     handle.status.network.send(messages);
+}
+
+/// Returns the writes that make the members in the received database `db` those of `snapshot`. A leader
+/// that runs etcd 3.5 or older sends its `members` bucket as it is, and that may be stale.
+///
+/// A file that cannot be read needs no corrections: its import fails and reports why.
+pub fn member_corrections(db: &Path, snapshot: &Snapshot) -> Vec<Op> {
+    let read = || {
+        let buckets = read_cluster_buckets(db).ok()?;
+        Membership::load(&*buckets.read().ok()?, ClusterId::default(), 0).ok()
+    };
+    read().map_or_else(Vec::new, |stored| stored.at_snapshot(snapshot).corrections(&stored))
 }

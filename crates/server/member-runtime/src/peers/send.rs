@@ -22,6 +22,9 @@ const TOO_SLOW: &str = "the transfer was so slow that it prevented too much free
 /// limit, the scan would occupy a whole CPU.
 const PLAN_RATE: f64 = (256 << 20) as f64;
 
+/// Chunks that may wait for the connection.
+const CHUNKS_MAX: usize = 16;
+
 /// Starts sending a snapshot to the recipient of `message`. Raft is always notified of the outcome.
 pub(super) fn snapshot(handle: &Handle, message: Message) {
     let to = MemberId(message.to);
@@ -46,7 +49,8 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
     let Some(transport) = handle.status.network.transport() else {
         return Err(io::ErrorKind::NotConnected.into());
     };
-    let (body, feed) = body();
+    let (feed, chunks) = tokio::sync::mpsc::channel(CHUNKS_MAX);
+    let body = SnapshotBody::new(tokio_stream::wrappers::ReceiverStream::new(chunks));
     transport.send_snapshot(message, image.bytes(), body);
     // If the receiver disconnects, the feed fails, and the transport reports that to Raft.
     let mut pacer = Pacer::over(image.bytes());
@@ -55,38 +59,12 @@ fn send(handle: &Handle, mut message: Message) -> io::Result<()> {
         if space::keeper::pins_too_much(&handle.store, outgoing.view()) {
             return Err(io::Error::other(TOO_SLOW));
         }
-        feed.send(chunk)
+        feed.blocking_send(Ok(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into())
     };
-    match image.write(&mut send) {
-        Ok(()) => Ok(()),
-        Err(error) => {
-            tracing::warn!(%error, "aborted sending a database snapshot");
-            feed.fail(&error);
-            Ok(())
-        }
+    if let Err(error) = image.write(&mut send) {
+        tracing::warn!(%error, "aborted sending a database snapshot");
+        // Otherwise the receiver could mistake the partial data for a complete snapshot.
+        let _disconnected = feed.blocking_send(Err(io::Error::other(error.to_string())));
     }
-}
-
-/// Chunks that may wait for the connection.
-const CHUNKS_MAX: usize = 16;
-
-/// The writing end of a body.
-struct Feed(tokio::sync::mpsc::Sender<io::Result<Bytes>>);
-
-impl Feed {
-    fn send(&self, chunk: Bytes) -> io::Result<()> {
-        self.0.blocking_send(Ok(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-
-    /// Aborts the transfer, so that the receiver does not mistake the partial data for a complete
-    /// snapshot.
-    fn fail(&self, error: &backend::Error) {
-        let _nobody_listens = self.0.blocking_send(Err(io::Error::other(error.to_string())));
-    }
-}
-
-fn body() -> (SnapshotBody, Feed) {
-    let (sender, receiver) = tokio::sync::mpsc::channel(CHUNKS_MAX);
-    let chunks = tokio_stream::wrappers::ReceiverStream::new(receiver);
-    (SnapshotBody::new(chunks), Feed(sender))
+    Ok(())
 }

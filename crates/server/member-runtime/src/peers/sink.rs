@@ -34,9 +34,7 @@ impl MemberSink {
         }
         missing.is_none()
     }
-}
 
-impl MemberSink {
     /// Returns whether the WAL or the state machine is so far behind that no more entries are accepted.
     /// The state machine falls behind, for example, while it installs a snapshot.
     fn is_behind(&self) -> bool {

@@ -8,6 +8,7 @@ use std::{
 
 use tokio::sync::watch;
 
+#[derive(Default)]
 pub struct MemberEvents {
     /// A leader's first entry of its term was applied.
     first_commit: watch::Sender<u64>,
@@ -23,13 +24,7 @@ pub struct MemberEvents {
 
 impl MemberEvents {
     pub fn new(late_from: Duration) -> MemberEvents {
-        MemberEvents {
-            first_commit: watch::Sender::new(0),
-            cluster_version: watch::Sender::new(0),
-            leaderless: watch::Sender::new(0),
-            ticked_ms: AtomicU64::new(0),
-            late_from_ms: late_from.as_millis() as u64,
-        }
+        MemberEvents { late_from_ms: late_from.as_millis() as u64, ..MemberEvents::default() }
     }
 
     pub fn first_commit(&self) {

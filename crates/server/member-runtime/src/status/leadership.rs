@@ -19,9 +19,8 @@ pub async fn watch_streams(status: Arc<MemberStatus>) {
             status.progress.wait_leader(|leader| leader == MemberId(0)).await;
             sleep(status.limits.election_timeout).await;
         };
-        tokio::select! {
-            () = pause => {}
-            () = status.progress.wait_stopping() => return,
+        if !status.progress.runs_after(pause).await {
+            return;
         }
         without = if status.progress.leader() == MemberId(0) { without + 1 } else { 0 };
         // Reconnecting costs a client much more than a rejected request, so streams get more time.

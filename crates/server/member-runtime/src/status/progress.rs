@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// The shared progress of one member. Its threads write it, and the services read it.
+#[derive(Default)]
 pub struct Progress {
     leader: watch::Sender<u64>,
     /// A copy of the leader's ID for response headers, because reading the channel takes a lock.
@@ -51,30 +52,13 @@ impl Progress {
     /// leader.
     pub fn new(applied: RaftIndex, term: Term) -> Progress {
         Progress {
-            leader: watch::Sender::new(0),
-            leader_now: AtomicU64::new(0),
             term: AtomicU64::new(term.0),
             last_committed: Mutex::new((applied, Term(0))),
             log_end: AtomicU64::new(applied.0),
-            appends: OnceLock::new(),
             log_held_from: AtomicU64::new(u64::MAX),
             applied: watch::Sender::new(applied.0),
-            members_changed: watch::Sender::new(0),
-            leader_since_ms: AtomicU64::new(0),
-            db_allocated: AtomicU64::new(0),
-            db_in_use: AtomicU64::new(0),
-            db_logical_base: AtomicI64::new(0),
-            db_growth: AtomicU64::new(0),
             db_free: AtomicU64::new(u64::MAX),
-            unsynced: AtomicUsize::new(0),
-            peer_bytes: AtomicUsize::new(0),
-            unapplied: AtomicUsize::new(0),
-            flush_armed: AtomicU8::new(0),
-            serves_reads: AtomicBool::new(false),
-            ready: watch::Sender::new(false),
-            stopping: watch::Sender::new(false),
-            peers_stopping: watch::Sender::new(false),
-            removed: watch::Sender::new(false),
+            ..Progress::default()
         }
     }
 
@@ -98,13 +82,11 @@ impl Progress {
         self.leader.send_if_modified(|known| std::mem::replace(known, leader.0) != leader.0);
     }
 
-    /// Waits for a leader that `wanted` accepts.
     pub async fn wait_leader(&self, wanted: impl Fn(MemberId) -> bool) {
         let mut leader = self.leader.subscribe();
         leader.wait_for(|leader| wanted(MemberId(*leader))).await.expect("the sender is in self");
     }
 
-    /// Subscribes to leader changes.
     pub fn watch_leader(&self) -> watch::Receiver<u64> {
         self.leader.subscribe()
     }

@@ -1,6 +1,5 @@
 //! Metrics, traces, profiles, usage accounting and the audit log.
 
-mod accounting;
 pub mod audit;
 pub mod describe;
 pub mod metrics;

@@ -2,14 +2,29 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{audit::Audit, metrics::Metrics, trace::Tracer, usage::Usage, v2_stats::V2Stats};
+use api::ids::LeaseId;
+use apply::Response;
 use config::Config;
 use prometheus::IntCounter;
+
+use super::{
+    audit::{
+        Audit,
+        subjects::{self, key_use},
+    },
+    metrics::Metrics,
+    trace::Tracer,
+    usage::Usage,
+    v2_stats::V2Stats,
+};
+use crate::admission::{
+    Proposal,
+    calls::{self, Consumer, Record},
+};
 
 /// The instrumentation of one member. It only observes: `admission` decides about requests.
 pub struct Observers {
     pub metrics: Metrics,
-    /// The tracer, which creates the spans of calls.
     pub tracer: Tracer,
     pub v2_stats: V2Stats,
     /// The accounting of clients and prefixes.
@@ -19,7 +34,6 @@ pub struct Observers {
 }
 
 impl Observers {
-    /// Starts the instrumentation of the member `name`.
     pub(crate) fn start(name: &str, config: &Config, slow_apply: Duration) -> Observers {
         Observers {
             metrics: Metrics::from_config(config),
@@ -35,5 +49,36 @@ impl Observers {
     /// warnings.
     pub fn slow_apply(&self) -> (Duration, &IntCounter) {
         (self.slow_apply, &self.metrics.slow_applies)
+    }
+
+    /// Adds the keys, users or other things that a request names to its audit record.
+    pub(crate) fn note_subjects(&self, proposal: &Proposal) {
+        self.audit.note(|details| match proposal {
+            Proposal::Put(put) => details.keys.push(subjects::of_put(put)),
+            Proposal::DeleteRange(it) => {
+                details.keys.push(key_use("delete", &it.key, &it.range_end))
+            }
+            Proposal::Txn(txn) => subjects::of_txn(txn, &[], &mut details.keys),
+            Proposal::Other(request) => subjects::of_other(request, details),
+        });
+    }
+
+    /// Attributes the result of a proposal to the client of the current call.
+    pub(crate) fn applied(&self, response: &Response) {
+        if let Response::LeaseGrant(it) = response {
+            calls::note(|call| self.usage.granted(&call.client().name, LeaseId(it.id)));
+        }
+        self.audit.responded(response);
+    }
+}
+
+impl Consumer for Observers {
+    fn finished(&self, call: &Record) {
+        self.usage.finished(call);
+        self.audit.finished(call);
+    }
+
+    fn streamed(&self, call: &Record, bytes_in: u64, bytes_out: u64) {
+        self.usage.streamed(call, bytes_in, bytes_out);
     }
 }

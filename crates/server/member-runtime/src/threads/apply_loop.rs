@@ -10,6 +10,7 @@ use std::{
 
 use api::{
     error::Error,
+    etcdserverpb::AlarmType,
     event::Changes,
     ids::{RaftIndex, Term},
     raftpb::{Entry, EntryType, Snapshot},
@@ -36,7 +37,6 @@ use crate::{
     telemetry::{describe, metrics::Metrics},
 };
 
-/// A job for the apply worker.
 pub(crate) enum ApplyJob {
     /// Apply these committed entries.
     Apply(Vec<Entry>),
@@ -57,7 +57,6 @@ pub(crate) struct Outputs {
     pub tasks: tokio::runtime::Handle,
 }
 
-/// The state of the apply worker.
 pub(crate) struct ApplyLoop {
     pub(crate) applier: Applier,
     pub(crate) outputs: Outputs,
@@ -191,10 +190,9 @@ impl ApplyHooks for MemberHooks<'_> {
                 handle.status.events.first_commit();
             }
             Effect::RaiseNoSpace => {
-                let handle = handle.clone();
-                self.outputs.tasks.spawn(async move {
-                    crate::disk::space::keeper::raise_no_space(&handle.store).await
-                });
+                let raise =
+                    handle.proposer.clone().raise_alarm(handle.member(), AlarmType::Nospace);
+                self.outputs.tasks.spawn(raise);
             }
             Effect::ClusterVersion { version, last } => {
                 log_cluster_version(handle, version, last);
@@ -294,7 +292,6 @@ fn log_cluster_version(handle: &Handle, version: Version, last: Option<Version>)
     }
 }
 
-/// Records the metrics of an applied request.
 fn record_metrics(metrics: &Metrics, kind: RequestKind, applied: &Applied, took: Duration) {
     metrics.observe_apply(kind.name(), applied.result.is_ok(), took);
     match &applied.result {

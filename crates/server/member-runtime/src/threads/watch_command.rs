@@ -11,7 +11,6 @@ use watch::{
 
 use super::outlet::Outlet;
 
-/// A command in the inbox of the watch thread.
 pub enum WatchCommand {
     /// These changes were applied.
     Changed(Vec<Changes>),

@@ -7,7 +7,6 @@
 //! replaced the backend yet.
 
 pub(crate) mod contradictions;
-mod discover;
 mod force;
 mod initial;
 mod join;
@@ -25,17 +24,17 @@ use backend::{
     engine::{self, LmdbBackend, LmdbOptions},
     schema::meta,
 };
+use member_runtime::{
+    peers::{self, client::PeerClient},
+    running::Parts,
+};
 use membership::Member;
+use vfs::os::OsFs;
 use wal::Wal;
 
-pub(crate) use discover::discover;
-pub(crate) use takeover::Takeover;
-
-use member_runtime::{peers::client::PeerClient, running::Parts};
-
-use member_runtime::peers;
-
 use crate::settings::Settings;
+
+pub(crate) use takeover::Takeover;
 
 /// A WAL that lacks entries which the backend has applied.
 #[derive(Debug, thiserror::Error)]
@@ -74,7 +73,7 @@ pub(crate) fn prepare(settings: &Settings) -> Result<Option<Takeover>> {
     }
     peers::remove_temporary(&*settings.fs, &snap_dir)
         .context("failed to remove temporary files")?;
-    reversible::data_dir(settings).drop_outdated_database_at_start()?;
+    settings.dir().drop_outdated_database_at_start()?;
     let takeover = takeover::run(settings, &snap_dir, store_options(settings)).with_context(|| {
         let db = snap_dir.join(engine::DB_NAME);
         format!("failed to take over the etcd database {}, which is unchanged", db.display())
@@ -87,7 +86,7 @@ fn with_last_resort(settings: &Settings, error: anyhow::Error) -> anyhow::Error 
     let is_of_wal = error.chain().any(|cause| {
         cause.is::<LostWal>() || !matches!(cause.downcast_ref(), None | Some(wal::Error::Locked(_)))
     });
-    let dir = datadir::DataDir::new(&settings.data_dir, Some(&settings.wal_dir));
+    let dir = settings.dir();
     if is_of_wal { anyhow!(dir.without_wal(format_args!("{error:#}"))) } else { error }
 }
 
@@ -230,6 +229,21 @@ fn check_learners<'a>(
     if learners > settings.learners_max {
         bail!(api::error::Error::TooManyLearners.message());
     }
+    Ok(())
+}
+
+/// Runs discovery if the flags ask for it. A member that has a WAL already knows its cluster.
+pub(crate) async fn discover(settings: &mut Settings) -> Result<()> {
+    if Wal::exists(&OsFs, &settings.wal_dir).context("failed to look for the WAL")? {
+        return Ok(());
+    }
+    let found = crate::discovery::discover(&settings.config, &settings.peer_urls).await?;
+    let Some(found) = found else { return Ok(()) };
+    settings.config.set("initial-cluster", &found.cluster).map_err(anyhow::Error::msg)?;
+    if let Some(token) = found.token {
+        settings.config.set("initial-cluster-token", &token).map_err(anyhow::Error::msg)?;
+    }
+    settings.peer_server_name = found.server_name.or(settings.peer_server_name.take());
     Ok(())
 }
 

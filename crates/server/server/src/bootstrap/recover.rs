@@ -34,7 +34,7 @@ pub(super) fn recover(
     let records =
         Wal::newest_snapshots(&**fs, &settings.wal_dir).context("failed to read the WAL")?;
     catch_up(&**fs, &*backend, &snap_dir, records.last())?;
-    let is_reversible = reversible::data_dir(settings).is_reversible();
+    let is_reversible = settings.dir().is_reversible();
     // etcd needs a database from the leader until its own has been renewed.
     if !is_reversible {
         snapshots::remove_covered(&snap_dir, RaftIndex(applied(&*backend)?));

@@ -10,7 +10,7 @@ use backend::{
     engine::{EXPORTED_NAME, LmdbBackend, LmdbOptions},
     schema::{cluster, meta},
 };
-use datadir::{DataDir, Reversible};
+use datadir::Reversible;
 use futures_util::future::join_all;
 use member_runtime::{
     disk::reversible::Start,
@@ -26,10 +26,6 @@ use crate::settings::Settings;
 /// How long a joining member waits for each peer's version.
 const PEER_LIMIT: Duration = Duration::from_secs(2);
 
-pub(super) fn data_dir(settings: &Settings) -> DataDir {
-    DataDir::new(&settings.data_dir, Some(&settings.wal_dir))
-}
-
 /// Returns `--reversible-to`.
 pub(super) fn requested(settings: &Settings) -> Option<Version> {
     Version::parse(settings.config.reversible_to())
@@ -37,7 +33,7 @@ pub(super) fn requested(settings: &Settings) -> Option<Version> {
 
 /// Writes the marker, unless the data dir has one.
 pub(super) fn mark(settings: &Settings, release: Version) -> Result<()> {
-    let dir = data_dir(settings);
+    let dir = settings.dir();
     if dir.is_reversible() {
         return Ok(());
     }
@@ -53,7 +49,7 @@ pub(super) fn mark(settings: &Settings, release: Version) -> Result<()> {
 
 /// Marks the data dir of a member without data, if its flags or its peers ask for that.
 pub(super) async fn mark_new_member(settings: &Settings, client: &PeerClient) -> Result<()> {
-    let dir = data_dir(settings);
+    let dir = settings.dir();
     // A member that rejoins a cluster has its peers in the roster, whatever its flags say.
     let mut urls: Vec<String> = dir.roster().into_iter().flat_map(|peer| peer.urls).collect();
     if !settings.config.is_new_cluster()
@@ -63,9 +59,9 @@ pub(super) async fn mark_new_member(settings: &Settings, client: &PeerClient) ->
         urls.extend(members.into_iter().flat_map(|member| member.peer_urls));
     }
     urls.retain(|url| !settings.peer_urls.contains(url) && !dir.is_reversible());
-    let asked =
+    let queries =
         urls.iter().map(|url| client.etcd_release(url, repair::member_report::PATH, PEER_LIMIT));
-    let release = join_all(asked).await.into_iter().flatten().max().or(requested(settings));
+    let release = join_all(queries).await.into_iter().flatten().max().or(requested(settings));
     release.map_or(Ok(()), |release| mark(settings, release))
 }
 
@@ -75,7 +71,7 @@ pub(super) fn open(
     backend: &dyn Backend,
     log: &Outline,
 ) -> Result<Option<Start>> {
-    let dir = data_dir(settings);
+    let dir = settings.dir();
     let Some(marker) = dir.read::<Reversible>()? else { return Ok(None) };
     let release = Version::parse(&marker.release)
         .with_context(|| format!("{} is invalid", dir.path_of::<Reversible>().display()))?;
@@ -96,7 +92,7 @@ pub(super) fn open(
 /// Returns the rows of the run-time quotas and autopilot settings as of entry `applied`, if oxetcd has
 /// run here before. etcd skips the entries that change them, so its database has older ones.
 pub(super) fn own_settings(settings: &Settings, applied: RaftIndex) -> Vec<Op> {
-    let path = data_dir(settings).snap().join(EXPORTED_NAME);
+    let path = settings.dir().snap().join(EXPORTED_NAME);
     let mut rows = Vec::new();
     let mut has_settings = false;
     let mut collect = || -> Result<()> {

@@ -121,7 +121,7 @@ pub(super) fn run(
             .context("failed to record the state of the database in the WAL")?;
     }
     drop((machine, backend));
-    let marker = reversible::data_dir(settings).path_of::<datadir::Reversible>();
+    let marker = settings.dir().path_of::<datadir::Reversible>();
     let new_marker = Some(marker).filter(|marker| !marker.exists());
     if let Some(release) = plan.release {
         reversible::mark(settings, release)?;
@@ -220,7 +220,7 @@ impl Stored {
             (repair::export::release_of(&self.members), reversible::requested(settings));
         let is_older = self.members.cluster_version().is_some() && release < repair::export::NEWEST;
         let is_restored = is_older && !snap_dir.join(repair::export::EXPORTED_NAME).exists();
-        let is_marked = reversible::data_dir(settings).is_reversible();
+        let is_marked = settings.dir().is_reversible();
         let is_wanted = is_marked || requested.is_some() || !self.is_unmodified || is_restored;
         is_wanted.then(|| {
             requested.filter(|_| self.members.cluster_version().is_none()).unwrap_or(release)
@@ -347,8 +347,8 @@ impl Plan {
         let mut reached = (reached.0, log.outline.term(reached).map_or(newest.term, |term| term.0));
         // A follower applies committed entries while it writes them, possibly over older ones.
         let is_ahead = reached.0 < applied || log.hard_state.commit < applied && reached.1 < term;
-        let is_swap = reversible::data_dir(settings).is_reversible()
-            && snap_dir.join(repair::export::EXPORTED_NAME).is_dir();
+        let is_swap =
+            settings.dir().is_reversible() && snap_dir.join(repair::export::EXPORTED_NAME).is_dir();
         // An etcd that lacked its --wal-dir has started a new WAL, and written other entries to its file.
         let own = settings.data_dir.join("member/wal");
         let has_other_wal = own.canonicalize().ok() != wal_dir.canonicalize().ok()

@@ -43,7 +43,7 @@ async fn refused_through_raft<T: std::fmt::Debug, F: Future<Output = Result<T, C
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_are_kept_alive_through_any_member() {
-    let rig = Rig::started_serving(3).await;
+    let rig = Rig::serving(3).launch().await;
     let granted = rig.client(1).await.lease_grant(LeaseGrantRequest { id: 77, ttl: 600 }).await;
     assert_eq!(granted.unwrap().ttl, 600);
     for number in 1..=3 {
@@ -64,7 +64,7 @@ async fn leases_are_kept_alive_through_any_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_isolated_leader_does_not_report_a_lease_as_missing() {
-    let rig = Rig::started_serving(3).await;
+    let rig = Rig::serving(3).launch().await;
     let old = rig.leader().await;
     rig.isolate(old);
     // The other members may have granted this lease, and no quorum confirms this leader.
@@ -82,7 +82,7 @@ async fn an_isolated_leader_does_not_report_a_lease_as_missing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_of_members_are_refused_for_etcds_reasons() {
-    let mut rig = Rig::started_serving(3).await;
+    let mut rig = Rig::serving(3).launch().await;
     let stopped = rig.follower().await;
     let stopped_id = rig.handle(stopped).member();
     rig.stop(stopped).await;
@@ -169,7 +169,7 @@ async fn a_learner_serves_few_requests_until_it_is_promoted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn move_leader_transfers_leadership_to_the_target() {
-    let rig = Rig::started_serving(3).await;
+    let rig = Rig::serving(3).launch().await;
     let (leader, follower) = (rig.leader().await, rig.follower().await);
     let target_id = rig.handle(follower).member().0;
     let ask = |number, target_id| {
@@ -186,8 +186,7 @@ async fn move_leader_transfers_leadership_to_the_target() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_that_need_a_leader_end_without_one() {
-    let mut rig = Rig::serving(3).with_short_elections();
-    rig.start_all().await;
+    let rig = Rig::serving(3).with_short_elections().launch().await;
     let follower = rig.follower().await;
     let client = rig.client(follower).await;
     let watch = |key: &'static [u8]| WatchCreateRequest { key: key.into(), ..Default::default() };
@@ -195,7 +194,7 @@ async fn streams_that_need_a_leader_end_without_one() {
     let mut free = client.watch(watch(b"a")).await;
     rig.isolate(follower);
     let ended = async { bound.next().await };
-    let ended = tokio::time::timeout(PATIENCE, ended).await.expect("the stream ends");
+    let ended = tokio::time::timeout(TIMEOUT, ended).await.expect("the stream ends");
     let failure = ended.expect("the stream has a last response").error().expect("as an error");
     assert_eq!(failure.message(), Error::NoLeader.message());
     let request = client.require_leader().range(client::kv::get("a")).await;
@@ -204,7 +203,7 @@ async fn streams_that_need_a_leader_end_without_one() {
     rig.leader().await;
     rig.put(follower, "a", "1").await;
     let event =
-        tokio::time::timeout(PATIENCE, free.next()).await.expect("the other stream continues");
+        tokio::time::timeout(TIMEOUT, free.next()).await.expect("the other stream continues");
     let events = event.expect("an event").events;
     assert_eq!(events[0].kv.as_ref().unwrap().decode().unwrap().mod_revision, 2);
     rig.end().await;
@@ -214,7 +213,7 @@ async fn streams_that_need_a_leader_end_without_one() {
 async fn a_downgrade_lowers_the_version_until_it_is_cancelled() {
     let mut rig = Rig::serving(2);
     for number in [1, 2] {
-        rig.start_with(number, |it| it.monitors.version_check = Duration::from_millis(50)).await;
+        rig.start_with(number, |it| it.version_check = Duration::from_millis(50)).await;
     }
     rig.wait_ready().await;
     let versions = |number: usize| {
@@ -257,9 +256,7 @@ async fn a_downgrade_lowers_the_version_until_it_is_cancelled() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn auto_compaction_removes_old_revisions() {
-    let mut rig = Rig::new(2);
-    rig.config.set("auto-compaction-retention", "200ms").unwrap();
-    rig.start_all().await;
+    let rig = Rig::new(2).with("auto-compaction-retention", "200ms").launch().await;
     for value in ["1", "2", "3"] {
         rig.put(1, "a", value).await;
     }
@@ -270,8 +267,7 @@ async fn auto_compaction_removes_old_revisions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_routes_respond_as_in_etcd() {
-    let mut rig = Rig::new(1);
-    rig.start_all().await;
+    let rig = Rig::new(1).launch().await;
     let (get, post) = (Method::GET, Method::POST);
     let own = format!("/members/promote/{}", rig.handle(1).member().0);
     let cases: &[(&Method, &str, &[u8], u16, &str)] = &[
@@ -318,8 +314,7 @@ async fn peer_routes_respond_as_in_etcd() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_with_the_same_discovery_token_form_a_cluster() {
-    let mut registry = Rig::serving(1);
-    registry.start_all().await;
+    let registry = Rig::serving(1).launch().await;
     let rig = Rig::new(3);
     let settings = |number: usize| {
         let mut settings = rig.settings_of(number, [number], "new");
@@ -358,13 +353,11 @@ async fn members_with_the_same_discovery_token_form_a_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_without_a_leader_times_out() {
-    let mut rig = Rig::new(2).with_short_elections();
-    rig.start_all().await;
+    let rig = Rig::new(2).with_short_elections().launch().await;
     let follower = rig.follower().await;
     rig.isolate(follower);
     eventually("it has no leader", || rig.handle(follower).progress().leader().0 == 0).await;
-    let failure =
-        members::promote(&rig.handle(follower).into(), MemberId(9), None).await.unwrap_err();
+    let failure = members::promote(rig.handle(follower), MemberId(9), None).await.unwrap_err();
     assert_eq!(failure, Error::NoLeader.into());
     rig.end().await;
 }

@@ -31,7 +31,7 @@ impl Rig {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupt_row_fails_its_readers_and_not_the_member() {
     let mut rig = Rig::new(1);
-    rig.start_with(1, |it| it.monitors.version_check = Duration::from_millis(50)).await;
+    rig.start_with(1, |it| it.version_check = Duration::from_millis(50)).await;
     rig.wait_ready().await;
     let handle = rig.handle(1).clone();
     let recorded =

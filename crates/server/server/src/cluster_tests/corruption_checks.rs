@@ -30,11 +30,9 @@ impl Rig {
         backend.commit(&[Op::Put { bucket: Bucket::Key, key, value }]).unwrap();
     }
 
-    /// Starts three members and writes keys. Then it stops a follower and changes its data.
-    async fn with_a_corrupt_follower(config: impl Fn(&mut Config)) -> (Rig, usize) {
-        let mut rig = Rig::new(3);
-        config(&mut rig.config);
-        rig.start_all().await;
+    /// Starts the members and writes keys. Then it stops a follower and changes its data.
+    async fn with_a_corrupt_follower(self) -> (Rig, usize) {
+        let mut rig = self.launch().await;
         for value in ["1", "2", "3"] {
             rig.put(1, "a", value).await;
         }
@@ -49,22 +47,25 @@ impl Rig {
         let alarms = self.handle(number).shared().alarms();
         alarms.list(AlarmType::Corrupt as i32).map(|alarm| alarm.member_id).collect()
     }
+
+    async fn wait_for_alarm_of(&self, corrupt: usize) {
+        let id = self.handle(corrupt).member().0;
+        let has_alarm = |number| self.corrupt_members(number) == [id];
+        eventually("all members have the CORRUPT alarm", || {
+            self.numbers().into_iter().all(has_alarm)
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_finds_a_follower_that_differs() {
-    let (mut rig, corrupt) = Rig::with_a_corrupt_follower(|config| {
-        config.set("corrupt-check-time", "100ms").unwrap();
-    })
-    .await;
+    let rig = Rig::new(3).with("corrupt-check-time", "100ms");
+    let (mut rig, corrupt) = rig.with_a_corrupt_follower().await;
     let others = rig.numbers();
     assert!(others.iter().all(|number| rig.corrupt_members(*number).is_empty()));
     rig.start(corrupt).await;
-    let id = rig.handle(corrupt).member().0;
-    eventually("all members have the CORRUPT alarm", || {
-        rig.numbers().iter().all(|number| rig.corrupt_members(*number) == [id])
-    })
-    .await;
+    rig.wait_for_alarm_of(corrupt).await;
     let request = put_request("b", "");
     let failure = rig.handle(others[0]).proposer.propose(request).await.unwrap_err();
     assert_eq!(failure, api::error::Error::Corrupt.into());
@@ -73,30 +74,22 @@ async fn the_leader_finds_a_follower_that_differs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hashes_of_compactions_show_the_minority() {
-    let (mut rig, corrupt) = Rig::with_a_corrupt_follower(|config| {
-        config.set("feature-gates", "CompactHashCheck=true").unwrap();
-        config.set("compact-hash-check-time", "100ms").unwrap();
-    })
-    .await;
-    rig.start(corrupt).await;
-    rig.wait_ready().await;
-    let id = rig.handle(corrupt).member().0;
+    let rig = Rig::new(3)
+        .with("feature-gates", "CompactHashCheck=true")
+        .with("compact-hash-check-time", "100ms");
+    let (mut rig, corrupt) = rig.with_a_corrupt_follower().await;
+    rig.start_ready(corrupt).await;
     let compaction = Some(CompactionRequest { revision: 3, physical: false });
     let request = InternalRaftRequest { compaction, ..InternalRaftRequest::default() };
     rig.handle(corrupt).proposer.propose(request).await.unwrap();
-    eventually("all members have the CORRUPT alarm", || {
-        rig.numbers().iter().all(|number| rig.corrupt_members(*number) == [id])
-    })
-    .await;
+    rig.wait_for_alarm_of(corrupt).await;
     rig.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupt_member_does_not_start() {
-    let (mut rig, corrupt) = Rig::with_a_corrupt_follower(|config| {
-        config.set("feature-gates", "InitialCorruptCheck=true").unwrap();
-    })
-    .await;
+    let rig = Rig::new(3).with("feature-gates", "InitialCorruptCheck=true");
+    let (mut rig, corrupt) = rig.with_a_corrupt_follower().await;
     let settings = rig.settings(corrupt);
     let error = rig.try_start(corrupt, settings).await.unwrap_err().to_string();
     assert!(error.ends_with(" found data inconsistency with peers"), "{error}");

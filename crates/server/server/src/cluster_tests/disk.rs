@@ -117,16 +117,11 @@ async fn a_leader_with_a_stalled_disk_is_replaced() {
     let stuck = rig.leader().await;
     rig.put(stuck, "before", "1").await;
     switches[stuck - 1].store(true, Ordering::SeqCst);
-    let others: Vec<usize> = rig.numbers().into_iter().filter(|n| *n != stuck).collect();
     // A write makes the stall visible. This member cannot complete it.
     let request = put_request("k", "v");
     let handle = rig.handle(stuck).clone();
     let lost = tokio::spawn(async move { handle.proposer.propose(request).await });
-    eventually("another member leads", || {
-        others.iter().any(|n| rig.handle(*n).progress().leader() == rig.handle(*n).member())
-    })
-    .await;
-    let leader = rig.leader_among(&others).await;
+    let leader = rig.successor_of(stuck).await;
     rig.put(leader, "meanwhile", "2").await;
     retry("read without the member", || rig.handle(leader).reader.linearizable()).await;
     switches[stuck - 1].store(false, Ordering::SeqCst);

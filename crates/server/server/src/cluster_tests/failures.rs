@@ -4,17 +4,11 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_majority_continues_without_its_leader() {
-    let mut rig = Rig::new(3).with_short_elections();
-    rig.start_all().await;
+    let rig = Rig::new(3).with_short_elections().launch().await;
     let old = rig.leader().await;
     rig.put(old, "a", "1").await;
     rig.isolate(old);
-    let majority: Vec<usize> = rig.numbers().into_iter().filter(|n| *n != old).collect();
-    eventually("the others elect another leader", || {
-        majority.iter().any(|n| rig.handle(*n).progress().leader() == rig.handle(*n).member())
-    })
-    .await;
-    let new = rig.leader_among(&majority).await;
+    let new = rig.successor_of(old).await;
     assert_ne!(new, old);
     rig.put(new, "b", "2").await;
     // An isolated leader steps down, and serves no linearizable reads.
@@ -32,7 +26,7 @@ async fn the_majority_continues_without_its_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_returning_follower_does_not_cause_an_election() {
-    let rig = Rig::started(3).await;
+    let rig = Rig::new(3).launch().await;
     let follower = rig.follower().await;
     let leader = rig.leader().await;
     rig.isolate(follower);
@@ -48,10 +42,10 @@ async fn a_returning_follower_does_not_cause_an_election() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_transferred_to_the_target() {
-    let rig = Rig::started(3).await;
+    let rig = Rig::new(3).launch().await;
     let (leader, follower) = (rig.leader().await, rig.follower().await);
     let target = rig.handle(follower).member();
-    rig.handle(leader).proposer.transfer_leader(target, PATIENCE).await.unwrap();
+    rig.handle(leader).proposer.transfer_leader(target, TIMEOUT).await.unwrap();
     assert_eq!(rig.leader().await, follower);
     rig.put(leader, "a", "1").await;
     rig.assert_equal().await;

@@ -20,13 +20,9 @@ const VALUE_BYTES: usize = 100 << 10;
 
 /// Starts a member whose keys take a quarter of its budget.
 async fn member() -> (Rig, Client) {
-    let mut rig = Rig::serving(1);
-    rig.config.set("client-memory-bytes", BUDGET).unwrap();
-    rig.start_all().await;
+    let rig = Rig::serving(1).with("client-memory-bytes", BUDGET).launch().await;
     rig.leader().await;
-    for number in 0..KEYS {
-        rig.put(1, &format!("k{number}"), &"v".repeat(VALUE_BYTES)).await;
-    }
+    rig.put_keys(KEYS, |_| "v".repeat(VALUE_BYTES)).await;
     let client = rig.client(1).await;
     (rig, client)
 }
@@ -82,13 +78,9 @@ async fn watchers_that_together_exceed_the_budget_receive_every_event() {
             assert!(revisions.into_iter().eq(2..2 + KEYS as i64));
         });
     }
-    timeout(PATIENCE, readers.join_all()).await.unwrap();
-    let returned = async {
-        while metric(&rig, "oxetcd_client_memory_bytes") > 0 {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(PATIENCE, returned).await.expect("closed streams keep their memory");
+    timeout(TIMEOUT, readers.join_all()).await.unwrap();
+    let is_freed = || metric(&rig, "oxetcd_client_memory_bytes") == 0;
+    eventually("closed streams free their memory", is_freed).await;
     drop(client);
     rig.end().await;
 }

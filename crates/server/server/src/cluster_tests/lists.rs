@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::{
-    requests::{all, stalled},
+    requests::{all, finish, stalled},
     *,
 };
 
@@ -16,36 +16,25 @@ const STALLED: usize = 8;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_that_do_not_read_their_lists_do_not_block_others() {
-    let rig = Rig::started_serving(1).await;
+    let rig = Rig::serving(1).launch().await;
     rig.leader().await;
-    let value = "v".repeat(VALUE_BYTES);
-    for number in 0..KEYS {
-        rig.put(1, &format!("k{number}"), &value).await;
-    }
+    rig.put_keys(KEYS, |_| "v".repeat(VALUE_BYTES)).await;
     let client = rig.client(1).await;
     let port = rig.client_ports[0];
     let mut responses = Vec::new();
     for _ in 0..STALLED {
         responses.push(
-            timeout(PATIENCE, stalled(port, "KV/Range", &all())).await.expect("others wait for it"),
+            timeout(TIMEOUT, stalled(port, "KV/Range", &all())).await.expect("others wait for it"),
         );
     }
     let put = PutRequest { key: "other".into(), value: "v".into(), ..Default::default() };
-    timeout(PATIENCE, client.put(put)).await.expect("a put waits").unwrap();
-    let listed = timeout(PATIENCE, client.range(all())).await.expect("a list waits").unwrap();
+    timeout(TIMEOUT, client.put(put)).await.expect("a put waits").unwrap();
+    let listed = timeout(TIMEOUT, client.range(all())).await.expect("a list waits").unwrap();
     assert_eq!(listed.count, i64::try_from(KEYS).unwrap());
     // A client that resumes reading gets its complete response.
     for response in responses {
-        let mut body = response.into_body();
-        let mut bytes = 0;
-        while let Some(data) = body.data().await {
-            let data: Bytes = data.unwrap();
-            bytes += data.len();
-            body.flow_control().release_capacity(data.len()).unwrap();
-        }
-        assert!(bytes > KEYS * VALUE_BYTES);
-        let status = body.trailers().await.unwrap().expect("an answer ends with its status");
-        assert_eq!(status["grpc-status"], "0");
+        let body = finish(response).await.expect("the response ends with the status OK");
+        assert!(body.len() > KEYS * VALUE_BYTES);
     }
     drop(client);
     rig.end().await;
@@ -53,11 +42,9 @@ async fn clients_that_do_not_read_their_lists_do_not_block_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_streamed_alone_while_values_change_are_those_of_one_revision() {
-    let rig = Rig::started_serving(1).await;
+    let rig = Rig::serving(1).launch().await;
     rig.leader().await;
-    for number in 0..KEYS {
-        rig.put(1, &format!("k{number}"), "before").await;
-    }
+    rig.put_keys(KEYS, |_| "before".to_owned()).await;
     let client = rig.client(1).await;
     let writer = client.clone();
     let writing = tokio::spawn(async move {
@@ -70,7 +57,7 @@ async fn keys_streamed_alone_while_values_change_are_those_of_one_revision() {
     for _ in 0..20 {
         let request = RangeRequest { keys_only: true, ..all() };
         let streamed = client.range_collected(request).await.unwrap();
-        let revision = streamed.header.expect("an answer has a header").revision;
+        let revision = streamed.header.expect("a response has a header").revision;
         let whole = client.range(RangeRequest { revision, ..all() }).await.unwrap();
         assert_eq!(streamed.count, whole.count);
         assert_eq!(streamed.kvs.len(), whole.kvs.len());
@@ -87,13 +74,11 @@ async fn keys_streamed_alone_while_values_change_are_those_of_one_revision() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_list_of_compressed_plain_and_recent_values_is_what_one_read_returns() {
-    let mut rig = Rig::started_serving(1).await;
+    let mut rig = Rig::serving(1).launch().await;
     rig.leader().await;
     // Every third value is too short to be compressed.
     let value = |number: usize| number.to_string().repeat([2000, 10, 700][number % 3]);
-    for number in 0..KEYS {
-        rig.put(1, &format!("k{number}"), &value(number)).await;
-    }
+    rig.put_keys(KEYS, value).await;
     // After a restart, the values are in the backend only.
     rig.stop(1).await;
     rig.start_all().await;

@@ -13,7 +13,7 @@ use member_runtime::admission::limits::LOGINS_AT_ONCE_MAX;
 
 /// Starts a member with authentication enabled and the user root, whose password is `r`.
 async fn with_root() -> Rig {
-    let rig = Rig::started(1).await;
+    let rig = Rig::new(1).launch().await;
     rig.leader().await;
     let hash = auth::password::hash(b"r", 4, [7; 16]).unwrap();
     let user = AuthUserAddRequest {

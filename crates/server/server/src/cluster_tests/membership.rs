@@ -16,7 +16,7 @@ async fn members_join_learn_vote_and_leave() {
 
     for number in [2, 3] {
         let learner = members::new_member(&[rig.peer_url(number)], true).unwrap();
-        members::add(&rig.handle(1).into(), &learner).await.unwrap();
+        members::add(rig.handle(1), &learner).await.unwrap();
         rig.try_start(number, rig.settings_of(number, 1..=number, "existing")).await.unwrap();
         eventually("the learner has the key", || rig.value(number, "a").is_some()).await;
         rig.wait_for_same_membership().await;
@@ -26,8 +26,7 @@ async fn members_join_learn_vote_and_leave() {
     }
     for number in [2, 3] {
         let id = rig.handle(number).member();
-        let port = rig.handle(1).into();
-        retry("promote a learner", || members::promote(&port, id, None)).await;
+        retry("promote a learner", || members::promote(rig.handle(1), id, None)).await;
     }
     rig.wait_ready().await;
     rig.put(2, "b", "2").await;
@@ -37,12 +36,10 @@ async fn members_join_learn_vote_and_leave() {
     // A leader that is removed may be cut off before it has handed over, which costs an election timeout.
     rig.make_leader(2).await;
     let gone = rig.handle(1).member();
-    let port = rig.handle(2).into();
-    retry("remove the first member", || members::remove(&port, gone)).await;
-    drop(port);
+    retry("remove the first member", || members::remove(rig.handle(2), gone)).await;
     let Running { handle, task, stop } = rig.members[0].take().unwrap();
     drop(handle);
-    tokio::time::timeout(PATIENCE, task).await.expect("a removed member stops").unwrap();
+    tokio::time::timeout(TIMEOUT, task).await.expect("a removed member stops").unwrap();
     drop(stop);
     rig.put(2, "d", "4").await;
     rig.assert_equal().await;
@@ -52,7 +49,7 @@ async fn members_join_learn_vote_and_leave() {
     rig.try_start(1, rig.settings_of(1, [1], "new")).await.unwrap();
     let Running { handle, task, stop } = rig.members[0].take().unwrap();
     drop(handle);
-    tokio::time::timeout(PATIENCE, task).await.expect("it learns of its removal").unwrap();
+    tokio::time::timeout(TIMEOUT, task).await.expect("it learns of its removal").unwrap();
     drop(stop);
     rig.end().await;
 }

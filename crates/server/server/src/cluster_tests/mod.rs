@@ -43,7 +43,7 @@ use crate::{
 };
 
 /// The timeout of every wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The election timeout of members whose timers are under test.
 const SHORT_ELECTION: Duration = Duration::from_secs(1);
@@ -77,7 +77,7 @@ async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    let waited = tokio::time::timeout(PATIENCE, wait).await;
+    let waited = tokio::time::timeout(TIMEOUT, wait).await;
     waited.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }
 
@@ -94,7 +94,7 @@ async fn retry<T, F: Future<Output = Result<T, member_runtime::common::Failure>>
             }
         }
     };
-    let done = tokio::time::timeout(PATIENCE, tries).await;
+    let done = tokio::time::timeout(TIMEOUT, tries).await;
     done.unwrap_or_else(|_| panic!("timed out trying to {what}"))
 }
 
@@ -139,28 +139,24 @@ impl Rig {
         rig
     }
 
-    /// Gives all members the short election timeout.
-    fn with_short_elections(mut self) -> Rig {
-        self.config.set("election-timeout", SHORT_ELECTION.as_millis()).unwrap();
+    /// Sets a flag of all members.
+    fn with(mut self, flag: &str, value: impl ToString) -> Rig {
+        self.config.set(flag, value.to_string()).unwrap();
+        self
+    }
+
+    fn with_short_elections(self) -> Rig {
+        self.with("election-timeout", SHORT_ELECTION.as_millis())
+    }
+
+    /// Starts all members of the new cluster.
+    async fn launch(mut self) -> Rig {
+        self.start_all().await;
         self
     }
 
     fn client_url(&self, number: usize) -> String {
         format!("http://127.0.0.1:{}", self.client_ports[number - 1])
-    }
-
-    /// Starts a new cluster of `size` members.
-    async fn started(size: usize) -> Rig {
-        let mut rig = Rig::new(size);
-        rig.start_all().await;
-        rig
-    }
-
-    /// Starts a new cluster of `size` members that serve clients.
-    async fn started_serving(size: usize) -> Rig {
-        let mut rig = Rig::serving(size);
-        rig.start_all().await;
-        rig
     }
 
     async fn start_all(&mut self) {
@@ -183,7 +179,7 @@ impl Rig {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, ready).await.expect("a member becomes ready");
+        tokio::time::timeout(TIMEOUT, ready).await.expect("a member becomes ready");
         self.wait_for_same_membership().await;
     }
 
@@ -202,7 +198,7 @@ impl Rig {
                 self.advance_timer(number).await;
             }
         };
-        tokio::time::timeout(PATIENCE, lost).await.expect("an isolated member misses its leader");
+        tokio::time::timeout(TIMEOUT, lost).await.expect("an isolated member misses its leader");
     }
 
     async fn wait_for_same_membership(&self) {
@@ -256,6 +252,12 @@ impl Rig {
         self.try_start(number, self.settings(number)).await.unwrap();
     }
 
+    /// Starts a member and waits until all running ones are ready.
+    async fn start_ready(&mut self, number: usize) {
+        self.start(number).await;
+        self.wait_ready().await;
+    }
+
     /// Starts a member of the new cluster with changed settings.
     async fn start_with(&mut self, number: usize, change: impl FnOnce(&mut Settings)) {
         let mut settings = self.settings(number);
@@ -265,10 +267,11 @@ impl Rig {
 
     async fn try_start(&mut self, number: usize, settings: Settings) -> anyhow::Result<()> {
         assert!(self.members[number - 1].is_none(), "member {number} runs already");
-        let peer = listen::bind_peers(&settings.config, &settings.security).await?;
+        let Settings { config, security, .. } = &settings;
+        let peer = listen::bind_each(config.listen_peer_urls(), config, &security.peer).await?;
         let clients = match self.client_ports.is_empty() {
             true => Vec::new(),
-            false => listen::bind_clients(&settings.config, &settings.security).await?,
+            false => listen::bind_clients(config, security).await?,
         };
         let member = Member::start(&settings, &peer).await?;
         let handle = member.handle.clone();
@@ -289,7 +292,7 @@ impl Rig {
             self.members[number - 1].take().expect("the member is running");
         drop(handle);
         let _already_stopped = stop.send(());
-        tokio::time::timeout(PATIENCE, task).await.expect("a member stops").unwrap();
+        tokio::time::timeout(TIMEOUT, task).await.expect("a member stops").unwrap();
         self.wait_unlocked(number).await;
     }
 
@@ -320,20 +323,17 @@ impl Rig {
         (1..=self.members.len()).filter(|number| self.members[number - 1].is_some()).collect()
     }
 
-    fn number_of(&self, id: MemberId) -> Option<usize> {
-        self.numbers().into_iter().find(|number| self.handle(*number).member() == id)
+    fn numbers_except(&self, number: usize) -> Vec<usize> {
+        self.numbers().into_iter().filter(|other| *other != number).collect()
     }
 
     /// Waits until the members in `among` agree on a leader, and returns it.
     async fn leader_among(&self, among: &[usize]) -> usize {
-        let leader = || {
-            let mut seen = among.iter().map(|number| self.handle(*number).progress().leader());
-            let first = seen.next()?;
-            (first != MemberId(0) && seen.all(|leader| leader == first)).then_some(first)
-        };
         let mut found = None;
         eventually("members agree on a leader", || {
-            found = leader().and_then(|leader| self.number_of(leader));
+            let mut seen = among.iter().map(|number| self.handle(*number).progress().leader());
+            let leader = seen.next().filter(|first| seen.all(|leader| leader == *first));
+            found = self.numbers().into_iter().find(|it| Some(self.handle(*it).member()) == leader);
             found.is_some()
         })
         .await;
@@ -344,7 +344,14 @@ impl Rig {
         self.leader_among(&self.numbers()).await
     }
 
-    /// Transfers leadership to a member.
+    /// Waits until the members other than `old` have elected one of themselves, and returns it.
+    async fn successor_of(&self, old: usize) -> usize {
+        let others = self.numbers_except(old);
+        let has_leader = || others.iter().any(|number| self.handle(*number).status.leads());
+        eventually("the others elect another leader", has_leader).await;
+        self.leader_among(&others).await
+    }
+
     async fn make_leader(&self, number: usize) {
         let target = self.handle(number).member();
         retry("transfer the leadership", || async move {
@@ -357,14 +364,20 @@ impl Rig {
 
     /// Returns a running member that is not the leader.
     async fn follower(&self) -> usize {
-        let leader = self.leader().await;
-        self.numbers().into_iter().find(|number| *number != leader).expect("several members run")
+        self.numbers_except(self.leader().await)[0]
     }
 
     /// Puts a key through a member, and retries until that succeeds.
     async fn put(&self, number: usize, key: &str, value: &str) {
         let request = put_request(key, value);
         retry("put a key", || self.handle(number).proposer.propose(request.clone())).await;
+    }
+
+    /// Puts the keys `k0` and so on through member 1.
+    async fn put_keys(&self, count: usize, value: impl Fn(usize) -> String) {
+        for number in 0..count {
+            self.put(1, &format!("k{number}"), &value(number)).await;
+        }
     }
 
     /// Reads a value from a member's local state.
@@ -403,14 +416,11 @@ impl Rig {
     }
 
     fn each_link(&self, number: usize, change: fn(&rafthttp::Transport, MemberId)) {
-        let id = self.handle(number).member();
-        for other in self.numbers().into_iter().filter(|other| *other != number) {
-            let other = self.handle(other);
-            change(&other.status.network.transport().expect("the member is running"), id);
-            change(
-                &self.handle(number).status.network.transport().expect("the member is running"),
-                other.member(),
-            );
+        let transport =
+            |number| self.handle(number).status.network.transport().expect("the member is running");
+        for other in self.numbers_except(number) {
+            change(&transport(other), self.handle(number).member());
+            change(&transport(number), self.handle(other).member());
         }
     }
 }

@@ -33,7 +33,7 @@ async fn wait_for_version(handle: &Handle, version: &str) {
 
 /// Starts a cluster in which nothing more is proposed, and gives its leader a lessor with short times.
 async fn with_quick_leases() -> (Rig, usize) {
-    let rig = Rig::started(2).await;
+    let rig = Rig::new(2).launch().await;
     let leader = rig.leader().await;
     let handle = rig.handle(leader);
     wait_for_version(handle, "3.7").await;
@@ -46,7 +46,7 @@ async fn with_quick_leases() -> (Rig, usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abandoned_lock_call_does_not_release_the_lock_that_its_retry_holds() {
-    let rig = Rig::started(1).await;
+    let rig = Rig::new(1).launch().await;
     let (handle, caller) = (rig.handle(1), member_runtime::auth::Caller::default());
     wait_for_version(handle, "3.7").await;
     let lock =
@@ -78,7 +78,7 @@ async fn an_abandoned_lock_call_does_not_release_the_lock_that_its_retry_holds()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_event_that_hands_over_a_lock_does_not_stay_pending() {
-    let rig = Rig::started(1).await;
+    let rig = Rig::new(1).launch().await;
     let (handle, caller) = (rig.handle(1), member_runtime::auth::Caller::default());
     let lock = || lock::lock(handle, &caller, LockRequest { name: "door".into(), lease: 0 });
     let key = lock().await.unwrap().key;
@@ -134,21 +134,19 @@ async fn a_renewal_waits_for_a_checkpoint_that_is_not_applied_yet() {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, appended).await.expect("a checkpoint is appended");
+    tokio::time::timeout(TIMEOUT, appended).await.expect("a checkpoint is appended");
     let renewed = handle.shared().lessor.lock().renew(LeaseId(7), 0);
     assert_eq!(renewed, Err(RenewError::Checkpointed));
     rig.rejoin(leader);
-    let ports = handle.into();
-    let renewed = tokio::time::timeout(PATIENCE, leases::renew_one_here(&ports, LeaseId(7))).await;
+    let renewed = tokio::time::timeout(TIMEOUT, leases::renew_one_here(handle, LeaseId(7))).await;
     assert_eq!(renewed, Ok(Ok(600)));
-    drop(ports);
     rig.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_downgrade_reaches_its_target_although_the_version_rose_after_its_check() {
     let mut rig = Rig::new(1);
-    rig.start_with(1, |it| it.monitors.version_check = Duration::from_millis(50)).await;
+    rig.start_with(1, |it| it.version_check = Duration::from_millis(50)).await;
     rig.wait_ready().await;
     let handle = rig.handle(1);
     wait_for_version(handle, "3.7").await;

@@ -6,7 +6,7 @@ use api::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, RangeRequest, RangeResponse,
     RequestOp, TxnRequest, request_op::Request as Op, response_op::Response as OpResponse,
 };
-use bytes::{Buf as _, Bytes};
+use bytes::Buf as _;
 use client::client::Client;
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use futures_util::{SinkExt as _, StreamExt as _};
@@ -21,7 +21,7 @@ use tokio_tungstenite::{
 };
 
 use super::{
-    requests::{all, stalled},
+    requests::{Response, all, begin_call, finish, stalled},
     *,
 };
 
@@ -34,9 +34,7 @@ const ALL: &str = r#"{"key":"aw==","range_end":"bA=="}"#;
 
 /// Starts a member whose values are only in the backend.
 async fn member() -> (Rig, Client) {
-    let mut rig = Rig::serving(1);
-    rig.config.set("client-memory-bytes", BUDGET).unwrap();
-    rig.start_all().await;
+    let mut rig = Rig::serving(1).with("client-memory-bytes", BUDGET).launch().await;
     rig.leader().await;
     for number in 0..KEYS {
         let value = format!("QZ{number:02}XJ#{}", "v".repeat(VALUE_BYTES));
@@ -49,25 +47,10 @@ async fn member() -> (Rig, Client) {
     (rig, client)
 }
 
-/// Returns the body of a response, or `None` if it does not end with the status OK.
-async fn finish(response: http::Response<h2::RecvStream>) -> Option<Bytes> {
-    let (mut body, mut all) = (response.into_body(), Vec::new());
-    while let Some(data) = body.data().await {
-        let data = data.ok()?;
-        let _closed = body.flow_control().release_capacity(data.len());
-        all.extend_from_slice(&data);
-    }
-    (body.trailers().await.ok()??["grpc-status"] == "0").then(|| all.into())
-}
-
 /// Sends a compressed request, and returns once the response has begun.
-async fn ask_with_gzip(rig: &Rig, request: RangeRequest) -> http::Response<h2::RecvStream> {
-    let socket = TcpStream::connect(("127.0.0.1", rig.client_ports[0])).await.unwrap();
-    let (mut sender, connection) = h2::client::handshake(socket).await.unwrap();
-    tokio::spawn(connection);
-    let head = http::Request::post(format!("{}/etcdserverpb.KV/Range", rig.client_url(1)));
-    let head = head.header("content-type", "application/grpc").header("grpc-encoding", "gzip");
-    let (response, mut body) = sender.send_request(head.body(()).unwrap(), false).unwrap();
+async fn ask_with_gzip(rig: &Rig, request: RangeRequest) -> Response {
+    let (port, settings) = (rig.client_ports[0], h2::client::Builder::new());
+    let (response, mut body) = begin_call(port, "KV/Range", &settings, Some("gzip")).await;
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(&request.encode_to_vec()).unwrap();
     let message = encoder.finish().unwrap();

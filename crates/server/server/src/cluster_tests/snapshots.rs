@@ -6,12 +6,17 @@ use backend::{Backend, DbSum, engine::LmdbBackend, image::Image};
 use super::*;
 use member_runtime::{disk, peers::received_path};
 
-/// Creates a rig whose members keep a short Raft log.
-fn with_short_log() -> Rig {
-    let mut rig = Rig::new(3);
-    rig.config.set("snapshot-count", 200).unwrap();
-    rig.config.set("snapshot-catchup-entries", 10).unwrap();
-    rig
+/// Starts members that keep a short Raft log.
+async fn with_short_log() -> Rig {
+    Rig::new(3).with("snapshot-count", 200).with("snapshot-catchup-entries", 10).launch().await
+}
+
+/// Writes the key `old` on all members, and returns a follower.
+async fn follower_with_old_key(rig: &Rig) -> usize {
+    let follower = rig.follower().await;
+    rig.put(follower, "old", "1").await;
+    rig.assert_equal().await;
+    follower
 }
 
 /// Returns whether the member has created or received a Raft snapshot.
@@ -37,7 +42,7 @@ async fn fill(rig: &Rig, leader: usize) {
             rig.put(leader, "more", "").await;
         }
     };
-    tokio::time::timeout(PATIENCE, trimmed).await.expect("the log is cut");
+    tokio::time::timeout(TIMEOUT, trimmed).await.expect("the log is cut");
 }
 
 /// Starts a member that will get a snapshot. If that contains the member's first proposal, the proposal
@@ -48,11 +53,8 @@ async fn start_behind(rig: &mut Rig, number: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_far_behind_gets_a_snapshot() {
-    let mut rig = with_short_log();
-    rig.start_all().await;
-    let follower = rig.follower().await;
-    rig.put(follower, "old", "1").await;
-    rig.assert_equal().await;
+    let mut rig = with_short_log().await;
+    let follower = follower_with_old_key(&rig).await;
     rig.stop(follower).await;
     fill(&rig, rig.leader().await).await;
 
@@ -63,11 +65,10 @@ async fn a_member_that_is_far_behind_gets_a_snapshot() {
     assert_eq!(rig.value(follower, "k49").as_deref(), Some("399"));
     // The received backend is fully usable: the member restarts from it, and then leads.
     rig.stop(follower).await;
-    rig.start(follower).await;
-    rig.wait_ready().await;
+    rig.start_ready(follower).await;
     rig.assert_equal().await;
     let (leader, target) = (rig.leader().await, rig.handle(follower).member());
-    rig.handle(leader).proposer.transfer_leader(target, PATIENCE).await.unwrap();
+    rig.handle(leader).proposer.transfer_leader(target, TIMEOUT).await.unwrap();
     rig.put(follower, "new", "2").await;
     rig.assert_equal().await;
     rig.end().await;
@@ -75,14 +76,11 @@ async fn a_member_that_is_far_behind_gets_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_member_installs_a_snapshot() {
-    let mut rig = with_short_log();
-    rig.start_all().await;
-    let follower = rig.follower().await;
-    rig.put(follower, "old", "1").await;
-    rig.assert_equal().await;
+    let rig = with_short_log().await;
+    let follower = follower_with_old_key(&rig).await;
     let revision = rig.handle(follower).shared().store.revision();
     rig.isolate(follower);
-    let others: Vec<usize> = rig.numbers().into_iter().filter(|n| *n != follower).collect();
+    let others = rig.numbers_except(follower);
     rig.leader_among(&others).await;
     rig.time_out(follower).await;
     fill(&rig, rig.leader_among(&others).await).await;
@@ -114,11 +112,8 @@ async fn a_running_member_installs_a_snapshot() {
 /// installed it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_installs_a_snapshot_that_a_crash_interrupted() {
-    let mut rig = with_short_log();
-    rig.start_all().await;
-    let follower = rig.follower().await;
-    rig.put(follower, "old", "1").await;
-    rig.assert_equal().await;
+    let mut rig = with_short_log().await;
+    let follower = follower_with_old_key(&rig).await;
     let behind = rig.handle(follower).progress().applied();
     let follower_id = rig.handle(follower).member();
     rig.stop(follower).await;
@@ -172,21 +167,15 @@ fn write_image(handle: &Handle, snap_dir: &std::path::Path) -> (RaftIndex, api::
     let view = handle.store.backend.read().unwrap();
     let (index, _) = backend::schema::read_consistent(&*view).unwrap().unwrap();
     let mut file = Vec::new();
-    Image::plan(&*view)
-        .unwrap()
-        .write(&mut |chunk| {
-            file.extend_from_slice(&chunk);
-            Ok(())
-        })
-        .unwrap();
+    let mut append = |chunk: bytes::Bytes| std::io::Write::write_all(&mut file, &chunk);
+    Image::plan(&*view).unwrap().write(&mut append).unwrap();
     std::fs::write(received_path(snap_dir, index), file).unwrap();
     (index, handle.shared().membership().conf_state())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_backend_fails_the_start() {
-    let mut rig = with_short_log();
-    rig.start_all().await;
+    let mut rig = with_short_log().await;
     fill(&rig, rig.leader().await).await;
     let follower = rig.follower().await;
     rig.assert_equal().await;

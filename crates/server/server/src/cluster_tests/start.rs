@@ -6,7 +6,7 @@ use member_runtime::{disk, operations::members, telemetry::metrics::exposition};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_members_become_one_cluster() {
-    let rig = Rig::started(3).await;
+    let rig = Rig::new(3).launch().await;
     let follower = rig.follower().await;
     rig.put(follower, "a", "1").await;
     rig.put(rig.leader().await, "b", "2").await;
@@ -14,10 +14,9 @@ async fn three_members_become_one_cluster() {
     for number in 1..=3 {
         assert_eq!(rig.value(number, "a").as_deref(), Some("1"));
         let membership = rig.handle(number).shared().membership().clone();
-        let names: Vec<_> = membership.members().map(|member| member.name.clone()).collect();
-        let mut sorted = names.clone();
-        sorted.sort();
-        assert_eq!(sorted, ["m1", "m2", "m3"]);
+        let mut names: Vec<_> = membership.members().map(|member| member.name.clone()).collect();
+        names.sort();
+        assert_eq!(names, ["m1", "m2", "m3"]);
         assert!(membership.members().all(|member| !member.client_urls.is_empty()));
     }
     retry("read on a follower", || rig.handle(follower).reader.linearizable()).await;
@@ -42,15 +41,14 @@ async fn three_members_become_one_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_keep_their_data_across_restarts() {
-    let mut rig = Rig::started(3).await;
+    let mut rig = Rig::new(3).launch().await;
     rig.put(1, "a", "1").await;
     let follower = rig.follower().await;
     rig.stop(follower).await;
     for i in 0..20 {
         rig.put(rig.leader().await, &format!("k{i}"), "while it was away").await;
     }
-    rig.start(follower).await;
-    rig.wait_ready().await;
+    rig.start_ready(follower).await;
     rig.assert_equal().await;
     assert_eq!(rig.value(follower, "k19").as_deref(), Some("while it was away"));
     for number in 1..=3 {
@@ -65,7 +63,7 @@ async fn members_keep_their_data_across_restarts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lost_its_data_cannot_rejoin() {
-    let mut rig = Rig::started(3).await;
+    let mut rig = Rig::new(3).launch().await;
     rig.stop(2).await;
     std::fs::remove_dir_all(rig.data_dir(2)).unwrap();
     let id = rig.handle(1).shared().membership().member_by_name("m2").unwrap().id;
@@ -108,7 +106,7 @@ async fn with_interrupted_join() -> Rig {
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
     let learner = members::new_member(&[rig.peer_url(2)], true).unwrap();
-    members::add(&rig.handle(1).into(), &learner).await.unwrap();
+    members::add(rig.handle(1), &learner).await.unwrap();
     leave_empty_log(&rig, 2, learner.id, rig.handle(1).cluster());
     rig
 }
@@ -125,7 +123,7 @@ async fn an_interrupted_join_continues() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopping_leader_transfers_leadership() {
-    let mut rig = Rig::started(3).await;
+    let mut rig = Rig::new(3).launch().await;
     let leader = rig.leader().await;
     let term = rig.handle(leader).progress().term();
     rig.stop(leader).await;
@@ -138,16 +136,14 @@ async fn a_stopping_leader_transfers_leadership() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn force_new_cluster_is_ignored_at_a_first_start() {
-    let mut rig = Rig::serving(1);
-    rig.config.set("force-new-cluster", true).unwrap();
-    rig.start_all().await;
+    let rig = Rig::serving(1).with("force-new-cluster", true).launch().await;
     rig.put(1, "a", "1").await;
     rig.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn force_new_cluster_leaves_one_member() {
-    let mut rig = Rig::started(3).await;
+    let mut rig = Rig::new(3).launch().await;
     rig.put(1, "a", "1").await;
     rig.assert_equal().await;
     let (id, cluster) = (rig.handle(2).member(), rig.handle(2).cluster());
@@ -155,8 +151,7 @@ async fn force_new_cluster_leaves_one_member() {
         rig.stop(number).await;
     }
     rig.config.set("force-new-cluster", true).unwrap();
-    rig.start(2).await;
-    rig.wait_ready().await;
+    rig.start_ready(2).await;
     assert_eq!((rig.handle(2).member(), rig.handle(2).cluster()), (id, cluster));
     rig.put(2, "b", "2").await;
     assert_eq!(rig.value(2, "a").as_deref(), Some("1"));
@@ -165,8 +160,7 @@ async fn force_new_cluster_leaves_one_member() {
     assert_eq!(members, [id]);
     rig.stop(2).await;
     rig.config.set("force-new-cluster", false).unwrap();
-    rig.start(2).await;
-    rig.wait_ready().await;
+    rig.start_ready(2).await;
     rig.put(2, "c", "3").await;
     rig.end().await;
 }
@@ -186,7 +180,7 @@ async fn force_does_not_split_off_a_member_with_an_empty_wal() {
 async fn the_first_write_is_never_stored_without_the_storage_version() {
     let mut rig = Rig::new(1);
     rig.config.set("backend-batch-interval", "1h").unwrap();
-    rig.start_with(1, |it| it.monitors.version_check = Duration::from_secs(3600)).await;
+    rig.start_with(1, |it| it.version_check = Duration::from_secs(3600)).await;
     rig.wait_ready().await;
     rig.put(1, "a", "1").await;
     disk::flush(&rig.handle(1).store);
@@ -213,7 +207,7 @@ async fn sizes_include_writes_that_wait_for_their_commit() {
 
     rig.put(1, "b", "1").await;
     let store = &handle.shared().store;
-    member_runtime::telemetry::usage::Reports::from(&handle).top().await;
+    member_runtime::telemetry::usage::reports::top(&handle).await;
     eventually("the prefixes are counted", || store.sizes().is_complete(None)).await;
     drop(handle);
     rig.end().await;

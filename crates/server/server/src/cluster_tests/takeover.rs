@@ -112,7 +112,7 @@ impl Case {
     /// Opens the data dir as a start does, without contacting the members that it names.
     async fn open(&self) -> anyhow::Result<Parts> {
         let settings = self.rig.settings(1);
-        let dial = Arc::new(settings.security.peer_connector());
+        let dial = Arc::new(settings.security.connector.clone());
         bootstrap::prepare(&settings)?;
         bootstrap::open(&settings, &PeerClient::new(dial, tokio::runtime::Handle::current())).await
     }

@@ -9,7 +9,7 @@ use api::{
 use prost::Message;
 use wal::{Recovered, Wal};
 
-use super::*;
+use super::{put_request, *};
 
 /// Opens the WAL of member 1, which is stopped, at its beginning.
 fn open_wal(rig: &Rig) -> (Wal, Recovered) {
@@ -24,12 +24,9 @@ fn has_thread(name: &str) -> bool {
     threads.any(|it| fs::read_to_string(it.path().join("comm")).is_ok_and(|it| it.trim() == name))
 }
 
-fn put_entry(term: u64, index: u64, key: &'static str) -> Entry {
-    let request = InternalRaftRequest {
-        header: Some(RequestHeader { id: index, ..RequestHeader::default() }),
-        put: Some(PutRequest { key: key.into(), value: "1".into(), ..PutRequest::default() }),
-        ..InternalRaftRequest::default()
-    };
+fn put_entry(term: u64, index: u64, key: &str) -> Entry {
+    let header = Some(RequestHeader { id: index, ..RequestHeader::default() });
+    let request = InternalRaftRequest { header, ..put_request(key, "1") };
     Entry { term, index, data: request.encode_to_vec().into(), ..Entry::default() }
 }
 
@@ -37,7 +34,7 @@ fn put_entry(term: u64, index: u64, key: &'static str) -> Entry {
 async fn a_forced_member_keeps_exactly_the_committed_and_the_applied_entries() {
     // A crash can leave the commit index of the WAL behind the backend, or ahead of it.
     for is_commit_behind in [true, false] {
-        let mut rig = Rig::started(2).await;
+        let mut rig = Rig::new(2).launch().await;
         rig.put(1, "applied", "1").await;
         rig.stop(1).await;
         rig.stop(2).await;
@@ -50,8 +47,7 @@ async fn a_forced_member_keeps_exactly_the_committed_and_the_applied_entries() {
 
         for (is_forced, key) in [(true, "first"), (false, "second")] {
             rig.config.set("force-new-cluster", is_forced).unwrap();
-            rig.start(1).await;
-            rig.wait_ready().await;
+            rig.start_ready(1).await;
             rig.put(1, key, "1").await;
             let has = |key| rig.value(1, key).is_some();
             assert!(has("applied") && has("first") && has(key) && !has("uncommitted"));
@@ -63,22 +59,21 @@ async fn a_forced_member_keeps_exactly_the_committed_and_the_applied_entries() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forced_sole_voter_keeps_the_write_after_its_commit_index() {
-    let mut rig = Rig::started(1).await;
+    let mut rig = Rig::new(1).launch().await;
     rig.stop(1).await;
     let (mut wal, log) = open_wal(&rig);
     let (term, last) = (log.hard_state.term, log.entries.last().unwrap().index);
     wal.save(None, &[put_entry(term, last + 1, "acknowledged")]).unwrap();
     wal.close().unwrap();
     rig.config.set("force-new-cluster", true).unwrap();
-    rig.start(1).await;
-    rig.wait_ready().await;
+    rig.start_ready(1).await;
     rig.put(1, "later", "1").await;
     assert!(rig.value(1, "acknowledged").is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_continue_in_a_segment_that_was_prepared_in_the_background() {
-    let mut rig = Rig::started(1).await;
+    let mut rig = Rig::new(1).launch().await;
     let dir = rig.settings(1).wal_dir.clone();
     let value = |number: usize| format!("{number:08}").repeat(1 << 17);
     let inode = |path: std::path::PathBuf| fs::metadata(path).ok().map(|file| file.ino());

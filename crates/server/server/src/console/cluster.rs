@@ -13,13 +13,8 @@ use std::{
 use api::etcdserverpb::Member;
 use futures_util::future::{join_all, select_ok};
 use http::{HeaderMap, Method, StatusCode};
-use inspect::doctor::unix_ms;
-use inspect::top::Absence;
-use member_runtime::{
-    handle::Handle,
-    peers::client::{PeerClient, PeerRequest},
-    status::MemberStatus,
-};
+use inspect::{doctor::unix_ms, top::Absence};
+use member_runtime::{handle::Handle, peers::client::PeerRequest};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::{sync::watch, time::timeout};
@@ -38,8 +33,7 @@ const REPORT_BYTES_MAX: usize = 4 << 20;
 
 /// Requests reports from all members, including this one.
 pub(crate) struct Peers {
-    status: Arc<MemberStatus>,
-    client: Arc<PeerClient>,
+    handle: Handle,
     own: Reporter,
     /// The members that withhold their details unless the request has an administrator's token.
     withholding: Mutex<BTreeSet<u64>>,
@@ -47,12 +41,11 @@ pub(crate) struct Peers {
 
 impl Peers {
     pub(crate) fn new(handle: &Handle, own: Reporter) -> Peers {
-        let (status, client) = (handle.status.clone(), handle.peers.clone());
-        Peers { status, client, own, withholding: Mutex::default() }
+        Peers { handle: handle.clone(), own, withholding: Mutex::default() }
     }
 
     pub(crate) fn members(&self) -> Vec<Member> {
-        self.status.shared.membership().members().map(|member| member.to_proto()).collect()
+        self.handle.shared().membership().members().map(|member| member.to_proto()).collect()
     }
 
     /// Asks all members at once, on behalf of an administrator.
@@ -100,10 +93,10 @@ impl Peers {
         wanted: ReportRequest,
         token: Option<&str>,
     ) -> Result<Report, Absence> {
-        let (cluster, auth_revision) = (self.status.cluster.0, self.own.auth_revision());
+        let (cluster, auth_revision) = (self.handle.cluster().0, self.own.auth_revision());
         let wanted = ReportRequest { cluster, member: member.id, auth_revision, ..wanted };
         let asking = async {
-            if member.id == self.status.member.0 {
+            if member.id == self.handle.member().0 {
                 let report = self.own.report(&wanted).await;
                 return report.map_err(|status| Absence::Unreachable(status.message().to_owned()));
             }
@@ -130,10 +123,14 @@ impl Peers {
         }
         let (method, body) = (Method::POST, wanted.encode_to_vec().into());
         let (limit, response_bytes_max) = (2 * ASK_TIMEOUT, REPORT_BYTES_MAX);
-        let ask =
+        let request =
             PeerRequest { method, url, path: PEER_PATH, headers, body, limit, response_bytes_max };
-        let response =
-            self.client.ask(ask).await.map_err(|error| Absence::Unreachable(error.to_string()))?;
+        let response = self
+            .handle
+            .peers
+            .send(request)
+            .await
+            .map_err(|error| Absence::Unreachable(error.to_string()))?;
         match response.status {
             StatusCode::OK => Report::decode(response.body)
                 .map_err(|error| Absence::Unreachable(error.to_string())),
@@ -156,7 +153,7 @@ pub(crate) struct Known {
     pub(crate) latest: Option<Arc<Received>>,
     /// When the latest query finished, and its error if it failed.
     outcome: Option<(Instant, Option<Absence>)>,
-    asked: Option<Instant>,
+    queried_at: Option<Instant>,
     is_asking: bool,
 }
 
@@ -240,8 +237,8 @@ impl Cluster {
         all.retain(|id, _| members.iter().any(|member| member.id == *id));
         for member in members {
             let known = all.entry(member.id).or_default();
-            if !known.is_asking && known.asked.is_none_or(|at| at.elapsed() >= REFRESH) {
-                (known.is_asking, known.asked) = (true, Some(Instant::now()));
+            if !known.is_asking && known.queried_at.is_none_or(|at| at.elapsed() >= REFRESH) {
+                (known.is_asking, known.queried_at) = (true, Some(Instant::now()));
                 executor::spawn(self.clone().ask(member.clone(), token.map(str::to_owned)));
             }
         }

@@ -10,7 +10,6 @@ mod api;
 mod assets;
 mod attempts;
 mod cluster;
-mod connection;
 mod guard;
 mod listeners;
 mod query;
@@ -22,7 +21,5 @@ mod sessions;
 mod state;
 mod viewer;
 
-pub(crate) use connection::Console;
 pub(crate) use listeners::spawn;
-pub(crate) use report::reporter;
-pub(crate) use report::{PEER_PATH, Reporter};
+pub(crate) use report::{PEER_PATH, Reporter, reporter};

@@ -4,7 +4,6 @@ use percent_encoding::percent_decode_str;
 
 use crate::console::reply::ApiError;
 
-/// The query of a URL.
 #[derive(Clone, Copy)]
 pub(crate) struct Query<'a>(pub(crate) &'a str);
 

@@ -13,10 +13,8 @@ use tonic::body::Body;
 /// The bytes of a key that are escaped in a URL.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 
-/// The result of an API request.
 pub(crate) type Reply = Result<Response<Body>, ApiError>;
 
-/// The error of an API request.
 #[derive(Debug)]
 pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
@@ -55,7 +53,8 @@ impl ApiError {
 impl From<client::Error> for ApiError {
     fn from(error: client::Error) -> ApiError {
         // The server reports a refused watch as the text of a gRPC status.
-        let is = |etcd: Etcd| error.message().ends_with(etcd.message());
+        let text = error.message();
+        let is = |etcd: Etcd| text.ends_with(etcd.message());
         let (status, code, message) = match error.code() {
             _ if [Etcd::InvalidAuthToken, Etcd::AuthOldRevision, Etcd::UserEmpty]
                 .into_iter()
@@ -64,37 +63,37 @@ impl From<client::Error> for ApiError {
                 return ApiError::signed_out();
             }
             _ if is(Etcd::PermissionDenied) => {
-                (StatusCode::FORBIDDEN, "denied", "Your roles do not allow this.".to_owned())
+                (StatusCode::FORBIDDEN, "denied", "Your roles do not allow this.")
             }
             _ if is(Etcd::Compacted) => {
-                (StatusCode::GONE, "compacted", "That revision has been compacted.".to_owned())
+                (StatusCode::GONE, "compacted", "That revision has been compacted.")
             }
             _ if is(Etcd::FutureRev) => {
                 let message = "This member has not reached that revision.";
-                (StatusCode::NOT_FOUND, "future", message.to_owned())
+                (StatusCode::NOT_FOUND, "future", message)
             }
             _ if is(Etcd::NoLeader) => {
                 let message = "This needs a quorum, and this member has no leader.";
-                (StatusCode::SERVICE_UNAVAILABLE, "no-leader", message.to_owned())
+                (StatusCode::SERVICE_UNAVAILABLE, "no-leader", message)
             }
             _ if is(Etcd::NotSupportedForLearner) => {
                 let message =
                     "This member is a learner. Use the console of a voting member for this.";
-                (StatusCode::SERVICE_UNAVAILABLE, "learner", message.to_owned())
+                (StatusCode::SERVICE_UNAVAILABLE, "learner", message)
             }
             _ if is(Etcd::NoSpace) => {
                 let message = "Nothing was written, because the quota of this prefix or of the \
                     backend is full. The overview shows which.";
-                (StatusCode::INSUFFICIENT_STORAGE, "no-space", message.to_owned())
+                (StatusCode::INSUFFICIENT_STORAGE, "no-space", message)
             }
             Code::DeadlineExceeded => {
                 let message = "The request timed out. If it was a change, it may still be applied.";
-                (StatusCode::GATEWAY_TIMEOUT, "timeout", message.to_owned())
+                (StatusCode::GATEWAY_TIMEOUT, "timeout", message)
             }
-            Code::InvalidArgument => (StatusCode::BAD_REQUEST, "invalid", error.message()),
-            _ => (StatusCode::SERVICE_UNAVAILABLE, "failed", error.message()),
+            Code::InvalidArgument => (StatusCode::BAD_REQUEST, "invalid", text.as_str()),
+            _ => (StatusCode::SERVICE_UNAVAILABLE, "failed", text.as_str()),
         };
-        ApiError { status, code, message }
+        ApiError::new(status, code, message)
     }
 }
 
@@ -104,7 +103,6 @@ impl From<Failure> for ApiError {
     }
 }
 
-/// Responds with a JSON document.
 pub(crate) fn ok(body: &Value) -> Reply {
     Ok(reply(StatusCode::OK, "application/json", body.to_string()))
 }

@@ -16,7 +16,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use http_stack::reply::{go_error, reply};
 use hyper::body::Incoming;
-use member_runtime::{auth::Caller, common::Failure, handle::Handle, telemetry::usage::Reports};
+use member_runtime::{auth::Caller, common::Failure, handle::Handle, telemetry::usage::reports};
 use prost::Message;
 use tokio::time::timeout;
 use tonic::{Status, body::Body, metadata::MetadataMap};
@@ -98,7 +98,6 @@ pub(crate) struct Period {
 #[derive(Clone)]
 pub(crate) struct Reporter {
     handle: Handle,
-    usage: Reports,
     /// Whether clients need a certificate, which restricts access even if authentication is
     /// disabled.
     pub(super) requires_certificates: bool,
@@ -107,13 +106,13 @@ pub(crate) struct Reporter {
 pub(crate) fn reporter(handle: &Handle, config: &config::Config) -> Reporter {
     let tls = config.client_tls();
     let requires_certificates = tls.client_cert_auth || !tls.trusted_ca_file.is_empty();
-    Reporter { handle: handle.clone(), usage: handle.into(), requires_certificates }
+    Reporter { handle: handle.clone(), requires_certificates }
 }
 
 impl Reporter {
     /// Returns the auth revision, or `None` if authentication is disabled.
     pub(crate) fn auth_revision(&self) -> Option<u64> {
-        let auth = self.handle.status.shared.auth();
+        let auth = self.handle.shared().auth();
         auth.is_enabled().then(|| auth.revision())
     }
 
@@ -125,7 +124,7 @@ impl Reporter {
         request: Request<Incoming>,
     ) -> Response<Body> {
         let (head, body) = request.into_parts();
-        let limit = self.handle.status.limits.request_timeout;
+        let limit = self.handle.limits().request_timeout;
         let body = timeout(limit, Limited::new(body, REQUEST_BYTES_MAX).collect())
             .await
             .ok()
@@ -133,9 +132,7 @@ impl Reporter {
         let Some(wanted) = body.and_then(|body| ReportRequest::decode(body.to_bytes()).ok()) else {
             return go_error(StatusCode::BAD_REQUEST, "the request is malformed");
         };
-        if (wanted.cluster, wanted.member)
-            != (self.handle.status.cluster.0, self.handle.status.member.0)
-        {
+        if (wanted.cluster, wanted.member) != (self.handle.cluster().0, self.handle.member().0) {
             return go_error(
                 StatusCode::PRECONDITION_FAILED,
                 "another member listens at its peer URL",
@@ -187,12 +184,12 @@ impl Reporter {
 
     /// Builds a report without checking permissions.
     pub(crate) async fn report(&self, wanted: &ReportRequest) -> Result<Report, Status> {
-        if self.handle.status.progress.stopping() {
+        if self.handle.progress().stopping() {
             return Err(Failure::from(Error::Stopped).into());
         }
         let mut report = Report::default();
         if wanted.wants_state {
-            report.serves = self.handle.status.progress.is_ready()
+            report.serves = self.handle.progress().is_ready()
                 && !self.handle.status.is_learner()
                 && timeout(QUORUM_TIMEOUT, self.handle.reader.linearizable()).await == Ok(Ok(()));
             report.inspected = Some(operations::describe(&self.handle, wanted.is_for_admin).await?);
@@ -202,7 +199,7 @@ impl Reporter {
             return Ok(report);
         }
         if wanted.wants_state {
-            report.top = Some(self.usage.top().await);
+            report.top = Some(reports::top(&self.handle).await);
             if let Some((status, periods)) = backup::describe(&self.handle) {
                 report.backup = Some(status);
                 report.periods =
@@ -210,9 +207,9 @@ impl Reporter {
             }
         }
         if wanted.wants_watchers {
-            report.watchers = Some(self.usage.watchers(WATCHERS_MAX).await);
+            report.watchers = Some(reports::watchers(&self.handle, WATCHERS_MAX).await);
         }
-        report.writers = self.usage.writers(&wanted.revisions).writers;
+        report.writers = reports::writers(&self.handle, &wanted.revisions).writers;
         for &lease in &wanted.leases {
             let holder = self.handle.observers().usage.holder(LeaseId(lease.cast_signed()));
             report.holders.extend(holder.map(|client| (lease, client.to_string())));

@@ -35,7 +35,7 @@ pub(crate) async fn respond(
     request: Request<Incoming>,
 ) -> Response<Body> {
     let (head, body) = request.into_parts();
-    let has_auth = state.status.shared.auth().is_enabled();
+    let has_auth = state.handle.shared().auth().is_enabled();
     let checked = link.check(has_auth).and_then(|()| state.hosts.check(link, &head.headers));
     let mut response = match (head.uri.path().strip_prefix("/api/"), checked) {
         (None, Ok(())) => assets::respond(&head),

@@ -3,10 +3,7 @@
 use std::sync::Arc;
 
 use config::Config;
-use member_runtime::{
-    admission::calls::Clients, auth::Authenticator, handle::Handle, status::MemberStatus,
-    telemetry::Observers,
-};
+use member_runtime::handle::Handle;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -32,10 +29,7 @@ pub(crate) struct State {
     /// Whether a connection without TLS may see only the state of the members.
     pub(crate) keys_need_tls: bool,
     pub(crate) hosts: Hosts,
-    pub(crate) status: Arc<MemberStatus>,
-    pub(crate) auth: Arc<Authenticator>,
-    pub(crate) clients: Arc<Clients>,
-    pub(crate) observers: Arc<Observers>,
+    pub(crate) handle: Handle,
     pub(crate) grpc: Arc<Grpc>,
     pub(crate) peers: Arc<Peers>,
     /// The members' reports for ordinary users.
@@ -58,10 +52,7 @@ impl State {
             allows_edits: config.console_allow_edits(),
             keys_need_tls: requires_certificates && !config.console_allow_keys_without_tls(),
             hosts: Hosts::new(urls.map(|url| url.hostname()), config.console_allowed_hosts()),
-            status: handle.status.clone(),
-            auth: handle.auth.clone(),
-            clients: handle.clients.clone(),
-            observers: handle.observers().clone(),
+            handle: handle.clone(),
             grpc: Arc::new(Grpc::new(handle)),
             cluster: Arc::new(Cluster::new(peers.clone(), false)),
             detailed_cluster: Arc::new(Cluster::new(peers.clone(), true)),

@@ -76,7 +76,7 @@ impl Credentials {
         connection: &Arc<Connection>,
     ) -> Result<Client, ApiError> {
         let (credentials, connection) = (self.clone(), connection.clone());
-        let (status, grpc) = (state.status.clone(), state.grpc.clone());
+        let (status, grpc) = (state.handle.status.clone(), state.grpc.clone());
         let client = Client::in_process(Arc::new(move |request: http::Request<Body>| {
             let (mut head, body) = request.into_parts();
             credentials.attach(&mut head.headers, &mut head.extensions);
@@ -96,7 +96,7 @@ impl Credentials {
 /// Returns the name of the session cookie. Cookies ignore ports, and several members may share a host.
 pub(crate) fn cookie_name(state: &State, link: &Link) -> String {
     let prefix = if link.is_tls { "__Host-" } else { "" };
-    format!("{prefix}oxetcd-{}", state.status.member)
+    format!("{prefix}oxetcd-{}", state.handle.member())
 }
 
 /// A user with valid credentials, or an anonymous one while authentication is disabled.
@@ -115,9 +115,9 @@ impl Viewer {
         connection: &Arc<Connection>,
         credentials: &Credentials,
     ) -> Result<Viewer, ApiError> {
-        let who = state.auth.identify(&credentials.caller()).await?;
+        let who = state.handle.auth.identify(&credentials.caller()).await?;
         let is_admin = {
-            let auth = state.status.shared.auth();
+            let auth = state.handle.shared().auth();
             if auth.is_enabled() && who.is_none() {
                 return Err(ApiError::signed_out());
             }

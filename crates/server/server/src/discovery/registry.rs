@@ -2,7 +2,7 @@
 //! waits until the expected number of members have registered. The first ones by create revision
 //! form the cluster.
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use api::{
     etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest},
@@ -16,6 +16,8 @@ use client::{
 };
 use config::{DiscoveryConfig, UrlsMap};
 use thiserror::Error;
+
+use crate::tls_setup::path;
 
 const PREFIX: &str = "/_etcd/registry";
 /// The backoff stops growing after this many failures.
@@ -261,9 +263,8 @@ impl Retries {
 
 /// Returns a TLS connector if the flags name a certificate file or a server name, or require TLS.
 fn client_tls(config: &DiscoveryConfig) -> Result<Option<tls::Connector>, String> {
-    let file = |path: &str| (!path.is_empty()).then(|| PathBuf::from(path));
-    let (cert, key) = (file(&config.cert), file(&config.key));
-    let trusted_ca_file = file(&config.cacert);
+    let (cert, key) = (path(&config.cert), path(&config.key));
+    let trusted_ca_file = path(&config.cacert);
     let server_name = (!config.server_name.is_empty()).then(|| config.server_name.clone());
     let named = cert.is_some() || key.is_some() || trusted_ca_file.is_some();
     if !named && server_name.is_none() && config.insecure_transport {

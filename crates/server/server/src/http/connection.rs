@@ -4,14 +4,15 @@ use std::{io, sync::Arc, time::Duration};
 
 use executor::Cores;
 use http::Extensions;
-use http_stack::base::limits::SILENCE;
-use http_stack::{Settings, Versions};
-use tls::{Acceptor, PeerIdentity};
+use http_stack::{Settings, Versions, base::limits::SILENCE};
+use member_runtime::{admission::calls::Ends, auth::CommonName, handle::Handle};
+use tls::Acceptor;
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use super::{access::Encrypted, router::Router, settings::HttpSettings};
-use member_runtime::{admission::calls::Ends, auth::CommonName, handle::Handle};
-
+use super::{
+    access::{Access, Encrypted},
+    router::Router,
+};
 use crate::{
     listen::{Bound, Surface},
     tls_setup::log_refusal,
@@ -22,10 +23,15 @@ const DRAIN: Duration = Duration::from_secs(7);
 
 /// Serves a listener until the member stops, and then drains its connections. Each connection runs on
 /// one of the threads of `cores`.
-pub(crate) async fn serve(bound: Bound, handle: Handle, settings: HttpSettings, cores: Arc<Cores>) {
+pub(crate) async fn serve(
+    bound: Bound,
+    handle: Handle,
+    settings: Settings,
+    access: Access,
+    cores: Arc<Cores>,
+) {
     let Bound { listener, acceptor, surface, address, connections_max } = bound;
     announce(handle.clone(), surface, &acceptor, address);
-    let HttpSettings { connections: settings, access } = settings;
     let router = Router::new(surface, &handle, access);
     let free = Arc::new(Semaphore::new(connections_max));
     // Each connection holds a clone of `alive` and `cut`. Nothing is sent on `alive`, which only counts
@@ -149,8 +155,8 @@ async fn serve_connection(
     };
     router.connect(ends, identity.common_name());
     let mut known = Extensions::new();
-    if let Some(name) = common_name(&identity) {
-        known.insert(name);
+    if let Some(name) = identity.common_name() {
+        known.insert(CommonName(name.into()));
     }
     if identity.is_tls {
         known.insert(Encrypted);
@@ -183,9 +189,4 @@ fn for_surface(settings: Settings, surface: Surface, is_tls: bool) -> Settings {
         Surface::Http | Surface::Metrics => false,
     };
     Settings { versions, ping_min: settings.ping_min.filter(|_| is_limited), ..settings }
-}
-
-/// Returns the common name in the client's verified certificate.
-fn common_name(identity: &PeerIdentity) -> Option<CommonName> {
-    identity.common_name().map(|name| CommonName(name.into()))
 }

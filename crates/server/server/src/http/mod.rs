@@ -10,4 +10,3 @@ pub(crate) mod grpc;
 mod health;
 pub(crate) mod plain;
 mod router;
-pub(crate) mod settings;

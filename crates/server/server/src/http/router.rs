@@ -47,13 +47,15 @@ pub(super) struct Router {
 }
 
 impl Router {
-    /// Creates the router of one listener.
     pub(super) fn new(surface: Surface, handle: &Handle, access: Access) -> Router {
         let grpc = Arc::new(Grpc::new(handle));
         let connection = handle.clients.connect(Ends::default(), None);
-        let gateway = || Gateway::new(handle.status.clone(), grpc.clone(), connection.clone());
-        let gateway = access.gateway.then(gateway);
-        let v2 = access.v2.then(|| crate::v2http::V2::new(handle.into(), access.cert_auth));
+        let gateway = access.gateway.then(|| Gateway {
+            status: handle.status.clone(),
+            grpc: grpc.clone(),
+            connection: connection.clone(),
+        });
+        let v2 = access.v2.then(|| crate::v2http::V2::new(handle.clone(), access.cert_auth));
         let access = Arc::new(access);
         Router { surface, member: handle.clone(), grpc, gateway, v2, access, connection }
     }

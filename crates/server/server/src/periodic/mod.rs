@@ -8,31 +8,17 @@ pub(crate) mod corruption;
 mod scrub;
 mod sync_times;
 
-use std::time::Duration;
-
+use member_runtime::{disk::space::defrag, handle::Handle, status::leadership};
+use membership::Member;
 use tokio::task::JoinSet;
 
-use member_runtime::{disk::space::defrag, handle::Handle, status::leadership};
-
 use self::{cluster_version::monitor, compactor::Compactor};
-use crate::{bootstrap::contradictions, tls_setup::Security};
+use crate::{bootstrap::contradictions, settings::Settings};
 
-/// The intervals of the periodic tasks.
-#[derive(Clone, Debug)]
-pub(crate) struct MonitorSettings {
-    /// The interval at which the cluster version and the storage version are checked.
-    pub(crate) version_check: Duration,
-    /// `--downgrade-check-time`; zero disables the check.
-    pub(crate) downgrade_check: Duration,
-    /// `--corrupt-check-time`; zero disables the check.
-    pub(crate) corrupt_check: Duration,
-    /// `--compact-hash-check-time`, if the gate CompactHashCheck is enabled.
-    pub(crate) compaction_check: Option<Duration>,
-    pub(crate) defrag: defrag::Automatic,
-    /// `--scrub-interval`; zero disables the scrub.
-    pub(crate) scrub: Duration,
-    /// `--auto-compaction-retention` and `--auto-compaction-mode`.
-    pub(crate) retention: config::Retention,
+/// Returns all members except this one.
+fn others(handle: &Handle) -> Vec<Member> {
+    let membership = handle.shared().membership();
+    membership.members().filter(|member| member.id != handle.member()).cloned().collect()
 }
 
 /// Cancels a task when the member stops.
@@ -43,13 +29,8 @@ async fn until_stop(handle: Handle, endless: impl Future<Output = ()>) {
     }
 }
 
-pub(crate) fn spawn(
-    handle: &Handle,
-    settings: &MonitorSettings,
-    security: &Security,
-    dir: &datadir::DataDir,
-    tasks: &mut JoinSet<()>,
-) {
+pub(crate) fn spawn(handle: &Handle, settings: &Settings, tasks: &mut JoinSet<()>) {
+    let Settings { config, security, .. } = settings;
     tasks.spawn(until_stop(handle.clone(), autopilot::run(handle.clone())));
     tasks.spawn(until_stop(handle.clone(), certificates::watch(handle.clone(), security.clone())));
     tasks.spawn(until_stop(handle.clone(), sync_times::watch(handle.clone())));
@@ -58,18 +39,25 @@ pub(crate) fn spawn(
     tasks.spawn(monitor::watch_cluster(handle.clone(), settings.version_check));
     tasks.spawn(monitor::watch_storage(handle.clone(), settings.version_check));
     tasks.spawn(leadership::watch_streams(handle.status.clone()));
-    tasks.spawn(scrub::watch(handle.clone(), dir.rebuild_advice()));
-    if !settings.scrub.is_zero() {
-        tasks.spawn(scrub::scrub(handle.clone(), settings.scrub));
+    tasks.spawn(scrub::watch(handle.clone(), settings.dir().rebuild_advice()));
+    if !config.scrub_interval().to_std().is_zero() {
+        tasks.spawn(scrub::scrub(handle.clone(), config.scrub_interval().to_std()));
     }
-    tasks.spawn(defrag::run(handle.clone(), settings.defrag));
-    if !settings.downgrade_check.is_zero() {
-        tasks.spawn(monitor::watch_downgrade(handle.clone(), settings.downgrade_check));
+    tasks.spawn(defrag::run(handle.clone(), config.clone()));
+    if !config.downgrade_check_time().to_std().is_zero() {
+        tasks.spawn(monitor::watch_downgrade(
+            handle.clone(),
+            config.downgrade_check_time().to_std(),
+        ));
     }
-    if !settings.corrupt_check.is_zero() {
-        tasks.spawn(corruption::check_periodically(handle.clone(), settings.corrupt_check));
+    if !config.corrupt_check_time().to_std().is_zero() {
+        tasks.spawn(corruption::check_periodically(
+            handle.clone(),
+            config.corrupt_check_time().to_std(),
+        ));
     }
-    if let Some(period) = settings.compaction_check {
+    if config.feature_gates().enabled("CompactHashCheck") {
+        let period = config.compact_hash_check_time().to_std();
         tasks.spawn(corruption::check_compactions(handle.clone(), period));
     }
     if let Some(compactor) = Compactor::new(settings.retention) {

@@ -9,7 +9,7 @@ use std::{
     collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use backend::{
@@ -17,12 +17,13 @@ use backend::{
     schema::{key::RevisionKey, revision},
     scrub::{self, Position},
 };
-
-use member_runtime::{common::fatal, handle::Handle};
+use member_runtime::{
+    common::{clock::since_epoch, fatal},
+    handle::Handle,
+};
 
 /// The interval at which the corruption that reads have found is collected.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The size of one step of the scrub.
 const STEP_BYTES: u64 = 1 << 20;
 /// The pause after each step, with which the scrub reads about 16 MiB a second.
 const STEP_PAUSE: Duration = Duration::from_millis(60);
@@ -99,9 +100,10 @@ fn user_key(handle: &Handle, row: &CorruptRow) -> Option<String> {
 pub(crate) async fn scrub(handle: Handle, period: Duration) {
     let path = handle.snap_dir.join(POSITION_NAME);
     let (mut at, ended) = read(&path);
+    let idle_s = since_epoch().as_secs().saturating_sub(ended);
     let mut wait = match at {
         Some(_) => INTERVAL,
-        None => period.saturating_sub(since(ended)).max(INTERVAL),
+        None => period.saturating_sub(Duration::from_secs(idle_s)).max(INTERVAL),
     };
     while handle.progress().runs_after(tokio::time::sleep(wait)).await {
         if !walk(&handle, &path, at.take().unwrap_or_default()).await {
@@ -133,12 +135,9 @@ async fn walk(handle: &Handle, path: &Path, from: Position) -> bool {
             save(path, Some(&next));
         }
         at = next;
-        tokio::select! {
-            () = tokio::time::sleep(STEP_PAUSE) => {}
-            () = handle.progress().wait_stopping() => {
-                save(path, Some(&at));
-                return false;
-            }
+        if !handle.progress().runs_after(tokio::time::sleep(STEP_PAUSE)).await {
+            save(path, Some(&at));
+            return false;
         }
     }
     save(path, None);
@@ -156,7 +155,7 @@ fn read(path: &PathBuf) -> (Option<Position>, u64) {
 
 /// Saves the position. After a failure, the next scrub merely starts from the beginning.
 fn save(path: &Path, at: Option<&Position>) {
-    let mut bytes = now().to_be_bytes().to_vec();
+    let mut bytes = since_epoch().as_secs().to_be_bytes().to_vec();
     bytes.extend(at.map(Position::to_bytes).unwrap_or_default());
     let temporary = path.with_extension("scrub.tmp");
     let kept: io::Result<()> =
@@ -164,12 +163,4 @@ fn save(path: &Path, at: Option<&Position>) {
     if let Err(error) = kept {
         tracing::warn!(path = %path.display(), %error, "failed to save the progress of the scrub");
     }
-}
-
-fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
-}
-
-fn since(unix: u64) -> Duration {
-    Duration::from_secs(now().saturating_sub(unix))
 }

@@ -35,7 +35,7 @@ impl Local {
         let initial = InitialCluster::parse(settings.config.initial_cluster()).ok();
         let initial = initial.and_then(|initial| initial.members("").ok()).unwrap_or_default();
         Local {
-            dir: DataDir::new(&settings.data_dir, Some(&settings.wal_dir)),
+            dir: settings.dir(),
             heals: settings.config.self_heal(),
             urls: settings.peer_urls.clone(),
             initial: initial.into_iter().flat_map(|member| member.peer_urls).collect(),

@@ -32,7 +32,6 @@ const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 const REHEARSAL_PAUSE: Duration = Duration::from_secs(10);
 const CANNOT_HEAL: &str = "this member is corrupt and cannot heal, so it keeps serving";
 
-/// The monitor of one member.
 #[derive(Clone)]
 pub(crate) struct Monitor {
     handle: Handle,

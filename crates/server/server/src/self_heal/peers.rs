@@ -32,9 +32,9 @@ pub(super) enum Reply {
     Silent,
 }
 
-async fn send(client: &PeerClient, ask: PeerRequest<'_>) -> Option<PeerResponse> {
+async fn send(client: &PeerClient, request: PeerRequest<'_>) -> Option<PeerResponse> {
     client
-        .ask(PeerRequest { response_bytes_max: member_report::RESPONSE_BYTES_MAX, ..ask })
+        .send(PeerRequest { response_bytes_max: member_report::RESPONSE_BYTES_MAX, ..request })
         .await
         .ok()
 }
@@ -60,7 +60,7 @@ pub(super) async fn ask(
         None => member_report::PATH.to_owned(),
     };
     let limit = REPORT_LIMIT + quorum.unwrap_or_default();
-    let asked: Vec<_> = urls
+    let pending: Vec<_> = urls
         .iter()
         .map(|url| send(client, PeerRequest::new(Method::GET, url, &path, limit)))
         .collect();
@@ -71,7 +71,7 @@ pub(super) async fn ask(
         }
         None => Reply::Silent,
     };
-    join_all(asked).await.into_iter().map(read).collect()
+    join_all(pending).await.into_iter().map(read).collect()
 }
 
 /// Returns the reports of those members at these URLs that send one.
@@ -139,12 +139,12 @@ pub(super) async fn request(
     path: &str,
     request: &Request,
 ) -> LeaderResponse {
-    let mut asked = FuturesUnordered::new();
+    let mut pending = FuturesUnordered::new();
     for url in urls {
-        asked.push(send(client, post(url, path, request, STEP_LIMIT)));
+        pending.push(send(client, post(url, path, request, STEP_LIMIT)));
     }
     let mut is_removed = false;
-    while let Some(response) = asked.next().await {
+    while let Some(response) = pending.next().await {
         let Some(response) = response else { continue };
         match (response.status, serde_json::from_slice(&response.body)) {
             (StatusCode::OK, Ok(decision)) => return LeaderResponse::Leader(decision),

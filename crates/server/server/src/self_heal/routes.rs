@@ -63,7 +63,6 @@ fn json(status: StatusCode, value: &impl serde::Serialize) -> Response<Body> {
     reply(status, "application/json", json)
 }
 
-/// Returns this member's report.
 pub(super) async fn report(handle: &Handle, local: &Local) -> Result<MemberReport, Failure> {
     let status = handle.proposer.inspect().await.ok_or(Error::Stopped)?.status;
     let mut own = MemberReport {
@@ -94,9 +93,8 @@ async fn respond_with_report(
     checks_quorum: bool,
 ) -> Result<Response<Body>, Failure> {
     // An election that is under way has ended by then.
-    let patience = 3 * handle.limits().election_timeout;
-    let serves =
-        checks_quorum && timeout(patience, handle.reader.linearizable()).await == Ok(Ok(()));
+    let limit = 3 * handle.limits().election_timeout;
+    let serves = checks_quorum && timeout(limit, handle.reader.linearizable()).await == Ok(Ok(()));
     let state = if serves { State::Serving } else { State::Running };
     Ok(json(StatusCode::OK, &MemberReport { state, ..report(handle, local).await? }))
 }
@@ -237,8 +235,8 @@ async fn intact_members(handle: &Handle, request: &Request) -> Vec<MemberId> {
         let started = members.members().filter(|other| other.is_started());
         started.map(|other| other.id).filter(|id| id.0 != request.member).collect()
     };
-    let asked: Vec<_> = others.iter().map(|id| ask_running(handle, *id)).collect();
-    let intact = others.iter().zip(join_all(asked).await).filter(|(_, reply)| match reply {
+    let queries: Vec<_> = others.iter().map(|id| ask_running(handle, *id)).collect();
+    let intact = others.iter().zip(join_all(queries).await).filter(|(_, reply)| match reply {
         Some(Reply::Report(report)) => report.fault.is_none(),
         reply => reply.is_some(),
     });

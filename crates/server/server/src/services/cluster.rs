@@ -28,7 +28,7 @@ pub(crate) async fn add(
     let new = members::new_member(&request.peer_urls, request.is_learner)?;
     note_target(member, new.id);
     member.auth.require_admin(caller).await?;
-    let members = members::add(&member.into(), &new).await?;
+    let members = members::add(member, &new).await?;
     Ok(MemberAddResponse {
         header: Some(member.status.header_without_revision()),
         member: Some(new.to_proto()),
@@ -44,7 +44,7 @@ pub(crate) async fn remove(
     note_target(member, MemberId(request.id));
     member.auth.require_admin(caller).await?;
     let id = MemberId(request.id);
-    let members = members::remove(&member.into(), id).await?;
+    let members = members::remove(member, id).await?;
     let header = Some(member.status.header_without_revision());
     Ok(MemberRemoveResponse { header, members: to_proto(&members) })
 }
@@ -56,7 +56,7 @@ pub(crate) async fn update(
 ) -> Result<MemberUpdateResponse> {
     note_target(member, MemberId(request.id));
     member.auth.require_admin(caller).await?;
-    let members = members::update(&member.into(), MemberId(request.id), request.peer_urls).await?;
+    let members = members::update(member, MemberId(request.id), request.peer_urls).await?;
     let header = Some(member.status.header_without_revision());
     Ok(MemberUpdateResponse { header, members: to_proto(&members) })
 }
@@ -85,7 +85,7 @@ pub(crate) async fn promote(
     note_target(member, MemberId(request.id));
     member.auth.require_admin(caller).await?;
     let id = MemberId(request.id);
-    let members = members::promote(&member.into(), id, token.as_ref()).await?;
+    let members = members::promote(member, id, token.as_ref()).await?;
     let header = Some(member.status.header_without_revision());
     Ok(MemberPromoteResponse { header, members: to_proto(&members) })
 }

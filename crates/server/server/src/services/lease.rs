@@ -22,7 +22,7 @@ use futures_util::{Stream, future::BoxFuture};
 use member_runtime::{
     auth::Caller,
     handle::Handle,
-    operations::leases::{self, Leases, Queue, Renewed},
+    operations::leases::{self, Queue, Renewed},
     telemetry::trace::{self, Span},
 };
 use tokio::time::{Sleep, sleep};
@@ -57,7 +57,6 @@ pub(crate) struct KeepAlives {
 /// The state that a stream shares with its renewals.
 struct Client {
     member: Handle,
-    leases: Leases,
     caller: Caller,
 }
 
@@ -96,7 +95,7 @@ impl KeepAlives {
         // A traced stream needs a span for each renewal, so it skips this shortcut.
         if self.span.is_none() {
             let header = self.client.member.status.header(0);
-            if let Some(renewed) = leases::renew_at_once(&self.client.leases, &ids) {
+            if let Some(renewed) = leases::renew_at_once(&self.client.member, &ids) {
                 self.queue.settle(header, &renewed);
                 return true;
             }
@@ -200,11 +199,7 @@ pub(crate) async fn keep_alive(
     let status = member.status.clone();
     let stopping = Box::pin(async move { status.progress.wait_stopping().await });
     Ok(KeepAlives {
-        client: Arc::new(Client {
-            member: member.clone(),
-            leases: member.into(),
-            caller: caller.clone(),
-        }),
+        client: Arc::new(Client { member: member.clone(), caller: caller.clone() }),
         span: trace::current(),
         requests,
         end: None,
@@ -222,7 +217,7 @@ pub(crate) async fn time_to_live(
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse> {
     let seen = member.auth.may_see_lease(caller, &request).await?;
-    let mut response = leases::time_to_live(&member.into(), request).await?;
+    let mut response = leases::time_to_live(member, request).await?;
     member.auth.still_seen(seen)?;
     response.header = Some(member.status.header(0));
     Ok(response)
@@ -241,11 +236,11 @@ pub(crate) async fn list(
 
 /// Renews at least the first of the leases. As in etcd, the header is read before the renewals.
 async fn renew(client: Arc<Client>, ids: Vec<LeaseId>) -> Renewal {
-    let Client { member, leases, caller } = &*client;
+    let Client { member, caller } = &*client;
     let header = member.status.header(0);
     let begin = |id: &LeaseId| trace::child("lease_renew", || trace::id_only(id.0));
     let _spans: Vec<Span> = ids.iter().map_while(begin).collect();
     let who = member.auth.identify(caller).await?;
     let permit = |id| member.auth.may_renew(who.as_ref(), id);
-    Ok((header, leases::renew(leases, &ids, permit).await?))
+    Ok((header, leases::renew(member, &ids, permit).await?))
 }

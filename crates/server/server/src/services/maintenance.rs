@@ -24,7 +24,7 @@ use membership::Downgrade;
 use tonic::metadata::MetadataMap;
 
 use super::{Messages, Result, failure};
-use crate::periodic::cluster_version::{self, downgrade};
+use crate::periodic::cluster_version;
 
 /// Leadership transfers and defragmentations are limited only by their client's deadline.
 const NO_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
@@ -141,10 +141,9 @@ pub(crate) async fn downgrade(
     request: DowngradeRequest,
 ) -> Result<DowngradeResponse> {
     member.auth.require_admin(caller).await?;
-    downgrade::downgrade(member, request).await
+    cluster_version::downgrade::downgrade(member, request).await
 }
 
-/// Hashes the history up to `revision`.
 pub(super) async fn hash_history(store: &StoreHandle, revision: i64) -> Result<HashKvResponse> {
     let (handle, began) = (store.clone(), Instant::now());
     let hash = blocking(move || Ok(handle.status.shared.store.hash_kv(revision)?)).await?;

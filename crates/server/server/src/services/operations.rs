@@ -16,7 +16,7 @@ use member_runtime::{
     common::clock::unix_ms,
     disk::space::{defrag, stalls},
     handle::Handle,
-    telemetry::usage::Reports,
+    telemetry::usage::reports,
     threads::mirror_loop,
 };
 
@@ -62,7 +62,7 @@ pub(crate) async fn describe(member: &Handle, is_admin: bool) -> Result<InspectR
         let setup = &member.monitoring.setup;
         response.shared_settings = setup.shared_settings(backup.key);
         response.audit_log_risk = setup.audit_log_risk().unwrap_or_default().to_owned();
-        Reports::from(member).inspect(&mut response).await;
+        reports::inspect(member, &mut response).await;
     }
     Ok(response)
 }

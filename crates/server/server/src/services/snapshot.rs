@@ -72,7 +72,6 @@ pub(crate) async fn stream(handle: &StoreHandle, with_v2: bool) -> Messages {
     Messages { received: ReceiverStream::new(receiver), abort_reason, _long: long }
 }
 
-/// The messages of a snapshot.
 pub(crate) struct Messages {
     received: ReceiverStream<Message>,
     abort_reason: AbortReason,

@@ -12,7 +12,7 @@ use api::{
 };
 use go_text::quote::{escape, quote};
 use member_runtime::{
-    admission::calls, auth::Caller, common::Failure, handle::Handle, telemetry::usage::Reports,
+    admission::calls, auth::Caller, common::Failure, handle::Handle, telemetry::usage::reports,
 };
 
 use super::{Result, failure};
@@ -48,7 +48,7 @@ fn check(member: &Handle, request: &SetQuotaRequest) -> Result<()> {
 
 pub(crate) async fn top(member: &Handle, caller: &Caller, _: TopRequest) -> Result<TopResponse> {
     member.auth.require_admin(caller).await?;
-    Ok(Reports::from(member).top().await)
+    Ok(reports::top(member).await)
 }
 
 pub(crate) async fn watchers(
@@ -57,7 +57,7 @@ pub(crate) async fn watchers(
     request: WatchersRequest,
 ) -> Result<WatchersResponse> {
     member.auth.require_admin(caller).await?;
-    Ok(Reports::from(member).watchers(request.limit).await)
+    Ok(reports::watchers(member, request.limit).await)
 }
 
 pub(crate) async fn writers(
@@ -71,7 +71,7 @@ pub(crate) async fn writers(
         let message = format!("oxetcd: a request may name at most {REVISIONS_MAX} revisions");
         return Err(failure(Code::InvalidArgument, message));
     }
-    Ok(Reports::from(member).writers(&revisions))
+    Ok(reports::writers(member, &revisions))
 }
 
 pub(crate) async fn quotas(
@@ -80,7 +80,7 @@ pub(crate) async fn quotas(
     _: QuotasRequest,
 ) -> Result<QuotasResponse> {
     member.auth.require_admin(caller).await?;
-    Ok(Reports::from(member).counted_quotas().await)
+    Ok(reports::counted_quotas(member).await)
 }
 
 pub(crate) async fn set_quota(
@@ -102,5 +102,5 @@ pub(crate) async fn set_quota(
     member.admission.propose(caller, request).await?;
     let prefix = &*escape(&quota.pattern);
     tracing::info!(prefix, limit = quota.limit, removed, "changed a prefix quota");
-    Ok(Reports::from(member).counted_quotas().await)
+    Ok(reports::counted_quotas(member).await)
 }

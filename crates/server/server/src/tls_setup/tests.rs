@@ -88,10 +88,11 @@ fn auto_tls_generates_certificates() {
         assert!(dir.path().join("fixtures").join(side).join("cert.pem").exists());
     }
     let urls = config.listen_client_urls();
-    let is_tls: Vec<bool> = urls.iter().map(|url| security.client_acceptor(url).is_tls()).collect();
+    let is_tls: Vec<bool> =
+        urls.iter().map(|url| acceptor_for(&security.client, url).is_tls()).collect();
     assert_eq!(is_tls, [false, true]);
-    assert!(security.metrics_acceptor(&config.listen_metrics_urls()[0]).is_tls());
-    assert!(security.peer_acceptor(&config.listen_peer_urls()[0]).is_tls());
+    assert!(acceptor_for(&security.metrics, &config.listen_metrics_urls()[0]).is_tls());
+    assert!(acceptor_for(&security.peer, &config.listen_peer_urls()[0]).is_tls());
     let validity = refusal(&["--auto-tls", "--self-signed-cert-validity=0"]);
     let text = "selfSignedCertValidity is invalid,it should be greater than 0";
     assert_eq!(validity, format!("failed to get client self-signed certs: {text}"));

@@ -7,14 +7,13 @@ use apply::V2Request;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_stack::{Incoming, reply::method_not_allowed};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use member_runtime::operations::v2::{self, V2Failure};
+use serde::{Serialize, de::DeserializeOwned};
 use tonic::body::Body;
 use v2store::Code;
 
-use super::{
-    Requester, V2, internal_error, json, keys, message, roles::Role, users::User, with_cluster_id,
-};
-use member_runtime::operations::v2::V2Failure;
+use super::{Requester, V2, internal_error, json, keys, message, roles::Role, users::User};
+use crate::peer_http::with_cluster;
 
 /// The role with all permissions.
 pub(super) const ROOT: &str = "root";
@@ -39,10 +38,7 @@ impl AuthFailure {
         match self {
             AuthFailure::Refused(status, text) => message(*status, text),
             AuthFailure::Store(failure @ V2Failure::Store(_)) => keys::failure(failure),
-            AuthFailure::Store(V2Failure::Member(failure)) => {
-                tracing::warn!("internal-server-error" = %failure.message(), "v2 response error");
-                internal_error()
-            }
+            AuthFailure::Store(V2Failure::Member(failure)) => internal_error(failure),
         }
     }
 }
@@ -73,7 +69,7 @@ pub(super) fn first_value<T: DeserializeOwned>(text: &[u8]) -> Option<T> {
 
 impl V2 {
     pub(super) fn auth_enabled(&self) -> bool {
-        let Ok(event) = self.ports.keys.get("/2/enabled", false) else { return false };
+        let Ok(event) = v2::get(&self.handle, "/2/enabled", false) else { return false };
         event.node.value.as_deref() == Some("true")
     }
 
@@ -85,10 +81,11 @@ impl V2 {
     ) -> std::result::Result<T, V2Failure> {
         let path = v2store::join("/2", name);
         let event = match quorum {
-            false => self.ports.keys.get(&path, false)?,
+            false => v2::get(&self.handle, &path, false)?,
             true => {
                 let (method, path) = (Bytes::from_static(b"QGET"), Bytes::from(path));
-                self.ports.keys.propose(V2Request { method, path, ..V2Request::default() }).await?
+                v2::propose(&self.handle, V2Request { method, path, ..V2Request::default() })
+                    .await?
             }
         };
         let value = event.node.value.as_deref().unwrap_or_default();
@@ -101,7 +98,7 @@ impl V2 {
 
     /// Returns the sorted names of the users or roles in the directory `of`.
     pub(super) fn names(&self, of: &str) -> Result<Vec<String>> {
-        match self.ports.keys.get(of, false) {
+        match v2::get(&self.handle, of, false) {
             Err(failure) if failure.code() == Some(Code::KeyNotFound) => Ok(Vec::new()),
             Err(failure) => Err(failure.into()),
             Ok(event) => {
@@ -126,7 +123,7 @@ impl V2 {
             prev_exist: Some(prev_exist),
             ..V2Request::default()
         };
-        self.ports.keys.propose(request).await.map(drop)
+        v2::propose(&self.handle, request).await.map(drop)
     }
 
     /// Creates the directories of users and roles on first use.
@@ -168,7 +165,7 @@ impl V2 {
             prev_exist: Some(true),
             ..V2Request::default()
         };
-        self.ports.keys.propose(request).await?;
+        v2::propose(&self.handle, request).await?;
         Ok(())
     }
 
@@ -179,8 +176,8 @@ impl V2 {
             return None;
         };
         let user = self.user(name, false).await.ok()?;
-        let gate = &self.ports.auth;
-        let matches = gate.v2_matches(name, user.password.clone(), password.clone()).await;
+        let matches =
+            self.handle.auth.v2_matches(name, user.password.clone(), password.clone()).await;
         if !matches.unwrap_or(false) {
             tracing::warn!("user-name" = %name, "incorrect password");
             return None;
@@ -290,17 +287,12 @@ where
         return denied();
     }
     let response = work(request).await;
-    with_cluster_id(&v2.ports, response.unwrap_or_else(|failure| failure.response()))
+    with_cluster(&v2.handle, response.unwrap_or_else(|failure| failure.response()))
 }
 
 /// Returns a JSON response with a trailing newline.
 pub(super) fn shown(status: StatusCode, value: &impl Serialize) -> Response<Body> {
     json(status, go_json(value) + "\n")
-}
-
-#[derive(Serialize, Deserialize)]
-struct Enabled {
-    enabled: bool,
 }
 
 /// Serves `/v2/auth/enable`.
@@ -317,13 +309,14 @@ pub(super) async fn serve(v2: &V2, request: Request<Incoming>) -> Response<Body>
         Method::PUT => v2.enable().await,
         Method::DELETE => v2.disable().await,
         _ => {
-            let response = shown(StatusCode::OK, &Enabled { enabled: v2.auth_enabled() });
-            return with_cluster_id(&v2.ports, response);
+            let response =
+                shown(StatusCode::OK, &serde_json::json!({ "enabled": v2.auth_enabled() }));
+            return with_cluster(&v2.handle, response);
         }
     };
     let response = match done {
         Ok(()) => json(StatusCode::OK, String::new()),
         Err(failure) => failure.response(),
     };
-    with_cluster_id(&v2.ports, response)
+    with_cluster(&v2.handle, response)
 }

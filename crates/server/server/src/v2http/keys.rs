@@ -7,13 +7,16 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use http_stack::{Incoming, reply::method_not_allowed};
+use member_runtime::{
+    admission::limits::V2_PATH_PARTS_MAX,
+    common::clock,
+    operations::v2::{self, V2Failure},
+};
 use tonic::body::Body;
 use v2store::{Action, Code, Error, Event, text};
 
-use super::{KEYS, Requester, V2, form::Form, header, json, watch};
-use member_runtime::{
-    admission::limits::V2_PATH_PARTS_MAX, common::clock, operations::v2::V2Failure,
-};
+use super::{Requester, V2, form::Form, json, watch};
+use crate::peer_http::with_cluster;
 
 /// The directory of the v2 store that holds the clients' keys.
 pub(super) const NAMESPACE: &str = "/1";
@@ -41,12 +44,11 @@ pub(super) async fn serve(v2: &V2, request: Request<Incoming>, below: Vec<u8>) -
         Ok(form) => parse(&method, &below, &form, clock::unix_ns()),
         Err(text) => Err(error(Code::InvalidForm, &text)),
     };
-    let mut response = match parsed {
+    let response = match parsed {
         Err(error) => failure(&V2Failure::Store(error)),
         Ok(parsed) => execute(v2, parsed, &requester, &method, &below).await,
     };
-    response.headers_mut().insert("x-etcd-cluster-id", super::cluster_id(&v2.ports));
-    response
+    with_cluster(&v2.handle, response)
 }
 
 fn error(code: Code, cause: &str) -> Error {
@@ -143,15 +145,15 @@ async fn execute(
         return failure(&V2Failure::Store(denied));
     }
     if wait {
-        return match watch::begin(&v2.ports, &path, recursive, stream, since) {
+        return match watch::begin(&v2.handle, &path, recursive, stream, since) {
             Ok(response) => response,
             Err(error) => failure(&V2Failure::Store(error)),
         };
     }
     let is_local = matches!(&request.method[..], b"GET" | b"HEAD");
     let done = match is_local {
-        true => v2.ports.keys.get(&path, recursive),
-        false => v2.ports.keys.propose(request).await,
+        true => v2::get(&v2.handle, &path, recursive),
+        false => v2::propose(&v2.handle, request).await,
     };
     match done {
         Ok(event) => event_response(v2, &event, no_value_on_success),
@@ -168,11 +170,10 @@ fn event_response(v2: &V2, event: &Arc<Event>, no_value_on_success: bool) -> Res
     body.push('\n');
     let status = if event.is_created() { StatusCode::CREATED } else { StatusCode::OK };
     let mut response = json(status, body);
-    super::add_indexes(&v2.ports, &mut response, event.etcd_index);
+    super::add_indexes(&v2.handle, &mut response, event.etcd_index);
     response
 }
 
-/// Returns the response for a failed request.
 pub(super) fn failure(failure: &V2Failure) -> Response<Body> {
     let raft;
     let error = match failure {
@@ -188,13 +189,13 @@ pub(super) fn failure(failure: &V2Failure) -> Response<Body> {
         Response::new(Body::new(Full::new(Bytes::from(error.to_json(NAMESPACE) + "\n"))));
     *response.status_mut() = status;
     let headers = response.headers_mut();
-    headers.insert("x-etcd-index", header(error.index));
+    headers.insert("x-etcd-index", error.index.into());
     headers.insert(http::header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 
 /// Returns the rest of a path after `/v2/keys`.
 pub(super) fn below(path: &[u8]) -> Option<Vec<u8>> {
-    let below = path.strip_prefix(KEYS.as_bytes())?;
+    let below = path.strip_prefix(b"/v2/keys")?;
     (below.is_empty() || below.starts_with(b"/")).then(|| below.to_vec())
 }

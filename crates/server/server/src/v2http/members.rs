@@ -6,17 +6,18 @@ use http_stack::{
     Incoming,
     reply::{go_error, method_not_allowed, reply},
 };
+use member_runtime::{auth::Caller, common::Failure, operations::members};
 use membership::Member;
 use serde::{Deserialize, Serialize};
 use tonic::body::Body;
 
 use super::{
     Requester, V2,
-    auth::{denied, go_json},
+    auth::{denied, shown},
     form::read_body,
-    internal_error, json, message, with_cluster_id,
+    internal_error, message,
 };
-use member_runtime::{auth::Caller, common::Failure, operations::members};
+use crate::peer_http::with_cluster;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -56,7 +57,7 @@ pub(super) fn machines(v2: &V2, request: &Request<Incoming>) -> Response<Body> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return method_not_allowed("GET,HEAD");
     }
-    let membership = v2.ports.status.shared.membership();
+    let membership = v2.handle.shared().membership();
     let mut urls: Vec<String> =
         membership.members().flat_map(|member| member.client_urls.clone()).collect();
     urls.sort_unstable();
@@ -79,21 +80,21 @@ pub(super) async fn serve(v2: &V2, request: Request<Incoming>, below: &str) -> R
         Method::DELETE => remove(v2, below).await,
         _ => update(v2, request, below).await,
     };
-    with_cluster_id(&v2.ports, done.unwrap_or_else(|refused| refused))
+    with_cluster(&v2.handle, done.unwrap_or_else(|refused| refused))
 }
 
 /// A response, or an error response.
 type Outcome = Result<Response<Body>, Response<Body>>;
 
 fn get(v2: &V2, below: &str) -> Response<Body> {
-    let membership = v2.ports.status.shared.membership();
+    let membership = v2.handle.shared().membership();
     match below {
         "" => {
             let members = MembersJson { members: membership.members().map(Into::into).collect() };
-            json(StatusCode::OK, go_json(&members) + "\n")
+            shown(StatusCode::OK, &members)
         }
-        "leader" => match membership.member(v2.ports.status.progress.leader()) {
-            Some(leader) => json(StatusCode::OK, go_json(&MemberJson::from(leader)) + "\n"),
+        "leader" => match membership.member(v2.handle.progress().leader()) {
+            Some(leader) => shown(StatusCode::OK, &MemberJson::from(leader)),
             None => message(StatusCode::SERVICE_UNAVAILABLE, "During election"),
         },
         _ => message(StatusCode::NOT_FOUND, "Not found"),
@@ -102,10 +103,10 @@ fn get(v2: &V2, below: &str) -> Response<Body> {
 
 async fn add(v2: &V2, request: Request<Incoming>) -> Outcome {
     let peer_urls = wanted_urls(request).await?;
-    let new = members::new_member(&peer_urls, false).map_err(|failure| other(&failure))?;
+    let new = members::new_member(&peer_urls, false).map_err(|failure| internal_error(&failure))?;
     permit(v2).await?;
-    match members::add(&v2.ports.members, &new).await {
-        Ok(_) => Ok(json(StatusCode::CREATED, go_json(&MemberJson::from(&new)) + "\n")),
+    match members::add(&v2.handle, &new).await {
+        Ok(_) => Ok(shown(StatusCode::CREATED, &MemberJson::from(&new))),
         Err(failure) if failure.is(Error::MemberExist) => {
             Err(message(StatusCode::CONFLICT, "membership: ID exists"))
         }
@@ -116,14 +117,14 @@ async fn add(v2: &V2, request: Request<Incoming>) -> Outcome {
 async fn remove(v2: &V2, below: &str) -> Outcome {
     let id = member_id(below)?;
     permit(v2).await?;
-    if v2.ports.status.shared.membership().is_removed(id) {
+    if v2.handle.shared().membership().is_removed(id) {
         let text = format!("Member permanently removed: {id}");
         return Err(message(StatusCode::GONE, &text));
     }
-    match members::remove(&v2.ports.members, id).await {
+    match members::remove(&v2.handle, id).await {
         Ok(_) => Ok(no_content()),
         Err(failure) if failure.is(Error::MemberNotFound) => Err(no_such_member(&id)),
-        Err(failure) => Err(other(&failure)),
+        Err(failure) => Err(internal_error(&failure)),
     }
 }
 
@@ -131,7 +132,7 @@ async fn update(v2: &V2, request: Request<Incoming>, below: &str) -> Outcome {
     let id = member_id(below)?;
     let peer_urls = wanted_urls(request).await?;
     permit(v2).await?;
-    match members::update(&v2.ports.members, id, peer_urls).await {
+    match members::update(&v2.handle, id, peer_urls).await {
         Ok(_) => Ok(no_content()),
         Err(failure) if failure.is(Error::MemberNotFound) => Err(no_such_member(&id)),
         Err(failure) => Err(conflict_or_other(&failure)),
@@ -141,8 +142,8 @@ async fn update(v2: &V2, request: Request<Incoming>, below: &str) -> Outcome {
 /// While v3 authentication is enabled, members can be changed only through the v3 API, because v2
 /// has separate users.
 async fn permit(v2: &V2) -> Result<(), Response<Body>> {
-    let admitted = v2.ports.auth.require_admin(&Caller::default()).await;
-    admitted.map_err(|failure| other(&failure))
+    let admitted = v2.handle.auth.require_admin(&Caller::default()).await;
+    admitted.map_err(|failure| internal_error(&failure))
 }
 
 fn no_content() -> Response<Body> {
@@ -154,20 +155,15 @@ fn no_content() -> Response<Body> {
 fn conflict_or_other(failure: &Failure) -> Response<Body> {
     match failure.is(Error::PeerUrlExist) {
         true => message(StatusCode::CONFLICT, "membership: peerURL exists"),
-        false => other(failure),
+        false => internal_error(failure),
     }
-}
-
-fn other(failure: &Failure) -> Response<Body> {
-    tracing::warn!("internal-server-error" = %failure.message(), "v2 response error");
-    internal_error()
 }
 
 fn no_such_member(id: &impl std::fmt::Display) -> Response<Body> {
     message(StatusCode::NOT_FOUND, &format!("No such member: {id}"))
 }
 
-#[expect(clippy::result_large_err, reason = "a response is the answer, made once a request")]
+#[expect(clippy::result_large_err, reason = "the error is the response of a request")]
 fn member_id(below: &str) -> Result<MemberId, Response<Body>> {
     if below.is_empty() {
         return Err(go_error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed"));

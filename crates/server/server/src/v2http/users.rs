@@ -76,7 +76,7 @@ impl V2 {
     }
 
     async fn hash(&self, password: &str) -> Result<String> {
-        let hash = self.ports.auth.v2_hash(password.to_owned()).await;
+        let hash = self.handle.auth.v2_hash(password.to_owned()).await;
         hash.map_err(|failure| V2Failure::from(failure).into())
     }
 

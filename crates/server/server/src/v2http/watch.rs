@@ -6,18 +6,19 @@ use futures_util::stream;
 use http::{Response, StatusCode};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use tokio::sync::mpsc;
-use tonic::{Status, body::Body};
-use v2store::{Code, Error, Event, Sink, WatcherId};
-
-use super::{Ports, add_indexes, json, keys::NAMESPACE};
 use member_runtime::{
     admission::{
         calls::{self, Limit},
         limits::{V2_WATCHER_EVENTS_MAX, V2_WATCHERS_MAX},
     },
     common::Failure,
+    handle::Handle,
 };
+use tokio::sync::mpsc;
+use tonic::{Status, body::Body};
+use v2store::{Code, Error, Event, Sink, WatcherId};
+
+use super::{add_indexes, json, keys::NAMESPACE};
 
 /// The sending side of a watcher, which the v2 store holds.
 struct Events(mpsc::Sender<Arc<Event>>);
@@ -30,7 +31,7 @@ impl Sink for Events {
 
 /// The receiving side of a watcher. Dropping it removes the watcher from the store.
 struct Watching {
-    ports: Ports,
+    handle: Handle,
     id: Option<WatcherId>,
     events: mpsc::Receiver<Arc<Event>>,
     stream: bool,
@@ -45,7 +46,7 @@ impl Watching {
         }
         let event = tokio::select! {
             event = self.events.recv() => event?,
-            () = self.ports.status.progress.wait_stopping() => return None,
+            () = self.handle.progress().wait_stopping() => return None,
         };
         self.done = !self.stream;
         let line = event.to_json(NAMESPACE, true) + "\n";
@@ -56,7 +57,7 @@ impl Watching {
 impl Drop for Watching {
     fn drop(&mut self) {
         if let Some(id) = self.id {
-            self.ports.status.shared.v2_mut().unwatch(id);
+            self.handle.shared().v2_mut().unwatch(id);
         }
     }
 }
@@ -64,7 +65,7 @@ impl Drop for Watching {
 /// Starts a watch. The response headers are sent at once, so that the client knows that the watch
 /// is active.
 pub(super) fn begin(
-    ports: &Ports,
+    handle: &Handle,
     path: &str,
     recursive: bool,
     streams: bool,
@@ -72,7 +73,7 @@ pub(super) fn begin(
 ) -> Result<Response<Body>, Error> {
     let (sender, events) = mpsc::channel(V2_WATCHER_EVENTS_MAX);
     let (id, index) = {
-        let mut store = ports.status.shared.v2_mut();
+        let mut store = handle.shared().v2_mut();
         let index = store.index();
         if store.watchers() >= V2_WATCHERS_MAX {
             let text = format!("the v2 API has its maximum of {V2_WATCHERS_MAX} watchers");
@@ -83,11 +84,10 @@ pub(super) fn begin(
         let sink = Box::new(Events(sender));
         (store.watch(path, recursive, streams, since, sink)?, index)
     };
-    let (ports, done) = (ports.clone(), false);
-    let watching = Watching { ports: ports.clone(), id, events, stream: streams, done };
+    let watching = Watching { handle: handle.clone(), id, events, stream: streams, done: false };
     let mut response = json(StatusCode::OK, String::new());
     *response.body_mut() =
         Body::new(StreamBody::new(stream::unfold(watching, |watching| watching.next())));
-    add_indexes(&ports, &mut response, index);
+    add_indexes(handle, &mut response, index);
     Ok(response)
 }

@@ -53,7 +53,6 @@ pub struct Client {
     pub(super) lasting: AtomicUsize,
 }
 
-/// One connection of a client.
 pub struct Connection {
     /// A number that no other client or connection of this member has.
     pub id: u64,

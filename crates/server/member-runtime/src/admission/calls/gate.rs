@@ -39,6 +39,7 @@ pub enum Queue {
 }
 
 /// One queue and the requests that it has let through.
+#[derive(Default)]
 pub(super) struct Gate {
     window: AtomicU64,
     /// The Raft term, and the cost in each lane of the requests that started in each of the last terms.
@@ -58,13 +59,8 @@ impl Gate {
     pub(super) fn new(window: u64) -> Gate {
         Gate {
             window: AtomicU64::new(window),
-            term: AtomicU64::new(0),
-            running: Default::default(),
-            has_waiting: AtomicBool::new(false),
-            waiting: Mutex::default(),
-            is_flooded: AtomicBool::new(false),
-            narrowed: AtomicU64::new(0),
             last_alone: AtomicU64::new(u64::MAX),
+            ..Gate::default()
         }
     }
 

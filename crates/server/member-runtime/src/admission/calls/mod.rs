@@ -55,7 +55,6 @@ pub trait Consumer: Send + Sync {
     fn streamed(&self, call: &Record, bytes_in: u64, bytes_out: u64);
 }
 
-/// The request of a call.
 pub enum CallRequest {
     /// An encoded `InternalRaftRequest`. It contains values and password hashes.
     Proposal(Bytes),
@@ -64,7 +63,6 @@ pub enum CallRequest {
     Reads(TxnRequest),
 }
 
-/// A summary of a call's response.
 #[derive(Clone, Copy, Debug)]
 pub struct ResponseSummary {
     /// The number of keys that were counted or deleted.
@@ -93,7 +91,6 @@ impl Cost {
     }
 }
 
-/// The record of one call.
 pub struct Record {
     pub connection: Arc<Connection>,
     user: Option<Arc<Client>>,

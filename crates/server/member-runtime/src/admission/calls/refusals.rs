@@ -124,7 +124,6 @@ struct Row {
     logged: Option<Instant>,
 }
 
-/// The recent refusals of a member.
 pub(super) struct Recent {
     series: IntGaugeVec,
     /// Newest first.

@@ -63,7 +63,6 @@ const NOT_COUNTED: Failure = Failure::new(
 /// A pattern, and a prefix that it matches.
 type Account = (Bytes, Bytes);
 
-/// The prefix quotas of one member.
 pub(crate) struct PrefixQuotas {
     status: Arc<MemberStatus>,
     reader: Arc<Reader>,

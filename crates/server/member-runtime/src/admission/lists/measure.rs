@@ -67,7 +67,7 @@ pub(super) async fn read(
             drop((pass, sorting.take()));
             let expected = held + sorted_keys(store, &query) * (SELECTED_KEY_BYTES + 8);
             sorting_bytes = expected.max(2 * sorting_bytes).min(bytes_max);
-            sorting = take_memory(payer.as_ref(), sorting_bytes, readers.patience).await?;
+            sorting = take_memory(payer.as_ref(), sorting_bytes, readers.timeout).await?;
             continue 'attempt;
         }
         break (pass, ranges);

@@ -72,13 +72,13 @@ async fn take_turn(payer: Option<&Payer>, cost: u64) -> Option<Turn> {
 async fn take_memory(
     payer: Option<&Payer>,
     bytes: usize,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Option<Reservation>, Failure> {
     let Some(Payer { connection, .. }) = payer else { return Ok(None) };
     let bytes = bytes.min(connection.response_max());
     match connection.try_reserve(bytes, Need::Ordinary) {
         Some(memory) => Ok(Some(memory)),
-        None => connection.wait_for_memory(bytes, patience).await.map(Some),
+        None => connection.wait_for_memory(bytes, timeout).await.map(Some),
     }
 }
 
@@ -105,13 +105,13 @@ fn pin(store: &Store, queries: &[RangeQuery]) -> Result<Pin, ReadError> {
 pub struct RangeReaders {
     readers: Workers,
     /// The longest wait for memory before a response has begun.
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl RangeReaders {
     /// Creates a pool of at most `threads` threads. A read waits for memory for at most `timeout`.
-    pub(crate) fn new(threads: usize, patience: Duration) -> RangeReaders {
-        RangeReaders { readers: Workers::new("range", threads, priority::set_background), patience }
+    pub(crate) fn new(threads: usize, timeout: Duration) -> RangeReaders {
+        RangeReaders { readers: Workers::new("range", threads, priority::set_background), timeout }
     }
 
     async fn run<T: Send + 'static>(
@@ -171,7 +171,7 @@ impl RangeReaders {
         let (readers, payer, store) = (self.clone(), payer.cloned(), store.clone());
         // Nothing polls a stream while its client does not read, so a task holds the turn.
         let read = executor::spawn(async move {
-            let memory = take_memory(payer.as_ref(), CHUNK_BYTES, readers.patience).await?;
+            let memory = take_memory(payer.as_ref(), CHUNK_BYTES, readers.timeout).await?;
             let turn = take_turn(payer.as_ref(), measure::cost(&store, &query, CHUNK_BYTES)).await;
             let read = readers.run(move || {
                 let _held = (memory, turn);

@@ -16,7 +16,8 @@ use std::{
 use api::{
     error::Error,
     etcdserverpb::{
-        DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestHeader, TxnRequest,
+        AlarmRequest, AlarmType, DeleteRangeRequest, InternalRaftRequest, PutRequest,
+        RequestHeader, TxnRequest, alarm_request::AlarmAction,
     },
     ids::{MemberId, Term},
 };
@@ -233,6 +234,18 @@ impl Proposer {
             self.check_pressure()?;
             self.observers.note_subjects(&proposal);
             self.propose_for(Identity::anonymous(), proposal).await
+        }
+    }
+
+    /// Proposes an alarm for a member, or for the whole cluster if the ID is 0. A failure is only logged.
+    pub async fn raise_alarm(self: Arc<Self>, member: MemberId, kind: AlarmType) {
+        let action = AlarmAction::Activate as i32;
+        let alarm = Some(AlarmRequest { action, member_id: member.0, alarm: kind as i32 });
+        if let Err(failure) =
+            self.propose(InternalRaftRequest { alarm, ..Default::default() }).await
+        {
+            let name = kind.as_str_name();
+            tracing::warn!(error = %failure.message(), "failed to raise the {name} alarm");
         }
     }
 

@@ -29,27 +29,9 @@ const SPARE_BYTES: u64 = 160 << 20;
 /// be rejected.
 const REQUESTED_SPARE_BYTES: u64 = 64 << 20;
 
-/// The flags that control automatic defragmentation.
-#[derive(Clone, Copy, Debug)]
-pub struct Automatic {
-    percent: u64,
-    delay: Duration,
-    at_start_bytes: u64,
-}
-
-impl Automatic {
-    pub fn new(config: &Config) -> Automatic {
-        Automatic {
-            percent: config.auto_defrag_percent(),
-            delay: config.auto_defrag_delay().to_std(),
-            at_start_bytes: config.bootstrap_defrag_threshold_megabytes().saturating_mul(1 << 20),
-        }
-    }
-}
-
-/// Requests a defragmentation and waits for at most `patience`. After that, it continues in the
+/// Requests a defragmentation and waits for at most `timeout`. After that, it continues in the
 /// background.
-pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Failure> {
+pub async fn request(handle: &StoreHandle, timeout: Duration) -> Result<(), Failure> {
     let (sender, result) = oneshot::channel();
     {
         let mut requests = handle.disks.requests.lock();
@@ -60,7 +42,7 @@ pub async fn request(handle: &StoreHandle, patience: Duration) -> Result<(), Fai
     tokio::select! {
         result = result => result.unwrap_or_else(|_| Err(Error::Stopped.into())),
         () = handle.status.progress.wait_stopping() => Err(Error::Stopped.into()),
-        () = tokio::time::sleep(patience) => {
+        () = tokio::time::sleep(timeout) => {
             tracing::info!("responded before the client's deadline; defragmentation continues in the \
                  background");
             Ok(())
@@ -84,8 +66,9 @@ fn spare(handle: &StoreHandle, usual: u64) -> u64 {
 }
 
 /// Serves requests and checks the file size until the member stops.
-pub async fn run(handle: Handle, automatic: Automatic) {
-    let Automatic { percent, delay, at_start_bytes } = automatic;
+pub async fn run(handle: Handle, config: Config) {
+    let (percent, delay) = (config.auto_defrag_percent(), config.auto_defrag_delay().to_std());
+    let at_start_bytes = config.bootstrap_defrag_threshold_megabytes().saturating_mul(1 << 20);
     let mut trigger = Trigger::new(handle.member(), percent, delay.as_millis() as u64);
     let (allocated, in_use) = handle.progress().db_size();
     if at_start_bytes > 0 && allocated.saturating_sub(in_use) >= at_start_bytes {

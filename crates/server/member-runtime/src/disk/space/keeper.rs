@@ -5,10 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api::{
-    error::Error,
-    etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest, alarm_request::AlarmAction},
-};
+use api::{error::Error, etcdserverpb::AlarmType};
 use backend::ReadTx;
 
 use super::{Shortage, Space};
@@ -18,7 +15,7 @@ use crate::{
 };
 
 /// How long a write that does not fit waits for a running compaction.
-const PATIENCE: Duration = Duration::from_millis(500);
+const WAIT_MAX: Duration = Duration::from_millis(500);
 /// The pause between attempts to commit to a full disk.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 /// The pause between warnings about a full disk.
@@ -71,7 +68,7 @@ async fn measure_in_background(handle: &StoreHandle) {
     }
     let handle = handle.clone();
     let work = executor::blocking(move || disk::refresh_size(&handle));
-    let _in_time = tokio::time::timeout(PATIENCE, work).await;
+    let _in_time = tokio::time::timeout(WAIT_MAX, work).await;
 }
 
 async fn recheck(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
@@ -84,8 +81,9 @@ async fn recheck(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
         None => return Ok(()),
         Some(Shortage::Quota) => {
             // In a task of its own, the alarm does not become part of this call's audit record.
-            let handle = handle.clone();
-            let _stopped = executor::spawn(async move { raise_no_space(&handle).await }).await;
+            let raise =
+                handle.proposer.clone().raise_alarm(handle.status.member, AlarmType::Nospace);
+            let _stopped = executor::spawn(raise).await;
         }
         Some(Shortage::Disk) => warn(handle),
     }
@@ -96,7 +94,7 @@ async fn recheck(handle: &StoreHandle, cost: u64) -> Result<(), Failure> {
 /// if `known` is true when its turn comes.
 pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
     // The time in the queue counts, so that the callers do not wait for a compaction one after another.
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + WAIT_MAX;
     let _one_counts = handle.disks.counting.lock().await;
     if known() {
         return;
@@ -110,7 +108,7 @@ pub async fn count(handle: &StoreHandle, known: impl Fn() -> bool) {
         true => disk::refresh_size(&counting),
         false => disk::flush(&counting),
     });
-    let _in_time = tokio::time::timeout(PATIENCE, work).await;
+    let _in_time = tokio::time::timeout(WAIT_MAX, work).await;
 }
 
 /// Commits, and retries while the disk is full and the pending changes are within their limit. Those
@@ -182,17 +180,4 @@ fn warn(handle: &StoreHandle) {
 /// Returns whether a read transaction pins so much freed space that it must be aborted.
 pub fn pins_too_much(handle: &StoreHandle, view: &dyn ReadTx) -> bool {
     space(handle).pins_too_much(view.pinned_bytes())
-}
-
-/// Proposes the NOSPACE alarm of this member.
-pub(crate) async fn raise_no_space(handle: &StoreHandle) {
-    let alarm = Some(AlarmRequest {
-        action: AlarmAction::Activate as i32,
-        member_id: handle.status.member.0,
-        alarm: AlarmType::Nospace as i32,
-    });
-    let request = InternalRaftRequest { alarm, ..Default::default() };
-    if let Err(failure) = handle.proposer.propose(request).await {
-        tracing::warn!(error = %failure.message(), "failed to raise the NOSPACE alarm");
-    }
 }

@@ -14,7 +14,6 @@
 
 pub mod defrag;
 pub mod keeper;
-mod pulse;
 pub mod stalls;
 mod volume;
 
@@ -28,7 +27,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use crate::common::Failure;
-use pulse::Pulse;
+use stalls::Pulse;
 use volume::Volumes;
 
 /// The space that the next commit may need beyond the pending writes. It copies the pages that it

@@ -3,7 +3,7 @@
 
 use std::{
     sync::{
-        atomic::Ordering,
+        atomic::{AtomicU64, Ordering::Relaxed},
         mpsc::{Receiver, RecvTimeoutError},
     },
     time::Duration,
@@ -38,7 +38,7 @@ pub(crate) fn run(handle: &Handle, limit: Duration, ended: &Receiver<()>) {
             }
         }
         let longest = watches.iter().map(|(_, _, stall, _)| stall.seconds()).max().unwrap_or(0);
-        handle.store.disks.stalled_seconds.store(longest, Ordering::Relaxed);
+        handle.store.disks.stalled_seconds.store(longest, Relaxed);
     }
 }
 
@@ -71,5 +71,33 @@ pub fn troubles(handle: &StoreHandle) -> impl Iterator<Item = String> {
 
 /// Returns how long the oldest disk write has been pending, in whole seconds.
 pub fn longest(handle: &StoreHandle) -> Duration {
-    Duration::from_secs(handle.disks.stalled_seconds.load(Ordering::Relaxed))
+    Duration::from_secs(handle.disks.stalled_seconds.load(Relaxed))
+}
+
+/// Tracks the writes to the WAL, or those to the backend.
+#[derive(Default)]
+pub(crate) struct Pulse {
+    in_progress: AtomicU64,
+    completed: AtomicU64,
+}
+
+impl Pulse {
+    /// Runs `write` and counts it.
+    pub(crate) fn during<T>(&self, write: impl FnOnce() -> T) -> T {
+        self.in_progress.fetch_add(1, Relaxed);
+        let done = write();
+        self.beat();
+        self.in_progress.fetch_sub(1, Relaxed);
+        done
+    }
+
+    /// Records progress in a long operation that blocks writes.
+    pub(crate) fn beat(&self) {
+        self.completed.fetch_add(1, Relaxed);
+    }
+
+    /// Returns the number of completed writes, if a write is in progress.
+    fn waits_at(&self) -> Option<u64> {
+        (self.in_progress.load(Relaxed) > 0).then(|| self.completed.load(Relaxed))
+    }
 }

@@ -10,8 +10,8 @@ use member_core::renewals::Renewed;
 use membership::Member;
 use tokio::time::Instant;
 
-use super::Leases;
 use crate::{
+    handle::Handle,
     peers::client::lease::{LeaseError, RENEWALS_MAX},
     status::leadership::time_left,
 };
@@ -23,24 +23,24 @@ const TRIES: u32 = 3;
 
 /// Renews up to [`RENEWALS_MAX`] of these leases at the leader, and returns their results in order.
 /// Returns `None` if the caller must retry, possibly at another leader.
-pub(super) async fn renew(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
+pub(super) async fn renew(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
     let ids = ids[..ids.len().min(RENEWALS_MAX)].to_vec();
-    let (result, must_send) = ports.forwards.add(ids);
+    let (result, must_send) = handle.forwards.add(ids);
     if must_send {
-        ports.tasks.spawn(run(ports.clone()));
+        handle.tasks().spawn(run(handle.clone()));
     }
     result.await.ok().flatten()
 }
 
 /// Sends batches until no renewal is waiting.
-async fn run(ports: Leases) {
+async fn run(handle: Handle) {
     loop {
-        let parts = ports.forwards.take();
+        let parts = handle.forwards.take();
         if parts.is_empty() {
             return;
         }
         let all: Vec<LeaseId> = parts.iter().flat_map(|part| &part.ids).copied().collect();
-        let renewed = send_batch(&ports, &all).await.filter(|renewed| renewed.len() == all.len());
+        let renewed = send_batch(&handle, &all).await.filter(|renewed| renewed.len() == all.len());
         let mut rest = renewed.as_deref();
         let mut batch = JobBatch::default();
         for part in parts {
@@ -58,27 +58,27 @@ async fn run(ports: Leases) {
 }
 
 /// Sends one batch to the current leader. Gives up if the leader changes.
-async fn send_batch(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let mut leaders = ports.status.progress.watch_leader();
+async fn send_batch(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
+    let mut leaders = handle.progress().watch_leader();
     let leader = MemberId(*leaders.borrow_and_update());
-    let leader = ports.status.shared.membership().member(leader).cloned()?;
-    if leader.id == ports.status.member {
+    let leader = handle.shared().membership().member(leader).cloned()?;
+    if leader.id == handle.member() {
         return None;
     }
     tokio::select! {
-        renewed = send_to_leader(ports, &leader, ids) => renewed,
+        renewed = send_to_leader(handle, &leader, ids) => renewed,
         _another = leaders.changed() => None,
-        () = ports.status.progress.wait_stopping() => None,
+        () = handle.progress().wait_stopping() => None,
     }
 }
 
-async fn send_to_leader(ports: &Leases, leader: &Member, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let limit = ports.status.limits.request_timeout / TRIES;
+async fn send_to_leader(handle: &Handle, leader: &Member, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
+    let limit = handle.limits().request_timeout / TRIES;
     let deadline = Instant::now() + limit;
-    let (forwards, term) = (&ports.forwards, ports.status.progress.term());
+    let (forwards, term) = (&handle.forwards, handle.progress().term());
     for url in &leader.peer_urls {
         if ids.len() > 1 && !forwards.is_single(leader.id, term) {
-            match ports.peers.renew_all(url, ids, limit).await {
+            match handle.peers.renew_all(url, ids, limit).await {
                 Ok(Some(renewed)) => return Some(renewed),
                 Ok(None) => forwards.set_single(leader.id, term),
                 Err(error) => {
@@ -88,7 +88,7 @@ async fn send_to_leader(ports: &Leases, leader: &Member, ids: &[LeaseId]) -> Opt
             }
         }
         let each = stream::iter(ids.to_vec()).map(|id| async move {
-            match ports.peers.renew(url, id.0, time_left(deadline)).await {
+            match handle.peers.renew(url, id.0, time_left(deadline)).await {
                 Ok(ttl) => Some(Renewed::Alive(ttl)),
                 Err(LeaseError::NotFound) => Some(Renewed::Gone),
                 Err(LeaseError::Retry(error)) => {

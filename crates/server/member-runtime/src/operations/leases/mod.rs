@@ -10,56 +10,24 @@ mod queue;
 mod renew;
 pub mod waiting;
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use api::{
     error::{Code, Error},
     etcdserverpb::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse},
     ids::LeaseId,
 };
-use member_core::renewals::{NotPrimary, Renewals};
+use member_core::renewals::NotPrimary;
 use tokio::time::{Instant, sleep};
+
+use crate::{
+    common::Failure, handle::Handle, peers::client::lease::LeaseError,
+    status::leadership::time_left,
+};
 
 pub use member_core::renewals::Renewed;
 pub use queue::Queue;
 pub use renew::{renew, renew_at_once, renew_here, renew_one_here};
-
-use crate::{
-    admission::{Proposer, Reader},
-    common::Failure,
-    handle::Handle,
-    peers::client::{PeerClient, lease::LeaseError},
-    status::{MemberStatus, leadership::time_left},
-    telemetry::Observers,
-};
-
-/// The port that renews leases and reports their remaining time.
-#[derive(Clone)]
-pub struct Leases {
-    pub(crate) status: Arc<MemberStatus>,
-    pub(crate) forwards: Arc<waiting::Waiting>,
-    pub(crate) observers: Arc<Observers>,
-    pub(crate) peers: Arc<PeerClient>,
-    pub(crate) proposer: Arc<Proposer>,
-    pub(crate) reader: Arc<Reader>,
-    pub(crate) renewals: Arc<Renewals>,
-    pub(crate) tasks: tokio::runtime::Handle,
-}
-
-impl From<&Handle> for Leases {
-    fn from(handle: &Handle) -> Leases {
-        Leases {
-            status: handle.status.clone(),
-            forwards: handle.forwards.clone(),
-            observers: handle.observers().clone(),
-            peers: handle.peers.clone(),
-            proposer: handle.proposer.clone(),
-            reader: handle.reader.clone(),
-            renewals: handle.renewals.clone(),
-            tasks: handle.tasks().clone(),
-        }
-    }
-}
 
 /// The pause between two attempts to reach the leader.
 const RETRY: Duration = Duration::from_millis(50);
@@ -92,13 +60,13 @@ pub fn not_primary() -> Failure {
 
 /// Returns a lease's remaining time, without a header; -1 for an unknown lease.
 pub async fn time_to_live(
-    ports: &Leases,
+    handle: &Handle,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Failure> {
     let unknown = LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..Default::default() };
-    if ports.status.leads() {
-        ports.status.catch_up().await?;
-        return match time_to_live_here(ports, request).await {
+    if handle.status.leads() {
+        handle.status.catch_up().await?;
+        return match time_to_live_here(handle, request).await {
             Ok(found) => Ok(found),
             Err(LeaseFailure::NotFound) => Ok(unknown),
             // The leader has changed. Clients know how to handle this error.
@@ -106,18 +74,18 @@ pub async fn time_to_live(
             Err(LeaseFailure::Failed(failure)) => Err(failure),
         };
     }
-    let deadline = Instant::now() + ports.status.limits.request_timeout;
+    let deadline = Instant::now() + handle.limits().request_timeout;
     while Instant::now() < deadline {
-        let leader = ports.status.wait_leader(deadline).await?;
-        if leader.id == ports.status.member {
-            match time_to_live_here(ports, request).await {
+        let leader = handle.status.wait_leader(deadline).await?;
+        if leader.id == handle.member() {
+            match time_to_live_here(handle, request).await {
                 Ok(found) => return Ok(found),
                 Err(LeaseFailure::NotFound) => return Ok(unknown),
                 Err(LeaseFailure::NotPrimary | LeaseFailure::Failed(_)) => {}
             }
         } else {
             for url in &leader.peer_urls {
-                match ports.peers.time_to_live(url, request, time_left(deadline)).await {
+                match handle.peers.time_to_live(url, request, time_left(deadline)).await {
                     Ok(found) => return Ok(found),
                     Err(LeaseError::NotFound) => return Ok(unknown),
                     Err(LeaseError::Retry(error)) => {
@@ -134,12 +102,12 @@ pub async fn time_to_live(
 /// Returns a lease's remaining time by this member's clock, if it is the primary. Reports a lease as
 /// unknown only after a quorum has confirmed that this member leads.
 pub async fn time_to_live_here(
-    ports: &Leases,
+    handle: &Handle,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, LeaseFailure> {
-    match time_left_of(ports, request) {
-        Err(LeaseFailure::NotFound) if ports.reader.is_confirmed_leader().await => {
-            time_left_of(ports, request)
+    match time_left_of(handle, request) {
+        Err(LeaseFailure::NotFound) if handle.reader.is_confirmed_leader().await => {
+            time_left_of(handle, request)
         }
         Err(LeaseFailure::NotFound) => Err(LeaseFailure::NotPrimary),
         known => known,
@@ -147,12 +115,12 @@ pub async fn time_to_live_here(
 }
 
 fn time_left_of(
-    ports: &Leases,
+    handle: &Handle,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, LeaseFailure> {
     let id = LeaseId(request.id);
-    let now = ports.status.clock.now_ms();
-    let lessor = ports.status.shared.lessor.lock();
+    let now = handle.status.clock.now_ms();
+    let lessor = handle.shared().lessor.lock();
     let found = lessor.time_to_live(id, now).ok_or(LeaseFailure::NotFound)?;
     let ttl = found.remaining_ttl.ok_or(LeaseFailure::NotPrimary)?;
     let keys = if request.keys { lessor.keys(id).unwrap_or_default() } else { Vec::new() };

@@ -82,7 +82,6 @@ impl Queue {
         }
     }
 
-    /// Takes the next response.
     pub fn next_response(&mut self) -> Option<LeaseKeepAliveResponse> {
         self.responses.pop_front()
     }

@@ -9,8 +9,8 @@ use api::{
 use member_core::renewals::Confirmation;
 use tokio::time::{Instant, sleep};
 
-use super::{LeaseFailure, Leases, RETRY, Renewed, forward, not_primary};
-use crate::common::Failure;
+use super::{LeaseFailure, RETRY, Renewed, forward, not_primary};
+use crate::{common::Failure, handle::Handle};
 
 /// The number of leases that are renewed before the task yields.
 const STEP: usize = 1024;
@@ -18,41 +18,40 @@ const STEP: usize = 1024;
 /// Renews leases locally or at the leader. Returns the results for a non-empty prefix of `ids`.
 /// `permit` is checked before each attempt.
 pub async fn renew(
-    ports: &Leases,
+    handle: &Handle,
     ids: &[LeaseId],
     permit: impl Fn(LeaseId) -> Result<(), Failure>,
 ) -> Result<Vec<Renewed>, Failure> {
-    if ports.status.leads() {
-        if !ports.reader.ensure_leadership().await {
+    if handle.status.leads() {
+        if !handle.reader.ensure_leadership().await {
             return Err(not_primary());
         }
         // A grant or a revocation may be committed but not applied yet.
-        let caught_up = ports.status.catch_up().await;
-        if ports.status.limits.slow_keep_alive {
+        let caught_up = handle.status.catch_up().await;
+        if handle.limits().slow_keep_alive {
             caught_up?;
         }
-        match renew_here(ports, permitted(ids, &permit)?).await {
+        match renew_here(handle, permitted(ids, &permit)?).await {
             Ok(renewed) => return Ok(renewed),
             Err(LeaseFailure::Failed(failure)) => return Err(failure),
             Err(LeaseFailure::NotPrimary | LeaseFailure::NotFound) => {}
         }
     }
-    let deadline = Instant::now() + ports.status.limits.request_timeout;
+    let deadline = Instant::now() + handle.limits().request_timeout;
     while Instant::now() < deadline {
-        let leader = ports.status.wait_leader(deadline).await?;
+        let leader = handle.status.wait_leader(deadline).await?;
         let permitted = permitted(ids, &permit)?;
-        let renewed = if leader.id == ports.status.member {
-            let _still_behind = ports.status.catch_up().await;
-            renew_here(ports, permitted).await.ok()
+        let renewed = if leader.id == handle.member() {
+            let _still_behind = handle.status.catch_up().await;
+            renew_here(handle, permitted).await.ok()
         } else {
-            forward::renew(ports, permitted).await
+            forward::renew(handle, permitted).await
         };
         if let Some(renewed) = renewed {
             return Ok(renewed);
         }
-        tokio::select! {
-            () = sleep(RETRY) => {}
-            () = ports.status.progress.wait_stopping() => return Err(Error::Stopped.into()),
+        if !handle.progress().runs_after(sleep(RETRY)).await {
+            return Err(Error::Stopped.into());
         }
     }
     Err(Error::Timeout.into())
@@ -60,40 +59,39 @@ pub async fn renew(
 
 /// The fast path, which most renewals take. It applies if this member leads, has applied all
 /// committed entries, needs no confirmation from a quorum, and authentication is disabled.
-pub fn renew_at_once(ports: &Leases, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
-    let (progress, now_ms) = (&ports.status.progress, ports.status.clock.now_ms());
-    let is_ready = ports.status.leads()
-        && !ports.status.events.is_tick_late(now_ms)
+pub fn renew_at_once(handle: &Handle, ids: &[LeaseId]) -> Option<Vec<Renewed>> {
+    let (progress, now_ms) = (&handle.progress(), handle.status.clock.now_ms());
+    let is_ready = handle.status.leads()
+        && !handle.status.events.is_tick_late(now_ms)
         && progress.applied() >= progress.committed()
-        && !ports.status.shared.auth().is_enabled();
+        && !handle.shared().auth().is_enabled();
     if !is_ready || ids.len() > STEP {
         return None;
     }
     let mut all = Vec::with_capacity(ids.len());
-    let checkpointed = ports.renewals.renew(&ports.status.shared, ids, now_ms, &mut all).ok()?;
-    let confirmation = ports.renewals.confirmation(&all, now_ms);
+    let checkpointed = handle.renewals.renew(handle.shared(), ids, now_ms, &mut all).ok()?;
+    let confirmation = handle.renewals.confirmation(&all, now_ms);
     (checkpointed.is_empty() && confirmation == Confirmation::NotNeeded).then(|| {
-        count(ports, &all);
+        count(handle, &all);
         all
     })
 }
 
-fn count(ports: &Leases, renewed: &[Renewed]) {
+fn count(handle: &Handle, renewed: &[Renewed]) {
     let alive = renewed.iter().filter(|renewed| matches!(renewed, Renewed::Alive(_))).count();
-    ports.observers.metrics.leases.renewed.inc_by(alive as u64);
+    handle.observers().metrics.leases.renewed.inc_by(alive as u64);
 }
 
 /// Renews one lease locally, if this member is the primary lessor, and returns its TTL.
-pub async fn renew_one_here(ports: &Leases, id: LeaseId) -> Result<i64, LeaseFailure> {
+pub async fn renew_one_here(handle: &Handle, id: LeaseId) -> Result<i64, LeaseFailure> {
     loop {
-        match renew_here(ports, &[id]).await?[..] {
+        match renew_here(handle, &[id]).await?[..] {
             [Renewed::Alive(ttl)] => return Ok(ttl),
             [Renewed::Gone] => return Err(LeaseFailure::NotFound),
             _ => {}
         }
-        tokio::select! {
-            () = sleep(RETRY) => {}
-            () = ports.status.progress.wait_stopping() => return Err(LeaseFailure::NotPrimary),
+        if !handle.progress().runs_after(sleep(RETRY)).await {
+            return Err(LeaseFailure::NotPrimary);
         }
     }
 }
@@ -116,8 +114,8 @@ fn permitted(
 
 /// Renews leases locally and returns the result for each. Fails unless this member is the primary
 /// lessor. The caller must have waited until the committed entries are applied.
-pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>, LeaseFailure> {
-    let (renewals, shared, clock) = (&ports.renewals, &ports.status.shared, &ports.status.clock);
+pub async fn renew_here(handle: &Handle, ids: &[LeaseId]) -> Result<Vec<Renewed>, LeaseFailure> {
+    let (renewals, shared, clock) = (&handle.renewals, &handle.shared(), &handle.status.clock);
     let mut all = Vec::with_capacity(ids.len());
     for step in ids.chunks(STEP) {
         if !all.is_empty() {
@@ -127,27 +125,27 @@ pub async fn renew_here(ports: &Leases, ids: &[LeaseId]) -> Result<Vec<Renewed>,
         let checkpointed = renewals.renew(shared, step, clock.now_ms(), &mut all)?;
         if !checkpointed.is_empty() {
             // This path is rare, so it is boxed to keep the future of every renewal small.
-            Box::pin(clear_checkpoints(ports, &checkpointed)).await?;
+            Box::pin(clear_checkpoints(handle, &checkpointed)).await?;
             all.truncate(begun);
             renewals.renew(shared, step, clock.now_ms(), &mut all)?;
         }
     }
     let asked_ms = clock.now_ms();
     if renewals.confirmation(&all, asked_ms) == Confirmation::Quorum {
-        if !ports.reader.is_confirmed_leader().await {
+        if !handle.reader.is_confirmed_leader().await {
             return Err(LeaseFailure::NotPrimary);
         }
         renewals.confirm(shared, ids, (asked_ms, clock.now_ms()), &mut all);
     }
-    count(ports, &all);
+    count(handle, &all);
     Ok(all)
 }
 
 /// Clears the checkpoints of leases before their renewal. A new leader would otherwise restore the
 /// shorter remaining time.
-async fn clear_checkpoints(ports: &Leases, ids: &[LeaseId]) -> Result<(), Failure> {
+async fn clear_checkpoints(handle: &Handle, ids: &[LeaseId]) -> Result<(), Failure> {
     let cleared = ids.iter().map(|id| LeaseCheckpoint { id: id.0, remaining_ttl: 0 });
     let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints: cleared.collect() });
-    ports.proposer.propose(InternalRaftRequest { lease_checkpoint, ..Default::default() }).await?;
+    handle.proposer.propose(InternalRaftRequest { lease_checkpoint, ..Default::default() }).await?;
     Ok(())
 }

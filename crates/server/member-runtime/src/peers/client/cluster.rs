@@ -27,7 +27,7 @@ pub struct Versions {
 
 impl PeerClient {
     async fn get(&self, url: &str, path: &str, limit: Duration) -> Result<PeerResponse, PeerError> {
-        self.ask(PeerRequest::new(Method::GET, url, path, limit)).await
+        self.send(PeerRequest::new(Method::GET, url, path, limit)).await
     }
 
     /// Returns the cluster ID and members from the first URL that gives a valid response. `limit`

@@ -106,15 +106,15 @@ impl PeerClient {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let id = HeaderValue::from_str(&cluster.to_string()).expect("hex digits are a value");
         headers.insert(CLUSTER_ID, id);
-        let ask = PeerRequest::new(Method::GET, url, "/members/hashkv", limit);
-        let ask = PeerRequest {
+        let request = PeerRequest::new(Method::GET, url, "/members/hashkv", limit);
+        let request = PeerRequest {
             headers,
             body: Bytes::from(body),
             response_bytes_max: RESPONSE_BYTES_MAX,
-            ..ask
+            ..request
         };
         let response =
-            self.ask(ask).await.map_err(|error| HashError::Unknown(error.to_string()))?;
+            self.send(request).await.map_err(|error| HashError::Unknown(error.to_string()))?;
         read(response.status, &response.text())
     }
 }

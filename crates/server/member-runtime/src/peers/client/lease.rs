@@ -27,7 +27,6 @@ pub(crate) const RENEWALS_MAX: usize = 4096;
 /// The TTL that marks a lease whose renewal must be retried.
 const UNDECIDED: i64 = -1;
 
-/// A batch of leases to renew.
 #[derive(Clone, PartialEq, Message)]
 pub struct ManyRenewals {
     #[prost(int64, repeated, tag = "1")]
@@ -139,7 +138,7 @@ impl PeerClient {
         let (method, body) = (Method::POST, request.encode_to_vec().into());
         let response_bytes_max = RESPONSE_BYTES_MAX;
         let response = self
-            .ask(PeerRequest { method, url, path, headers, body, limit, response_bytes_max })
+            .send(PeerRequest { method, url, path, headers, body, limit, response_bytes_max })
             .await?;
         match response.status {
             StatusCode::OK => Ok(response),

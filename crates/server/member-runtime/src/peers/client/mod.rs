@@ -56,7 +56,6 @@ impl<'a> PeerRequest<'a> {
     }
 }
 
-/// A member's HTTP response.
 pub struct PeerResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
@@ -90,15 +89,16 @@ impl PeerClient {
         PeerClient { dial, tasks, pool: Pool::default() }
     }
 
-    pub async fn ask(&self, ask: PeerRequest<'_>) -> Result<PeerResponse, PeerError> {
-        let limit = ask.limit;
-        timeout(limit, self.exchange(ask)).await.unwrap_or(Err(PeerError::Deadline))
+    pub async fn send(&self, request: PeerRequest<'_>) -> Result<PeerResponse, PeerError> {
+        let limit = request.limit;
+        timeout(limit, self.exchange(request)).await.unwrap_or(Err(PeerError::Deadline))
     }
 
-    async fn exchange(&self, ask: PeerRequest<'_>) -> Result<PeerResponse, PeerError> {
-        let url: PeerUrl = ask.url.parse()?;
-        let response_bytes_max = ask.response_bytes_max;
-        let (response, busy) = self.pool.send(&url, request(&url, ask)?, self.open(&url)).await?;
+    async fn exchange(&self, request: PeerRequest<'_>) -> Result<PeerResponse, PeerError> {
+        let url: PeerUrl = request.url.parse()?;
+        let response_bytes_max = request.response_bytes_max;
+        let (response, busy) =
+            self.pool.send(&url, to_http(&url, request)?, self.open(&url)).await?;
         let (head, body) = response.into_parts();
         let body =
             http_stack::base::collect(body, response_bytes_max).await.map_err(
@@ -126,20 +126,20 @@ impl PeerClient {
     }
 }
 
-fn request(
+fn to_http(
     url: &PeerUrl,
-    ask: PeerRequest<'_>,
+    request: PeerRequest<'_>,
 ) -> Result<Request<http_stack::base::Body>, PeerError> {
     // A Unix socket has no host.
     let host = if url.scheme().is_unix() { "localhost" } else { url.authority() };
     let host = HeaderValue::from_str(host).map_err(http::Error::from)?;
-    let mut request = Request::builder()
-        .method(ask.method)
-        .uri(ask.path)
-        .body(http_stack::base::full(ask.body))?;
-    *request.headers_mut() = ask.headers;
-    request.headers_mut().insert(header::HOST, host);
-    Ok(request)
+    let mut message = Request::builder()
+        .method(request.method)
+        .uri(request.path)
+        .body(http_stack::base::full(request.body))?;
+    *message.headers_mut() = request.headers;
+    message.headers_mut().insert(header::HOST, host);
+    Ok(message)
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ impl PeerClient {
         }
         let path = format!("/members/promote/{}", id.0);
         match self
-            .ask(PeerRequest { headers, ..PeerRequest::new(Method::POST, url, &path, limit) })
+            .send(PeerRequest { headers, ..PeerRequest::new(Method::POST, url, &path, limit) })
             .await
         {
             Ok(response) => read(&response),
@@ -55,7 +55,7 @@ impl PeerClient {
     /// Asks the leader at `url` whether the learner `id` has caught up.
     pub async fn check_learner(&self, url: &str, id: MemberId, limit: Duration) -> Promotion {
         let path = format!("{IN_SYNC}{}", id.0);
-        match self.ask(PeerRequest::new(Method::GET, url, &path, limit)).await {
+        match self.send(PeerRequest::new(Method::GET, url, &path, limit)).await {
             Ok(response) if response.status == StatusCode::NO_CONTENT => Promotion::InSync,
             Ok(response) if response.text().starts_with("404 page not found") => {
                 Promotion::Unsupported

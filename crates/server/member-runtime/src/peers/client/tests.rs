@@ -12,7 +12,7 @@ use tokio::{
 
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn client() -> PeerClient {
     let dial = tls::Connector::plain(&tls::ClientOptions::default());
@@ -32,10 +32,10 @@ async fn member(response: Vec<u8>, per_connection: usize) -> (String, Arc<Atomic
             let response = response.clone();
             tokio::spawn(async move {
                 for _ in 0..per_connection {
-                    let mut request = Vec::new();
-                    while !request.ends_with(b"\r\n\r\n") {
+                    let mut head = Vec::new();
+                    while !head.ends_with(b"\r\n\r\n") {
                         match stream.read_u8().await {
-                            Ok(byte) => request.push(byte),
+                            Ok(byte) => head.push(byte),
                             Err(_) => return,
                         }
                     }
@@ -53,7 +53,7 @@ fn ok(body: &str) -> Vec<u8> {
         .into_bytes()
 }
 
-fn ask<'a>(url: &'a str, limit: Duration) -> PeerRequest<'a> {
+fn request<'a>(url: &'a str, limit: Duration) -> PeerRequest<'a> {
     PeerRequest { response_bytes_max: 10, ..PeerRequest::new(Method::GET, url, "/x", limit) }
 }
 
@@ -62,7 +62,7 @@ async fn a_connection_is_used_again() {
     let (url, connections) = member(ok("hello"), usize::MAX).await;
     let client = client();
     for _ in 0..5 {
-        let response = client.ask(ask(&url, PATIENCE)).await.unwrap();
+        let response = client.send(request(&url, TIMEOUT)).await.unwrap();
         assert_eq!((response.status, response.text().as_str()), (StatusCode::OK, "hello"));
     }
     assert_eq!(connections.load(Ordering::Relaxed), 1);
@@ -76,7 +76,7 @@ async fn a_connection_outlives_the_runtime_of_its_first_caller() {
         let (client, url) = (client.clone(), url.clone());
         let caller = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.unwrap().block_on(client.ask(ask(&url, PATIENCE))).unwrap();
+            runtime.unwrap().block_on(client.send(request(&url, TIMEOUT))).unwrap();
         });
         caller.join().unwrap();
     }
@@ -88,7 +88,7 @@ async fn a_connection_that_was_closed_is_replaced() {
     let (url, connections) = member(ok("hello"), 1).await;
     let client = client();
     for _ in 0..3 {
-        client.ask(ask(&url, PATIENCE)).await.unwrap();
+        client.send(request(&url, TIMEOUT)).await.unwrap();
         // Wait until the client has noticed the closed connection.
         while !client.pool.servers().is_empty() {
             tokio::task::yield_now().await;
@@ -101,18 +101,18 @@ async fn a_connection_that_was_closed_is_replaced() {
 async fn long_late_or_malformed_responses_are_errors() {
     let client = client();
     let (url, _) = member(ok("more than ten bytes"), 1).await;
-    let error = client.ask(ask(&url, PATIENCE)).await.err().unwrap();
+    let error = client.send(request(&url, TIMEOUT)).await.err().unwrap();
     assert!(matches!(error, PeerError::TooLong(10)), "{error}");
     let (url, _) = member(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n".to_vec(), 2).await;
-    let error = client.ask(ask(&url, Duration::from_millis(50))).await.err().unwrap();
+    let error = client.send(request(&url, Duration::from_millis(50))).await.err().unwrap();
     assert!(matches!(error, PeerError::Deadline), "{error}");
     let (url, _) = member(b"no HTTP at all\r\n\r\n".to_vec(), 1).await;
-    let error = client.ask(ask(&url, PATIENCE)).await.err().unwrap();
+    let error = client.send(request(&url, TIMEOUT)).await.err().unwrap();
     assert!(matches!(error, PeerError::Http(_)), "{error}");
-    let error = client.ask(ask("ftp://a:1", PATIENCE)).await.err().unwrap();
+    let error = client.send(request("ftp://a:1", TIMEOUT)).await.err().unwrap();
     assert!(matches!(error, PeerError::Url(_)), "{error}");
     let free = test_ports::reserve().unwrap();
-    let error = client.ask(ask(&format!("http://{free}"), PATIENCE)).await.err().unwrap();
+    let error = client.send(request(&format!("http://{free}"), TIMEOUT)).await.err().unwrap();
     assert!(matches!(error, PeerError::Dial(_)), "{error}");
 }
 
@@ -124,11 +124,11 @@ async fn the_first_valid_response_gives_the_cluster() {
     let (good, _) =
         member(ok("[{\"id\":7,\"peerURLs\":[\"http://a:1\"],\"name\":\"a\"}]\n"), 9).await;
     let urls = [broken.clone(), empty, good.clone()];
-    let (cluster, members) = client.cluster_of(&urls, PATIENCE).await.expect("the third answers");
+    let (cluster, members) = client.cluster_of(&urls, TIMEOUT).await.expect("the third answers");
     assert_eq!(cluster, ClusterId(0xcafe));
     assert_eq!((members[0].id, members[0].name.as_str()), (MemberId(7), "a"));
-    assert_eq!(client.cluster_of(&[broken], PATIENCE).await, None);
-    assert_eq!(client.cluster_of(&[], PATIENCE).await, None);
+    assert_eq!(client.cluster_of(&[broken], TIMEOUT).await, None);
+    assert_eq!(client.cluster_of(&[], TIMEOUT).await, None);
 }
 
 #[tokio::test]
@@ -141,12 +141,12 @@ async fn peer_versions_decide_compatibility() {
     };
     let versions = r#"{"etcdserver":"3.5.30","etcdcluster":"3.5.0"}"#;
     let (url, _) = member(ok(versions), 9).await;
-    let reported = client.versions(&member_at(&url), PATIENCE).await.expect("it answers");
+    let reported = client.versions(&member_at(&url), TIMEOUT).await.expect("it answers");
     assert_eq!((reported.server.as_str(), reported.cluster.as_str()), ("3.5.30", "3.5.0"));
-    assert!(client.is_compatible(&[member_at(&url)], MemberId(8), PATIENCE).await);
-    assert!(!client.is_compatible(&[member_at(&url)], MemberId(7), PATIENCE).await, "only itself");
+    assert!(client.is_compatible(&[member_at(&url)], MemberId(8), TIMEOUT).await);
+    assert!(!client.is_compatible(&[member_at(&url)], MemberId(7), TIMEOUT).await, "only itself");
     let (url, _) = member(ok(r#"{"etcdcluster":"3.9.0"}"#), 9).await;
-    assert!(!client.is_compatible(&[member_at(&url)], MemberId(8), PATIENCE).await);
+    assert!(!client.is_compatible(&[member_at(&url)], MemberId(8), TIMEOUT).await);
 }
 
 /// The task that drives a connection notices when it is closed.
@@ -155,9 +155,9 @@ async fn connections_that_were_closed_are_forgotten() {
     let client = client();
     let (gone, _) = member(ok("once"), 1).await;
     let (stays, _) = member(ok("often"), 9).await;
-    client.ask(ask(&gone, PATIENCE)).await.unwrap();
+    client.send(request(&gone, TIMEOUT)).await.unwrap();
     for _ in 0..1000 {
-        client.ask(ask(&stays, PATIENCE)).await.unwrap();
+        client.send(request(&stays, TIMEOUT)).await.unwrap();
         if client.pool.servers() == [stays.parse().unwrap()] {
             return;
         }
@@ -178,6 +178,6 @@ async fn batched_renewals_detect_an_etcd_leader() {
         (ok("\n\x01\x05"), None),
     ] {
         let (url, _) = member(response, 9).await;
-        assert_eq!(client.renew_all(&url, &ids, PATIENCE).await.ok(), reported);
+        assert_eq!(client.renew_all(&url, &ids, TIMEOUT).await.ok(), reported);
     }
 }

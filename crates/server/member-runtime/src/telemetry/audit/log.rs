@@ -27,7 +27,7 @@ pub(super) const DIAGNOSTIC: &[&str] = &["Inspect", "Status", "Check", "Top", "A
 pub(super) const PROPOSING: &[&str] =
     &["Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke", "Alarm"];
 /// How long a member that starts or stops waits for records to be written.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Log {
     pub(super) filter: Filter,
@@ -83,14 +83,14 @@ impl Log {
         })
         .context("failed to start the thread of the audit log")?;
         // If the disk is still full, the log must be failing before the first request arrives.
-        log.queue.settle(PATIENCE);
+        log.queue.settle(WRITE_TIMEOUT);
         Ok(log)
     }
 
     /// Writes the queued records, and leaves a note of those that could not be written.
     pub(super) fn close(&self) {
         push_counts(&self.queue, &self.member, &self.anonymous, u64::MAX);
-        let lost = self.queue.close(PATIENCE);
+        let lost = self.queue.close(WRITE_TIMEOUT);
         if lost.records > 0 {
             let records = lost.records;
             tracing::error!(

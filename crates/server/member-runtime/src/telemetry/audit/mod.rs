@@ -50,18 +50,6 @@ const UNAVAILABLE: Failure =
 const NO_SNAPSHOT: Failure =
     Failure::new(api::error::Code::FailedPrecondition, Cow::Borrowed(UNAVAILABLE_TEXT));
 
-/// Something that a client did outside of the API, such as revealing a secret in the console.
-#[derive(Clone, Copy, Debug)]
-pub struct Event<'a> {
-    pub client: &'a str,
-    /// The name of the action.
-    pub method: &'a str,
-    /// The key that it read.
-    pub key: &'a [u8],
-    /// The revision that it read.
-    pub revision: i64,
-}
-
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stats {
     pub(crate) written: u64,
@@ -147,19 +135,26 @@ impl Audit {
         if is_audited == Some(true) { log.reject() } else { Ok(()) }
     }
 
-    /// Records an event regardless of the filters. After an error, the event must not take place.
-    pub fn record(&self, event: Event<'_>) -> Result<(), Failure> {
+    /// Records that a client read a key outside of the API, as in the console, regardless of the filters.
+    /// After an error, the key must not be shown.
+    pub fn record(
+        &self,
+        client: &str,
+        method: &str,
+        key: &[u8],
+        revision: i64,
+    ) -> Result<(), Failure> {
         let Some(log) = self.log.get() else { return Ok(()) };
         if log.rejects && log.queue.is_failing() {
             return log.reject();
         }
         log.push(&Line {
-            client: event.client,
+            client,
             remote: None,
-            method: event.method,
-            keys: &[key_use("get", &Bytes::copy_from_slice(event.key), &Bytes::new())],
+            method,
+            keys: &[key_use("get", &Bytes::copy_from_slice(key), &Bytes::new())],
             details: &Details::default(),
-            revision: event.revision,
+            revision,
             code: Code::Ok,
             error: None,
             took: Duration::ZERO,

@@ -16,7 +16,6 @@ use super::writer::Gap;
 pub(super) struct Note(PathBuf);
 
 impl Note {
-    /// Returns the note of the member with this snapshot directory.
     pub(super) fn of(snap_dir: &Path) -> Note {
         Note(snap_dir.with_file_name("oxetcd.audit"))
     }

@@ -17,7 +17,6 @@ pub(crate) fn key_use(op: &'static str, key: &Bytes, range_end: &Bytes) -> KeyUs
     KeyUse { op, key: key.clone(), range_end: range_end.clone(), ..KeyUse::default() }
 }
 
-/// Returns the key of a put.
 pub(crate) fn of_put(put: &PutRequest) -> KeyUse {
     KeyUse { lease: put.lease, ..key_use("put", &put.key, &Bytes::new()) }
 }

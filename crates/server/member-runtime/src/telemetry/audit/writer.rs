@@ -93,10 +93,10 @@ impl Queue {
         Queue { state: Mutex::new(State { gap, ..State::default() }), ..Queue::default() }
     }
 
-    /// Waits up to `patience` until the queue is written or a write has failed.
-    pub(super) fn settle(&self, patience: Duration) {
+    /// Waits up to `timeout` until the queue is written or a write has failed.
+    pub(super) fn settle(&self, timeout: Duration) {
         let is_writing = |it: &mut State| !it.is_idle() && it.error.is_none();
-        self.changed.wait_while_for(&mut self.state.lock(), is_writing, patience);
+        self.changed.wait_while_for(&mut self.state.lock(), is_writing, timeout);
     }
 
     /// Queues a line. If the queue is full, it is dropped if `may_drop` is set.
@@ -127,13 +127,13 @@ impl Queue {
         self.is_failing().then(|| self.state.lock().error.clone().unwrap_or_else(slow))
     }
 
-    /// Makes the thread exit once it has written the queue, and waits up to `patience` for that.
+    /// Makes the thread exit once it has written the queue, and waits up to `timeout` for that.
     /// Returns the records that are missing from the file.
-    pub(super) fn close(&self, patience: Duration) -> Gap {
+    pub(super) fn close(&self, timeout: Duration) -> Gap {
         let mut state = self.state.lock();
         state.closed = true;
         self.changed.notify_all();
-        self.changed.wait_while_for(&mut state, |it| !it.is_idle() && !it.abandoned, patience);
+        self.changed.wait_while_for(&mut state, |it| !it.is_idle() && !it.abandoned, timeout);
         let records = state.gap.records + state.taken_records + count_lines(&state.lines);
         Gap { records, ..state.gap }
     }

@@ -1,7 +1,7 @@
 //! Renders the `etcd_network_*` metrics of the peer transport from its counters. They are written
 //! directly as text, because their labels change with the membership.
 
-use std::{fmt::Write as _, sync::Arc};
+use std::sync::Arc;
 
 use api::ids::MemberId;
 use rafthttp::stats::{HistogramReading, PeerStats, Stats};
@@ -22,8 +22,7 @@ struct Page {
 
 impl Page {
     fn head(&mut self, name: &str, kind: &str, help: &str) {
-        writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}")
-            .expect("writing to a string cannot fail");
+        self.text += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
     }
 
     fn labels(&self, label: Label, member: MemberId) -> String {
@@ -51,12 +50,10 @@ impl Page {
         self.head(name, kind, help);
         for (member, stats) in peers {
             let (labels, value) = (self.labels(label, *member), value(stats));
-            writeln!(self.text, "{name}{{{labels}}} {value}")
-                .expect("writing to a string cannot fail");
+            self.text += &format!("{name}{{{labels}}} {value}\n");
         }
         if let Some((labels, value)) = more {
-            writeln!(self.text, "{name}{{{labels}}} {value}")
-                .expect("writing to a string cannot fail");
+            self.text += &format!("{name}{{{labels}}} {value}\n");
         }
     }
 
@@ -75,7 +72,7 @@ impl Page {
             let labels = self.labels(label, *member);
             let HistogramReading { buckets, count, sum_seconds } = read(stats);
             let mut line = |rest: String| {
-                writeln!(self.text, "{name}{rest}").expect("writing to a string cannot fail");
+                self.text += &format!("{name}{rest}\n");
             };
             for (bound, below) in buckets {
                 line(format!("_bucket{{{labels},le=\"{bound}\"}} {below}"));
@@ -103,8 +100,7 @@ pub(super) fn page(own: MemberId, known: &[MemberId], stats: &Stats) -> String {
     );
     for member in known {
         let labels = page.labels(Label::Both, *member);
-        writeln!(page.text, "etcd_network_known_peers{{{labels}}} 1")
-            .expect("writing to a string cannot fail");
+        page.text += &format!("etcd_network_known_peers{{{labels}}} 1\n");
     }
     links(&mut page, &peers, &all, stats);
     snapshots(&mut page, &peers, stats);

@@ -25,7 +25,6 @@ use crate::telemetry::trace::{
 /// The longest time for which spans are batched.
 const GATHER: Duration = Duration::from_secs(5);
 const BATCH_SPANS: usize = 512;
-/// The timeout of one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after the first failed attempt. It doubles after each failure, up to six times this
 /// value.

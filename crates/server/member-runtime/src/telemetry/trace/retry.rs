@@ -12,7 +12,6 @@ const EXHAUSTED: u32 = 8;
 /// CANCELLED, DEADLINE_EXCEEDED, ABORTED, OUT_OF_RANGE, UNAVAILABLE, DATA_LOSS.
 const RETRYABLE: [u32; 6] = [1, 4, 10, 11, 14, 15];
 
-/// A failed export.
 #[derive(Debug)]
 pub(crate) struct ExportError {
     pub(crate) error: anyhow::Error,

@@ -48,7 +48,6 @@ pub(super) struct Sample {
     pub(super) floor: u64,
 }
 
-/// The accounting of one member.
 pub struct Usage {
     pub(super) clock: Clock,
     pub(super) meter: Meter,
@@ -77,7 +76,6 @@ impl Usage {
         }
     }
 
-    /// Counts a finished call.
     pub(crate) fn finished(&self, call: &Record) {
         let (cost, method) = (call.cost, short_method(&call.method));
         let bytes = cost.bytes_in + cost.bytes_out;

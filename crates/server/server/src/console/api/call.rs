@@ -8,7 +8,7 @@ use api::{
 };
 use client::Client;
 use inspect::key_view::keyspace::Read;
-use member_runtime::{common::Failure, telemetry::audit};
+use member_runtime::common::Failure;
 use tokio::time::timeout;
 
 use crate::console::{query::Query, reply::ApiError, state::State, viewer::Viewer};
@@ -33,7 +33,7 @@ impl Call<'_> {
 
     /// Returns the user's client for calls that need a quorum. It fails at once without a leader.
     pub(crate) fn quorum(&self) -> Result<Client, ApiError> {
-        match self.state.status.progress.leader().0 {
+        match self.state.handle.progress().leader().0 {
             0 => Err(Failure::from(Etcd::NoLeader).into()),
             _ => Ok(self.viewer.client.clone()),
         }
@@ -45,8 +45,7 @@ impl Call<'_> {
         let client = connection.client_of(user.as_deref().unwrap_or_default());
         let client: &str = &client.name;
         let address = connection.ends.remote.map(|it| it.to_string()).unwrap_or_default();
-        let event = audit::Event { client, method: "Console/Reveal", key, revision };
-        self.state.observers.audit.record(event)?;
+        self.state.handle.observers().audit.record(client, "Console/Reveal", key, revision)?;
         let key = inspect::key_view::decode::text::key(key);
         tracing::info!(client, "remote-addr" = address, %key, revision, "revealed a secret in the web console");
         Ok(())

@@ -31,7 +31,7 @@ pub(crate) async fn changes(call: &Call<'_>) -> Reply {
 
 async fn replay(call: &Call<'_>) -> Reply {
     let (start, range_end) = range_of(&call.query.bytes("prefix").unwrap_or_default());
-    let store = &call.state.status.shared.store;
+    let store = &call.state.handle.shared().store;
     let end = store.revision();
     let wanted = call.query.number("after")?.unwrap_or(end).min(end);
     let after = wanted.max(end - REVISIONS_MAX).max(store.compact_revision().min(end));

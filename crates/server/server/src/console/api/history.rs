@@ -40,7 +40,7 @@ pub(crate) async fn history(call: &Call<'_>) -> Reply {
     // This read checks the permission, even if there turns out to be no version.
     call.range(RangeRequest { count_only: true, ..client::kv::get(key.clone()) }).await?;
     let through = call.query.number("before")?.map_or(i64::MAX, |before| before - 1);
-    let store = &call.state.status.shared.store;
+    let store = &call.state.handle.shared().store;
     let mut revisions = store.revisions_of(&key, through, VERSIONS_MAX + 1);
     let has_more = revisions.len() > VERSIONS_MAX;
     // The version after the page is read too, as the predecessor of the last one.

@@ -19,7 +19,7 @@ pub(super) async fn read(
     match get(call, key, revision).await {
         // A compaction keeps the version that was current then, but only its own revision can read it.
         Err(error) if error.is(Etcd::Compacted) => {
-            let compacted = call.state.status.shared.store.compact_revision();
+            let compacted = call.state.handle.shared().store.compact_revision();
             let kept = get(call, key, compacted).await?;
             kept.filter(|kv| kv.mod_revision <= revision).map(Some).ok_or(error)
         }

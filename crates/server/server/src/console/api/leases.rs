@@ -73,7 +73,7 @@ async fn summary(call: &Call<'_>, lease: u64) -> Value {
         Err(_) => None,
     };
     let (ttl, granted) = times.map(|it| (int(it.ttl), int(it.granted_ttl))).unzip();
-    let count = call.state.status.shared.lessor.lock().key_count(LeaseId(request.id));
+    let count = call.state.handle.shared().lessor.lock().key_count(LeaseId(request.id));
     json!({ "id": id(lease), "ttl": ttl, "granted_ttl": granted, "count": count })
 }
 

@@ -39,7 +39,7 @@ pub(crate) async fn session(
         credentials.token = None;
         viewer = Viewer::identify(state, connection, &credentials).await;
     }
-    let status = &state.status;
+    let status = &state.handle.status;
     let viewer = viewer.ok().map(|viewer| {
         json!({
             "user": viewer.user,
@@ -68,7 +68,7 @@ pub(crate) async fn login(
     is_https: bool,
     login: Login,
 ) -> Reply {
-    if state.status.progress.leader().0 == 0 {
+    if state.handle.progress().leader().0 == 0 {
         let message = "Signing in with a password needs a quorum, and this member has no leader.";
         return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no-leader", message));
     }

@@ -30,7 +30,7 @@ pub(crate) async fn overview(call: &Call<'_>) -> Reply {
         format!("{:?}", (snapshot.generation, snapshot.pending(), snapshot.members.len(), user));
     let mut rendered = cluster.rendered.lock();
     if rendered.0 != key {
-        let visits = visits(&snapshot, state.status.member.0, user);
+        let visits = visits(&snapshot, state.handle.member().0, user);
         *rendered = (key, render(&snapshot, &visits, is_admin).to_string());
     }
     // Ages are relative to this time, which is the only part that differs between tabs.

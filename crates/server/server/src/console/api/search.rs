@@ -45,7 +45,7 @@ fn readable(call: &Call<'_>, prefix: &[u8]) -> Vec<Span> {
     let Some(user) = call.viewer.user.as_deref().filter(|_| !call.viewer.is_admin) else {
         return vec![(start, end)];
     };
-    let auth = call.state.status.shared.auth();
+    let auth = call.state.handle.shared().auth();
     let roles = auth.user_get(user).unwrap_or_default();
     let permissions = roles.iter().flat_map(|role| auth.role_get(role).unwrap_or_default());
     let reads =

@@ -149,7 +149,6 @@ pub(super) fn stream(method: &'static Method, mut values: Values) -> (Body, Feed
     (Body::new(StreamBody::new(requests)), Feeding(feeding, left))
 }
 
-/// The messages of a gRPC response.
 pub(super) struct Responses {
     body: Body,
     decoder: Decoder,
@@ -241,6 +240,6 @@ impl Responses {
     }
 }
 
-fn internal(error: impl ToString) -> Status {
+pub(super) fn internal(error: impl ToString) -> Status {
     Status::internal(error.to_string())
 }

@@ -15,15 +15,15 @@ use bytes::Bytes;
 use go_text::protojson::{Encoder, Method};
 use http::{HeaderValue, Method as Verb, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, BodyStream, Full, StreamBody};
-use http_stack::{Incoming, grpc::PREFIX_BYTES, payload::keeping};
+use http_stack::{Incoming, grpc::PREFIX_BYTES, payload::keeping, reply::reply};
 use hyper::body::Frame;
+use member_runtime::{admission::calls::Connection, status::MemberStatus};
 use tokio::sync::mpsc;
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Code, Status, body::Body};
 
 use super::grpc::{Grpc, InPieces};
-use member_runtime::{admission::calls::Connection, status::MemberStatus};
-use messages::{Responses, Values};
+use messages::{Responses, Values, internal};
 
 /// How much longer JSON may be than the message that it encodes. The worst case is base64 in which
 /// every character is escaped.
@@ -32,21 +32,13 @@ const JSON_FACTOR: usize = 8;
 /// Serves the paths below `/v3/`.
 #[derive(Clone)]
 pub(super) struct Gateway {
-    status: Arc<MemberStatus>,
-    grpc: Arc<Grpc>,
+    pub(super) status: Arc<MemberStatus>,
+    pub(super) grpc: Arc<Grpc>,
     /// The connection whose requests it serves.
     pub(super) connection: Arc<Connection>,
 }
 
 impl Gateway {
-    pub(super) fn new(
-        status: Arc<MemberStatus>,
-        grpc: Arc<Grpc>,
-        connection: Arc<Connection>,
-    ) -> Gateway {
-        Gateway { status, grpc, connection }
-    }
-
     /// Serves a request, which may be a WebSocket upgrade.
     pub(super) async fn route(&self, request: Request<Incoming>) -> Response<Body> {
         if websocket::is_requested(&request) {
@@ -63,10 +55,7 @@ impl Gateway {
         if request.method() != Verb::POST {
             return failure(&Status::unimplemented("Method Not Allowed"));
         }
-        match self.call(method, request).await {
-            Ok(response) => response,
-            Err(status) => failure(&status),
-        }
+        self.call(method, request).await.unwrap_or_else(|status| failure(&status))
     }
 
     async fn call(
@@ -99,7 +88,8 @@ impl Gateway {
         let message = responses.next().await?;
         let message =
             message.ok_or_else(|| Status::internal("the gRPC response contains no message"))?;
-        let json = unsent(&self.connection, json(method, &message)?);
+        let json = go_text::protojson::encode(method.output, &message).map_err(internal)?;
+        let json = unsent(&self.connection, json);
         drop(message);
         // A call may still fail after its message.
         responses.next().await?;
@@ -132,7 +122,7 @@ impl Gateway {
                     _ => encoder.take().map(|encoder| encoder.finish(&mut json)),
                 },
             };
-            converted.transpose().map_err(|error| Status::internal(error.to_string()))?;
+            converted.transpose().map_err(internal)?;
             Ok(Frame::data(unsent(&connection, json)))
         };
         Body::new(StreamBody::new(BodyStream::new(body).map(convert)))
@@ -155,7 +145,10 @@ impl Gateway {
         };
         let (lines, body) = mpsc::channel::<Result<Bytes, Status>>(1);
         let connection = self.connection.clone();
-        #[expect(clippy::disallowed_methods, reason = "long answers are made where they are sent")]
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "long responses are encoded on the sending thread"
+        )]
         tokio::spawn(async move {
             let mut line = first;
             loop {
@@ -196,11 +189,6 @@ fn unsent(connection: &Arc<Connection>, mut json: String) -> Bytes {
     keeping(json.into(), unsent)
 }
 
-fn json(method: &Method, message: &[u8]) -> Result<String, Status> {
-    let json = go_text::protojson::encode(method.output, message);
-    json.map_err(|error| Status::internal(error.to_string()))
-}
-
 fn success(body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     let headers = response.headers_mut();
@@ -212,14 +200,11 @@ fn success(body: Body) -> Response<Body> {
 
 /// Returns the response for a call that has failed.
 fn failure(status: &Status) -> Response<Body> {
-    let mut response = Response::new(Body::new(Full::new(Bytes::from(error_json(status)))));
-    *response.status_mut() = http_status(status.code());
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    let mut response = reply(http_status(status.code()), "application/json", error_json(status));
     if status.code() == Code::Unauthenticated
         && let Ok(text) = HeaderValue::from_str(status.message())
     {
-        headers.insert(header::WWW_AUTHENTICATE, text);
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, text);
     }
     response
 }

@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use api::{etcdserverpb::InternalRaftRequest, membershippb::ClusterVersionSetRequest};
-use membership::{Member, Version};
+use member_runtime::{handle::Handle, peers::versions as decide};
+use membership::Version;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{downgrade, storage};
-use member_runtime::handle::Handle;
-use member_runtime::peers::versions as decide;
+use crate::periodic::others;
 
 /// While this member leads, updates the cluster version at the start of its term and after each
 /// `interval`.
@@ -73,12 +73,8 @@ async fn set_cluster(handle: &Handle, current: Option<Version>, version: Version
 
 /// Returns the server versions of all members, with `None` for each that gave no valid response.
 async fn servers(handle: &Handle) -> Vec<Option<Version>> {
-    let others: Vec<Member> = {
-        let membership = handle.shared().membership();
-        membership.members().filter(|member| member.id != handle.member()).cloned().collect()
-    };
     let mut requests = JoinSet::new();
-    for member in others {
+    for member in others(handle) {
         let handle = handle.clone();
         requests.spawn(async move {
             let limit = handle.limits().request_timeout;

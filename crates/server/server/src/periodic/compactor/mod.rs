@@ -45,56 +45,47 @@ impl Compactor {
         })
     }
 
-    fn log_start(&self, revision: i64) {
-        match self {
-            Compactor::Periodic(periodic) => tracing::info!(
+    /// Proposes a compaction, and logs it as etcd does. It counts as a success if the revision is already
+    /// compacted.
+    async fn compact(&self, proposer: &Proposer, revision: i64) -> bool {
+        let (mode, period, retention, retry_ms) = match self {
+            Compactor::Periodic(it) => {
+                ("periodic", Some(duration(it.period_ms)), None, it.sample_ms)
+            }
+            Compactor::ByRevision(it) => {
+                ("revision", None, Some(it.retention), by_revision::INTERVAL_MS)
+            }
+        };
+        let period = period.map(tracing::field::display);
+        tracing::info!(
+            revision,
+            "compact-period" = period,
+            "revision-compaction-retention" = retention,
+            "starting auto {mode} compaction"
+        );
+        let start = Instant::now();
+        let compaction = Some(CompactionRequest { revision, physical: false });
+        let proposed =
+            proposer.propose(InternalRaftRequest { compaction, ..Default::default() }).await;
+        let failure = proposed.err().filter(|failure| !failure.is(Error::Compacted));
+        match &failure {
+            None => tracing::info!(
                 revision,
-                "compact-period" = %duration(periodic.period_ms),
-                "starting auto periodic compaction"
+                "compact-period" = period,
+                "revision-compaction-retention" = retention,
+                took = %GoDuration::from(start.elapsed()),
+                "completed auto {mode} compaction"
             ),
-            Compactor::ByRevision(by_revision) => tracing::info!(
+            Some(failure) => tracing::warn!(
                 revision,
-                "revision-compaction-retention" = by_revision.retention,
-                "starting auto revision compaction"
-            ),
-        }
-    }
-
-    fn log_end(&self, revision: i64, took: Duration) {
-        let took = GoDuration::from(took);
-        match self {
-            Compactor::Periodic(periodic) => tracing::info!(
-                revision,
-                "compact-period" = %duration(periodic.period_ms),
-                %took,
-                "completed auto periodic compaction"
-            ),
-            Compactor::ByRevision(by_revision) => tracing::info!(
-                revision,
-                "revision-compaction-retention" = by_revision.retention,
-                %took,
-                "completed auto revision compaction"
-            ),
-        }
-    }
-
-    fn log_failure(&self, revision: i64, error: &str) {
-        match self {
-            Compactor::Periodic(periodic) => tracing::warn!(
-                revision,
-                "compact-period" = %duration(periodic.period_ms),
-                "retry-interval" = %duration(periodic.sample_ms),
-                error,
-                "failed auto periodic compaction"
-            ),
-            Compactor::ByRevision(by_revision) => tracing::warn!(
-                revision,
-                "revision-compaction-retention" = by_revision.retention,
-                "retry-interval" = %duration(by_revision::INTERVAL_MS),
-                error,
-                "failed auto revision compaction"
+                "compact-period" = period,
+                "revision-compaction-retention" = retention,
+                "retry-interval" = %duration(retry_ms),
+                error = failure.message(),
+                "failed auto {mode} compaction"
             ),
         }
+        failure.is_none()
     }
 
     /// Samples the current revision, and returns how long to wait.
@@ -132,9 +123,8 @@ pub(crate) async fn run(proposer: Arc<Proposer>, mut compactor: Compactor) {
     let now_ms = || began.elapsed().as_millis() as u64;
     loop {
         let wait = compactor.begin_wait(proposer.status.shared.store.revision());
-        tokio::select! {
-            () = tokio::time::sleep(wait) => {}
-            () = proposer.status.progress.wait_stopping() => return,
+        if !proposer.status.progress.runs_after(tokio::time::sleep(wait)).await {
+            return;
         }
         if proposer.status.progress.leader() != proposer.status.member {
             continue;
@@ -143,25 +133,9 @@ pub(crate) async fn run(proposer: Arc<Proposer>, mut compactor: Compactor) {
         else {
             continue;
         };
-        compactor.log_start(revision);
-        let start = Instant::now();
-        match compact(&proposer, revision).await {
-            Ok(()) => {
-                compactor.compacted(revision, now_ms());
-                compactor.log_end(revision, start.elapsed());
-            }
-            Err(error) => compactor.log_failure(revision, &error),
+        if compactor.compact(&proposer, revision).await {
+            compactor.compacted(revision, now_ms());
         }
-    }
-}
-
-/// Proposes a compaction. It counts as a success if the revision is already compacted.
-async fn compact(proposer: &Proposer, revision: i64) -> Result<(), String> {
-    let compaction = Some(CompactionRequest { revision, physical: false });
-    match proposer.propose(InternalRaftRequest { compaction, ..Default::default() }).await {
-        Ok(_) => Ok(()),
-        Err(failure) if failure.is(Error::Compacted) => Ok(()),
-        Err(failure) => Err(failure.message().to_owned()),
     }
 }
 

@@ -11,23 +11,20 @@ mod compare;
 
 use std::time::Duration;
 
-use api::{
-    etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest, alarm_request::AlarmAction},
-    ids::MemberId,
-};
+use api::{etcdserverpb::AlarmType, ids::MemberId};
 use config::GoDuration;
 use logging::strings;
-use membership::Member;
+use member_runtime::{
+    common::Failure, handle::Handle, peers::client::hash_kv::PeerHash, status::MemberStatus,
+};
 use mvcc::{HashKv, ReadError};
 use tokio::{
     task::JoinSet,
     time::{MissedTickBehavior, interval, sleep},
 };
 
+use super::others;
 use compare::{Compared, Own};
-use member_runtime::{
-    common::Failure, handle::Handle, peers::client::hash_kv::PeerHash, status::MemberStatus,
-};
 
 /// Compares this member with its peers before it serves (the gate InitialCorruptCheck). Peers that
 /// do not respond, or that are ahead or behind, are skipped.
@@ -155,13 +152,8 @@ pub(crate) async fn hash(status: &MemberStatus, revision: i64) -> Result<HashKv,
 
 /// Fetches the hashes of all other members, sorted by ID.
 async fn peer_hashes(handle: &Handle, revision: i64) -> Vec<PeerHash> {
-    let others: Vec<Member> = {
-        let membership = handle.shared().membership();
-        let others = membership.members().filter(|member| member.id != handle.member());
-        others.filter(|member| !member.peer_urls.is_empty()).cloned().collect()
-    };
     let mut requests = JoinSet::new();
-    for member in others {
+    for member in others(handle).into_iter().filter(|member| !member.peer_urls.is_empty()) {
         let handle = handle.clone();
         requests.spawn(async move {
             let limit = handle.limits().request_timeout;
@@ -175,17 +167,5 @@ async fn peer_hashes(handle: &Handle, revision: i64) -> Vec<PeerHash> {
 
 /// Proposes the CORRUPT alarm for a member, or for the whole cluster if the ID is 0.
 fn raise(handle: &Handle, member: MemberId) {
-    let tasks = handle.tasks().clone();
-    let handle = handle.clone();
-    tasks.spawn(async move {
-        let alarm = Some(AlarmRequest {
-            action: AlarmAction::Activate as i32,
-            member_id: member.0,
-            alarm: AlarmType::Corrupt as i32,
-        });
-        let request = InternalRaftRequest { alarm, ..Default::default() };
-        if let Err(failure) = handle.proposer.propose(request).await {
-            tracing::warn!(error = %failure.message(), "failed to raise the CORRUPT alarm");
-        }
-    });
+    handle.tasks().spawn(handle.proposer.clone().raise_alarm(member, AlarmType::Corrupt));
 }

@@ -66,8 +66,8 @@ impl Starter<'_> {
     /// Makes sure that the cluster still needs the recovery.
     async fn recheck(&self, own: &MemberReport, order: &Order) -> Result<()> {
         let (_, others) = self.local.addresses(own, &[]);
-        let patience = 3 * self.settings.limits.election_timeout;
-        let reports = peers::reports(self.client, &others, Some(patience)).await;
+        let limit = 3 * self.settings.limits.election_timeout;
+        let reports = peers::reports(self.client, &others, Some(limit)).await;
         Ok(plan::recheck(order, &reports)?)
     }
 

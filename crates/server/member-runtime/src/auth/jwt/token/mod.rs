@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, io, time::Duration};
 
 use auth::Identity;
 use aws_lc_rs::{
-    digest, hmac,
+    hmac,
     rand::SystemRandom,
     signature::{
         ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ECDSA_P521_SHA512_FIXED, ED25519,
@@ -52,39 +52,30 @@ pub(crate) enum OptionsError {
     },
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Method {
-    Rs(Hash),
-    Ps(Hash),
-    Es(Curve),
+    Rsa(&'static dyn RsaEncoding, &'static dyn VerificationAlgorithm),
+    Es(Curve, &'static dyn VerificationAlgorithm),
     EdDsa,
-    Hs(Hash),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Hash {
-    Sha256,
-    Sha384,
-    Sha512,
+    Hs(hmac::Algorithm),
 }
 
 impl Method {
     fn parse(name: &str) -> Option<(Method, &'static str)> {
-        use Hash::{Sha256, Sha384, Sha512};
         let all = [
-            (Method::Rs(Sha256), "RS256"),
-            (Method::Rs(Sha384), "RS384"),
-            (Method::Rs(Sha512), "RS512"),
-            (Method::Ps(Sha256), "PS256"),
-            (Method::Ps(Sha384), "PS384"),
-            (Method::Ps(Sha512), "PS512"),
-            (Method::Es(Curve::P256), "ES256"),
-            (Method::Es(Curve::P384), "ES384"),
-            (Method::Es(Curve::P521), "ES512"),
+            (Method::Rsa(&RSA_PKCS1_SHA256, &RSA_PKCS1_2048_8192_SHA256), "RS256"),
+            (Method::Rsa(&RSA_PKCS1_SHA384, &RSA_PKCS1_2048_8192_SHA384), "RS384"),
+            (Method::Rsa(&RSA_PKCS1_SHA512, &RSA_PKCS1_2048_8192_SHA512), "RS512"),
+            (Method::Rsa(&RSA_PSS_SHA256, &RSA_PSS_2048_8192_SHA256), "PS256"),
+            (Method::Rsa(&RSA_PSS_SHA384, &RSA_PSS_2048_8192_SHA384), "PS384"),
+            (Method::Rsa(&RSA_PSS_SHA512, &RSA_PSS_2048_8192_SHA512), "PS512"),
+            (Method::Es(Curve::P256, &ECDSA_P256_SHA256_FIXED), "ES256"),
+            (Method::Es(Curve::P384, &ECDSA_P384_SHA384_FIXED), "ES384"),
+            (Method::Es(Curve::P521, &ECDSA_P521_SHA512_FIXED), "ES512"),
             (Method::EdDsa, "EdDSA"),
-            (Method::Hs(Sha256), "HS256"),
-            (Method::Hs(Sha384), "HS384"),
-            (Method::Hs(Sha512), "HS512"),
+            (Method::Hs(hmac::HMAC_SHA256), "HS256"),
+            (Method::Hs(hmac::HMAC_SHA384), "HS384"),
+            (Method::Hs(hmac::HMAC_SHA512), "HS512"),
         ];
         all.into_iter().find(|(_, known)| *known == name)
     }
@@ -200,8 +191,11 @@ impl Jwt {
         };
         match signer {
             Signer::Rsa(key) => {
+                let Method::Rsa(encoding, _) = self.method else {
+                    unreachable!("only RSA methods load RSA keys")
+                };
                 let mut signature = vec![0; key.public_modulus_len()];
-                key.sign(rsa_encoding(self.method), &self.random, signed, &mut signature)
+                key.sign(encoding, &self.random, signed, &mut signature)
                     .expect("the key was checked, the buffer has its size");
                 signature
             }
@@ -218,7 +212,11 @@ impl Jwt {
             Keys::Secret(key) => return hmac::verify(key, signed, signature).is_ok(),
             Keys::Pair { public, .. } => public,
         };
-        let algorithm = verification(self.method);
+        let algorithm = match self.method {
+            Method::Rsa(_, algorithm) | Method::Es(_, algorithm) => algorithm,
+            Method::EdDsa => &ED25519,
+            Method::Hs(_) => unreachable!("HMAC has no public key"),
+        };
         UnparsedPublicKey::new(algorithm, public).verify(signed, signature).is_ok()
     }
 }
@@ -241,12 +239,7 @@ fn load_keys(
     public: &[u8],
     private: &[u8],
 ) -> Result<Keys, OptionsError> {
-    if let Method::Hs(hash) = method {
-        let algorithm = match hash {
-            Hash::Sha256 => hmac::HMAC_SHA256,
-            Hash::Sha384 => hmac::HMAC_SHA384,
-            Hash::Sha512 => hmac::HMAC_SHA512,
-        };
+    if let Method::Hs(algorithm) = method {
         if private.is_empty() {
             return Err(OptionsError::MissingKey);
         }
@@ -261,7 +254,7 @@ fn load_keys(
         None
     } else {
         let key = match method {
-            Method::Es(curve) => keys::ec_public(public, curve),
+            Method::Es(curve, _) => keys::ec_public(public, curve),
             Method::EdDsa => keys::ed_public(public),
             _ => keys::rsa_public(public),
         };
@@ -272,51 +265,15 @@ fn load_keys(
         return Ok(Keys::Pair { signer: None, public });
     }
     let pair = match method {
-        Method::Es(curve) => keys::ec_private(private, curve),
+        Method::Es(curve, _) => keys::ec_private(private, curve),
         Method::EdDsa => keys::ed_private(private),
         _ => keys::rsa_private(private),
     };
     let (signer, public) = pair.ok_or_else(|| {
         unusable("priv-key", keys::first_pem(private).and_then(|der| tls::unsupported_key(&der)))
     })?;
-    if given.is_some_and(|given| !same_key(&given, &public)) {
+    if given.is_some_and(|given| given != public) {
         return Err(OptionsError::KeyMismatch);
     }
     Ok(Keys::Pair { signer: Some(signer), public })
-}
-
-/// Compares two keys by their digests.
-fn same_key(one: &[u8], other: &[u8]) -> bool {
-    let of = |key| digest::digest(&digest::SHA256, key);
-    of(one).as_ref() == of(other).as_ref()
-}
-
-fn rsa_encoding(method: Method) -> &'static dyn RsaEncoding {
-    match method {
-        Method::Rs(Hash::Sha256) => &RSA_PKCS1_SHA256,
-        Method::Rs(Hash::Sha384) => &RSA_PKCS1_SHA384,
-        Method::Rs(Hash::Sha512) => &RSA_PKCS1_SHA512,
-        Method::Ps(Hash::Sha256) => &RSA_PSS_SHA256,
-        Method::Ps(Hash::Sha384) => &RSA_PSS_SHA384,
-        Method::Ps(Hash::Sha512) => &RSA_PSS_SHA512,
-        other => unreachable!("{other:?} does not sign with an RSA key"),
-    }
-}
-
-fn verification(method: Method) -> &'static dyn VerificationAlgorithm {
-    match method {
-        Method::Rs(Hash::Sha256) => &RSA_PKCS1_2048_8192_SHA256,
-        Method::Rs(Hash::Sha384) => &RSA_PKCS1_2048_8192_SHA384,
-        Method::Rs(Hash::Sha512) => &RSA_PKCS1_2048_8192_SHA512,
-        Method::Ps(Hash::Sha256) => &RSA_PSS_2048_8192_SHA256,
-        Method::Ps(Hash::Sha384) => &RSA_PSS_2048_8192_SHA384,
-        Method::Ps(Hash::Sha512) => &RSA_PSS_2048_8192_SHA512,
-        Method::Es(Curve::P256) => &ECDSA_P256_SHA256_FIXED,
-        Method::Es(Curve::P384) => &ECDSA_P384_SHA384_FIXED,
-        Method::Es(Curve::P521) => &ECDSA_P521_SHA512_FIXED,
-        Method::EdDsa => &ED25519,
-        Method::Hs(_) => {
-            unreachable!("{method:?} is verified by other means")
-        }
-    }
 }
